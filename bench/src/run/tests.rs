@@ -54,7 +54,7 @@ fn a_request_carries_several_partitions_in_turn() {
         [67, 67, 66],
         "100 requests are due, with two records each"
     );
-    assert!(result.records.is_multiple_of(2), "{} records", result.records);
+    assert!((2..=200).contains(&result.records) && result.records.is_multiple_of(2), "{} records", result.records);
     assert_eq!(result.latencies["ack"].count, 80, "each request that is due after the warm-up has a latency");
 }
 

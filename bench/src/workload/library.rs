@@ -12,7 +12,7 @@ use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
 use millrace_driver::security::secure;
 use millrace_driver::stage::runtime;
-use millrace_driver::tally::{Outcome, Tally};
+use millrace_driver::tally::{Outcome, Since, Tally};
 use millrace_types::Offset;
 use tokio::sync::mpsc;
 
@@ -79,8 +79,7 @@ async fn produce(
     let filler = Values::new(1).value(size);
     let topic = &bench_topic.topic;
     let (sent, deliveries) = mpsc::channel(DELIVERIES_MAX);
-    let awaiting =
-        tokio::spawn(acknowledge(deliveries, size as u64, rate.is_some(), Arc::clone(&tally), Arc::clone(&account)));
+    let awaiting = tokio::spawn(acknowledge(deliveries, size as u64, Arc::clone(&tally), Arc::clone(&account)));
     let partitions: Vec<i32> = bench_topic.leaders.iter().flat_map(|led| &led.partitions).copied().collect();
     let (start, until) = (tally.window.start, tally.window.until);
     let mut number = 0u64;
@@ -98,7 +97,8 @@ async fn produce(
             .partition(partitions.get(at).copied().unwrap_or(0))
             .value(stamped(due, number, &filler));
         let delivery = producer.send(record).await?;
-        if sent.send((due, delivery)).await.is_err() {
+        let since = if rate.is_some() { Since::Due(due) } else { Since::Sent(due) };
+        if sent.send((since, delivery)).await.is_err() {
             break;
         }
         number += 1;
@@ -122,25 +122,19 @@ fn stamped(due: u64, number: u64, filler: &[u8]) -> Bytes {
     value.freeze()
 }
 
-/// Awaits the delivery of each record, in send order. If the run `is_paced`, a latency counts even if the response
-/// comes after its end.
+/// Awaits the delivery of each record, in send order.
 async fn acknowledge(
-    mut deliveries: mpsc::Receiver<(u64, Delivery)>,
+    mut deliveries: mpsc::Receiver<(Since, Delivery)>,
     bytes: u64,
-    is_paced: bool,
     tally: Arc<Tally>,
     account: Arc<Account>,
 ) -> Outcome {
     let mut outcome = Outcome::default();
-    while let Some((due, delivery)) = deliveries.recv().await {
+    while let Some((since, delivery)) = deliveries.recv().await {
         match delivery.await {
             Ok(_) => {
-                let now = now_ns();
+                tally.acknowledged(since, now_ns(), (1, bytes), &mut outcome);
                 account.acknowledged.fetch_add(1, Ordering::SeqCst);
-                tally.add(now, 1, bytes);
-                if tally.window.contains(if is_paced { due } else { now }) {
-                    outcome.latency("ack", now.saturating_sub(due));
-                }
             }
             Err(error) => outcome.fault(&error.to_string(), 1),
         }

@@ -8,7 +8,7 @@ use millrace_driver::clock::{now_ns, sleep_precisely, sleep_until};
 use millrace_driver::error::BenchError;
 use millrace_driver::raw::connection::CLIENT_ID;
 use millrace_driver::raw::{Connection, Receiver, Sender};
-use millrace_driver::tally::{Outcome, Tally};
+use millrace_driver::tally::{Outcome, Since, Tally};
 
 use super::{BenchTopic, Produce, on_threads};
 use crate::load::{Acks, Load};
@@ -101,10 +101,7 @@ impl<'a> Requests<'a> {
 struct Pending {
     /// The request's correlation id.
     correlation: i32,
-    /// When the request was sent, or, at a fixed rate, when it was scheduled to be sent.
-    since: u64,
-    /// Whether it was scheduled. Its latency then counts even if the response comes after the end of the run.
-    is_paced: bool,
+    since: Since,
 }
 
 impl Worker<'_> {
@@ -117,7 +114,7 @@ impl Worker<'_> {
         while now_ns() < until {
             while pending.len() < self.in_flight {
                 let correlation = correlation(self.requests.sent);
-                pending.push_back(Pending { correlation, since: now_ns(), is_paced: false });
+                pending.push_back(Pending { correlation, since: Since::Sent(now_ns()) });
                 self.requests.send(&mut self.sender)?;
                 if self.acks == Acks::None {
                     pending.clear();
@@ -175,7 +172,7 @@ fn send_paced(
     sleep_precisely();
     while next < until {
         sleep_until(next);
-        let pending = Pending { correlation: correlation(requests.sent), since: next, is_paced: true };
+        let pending = Pending { correlation: correlation(requests.sent), since: Since::Due(next) };
         if waiting.send(pending).is_err() {
             return Ok(());
         }
@@ -189,20 +186,14 @@ fn send_paced(
 fn receive(
     receiver: &mut Receiver,
     pending: Pending,
-    (records, bytes): (u64, u64),
+    size: (u64, u64),
     tally: &Tally,
     outcome: &mut Outcome,
 ) -> Result<(), BenchError> {
     let code = error_code(receiver.receive(pending.correlation)?);
-    let code = code.map_err(|_| receiver.malformed("Produce"))?;
-    let now = now_ns();
-    if code != 0 {
-        outcome.refused(code);
-        return Ok(());
-    }
-    tally.add(now, records, bytes);
-    if tally.window.contains(if pending.is_paced { pending.since } else { now }) {
-        outcome.latency("ack", now.saturating_sub(pending.since));
+    match code.map_err(|_| receiver.malformed("Produce"))? {
+        0 => tally.acknowledged(pending.since, now_ns(), size, outcome),
+        code => outcome.refused(code),
     }
     Ok(())
 }
@@ -238,4 +229,16 @@ pub(crate) fn fill(load: &Load, bench_topic: &BenchTopic, bytes: u64) -> Result<
         Ok(Outcome::default())
     })
     .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_counts_the_batch_of_each_of_its_partitions() {
+        let batches = [Prepared { bytes: vec![0; 61].into(), records: 3, value_bytes: 100 }];
+        let size = |width| Requests::new("t", &[0, 1, 2], width, Acks::All, &batches).unwrap().size();
+        assert_eq!([1, 2, 4].map(size), [(3, 100), (6, 200), (9, 300)]);
+    }
 }

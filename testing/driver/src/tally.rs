@@ -9,6 +9,15 @@ use serde::Serialize;
 use crate::clock::Window;
 use crate::stats::Latencies;
 
+/// The moment from which the latency of a request counts.
+#[derive(Debug, Clone, Copy)]
+pub enum Since {
+    /// It was sent as soon as possible.
+    Sent(u64),
+    /// It was scheduled, at a fixed rate.
+    Due(u64),
+}
+
 /// Counters that all workers of a run share.
 #[derive(Debug)]
 pub struct Tally {
@@ -41,6 +50,19 @@ impl Tally {
         let (all_records, all_bytes) = self.seconds.get(second).unwrap_or(&self.late);
         all_records.fetch_add(records, Ordering::Relaxed);
         all_bytes.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// Adds the records and bytes that were acknowledged at `now`, and their latency to `outcome`. A request that was
+    /// due in the measurement window has a latency even if its response is later, so a stall at the end shows.
+    pub fn acknowledged(&self, since: Since, now: u64, (records, bytes): (u64, u64), outcome: &mut Outcome) {
+        self.add(now, records, bytes);
+        let (start, moment) = match since {
+            Since::Sent(sent) => (sent, now),
+            Since::Due(due) => (due, due),
+        };
+        if self.window.contains(moment) {
+            outcome.latency("ack", now.saturating_sub(start));
+        }
     }
 
     /// All records and bytes, including those before and after the measurement window.
@@ -153,6 +175,19 @@ mod tests {
         tally.add(3 * second, 8, 80);
         assert_eq!((tally.records(), tally.bytes()), (6, 60));
         assert_eq!(tally.timeline(), [(1, 10), (2, 20), (4, 40)]);
+    }
+
+    #[test]
+    fn a_scheduled_request_has_a_latency_if_it_was_due_in_the_window() {
+        let counts = |since, now| {
+            let tally = Tally::new(Window { start: 0, from: 10, until: 20 });
+            let mut outcome = Outcome::default();
+            tally.acknowledged(since, now, (2, 30), &mut outcome);
+            assert_eq!(tally.total(), (2, 30));
+            (tally.records(), outcome.latencies.contains_key("ack"))
+        };
+        assert_eq!([counts(Since::Due(5), 15), counts(Since::Due(15), 25)], [(2, false), (0, true)]);
+        assert_eq!([counts(Since::Sent(5), 15), counts(Since::Sent(15), 25)], [(2, true), (0, false)]);
     }
 
     #[test]
