@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
 use millrace_driver::brokers::{Brokers, Launch};
 use millrace_driver::error::BenchError;
@@ -50,8 +49,8 @@ pub(crate) struct Failover {
     /// The command is split at spaces.
     #[arg(long = "broker", value_name = "ID=COMMAND", required = true)]
     broker: Vec<String>,
-    /// Topic to produce to. It is created if it does not exist. With `--leaders`, the default is `failover-leaders`.
-    #[arg(long, default_value = "failover", default_value_if("leaders", ArgPredicate::IsPresent, "failover-leaders"))]
+    /// Topic to produce to. It is created if it does not exist.
+    #[arg(long, default_value = "failover")]
     pub(crate) topic: String,
     /// Partition to produce to.
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..=100_000))]

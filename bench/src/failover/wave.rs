@@ -71,12 +71,17 @@ pub(super) fn run(options: &Failover, partitions: i32, brokers: &mut Brokers) ->
         return Err(BenchError::Options("--replication-factor and --broker leave no broker".to_owned()));
     };
     let cluster = Watched { bootstrap: &options.bootstrap, topic: &options.topic, partition: 0 };
-    cluster.when("no broker responds", |cluster| {
-        if !cluster.has_topic(&options.topic)? {
-            cluster.create_assigned(&options.topic, partitions, &ids, &options.topic_config)?;
+    let topic = &options.topic;
+    let found = cluster.when("the topic has no partitions", |cluster| {
+        if !cluster.has_topic(topic)? {
+            cluster.create_assigned(topic, partitions, &ids, &options.topic_config)?;
         }
-        Ok(Some(()))
+        Ok(Some(cluster.partitions(topic)?).filter(|found| *found > 0))
     })?;
+    if i32::try_from(found) != Ok(partitions) {
+        let cause = format!("--leaders is {partitions}, but the partition count of the topic `{topic}` is {found}");
+        return Err(BenchError::Options(format!("{cause}: name a new topic with --topic")));
+    }
     let waves = Waves::start(options, partitions, producer_config(options)?)?;
     let (mut trials, mut failed) = (Vec::new(), 0);
     for number in 1..=options.trials {

@@ -170,6 +170,11 @@ impl Cluster {
         }
     }
 
+    /// The number of partitions that the metadata list for a topic.
+    pub fn partitions(&mut self, name: &str) -> Result<usize, BenchError> {
+        Ok(self.metadata(name)?.topics.first().map_or(0, |topic| topic.partitions.len()))
+    }
+
     /// Waits until each partition has a working leader, and returns the partitions grouped by leader.
     ///
     /// The metadata may name a broker as leader before that broker knows that it leads. So each leader must also answer
