@@ -34,6 +34,11 @@ pub(crate) fn run(options: &Failover) -> Result<(), BenchError> {
     let cluster = Watched { bootstrap: &options.bootstrap, topic: &options.topic, partition: options.partition };
     cluster.create(options.replication_factor, &options.topic_config)?;
     cluster.in_order(options.replicas())?;
+    let partitions = cluster.when("no broker responds", |cluster| cluster.partitions(&options.topic).map(Some))?;
+    if i32::try_from(partitions) != Ok(options.partition + 1) {
+        let topic = &options.topic;
+        eprintln!("warning: the topic `{topic}` has {partitions} partitions, and their elections lengthen the trials");
+    }
     let record = ProducerRecord::to(options.topic.as_str()).partition(options.partition).value(options.value());
     let load = Load::start(load::producer_config(options)?, record, options.rate)?;
     let mut trials = Vec::new();

@@ -118,7 +118,7 @@ fn lead_all(
             return Ok(());
         }
         if clock::now_ns() > deadline {
-            let what = format!("broker {broker} leads {led} of {partitions} partitions");
+            let what = format!("broker {broker} leads {led} of {partitions} partitions; --topic can name a new topic");
             return Err(BenchError::Timeout { what, seconds: PATIENCE.as_secs() });
         }
         pause(Duration::from_millis(200));
