@@ -39,6 +39,14 @@ fn produce_counts_acknowledged_records() {
 }
 
 #[test]
+fn a_run_without_acknowledgements_has_no_latency_of_them() {
+    for client in ["raw", "library"] {
+        let result = fresh(&format!("produce --rate 500 --batch-size 1 --acks 0 --client {client}"));
+        assert!(!result.latencies.contains_key("ack"), "{client}");
+    }
+}
+
+#[test]
 fn a_paced_run_keeps_its_rate() {
     let result = fresh("produce --rate 500 --batch-size 1 --record-size 100");
     assert!((1..=250).contains(&result.records), "{} records in 0.5 s at 500/s", result.records);

@@ -105,7 +105,11 @@ async fn produce(
     }
     drop(sent);
     producer.flush().await?;
-    let outcome = awaiting.await.map_err(|_| BenchError::Worker)?;
+    let mut outcome = awaiting.await.map_err(|_| BenchError::Worker)?;
+    if load.acks == Acks::None {
+        // The deliveries have only timed the writes to the socket.
+        outcome.latencies.clear();
+    }
     producer.close().await?;
     account.is_over.store(true, Ordering::SeqCst);
     Ok(outcome)
