@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{DescribeClusterRequest, RequestKind, ResponseKind};
-use millrace_types::{CollectSmall, ErrorCode, Offset, ScramMechanism, SortSmall};
+use millrace_types::{ErrorCode, Offset, ScramMechanism};
 use tokio::sync::oneshot;
 
 use crate::config::ClientConfig;
@@ -266,7 +266,7 @@ impl Admin {
             });
             groups.extend(read::groups(listed?)?);
         }
-        groups.sort_small_by(|a, b| a.group.cmp(&b.group));
+        groups.sort_by(|a, b| a.group.cmp(&b.group));
         groups.dedup_by(|a, b| a.group == b.group);
         Ok(groups)
     }
@@ -401,7 +401,7 @@ impl Admin {
     async fn brokers(&self) -> Result<BTreeSet<i32>> {
         let cluster = self.describe_cluster().await?;
         self.host.peek(|front, _| front.core.learn_brokers(&cluster.brokers));
-        Ok(cluster.brokers.iter().map(|broker| broker.id).collect_small())
+        Ok(cluster.brokers.iter().map(|broker| broker.id).collect())
     }
 
     /// Groups items by request target: a resource that names a broker goes to that broker, all others to any broker.

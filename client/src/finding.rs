@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use millrace_types::CollectSmall;
 use tokio::time::Instant;
 
 use crate::core::Machine;
@@ -76,7 +75,7 @@ impl<F: Front> Host<F> {
             let unreached: BTreeMap<_, _> = self.with(|front, now| {
                 let cluster = front.machine().cluster();
                 let reach = |one: &TopicPartition| cluster.reach_leader(now.instant, one).map(|why| (one.clone(), why));
-                partitions.iter().filter_map(reach).collect_small()
+                partitions.iter().filter_map(reach).collect()
             });
             if unreached.is_empty() || Instant::now() >= end {
                 return unreached;

@@ -28,7 +28,6 @@ mod transactions;
 use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Gauge, Histogram};
 use millrace_cluster::sessions::Refusal;
-use millrace_types::SortSmall;
 
 pub(crate) use latencies::Latencies;
 pub use recorder::{Recorder, spawn};
@@ -60,7 +59,7 @@ const TABLES: &[&[Metric]] = &[
 #[must_use]
 pub fn all() -> Vec<Metric> {
     let mut all = TABLES.concat();
-    all.sort_small_by_key(|metric| metric.name);
+    all.sort_by_key(|metric| metric.name);
     all
 }
 

@@ -2,7 +2,7 @@
 
 use millrace_types::acl::{Acl, AclFilter};
 use millrace_types::quota::{QuotaEntity, QuotaKey};
-use millrace_types::{ErrorCode, ScramMechanism, Secret, SortSmall};
+use millrace_types::{ErrorCode, ScramMechanism, Secret};
 
 use super::{Admin, Outcomes, Quotas, ScramCredential};
 use crate::core::admin::users::Change;
@@ -76,7 +76,7 @@ impl Admin {
         }
         // Kafka changes only one credential of a user per request. This client's own mechanism comes last, because the
         // client may be changing its own password and could not log in afterwards.
-        changes.sort_small_by_key(|change| Some(change.mechanism()) == self.own_mechanism);
+        changes.sort_by_key(|change| Some(change.mechanism()) == self.own_mechanism);
         for change in changes {
             users::altered(self.send(Target::Any, users::alter(user, &[change])).await?)?;
         }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::Stream;
-use millrace_types::{CollectSmall, ErrorCode, Offset};
+use millrace_types::{ErrorCode, Offset};
 use uuid::Uuid;
 
 use super::Consumer;
@@ -69,8 +69,8 @@ impl LatestValues {
         let mut reader = Self { consumer, topic, topic_id, loading: None, ready: VecDeque::new(), failure: None };
         reader.assign_all_partitions()?;
         let specs = reader.consumer.assignment().into_iter().map(|partition| (partition, OffsetSpec::Latest));
-        let ends = reader.consumer.offsets(&specs.collect_small()).await?;
-        let ends = ends.into_iter().map(|(partition, end)| (partition, end.offset)).collect_small();
+        let ends = reader.consumer.offsets(&specs.collect()).await?;
+        let ends = ends.into_iter().map(|(partition, end)| (partition, end.offset)).collect();
         reader.loading = Some((ends, Snapshot::new(max_bytes)));
         Ok(reader)
     }

@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderP
 use kafka_protocol::messages::{
     DeleteRecordsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, RequestKind, ResponseKind, TopicName,
 };
-use millrace_types::{CollectSmall, ErrorCode, Instant, LeaderEpoch, Offset};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset};
 
 use super::backoff::Backoff;
 use super::cluster::{Cluster, RequestId, Target};
@@ -85,7 +85,7 @@ impl Lookups {
         self.next_id += 1;
         let id = LookupId(self.next_id);
         let item = |ask| Item { ask, running: None, retry_at: Instant::ZERO, attempts: 0, last_error: None };
-        let items = asks.into_iter().map(|(partition, ask)| (partition, item(ask))).collect_small();
+        let items = asks.into_iter().map(|(partition, ask)| (partition, item(ask))).collect();
         let metadata_version = cluster.metadata.version;
         self.lookups.insert(id, Lookup { items, told: Told::new(), isolation, deadline, metadata_version });
         id

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_protocol::conditional::Conditions;
-use millrace_types::{LeaderEpoch, Offset, SortSmall};
+use millrace_types::{LeaderEpoch, Offset};
 
 use super::{Entry, Page, Query, Store};
 use crate::config::{ConsumerConfig, Isolation, OffsetReset};
@@ -122,7 +122,7 @@ impl Store {
         check_complete(from, &page)?;
         let position = from.max(page.complete_from);
         page.entries.retain(|entry| (from..position).contains(&entry.revision));
-        page.entries.sort_small_by_key(|entry| entry.revision);
+        page.entries.sort_by_key(|entry| entry.revision);
         let config = ConsumerConfig {
             client: self.settings.config.client.clone(),
             offset_reset: OffsetReset::Earliest,

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use kafka_protocol::protocol::VersionRange;
-use millrace_types::CollectSmall;
 
 /// Returns the versions of `api` that this client supports, or `None` if the client does not use the API. The minimum
 /// is low enough for Apache Kafka 2.1, except for APIs added later. The maximum is the newest version whose fields this
@@ -79,7 +78,7 @@ impl ApiVersions {
         let feature = response.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
         let level = feature.map_or(0, |feature| feature.max_version_level);
         Self {
-            ranges: response.api_keys.iter().map(row).collect_small(),
+            ranges: response.api_keys.iter().map(row).collect(),
             transaction_version: (response.finalized_features_epoch, level),
         }
     }

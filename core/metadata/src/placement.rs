@@ -2,7 +2,7 @@
 //! records).
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, SortSmall};
+use millrace_types::BrokerId;
 
 use crate::broker::Broker;
 use crate::config::WitnessPlacement;
@@ -50,7 +50,7 @@ pub fn place(image: &Image, placement: Placement) -> Vec<Assignment> {
         while chosen.len() < replicas {
             chosen.push(follower(&order, leader, shift, &chosen));
         }
-        chosen.sort_small_by_key(|id| is_avoided(image, *id));
+        chosen.sort_by_key(|id| is_avoided(image, *id));
         witnesses.beside(chosen, start + number)
     };
     if brokers == 0 || replicas == 0 {

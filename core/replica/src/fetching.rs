@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_raft::{Envelope, Event, FetchBody, FetchResponse, Message, Span};
-use millrace_types::{CollectSmall, Instant, Now, Offset};
+use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
@@ -177,8 +177,7 @@ impl Fetching {
 /// copy can resume only from such an offset, so the follower stops there and fetches the rest again (compaction K9).
 fn resumable_end(records: &Bytes, log: &LogWriter) -> Option<Offset> {
     log.stored().compaction_state().copied?;
-    let mut open: BTreeSet<_> =
-        log.stored().view().open_transactions().iter().map(|one| one.producer.id).collect_small();
+    let mut open: BTreeSet<_> = log.stored().view().open_transactions().iter().map(|one| one.producer.id).collect();
     let ends = Batches(records.clone()).filter_map(|(header, _)| {
         if header.is_control() {
             open.remove(&header.producer_id);

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 
 use millrace_raft::{Configuration, ConfigurationId, Event, Voter};
-use millrace_types::{BrokerId, CollectSmall, Instant, Now};
+use millrace_types::{BrokerId, Instant, Now};
 
 use crate::event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect};
 use crate::lifecycle::Phase;
@@ -54,7 +54,7 @@ impl Force {
         let raft = &state.raft;
         let present = raft.configuration();
         let me = raft.me().key;
-        let named: BTreeSet<BrokerId> = voters.iter().copied().collect_small();
+        let named: BTreeSet<BrokerId> = voters.iter().copied().collect();
         let takes_part = state.lifecycle.phase() == Phase::Running && !state.log.stored().is_poisoned();
         if !takes_part || !present.is_data_voter(me) {
             return Err(ForceRefusal::NotHere);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_raft::{Change, Configuration, ConfigurationId, Event, ReplicaKey, Voter, VoterRole};
-use millrace_types::{Instant, Now, SortSmall};
+use millrace_types::{Instant, Now};
 
 use crate::event::{ReplicaEffect, TargetVoters};
 use crate::lifecycle::Phase;
@@ -148,7 +148,7 @@ impl Members {
         let mut leaving: Vec<Voter> =
             members.voters.iter().filter(|voter| !self.target.voters.contains(voter)).copied().collect();
         // A voter whose data directory was replaced never comes back, so remove it before one that is only unreachable.
-        leaving.sort_small_by_key(|voter| !self.is_replaced(voter));
+        leaving.sort_by_key(|voter| !self.is_replaced(voter));
         if let Some(key) = ready_learner(known) {
             return Step::Take(self.promote(key, &leaving, known));
         }

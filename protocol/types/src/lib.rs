@@ -6,7 +6,6 @@
 #![forbid(unsafe_code)]
 
 pub mod acl;
-mod collect;
 mod error_code;
 #[doc(hidden)]
 pub mod field;
@@ -19,13 +18,10 @@ pub mod quota;
 mod random;
 pub mod schema;
 mod secret;
-mod sort;
 mod tiering;
 mod time;
 mod transaction;
 
-#[doc(hidden)]
-pub use collect::CollectSmall;
 pub use error_code::ErrorCode;
 pub use generation::{SKIPPED_EPOCHS, first_epoch, generation_above, generation_of, is_restore_epoch, restore_epoch};
 pub use id::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, ProducerId, TopicId, TopicPartition};
@@ -34,7 +30,6 @@ pub use login::{Principal, SaslMechanism, ScramMechanism, SecurityProtocol};
 pub use named::UnknownName;
 pub use random::Random;
 pub use secret::Secret;
-pub use sort::SortSmall;
 pub use tiering::{FolderId, TierSettings, Tiered};
 pub use time::{Instant, Now, Timestamp};
 pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, Offset};
+use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
 use crate::exchange::is_staged;
@@ -73,7 +73,7 @@ pub(crate) fn remove_segment(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> 
 pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), DiskError> {
     let Some(files) = Files::list(home)? else { return Ok(()) };
     // Remove the last segment first, so that a crash midway leaves no new gap.
-    let all: BTreeSet<Offset> = files.logs.union(&files.indexes).copied().collect_small();
+    let all: BTreeSet<Offset> = files.logs.union(&files.indexes).copied().collect();
     for base in all.into_iter().rev().filter(|base| known.binary_search(base).is_err()) {
         remove_segment(&home.disk, &home.dir, base)?;
     }

@@ -16,7 +16,7 @@ use std::path::Path;
 
 use millrace_metadata::config::BrokerConfig;
 use millrace_node::ProducerIds;
-use millrace_types::{BrokerId, CollectSmall};
+use millrace_types::BrokerId;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -134,7 +134,7 @@ impl ClusterFile {
         {
             return Err(contradiction(format!("`broker.rack` is {set}, but {place} puts broker {me} into {in_file}")));
         }
-        let brokers = self.brokers.into_iter().map(|(id, (member, _))| (id, member)).collect_small();
+        let brokers = self.brokers.into_iter().map(|(id, (member, _))| (id, member)).collect();
         Ok(Members { cluster_id: self.cluster_id, brokers, bind })
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{broker_keys, listener_key, why_no_effect};
-use millrace_types::{CollectSmall, SortSmall};
 
 use super::Flags;
 use super::layers::{Origin, Values, similar};
@@ -53,14 +52,14 @@ pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values
     }
     let of_flags = FLAGS.map(|(name, key)| (name.to_owned(), key));
     let keys: BTreeMap<String, &'static str> =
-        broker_keys().map(|key| (variable(PREFIX, key.name), key.name)).chain(of_flags).collect_small();
+        broker_keys().map(|key| (variable(PREFIX, key.name), key.name)).chain(of_flags).collect();
     // Sort by name, so that the messages are deterministic. The order also lets a variable named after a key
     // (`MILLRACE_LOG_DIR`) override the one named after its flag (`MILLRACE_DATA_DIR`).
     let mine: BTreeMap<String, String> = environment
         .clone()
         .into_iter()
         .filter(|(name, _)| name.starts_with(PREFIX) && !OTHERS.contains(&name.as_str()))
-        .collect_small();
+        .collect();
     let mut listeners: Vec<&str> = ["MILLRACE_LISTEN", "MILLRACE_LISTENERS"]
         .iter()
         .filter_map(|name| mine.get(*name))
@@ -124,7 +123,7 @@ pub(super) fn key_of_listener(name: &str, listeners: &[String]) -> Option<String
             Some((ending.len(), key(listener, ending)))
         })
         .collect();
-    named.sort_small();
+    named.sort();
     let splits = rest.rmatch_indices('_').map(|(at, _)| (&rest[..at], &rest[at + 1..]));
     let endings =
         splits.filter(|(_, ending)| ["ssl_", "sasl_", "connections_"].iter().any(|kind| ending.starts_with(kind)));

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use millrace_client::properties;
-use millrace_types::{CollectSmall, SortSmall};
 use toml::de::{DeTable, DeValue};
 
 use super::layers::{Origin, Values};
@@ -48,7 +47,7 @@ fn is_properties(path: &Path, text: &str) -> bool {
 
 fn read_properties(name: &str, text: &str, values: &mut Values) {
     let properties = properties::parse(text);
-    let last: BTreeMap<String, usize> = properties.iter().flatten().map(|it| (it.key.clone(), it.line)).collect_small();
+    let last: BTreeMap<String, usize> = properties.iter().flatten().map(|it| (it.key.clone(), it.line)).collect();
     for property in properties {
         let property = match property {
             Ok(property) => property,
@@ -96,7 +95,7 @@ fn read_toml(name: &str, text: &str, values: &mut Values) {
     let mut found = Vec::new();
     flatten("", table.get_ref(), &mut found);
     // Sort by position, so that errors are reported in file order.
-    found.sort_small_by_key(|(_, start, _)| *start);
+    found.sort_by_key(|(_, start, _)| *start);
     for (key, start, value) in found {
         let place = file.place(&(start..start));
         // The subject of a certificate contains commas, so semicolons separate the super users.

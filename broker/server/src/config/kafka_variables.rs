@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::config::{TOPIC_KEYS, broker_keys, startup_key, why_no_effect};
-use millrace_types::{CollectSmall, SortSmall};
 
 use super::environment::{KAFKA_VARIABLES, is_of_service, key_of_listener, listener_names, variable};
 use super::layers::{Origin, Values, similar};
@@ -70,7 +69,7 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
 
 /// Returns the names of Kafka's variables that have set a key.
 pub(super) fn in_force(values: &Values) -> BTreeSet<String> {
-    values.known.values().filter_map(|setting| name_in(&setting.place)).map(str::to_owned).collect_small()
+    values.known.values().filter_map(|setting| name_in(&setting.place)).map(str::to_owned).collect()
 }
 
 /// Returns the name of the variable, if `place` is that of one of Kafka's.
@@ -85,7 +84,7 @@ fn is_kafkas(name: &str) -> bool {
 /// Returns the name and the value of the variable for each key, and warns of the variables that set no key.
 fn by_key<'a>(environment: &'a BTreeMap<String, String>, values: &mut Values) -> BTreeMap<String, (&'a str, &'a str)> {
     let mut all: Vec<_> = environment.iter().filter(|(name, value)| is_kafkas(name) && !value.is_empty()).collect();
-    all.sort_small_by_key(|(name, _)| name.starts_with("KAFKA_CFG_"));
+    all.sort_by_key(|(name, _)| name.starts_with("KAFKA_CFG_"));
     let listeners = ["KAFKA_LISTENERS", "KAFKA_CFG_LISTENERS", "KAFKA_ADVERTISED_LISTENERS"];
     let listeners: Vec<String> =
         listeners.iter().filter_map(|name| environment.get(*name)).flat_map(|value| listener_names(value)).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_metadata::Endpoint;
 use millrace_metadata::config::{BrokerConfig, list};
-use millrace_types::{CollectSmall, SecurityProtocol};
+use millrace_types::SecurityProtocol;
 
 use crate::error::StartError;
 use crate::net::address::{ListenerAddress, is_loopback};
@@ -30,7 +30,7 @@ pub(super) fn security(
 ) -> Result<BTreeMap<String, ListenerSecurity>, StartError> {
     const KEY: &str = "listener.security.protocol.map";
     let mut protocols: BTreeMap<String, SecurityProtocol> =
-        SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect_small();
+        SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect();
     for entry in broker.list(KEY) {
         let refused = |reason: String| StartError::Contradiction(format!("`{KEY}` holds `{entry}`: {reason}"));
         let (name, protocol) = entry.split_once(':').ok_or_else(|| refused("write NAME:PROTOCOL".to_owned()))?;

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use millrace_metadata::BrokerRole;
-use millrace_types::{BrokerId, CollectSmall};
+use millrace_types::BrokerId;
 
 use crate::net::address::{AddressError, ListenerAddress};
 
@@ -111,7 +111,7 @@ impl Members {
             host: member.peer.host().to_owned(),
             port: member.peer.port(),
         };
-        millrace_metadata::log::Members::new(self.brokers.iter().map(|(id, one)| (*id, member(one))).collect_small())
+        millrace_metadata::log::Members::new(self.brokers.iter().map(|(id, one)| (*id, member(one))).collect())
     }
 
     /// The address of a broker.

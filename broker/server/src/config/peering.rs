@@ -4,7 +4,6 @@
 use millrace_cluster::join::MAX_SEEDS;
 use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::config::{BrokerConfig, list};
-use millrace_types::SortSmall;
 
 use super::layers::Values;
 use super::members::{Member, MemberRole, Members, PeerAddress};
@@ -112,7 +111,7 @@ fn seeds(text: &str) -> Result<Vec<millrace_metadata::PeerAddress>, StartError> 
         }
         seeds.push(seed.of_log());
     }
-    seeds.sort_small();
+    seeds.sort();
     seeds.dedup();
     if seeds.len() > MAX_SEEDS {
         let text = format!("`{KEY}` holds {} addresses, and at most {MAX_SEEDS} are allowed", seeds.len());

@@ -1,7 +1,6 @@
 //! A configuration with its errors, the settings without effect, and the source of each value.
 
 use millrace_metadata::config::{Key, broker_keys, listener_key};
-use millrace_types::{CollectSmall, SortSmall};
 
 use super::layers::{Origin, Values};
 use super::{Config, Flags, access, admin, environment, file, kafka, kafka_addresses, kafka_variables};
@@ -50,7 +49,7 @@ impl Report {
         if let Some(path) = &flags.config {
             file::read(path, &mut values);
         }
-        let environment = environment.collect_small();
+        let environment = environment.collect();
         environment::read(&environment, flags, &mut values);
         for (flag, key, value) in &flags.values {
             values.set(key, value, format!("flag {flag}"), Origin::Flag);
@@ -86,6 +85,6 @@ fn in_force(config: &Config, values: &Values) -> Vec<InForce> {
         Some(InForce { key: name.to_owned(), value, place: values.place(name).map(str::to_owned) })
     };
     let mut rows: Vec<InForce> = broker_keys().map(row).chain(config.broker.iter().filter_map(of_listener)).collect();
-    rows.sort_small_by(|one, other| one.key.cmp(&other.key));
+    rows.sort_by(|one, other| one.key.cmp(&other.key));
     rows
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use millrace_metadata::config::list;
-use millrace_types::{CollectSmall, Principal, SecurityProtocol, SortSmall};
+use millrace_types::{Principal, SecurityProtocol};
 
 use super::access::read_users;
 use super::layers::{Origin, Values};
@@ -68,7 +68,7 @@ fn check(folder: &Path) -> Result<Vec<String>, String> {
 /// Returns the names in an `initial.users.file`, each once.
 pub fn user_names(path: &Path) -> Result<Vec<String>, String> {
     let mut names: Vec<String> = read_users(path)?.users.into_iter().map(|user| user.name).collect();
-    names.sort_small();
+    names.sort();
     names.dedup();
     Ok(names)
 }
@@ -112,7 +112,7 @@ fn check_only_advertised(values: &mut Values, address: &str) {
     const ADVERTISED: &str = "advertised.listeners";
     let listeners = value(values, "listeners");
     let addresses = list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok());
-    let names: BTreeSet<String> = addresses.map(|address| address.name).collect_small();
+    let names: BTreeSet<String> = addresses.map(|address| address.name).collect();
     if names.len() > 1 && !list(address).is_empty() && !address.contains("://") {
         let (place, names) = (values.place(ADVERTISED).unwrap_or_default().to_owned(), Vec::from_iter(names));
         let reason = format!("`{ADVERTISED}`: write NAME://{address}, where NAME is {}", names.join(" or "));

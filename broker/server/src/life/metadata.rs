@@ -13,7 +13,7 @@ use millrace_node::metadata_core::{MetadataCore, MetadataOptions};
 use millrace_storage::joining::CoFounder;
 use millrace_storage::wal::Wal;
 use millrace_storage::{Disk, Identity, Journal, JournalOptions, METADATA_DIR};
-use millrace_types::{BrokerId, CollectSmall, SortSmall};
+use millrace_types::BrokerId;
 
 use super::entering::Entered;
 use crate::config::{self, Config, own_id};
@@ -89,7 +89,7 @@ fn founders(config: &Config, identity: &Identity) -> Members {
     };
     match &identity.joined {
         Some(joined) if joined.founders.is_empty() => Members::joined(),
-        Some(joined) => Members::named_by(joined.broker_id, joined.founders.iter().map(founder).collect_small()),
+        Some(joined) => Members::named_by(joined.broker_id, joined.founders.iter().map(founder).collect()),
         None => config.members.as_ref().map_or_else(|| Members::alone(own_id(&config.broker)), config::Members::of_log),
     }
 }
@@ -119,7 +119,7 @@ fn check_reach(config: &Config, entered: &Entered, core: &MetadataCore) -> Resul
 /// needed from then on (membership J13).
 fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
     let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
-    deciders.sort_small();
+    deciders.sort();
     (!image.membership().is_finalized() && deciders.iter().any(|id| *id != me)).then_some(deciders)
 }
 

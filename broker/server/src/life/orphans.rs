@@ -18,7 +18,7 @@ use millrace_storage::{
     Disk, DiskError, PartitionRemoval, StorageHandle, StorageJob, TOPICS_DIR, parse_partition_dir,
     remove_partition_dir, sync_removals,
 };
-use millrace_types::{CollectSmall, TopicPartition};
+use millrace_types::TopicPartition;
 
 /// Finds the partitions on the disk that do not match `image`, the replayed metadata.
 ///
@@ -36,7 +36,7 @@ pub(crate) fn find(disk: &dyn Disk, image: &Image, wal: &Wal, me: ReplicaKey) ->
             None => tracing::warn!(name = entry.name, "ignoring an entry that is not a partition directory"),
         }
     }
-    let remembered = wal.partitions().map(|(partition, state)| (partition, HardState::from(state))).collect_small();
+    let remembered = wal.partitions().map(|(partition, state)| (partition, HardState::from(state))).collect();
     Ok(Orphans::find(image, &remembered, &found, me))
 }
 

@@ -12,7 +12,7 @@ use millrace_node::Settings;
 use millrace_node::host::HostedSessions;
 use millrace_storage::DataDir;
 use millrace_storage::wal::{ProcessStart, Wal};
-use millrace_types::{BrokerId, CollectSmall, DirectoryId};
+use millrace_types::{BrokerId, DirectoryId};
 
 use super::member;
 use super::peer_port::PeerPort;
@@ -63,9 +63,9 @@ impl Identity {
         Self {
             cluster_id: data_dir.identity().cluster_id.clone(),
             directory: data_dir.identity().directory_id,
-            starts: boots.map(start).collect_small(),
-            seen: seen.collect_small(),
-            reported: reported.collect_small(),
+            starts: boots.map(start).collect(),
+            seen: seen.collect(),
+            reported: reported.collect(),
         }
     }
 }

@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use std::path::{self, Path};
 use std::sync::Arc;
 
-use millrace_types::CollectSmall;
-
 use super::peer_port;
 use crate::config::{ADMIN_LISTENER, Config, PeerListener};
 use crate::error::StartError;
@@ -37,7 +35,7 @@ fn addresses(config: &Config) -> Result<(), StartError> {
         PeerListener::At(address) => Some(address.listener()),
         PeerListener::Off | PeerListener::Default => None,
     };
-    let resolved = |address: &ListenerAddress| address.resolve().into_iter().flatten().collect_small::<BTreeSet<_>>();
+    let resolved = |address: &ListenerAddress| address.resolve().into_iter().flatten().collect::<BTreeSet<_>>();
     let all = config
         .listeners
         .iter()

@@ -1,7 +1,6 @@
 //! The log levels while the process runs, which clients can read and change (KIP-412).
 
 use millrace_node::loggers::{Level, Levels, Loggers, ROOT};
-use millrace_types::CollectSmall;
 use tracing_subscriber::EnvFilter;
 
 use super::filter::filter;
@@ -53,7 +52,7 @@ impl Filter {
 
 /// Parses `text`, the value of `log.level`, into a level per logger. Loggers that it does not mention get `None`.
 fn levels(text: &str) -> Levels {
-    let mut levels: Levels = WRITERS.iter().map(|name| ((*name).to_owned(), None)).collect_small();
+    let mut levels: Levels = WRITERS.iter().map(|name| ((*name).to_owned(), None)).collect();
     levels.insert(ROOT.to_owned(), None);
     let level = |text: &str| LOGGER_LEVELS.into_iter().find(|level| level.name().eq_ignore_ascii_case(text));
     for directive in text.split(',').map(str::trim).filter(|directive| !directive.contains('[')) {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::SortSmall;
 use parking_lot::Mutex;
 
 /// The client id, the principal and the IP address of a client.
@@ -26,7 +25,7 @@ impl Roster {
     /// Returns the `most` clients with the most connections.
     pub fn busiest(&self, most: usize) -> Vec<(ClientName, usize)> {
         let mut all: Vec<_> = self.0.lock().iter().map(|(name, count)| (name.clone(), *count)).collect();
-        all.sort_small_by_key(|(_, count)| std::cmp::Reverse(*count));
+        all.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
         all.truncate(most);
         all
     }

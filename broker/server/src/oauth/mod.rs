@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use millrace_metadata::config::BrokerConfig;
 use millrace_node::login::{Claims, LoginSettings, TokenError, TokenVerifier};
-use millrace_types::{CollectSmall, SaslMechanism};
+use millrace_types::SaslMechanism;
 
 use crate::config::{ADMIN_LISTENER, Config};
 use crate::error::StartError;
@@ -67,7 +67,7 @@ fn listeners_with_tokens(config: &Config) -> BTreeMap<&str, BrokerConfig> {
         .filter(|(_, protocol)| protocol.has_sasl())
         .map(|(name, _)| (name, config.broker.of_listener(name)))
         .filter(|(_, own)| LoginSettings::new(own).mechanisms.contains(&SaslMechanism::OAuthBearer))
-        .collect_small()
+        .collect()
 }
 
 fn unusable(listener: &str, error: &JwksError) -> StartError {

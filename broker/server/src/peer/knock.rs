@@ -15,7 +15,6 @@ use millrace_cluster::join::wire::{Exchange, KnockError, MAX_KNOCK_FRAME, Nonce,
 use millrace_cluster::join::{Answer, Answers, Knock};
 use millrace_cluster::keys::KeyRing;
 use millrace_metadata::PeerAddress;
-use millrace_types::SortSmall;
 use thiserror::Error;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -76,7 +75,7 @@ pub(crate) async fn knock(tls: &PeerTls, to: &PeerAddress, knock: &Knock) -> Ans
     let found = timeout(LOOKUP, lookup_host((to.host.as_str(), to.port))).await;
     let found = found.map_err(|_late| "the name server has not answered in time".to_owned())?;
     let mut addresses: Vec<SocketAddr> = found.map_err(|error| error.to_string())?.collect();
-    addresses.sort_small();
+    addresses.sort();
     let results = join_all(addresses.iter().take(MAX_ADDRESSES).map(|address| call(tls, *address, knock))).await;
     let (mut answers, mut failure) = (Vec::new(), None);
     for result in results {

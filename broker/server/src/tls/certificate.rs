@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use millrace_client::certificates::parse;
-use millrace_types::{CollectSmall, Timestamp};
+use millrace_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 use x509_parser::asn1_rs::{Any, Tag, ToDer};
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Version};
@@ -52,7 +52,7 @@ pub(super) fn client_name(certificate: &CertificateDer<'_>) -> Option<String> {
         GeneralName::RFC822Name(name) => Some((2, "email", name)),
         _ => None,
     });
-    let sorted: BTreeSet<(u8, &str, &str)> = ranked.collect_small();
+    let sorted: BTreeSet<(u8, &str, &str)> = ranked.collect();
     let best = sorted.first().map(|(rank, ..)| *rank);
     let chosen = sorted.iter().filter(|(rank, ..)| Some(*rank) == best);
     Some(chosen.map(|(_, kind, name)| format!("{kind}:{}", escaped(name))).collect::<Vec<_>>().join(","))

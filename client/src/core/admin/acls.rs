@@ -2,7 +2,6 @@
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::SortSmall;
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 use super::read::{check, unexpected};
@@ -66,7 +65,7 @@ pub fn described(response: ResponseKind) -> Result<Vec<Acl>> {
             acls.push(acl(API, codes, [&resource.resource_name, &row.principal, &row.host])?);
         }
     }
-    acls.sort_small();
+    acls.sort();
     Ok(acls)
 }
 

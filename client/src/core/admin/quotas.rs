@@ -3,7 +3,6 @@
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::CollectSmall;
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 
 use super::read::{check, unexpected};
@@ -27,9 +26,9 @@ pub fn described(response: ResponseKind) -> Result<Quotas> {
     let entries = response.entries.unwrap_or_default().into_iter().filter_map(|entry| {
         let entity = entity(entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())))?;
         let values = entry.values.iter().filter_map(|row| Some((row.key.parse::<QuotaKey>().ok()?, row.value)));
-        Some((entity, values.collect_small()))
+        Some((entity, values.collect()))
     });
-    Ok(entries.collect_small())
+    Ok(entries.collect())
 }
 
 /// Builds an entity from the type and name of each part. Returns `None` if a type is unknown.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::ResponseKind;
-use millrace_types::{CollectSmall, ErrorCode, SortSmall};
+use millrace_types::ErrorCode;
 
 use super::request::resource_key;
 use crate::core::assignor::protocol;
@@ -76,14 +76,14 @@ pub(crate) fn metadata(response: ResponseKind) -> Result<(ClusterDescription, Ou
             rack: broker.rack.as_ref().map(|rack| rack.to_string()),
         })
         .collect();
-    brokers.sort_small_by_key(|broker| broker.id);
+    brokers.sort_by_key(|broker| broker.id);
     let cluster = ClusterDescription {
         cluster_id: response.cluster_id.as_ref().map(|id| id.to_string()),
         controller: response.controller_id.0,
         brokers,
     };
     let mut topics: Outcomes<String, TopicDescription> = response.topics.into_iter().map(topic).collect();
-    topics.sort_small_by(|a, b| a.0.cmp(&b.0));
+    topics.sort_by(|a, b| a.0.cmp(&b.0));
     Ok((cluster, topics))
 }
 
@@ -101,7 +101,7 @@ fn topic(topic: m::metadata_response::MetadataResponseTopic) -> (String, Result<
             in_sync: numbers(&partition.isr_nodes),
         })
         .collect();
-    partitions.sort_small_by_key(|partition| partition.partition);
+    partitions.sort_by_key(|partition| partition.partition);
     let described = TopicDescription {
         name: name.clone(),
         id: (!topic.topic_id.is_nil()).then(|| topic.topic_id.to_string()),
@@ -140,7 +140,7 @@ pub(crate) fn altered(requested: &[Resource], response: ResponseKind) -> Result<
         let result = check("IncrementalAlterConfigs", row.error_code, row.error_message.as_deref());
         ((row.resource_type, row.resource_name.to_string()), result)
     };
-    Ok(in_order(requested, response.responses.into_iter().map(row).collect_small(), "IncrementalAlterConfigs"))
+    Ok(in_order(requested, response.responses.into_iter().map(row).collect(), "IncrementalAlterConfigs"))
 }
 
 fn in_order<T>(
@@ -267,6 +267,6 @@ pub(crate) fn partitions(response: ResponseKind) -> Result<Outcomes<TopicPartiti
         }
         _ => return unexpected("offsets"),
     }
-    rows.sort_small_by(|a, b| a.0.cmp(&b.0));
+    rows.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(rows)
 }

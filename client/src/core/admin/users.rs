@@ -7,7 +7,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
 };
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_protocol::scram::salted_password;
-use millrace_types::{ScramMechanism, Secret, SortSmall};
+use millrace_types::{ScramMechanism, Secret};
 
 use super::read::{check, unexpected};
 use crate::error::{ClientError, Result};
@@ -86,10 +86,10 @@ pub fn described(response: ResponseKind) -> Result<Outcomes<String, Vec<ScramCre
             Some(ScramCredential { mechanism, iterations })
         });
         let mut credentials: Vec<ScramCredential> = known.collect();
-        credentials.sort_small_by_key(|credential| credential.mechanism);
+        credentials.sort_by_key(|credential| credential.mechanism);
         let outcome = check(API, row.error_code, row.error_message.as_deref()).map(|()| credentials);
         users.push((row.user.to_string(), outcome));
     }
-    users.sort_small_by(|a, b| a.0.cmp(&b.0));
+    users.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(users)
 }

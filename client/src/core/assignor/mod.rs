@@ -8,8 +8,6 @@ mod sticky;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, SortSmall};
-
 use self::protocol::Subscription;
 use crate::config::Assignor;
 use crate::model::TopicPartition;
@@ -47,13 +45,13 @@ pub type PartitionCounts = BTreeMap<Arc<str>, usize>;
 #[must_use]
 pub fn assign(assignor: Assignor, members: &[Member], counts: &PartitionCounts) -> Assignment {
     let mut ordered: Vec<&Member> = members.iter().collect();
-    ordered.sort_small_by(|a, b| a.rank().cmp(&b.rank()));
+    ordered.sort_by(|a, b| a.rank().cmp(&b.rank()));
     let mut assignment = match assignor {
         Assignor::Range => range::assign(&ordered, counts),
         Assignor::RoundRobin => round_robin::assign(&ordered, counts),
         Assignor::CooperativeSticky => sticky::assign(&ordered, counts),
     };
-    assignment.values_mut().for_each(|partitions| partitions.sort_small());
+    assignment.values_mut().for_each(|partitions| partitions.sort());
     assignment
 }
 
@@ -74,7 +72,7 @@ pub fn by_name(text: &str) -> Option<Assignor> {
 }
 
 fn empty(members: &[&Member]) -> Assignment {
-    members.iter().map(|member| (member.id.clone(), Vec::new())).collect_small()
+    members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
 }
 
 fn partitions_of(topic: &Arc<str>, count: usize) -> impl Iterator<Item = TopicPartition> + use<> {

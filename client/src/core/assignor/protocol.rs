@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use millrace_types::SortSmall;
 
 use crate::error::{ClientError, Result};
 use crate::model::TopicPartition;
@@ -113,7 +112,7 @@ pub fn read_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>> {
 pub(crate) fn read_assignment_and_seen(mut bytes: Bytes) -> Result<(Vec<TopicPartition>, Seen)> {
     get_i16(&mut bytes)?;
     let mut partitions = get_partitions(&mut bytes)?;
-    partitions.sort_small();
+    partitions.sort();
     let user_data = get_i32(&mut bytes).ok().and_then(|length| usize::try_from(length).ok());
     let user_data = take(&mut bytes, user_data.unwrap_or(0));
     Ok((partitions, user_data.map(get_seen).unwrap_or_default()))

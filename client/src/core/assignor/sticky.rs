@@ -12,8 +12,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::{CollectSmall, SortSmall};
-
 use super::{Assignment, Member, PartitionCounts, partitions_of};
 use crate::model::TopicPartition;
 
@@ -25,7 +23,7 @@ struct Plan<'a> {
 }
 
 pub(super) fn assign(members: &[&Member], counts: &PartitionCounts) -> Assignment {
-    let wanted = members.iter().map(|m| m.subscription.topics.iter().map(|topic| &**topic).collect_small()).collect();
+    let wanted = members.iter().map(|m| m.subscription.topics.iter().map(|topic| &**topic).collect()).collect();
     let mut plan = Plan { members, holdings: vec![BTreeSet::new(); members.len()], wanted };
     let claims = plan.keep_owned(counts);
     plan.give_out_free(counts);
@@ -80,7 +78,7 @@ impl Plan<'_> {
 
     /// Step 2: assigns each free partition to the subscribed member with the fewest partitions.
     fn give_out_free(&mut self, counts: &PartitionCounts) {
-        let held: BTreeSet<TopicPartition> = self.holdings.iter().flatten().cloned().collect_small();
+        let held: BTreeSet<TopicPartition> = self.holdings.iter().flatten().cloned().collect();
         let all = counts.iter().flat_map(|(topic, count)| partitions_of(topic, *count));
         let mut free: Vec<(usize, TopicPartition)> = all
             .filter(|partition| !held.contains(partition))
@@ -88,7 +86,7 @@ impl Plan<'_> {
             .collect();
         // Assign the partitions with the fewest subscribers first. Partitions with more possible owners come later, and
         // can even out the members' counts.
-        free.sort_small();
+        free.sort();
         for (_, partition) in free {
             let wanting = (0..self.members.len()).filter(|at| self.wants(*at, &partition));
             if let Some(at) = wanting.min_by_key(|at| self.count(*at))
@@ -133,6 +131,6 @@ impl Plan<'_> {
             let free = |partition: &TopicPartition| owners.get(partition).is_none_or(|owner| *owner == at);
             (member.id.clone(), holding.into_iter().filter(free).collect())
         });
-        rows.collect_small()
+        rows.collect()
     }
 }

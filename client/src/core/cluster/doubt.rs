@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{CollectSmall, Instant};
+use millrace_types::Instant;
 
 use super::link::LinkKey;
 use super::{Cluster, ConnectionId, CoordinatorKey, Lane, Own, RequestId, Target, coordinators};
@@ -113,7 +113,7 @@ impl Cluster {
         if self.metadata.asking.is_none() {
             self.metadata.invalidate_now(now);
         }
-        let brokers: BTreeSet<i32> = silent.iter().filter_map(|(_, key)| key.broker()).collect_small();
+        let brokers: BTreeSet<i32> = silent.iter().filter_map(|(_, key)| key.broker()).collect();
         for broker in brokers {
             for group in self.coordinators.of_broker(broker) {
                 self.probe(now, group);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiKey, ProduceResponse, RequestKind, ResponseKind};
 use kafka_protocol::protocol::StrBytes;
-use millrace_types::{CollectSmall, Instant, Random, TransactionFlow};
+use millrace_types::{Instant, Random, TransactionFlow};
 
 use super::coordinators::{self, Coordinators};
 use super::doubt::Doubt;
@@ -429,7 +429,7 @@ impl Cluster {
                 if let doublings @ 1.. = self.metadata.doublings() {
                     self.metadata.rest(now, self.random.backoff(first, longest, doublings));
                 }
-                let nodes: BTreeSet<i32> = self.metadata.nodes.keys().copied().collect_small();
+                let nodes: BTreeSet<i32> = self.metadata.nodes.keys().copied().collect();
                 self.links.retain(|key, link| {
                     key.broker().is_none_or(|id| nodes.contains(&id))
                         || link.connection.is_some()

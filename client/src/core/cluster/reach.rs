@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{Instant, SortSmall};
+use millrace_types::Instant;
 
 use super::link::LinkKey;
 use super::{Cluster, ConnectionId};
@@ -102,7 +102,7 @@ impl Cluster {
         let silent: Vec<(ConnectionId, LinkKey)> = silent.map(|(id, (key, _))| (*id, *key)).collect();
         let ended = self.links.iter().filter(|(_, link)| link.mute).map(|(key, _)| *key);
         let mut keys: Vec<LinkKey> = silent.iter().map(|(_, key)| *key).chain(ended).collect();
-        keys.sort_small();
+        keys.sort();
         keys.dedup();
         for (id, key) in silent.into_iter().filter(|_| hang_up) {
             let Some((_, connection)) = self.connections.get(&id) else { continue };
@@ -113,7 +113,7 @@ impl Cluster {
             }
         }
         let mut addresses: Vec<(Arc<str>, u16)> = keys.into_iter().filter_map(|key| self.address(key)).collect();
-        addresses.sort_small();
+        addresses.sort();
         addresses.dedup();
         addresses
     }

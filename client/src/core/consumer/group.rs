@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kafka_protocol::messages::ResponseKind;
-use millrace_types::{CollectSmall, ErrorCode, Instant, Now};
+use millrace_types::{ErrorCode, Instant, Now};
 
 use super::ConsumerCore;
 use super::commits::refusal;
@@ -361,7 +361,7 @@ impl ConsumerCore {
 
     /// Applies a new assignment. First revokes any owned partitions that are not in `assigned`.
     pub(super) fn apply(&mut self, now: Instant, assigned: Vec<TopicPartition>) {
-        let kept: BTreeSet<&TopicPartition> = assigned.iter().collect_small();
+        let kept: BTreeSet<&TopicPartition> = assigned.iter().collect();
         let revoked: Vec<TopicPartition> =
             self.readers.keys().filter(|partition| !kept.contains(partition)).cloned().collect();
         if revoked.is_empty() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{CollectSmall, ErrorCode, Instant};
+use millrace_types::{ErrorCode, Instant};
 
 use super::group::Phase;
 use super::{ConsumerCore, Selection};
@@ -81,8 +81,7 @@ impl ConsumerCore {
     /// Assigns the partitions as the group's leader, as soon as the metadata contains the topics of all members.
     pub(super) fn plan(&mut self, now: Instant) {
         let Some(Phase::Planning(members, assignor)) = self.group.as_ref().map(|group| &group.phase) else { return };
-        let topics: BTreeSet<Arc<str>> =
-            members.iter().flat_map(|member| member.subscription.topics.clone()).collect_small();
+        let topics: BTreeSet<Arc<str>> = members.iter().flat_map(|member| member.subscription.topics.clone()).collect();
         for topic in &topics {
             self.cluster.metadata.want(now, topic);
         }
@@ -104,7 +103,7 @@ impl ConsumerCore {
             let count = self.cluster.metadata.topic(name).map(|topic| topic.partitions.len())?;
             Some((Arc::clone(name), count))
         };
-        topics.iter().filter_map(count).collect_small()
+        topics.iter().filter_map(count).collect()
     }
 
     /// Checks new metadata and reports subscribed topics that are invalid or unauthorized. The group's leader also

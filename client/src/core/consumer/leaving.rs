@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages as m;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{CollectSmall, Instant, Now};
+use millrace_types::{Instant, Now};
 
 use super::group::Phase;
 use super::{ConsumerCore, ConsumerEvent, Rebalance, Selection};
@@ -43,7 +43,7 @@ impl ConsumerCore {
         let group = self.group.as_ref().filter(|_| matches!(self.selection, Selection::Topics(_)))?;
         let mut partitions = self.assignment();
         if let Phase::Assigning(added) = &group.phase {
-            let added: BTreeSet<_> = added.iter().collect_small();
+            let added: BTreeSet<_> = added.iter().collect();
             partitions.retain(|partition| !added.contains(partition));
         }
         let change = if self.is_losing() { Rebalance::Lost } else { Rebalance::Revoked };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{CollectSmall, Instant, Now, Offset, SortSmall};
+use millrace_types::{Instant, Now, Offset};
 
 use super::commits::Commits;
 use super::group::Group;
@@ -123,7 +123,7 @@ impl ConsumerCore {
             return Err(ClientError::State { reason: "unsubscribe before partitions are assigned" });
         }
         self.selection = Selection::Partitions;
-        let kept: BTreeSet<&TopicPartition> = partitions.iter().collect_small();
+        let kept: BTreeSet<&TopicPartition> = partitions.iter().collect();
         self.readers.retain(|entry| kept.contains(&entry.partition));
         self.readers.add(partitions.to_vec());
         self.changed = true;
@@ -149,7 +149,7 @@ impl ConsumerCore {
             return Err(ClientError::State { reason: "give up the assigned partitions before subscribing" });
         }
         let mut topics: Vec<Arc<str>> = topics.iter().map(|topic| Arc::from(*topic)).collect();
-        topics.sort_small();
+        topics.sort();
         topics.dedup();
         self.cancel_leaving();
         if let Some(group) = &mut self.group {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::messages::{RequestKind, ResponseKind};
-use millrace_types::{CollectSmall, ErrorCode, Instant, Now, Offset};
+use millrace_types::{ErrorCode, Instant, Now, Offset};
 
 use super::commits::Reason;
 use super::reader::{Reader, Stage};
@@ -37,7 +37,7 @@ impl ConsumerCore {
     /// The offset of the next record of each partition that is being read.
     pub(crate) fn next_offsets(&self) -> BTreeMap<TopicPartition, Offset> {
         let reading = self.readers.iter().filter(|(_, reader)| reader.stage == Stage::Reading);
-        reading.map(|(partition, reader)| (partition.clone(), reader.position)).collect_small()
+        reading.map(|(partition, reader)| (partition.clone(), reader.position)).collect()
     }
 
     fn offsets_by(&self, position: fn(&Reader) -> Option<Position>) -> BTreeMap<TopicPartition, OffsetAndMetadata> {

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use millrace_types::{Instant, SortSmall};
+use millrace_types::Instant;
 
 use super::reader::{Reader, Stage};
 use crate::config::ConsumerConfig;
@@ -147,7 +147,7 @@ impl Readers {
             self.entries.push(entry);
         }
         if !partitions.is_empty() {
-            self.entries.sort_small_by(|one, other| one.partition.cmp(&other.partition));
+            self.entries.sort_by(|one, other| one.partition.cmp(&other.partition));
             self.renumber();
         }
         partitions

@@ -8,7 +8,7 @@ use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProdu
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, RequestKind, ResponseKind, TopicName};
 use millrace_protocol::conditional::TAG;
-use millrace_types::{CollectSmall, ErrorCode, Instant};
+use millrace_types::{ErrorCode, Instant};
 use uuid::Uuid;
 
 use super::accumulator::Place;
@@ -194,7 +194,7 @@ impl ProducerCore {
         }
         let firsts = places.chunk_by(|one, next| one.0 == next.0).filter_map(<[Place]>::first);
         let ids = firsts.map(|place| (self.accumulator.topic_id(*place), self.accumulator.topic(*place)));
-        let names: BTreeMap<Uuid, Arc<str>> = ids.collect_small();
+        let names: BTreeMap<Uuid, Arc<str>> = ids.collect();
         for topic in response.responses.iter_mut().filter(|topic| topic.name.is_empty()) {
             topic.name = names.get(&topic.topic_id).map_or_else(TopicName::default, |name| TopicName(text(name)));
         }
@@ -330,8 +330,7 @@ impl ProducerCore {
 
     /// Returns the reason why batches could not be sent, if known.
     pub(super) fn cluster_error(&self) -> Option<ClientError> {
-        let topics: BTreeSet<ErrorCode> =
-            self.cluster.metadata.topics.values().map(|topic| topic.error).collect_small();
+        let topics: BTreeSet<ErrorCode> = self.cluster.metadata.topics.values().map(|topic| topic.error).collect();
         let code = topics.into_iter().find(|code| *code != ErrorCode::None);
         code.map(|code| ClientError::broker("Metadata", code)).or_else(|| self.cluster.trouble())
     }

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
-use millrace_types::{ErrorCode, Instant, SortSmall};
+use millrace_types::{ErrorCode, Instant};
 
 use super::accumulator::Place;
 use super::queue::Batch;
@@ -84,7 +84,7 @@ impl ProducerCore {
                 return;
             }
             let mut parts = self.splits.remove(&batch.id).map(|split| split.parts).unwrap_or_default();
-            parts.sort_small_by_key(|part| part.first);
+            parts.sort_by_key(|part| part.first);
             result = join(&parts);
             self.finished_splits.insert(batch.id, parts);
         }
@@ -137,7 +137,7 @@ fn split_ranges(sizes: &[usize], named: &[usize]) -> Vec<Range<usize>> {
         bounds = vec![before.take_while(|sum| *sum <= half).count().clamp(1, sizes.len().saturating_sub(1).max(1))];
     }
     bounds.extend([0, sizes.len()]);
-    bounds.sort_small();
+    bounds.sort();
     bounds.dedup();
     bounds.windows(2).filter_map(|pair| Some(*pair.first()?..*pair.get(1)?)).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, Instant, Now, SortSmall};
+use millrace_types::{Instant, Now};
 
 use super::member::Member;
 use super::outcomes::Outcomes;
@@ -132,7 +132,7 @@ impl ShareCore {
         if self.is_leaving || self.is_stopping {
             return Err(ClientError::State { reason: "the consumer is still leaving its group" });
         }
-        self.member.subscribe(now.instant, topics.iter().map(|topic| Arc::from(*topic)).collect_small());
+        self.member.subscribe(now.instant, topics.iter().map(|topic| Arc::from(*topic)).collect());
         self.cluster.metadata.want_only(now.instant, self.member.topics.iter().cloned());
         Ok(())
     }
@@ -147,7 +147,7 @@ impl ShareCore {
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
         let mut partitions: Vec<_> = self.assigned().filter_map(|(_, partition)| partition).collect();
-        partitions.sort_small();
+        partitions.sort();
         partitions
     }
 

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::{Broker, Image, PeerAddress};
 use millrace_raft::ReplicaInstance;
-use millrace_types::{BrokerId, CollectSmall, DirectoryId, Incarnation};
+use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
@@ -54,7 +54,7 @@ impl Contacts {
     /// The brokers that have a contact.
     #[must_use]
     pub fn brokers(&self) -> BTreeSet<BrokerId> {
-        self.known.read().keys().copied().collect_small()
+        self.known.read().keys().copied().collect()
     }
 
     /// Adds a contact that a broker has reported about itself. It can replace the contact of another process with that
@@ -144,5 +144,5 @@ fn contacts(image: &Image) -> BTreeMap<BrokerId, Contact> {
         incarnation: 0,
         address: admission.peer.clone(),
     });
-    registered.chain(admitted).map(|contact| (contact.broker, contact)).collect_small()
+    registered.chain(admitted).map(|contact| (contact.broker, contact)).collect()
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use millrace_metadata::PeerAddress;
 use millrace_metadata::membership::Founder;
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, DirectoryId};
+use millrace_types::{BrokerId, DirectoryId};
 
 use super::message::{Answer, Answers, BlankAnswer, BoundAnswer, Knock, Purpose, Verdict};
 use super::seeds::{FoundingSet, Seeds};
@@ -145,7 +145,7 @@ impl Blank {
     /// Returns the answer of a member, if the seeds lead to a cluster.
     fn cluster(&self) -> Result<Option<&BoundAnswer>, Wait> {
         let clusters: BTreeMap<&str, &PeerAddress> =
-            self.members().map(|(name, member)| (member.cluster_id.as_str(), name)).collect_small();
+            self.members().map(|(name, member)| (member.cluster_id.as_str(), name)).collect();
         if clusters.len() > 1 {
             return Err(Wait::Clusters(clusters.into_iter().map(|(id, name)| (name.clone(), id.to_owned())).collect()));
         }

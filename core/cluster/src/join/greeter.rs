@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_metadata::PeerAddress;
-use millrace_types::{BrokerId, CollectSmall, Instant};
+use millrace_types::{BrokerId, Instant};
 
 use super::member::Member;
 use super::message::{Answer, Answers, BoundAnswer, Knock, Verdict};
@@ -89,7 +89,7 @@ impl Greeter {
         let others = directory.contacts().all().into_iter().filter(|other| other.broker != self.me.contact.broker);
         let (reachable, missing): (Vec<Contact>, Vec<Contact>) =
             others.partition(|other| directory.is_reachable(other.broker));
-        let brokers: BTreeSet<BrokerId> = missing.iter().map(|other| other.broker).collect_small();
+        let brokers: BTreeSet<BrokerId> = missing.iter().map(|other| other.broker).collect();
         if !brokers.is_subset(&self.missing) {
             (self.pause, self.next_round) = (FIRST_PAUSE, now);
         }
@@ -104,7 +104,7 @@ impl Greeter {
         // limit the number of knocks.
         let third = reachable.get(self.rounds % reachable.len().max(1));
         let addresses = missing.iter().chain(third).map(|other| &other.address).chain(&self.seeds);
-        let addresses: BTreeSet<&PeerAddress> = addresses.collect_small();
+        let addresses: BTreeSet<&PeerAddress> = addresses.collect();
         self.refusing.retain(|address, _| addresses.contains(address));
         addresses.into_iter().filter(|address| self.knocking.insert((*address).clone())).cloned().collect()
     }

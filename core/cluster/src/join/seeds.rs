@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::PeerAddress;
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, DirectoryId, SortSmall};
+use millrace_types::DirectoryId;
 
 use super::message::{Answer, Answers, BlankAnswer, BoundAnswer, MAX_SEEDS, Seed};
 use super::wait::Wait;
@@ -22,7 +22,7 @@ pub(super) struct Seeds {
 
 impl Seeds {
     pub(super) fn new(own: &[PeerAddress]) -> Self {
-        Self { own: own.iter().take(MAX_SEEDS).cloned().collect_small(), answers: BTreeMap::new() }
+        Self { own: own.iter().take(MAX_SEEDS).cloned().collect(), answers: BTreeMap::new() }
     }
 
     /// Lists this broker's `--join` addresses, then the `--join` addresses of the brokers that answered there, and so
@@ -46,11 +46,11 @@ impl Seeds {
     pub(super) fn note(&mut self, name: PeerAddress, mut answers: Answers) {
         if let Ok(answers) = &mut answers {
             // A name may resolve to several addresses of one broker.
-            answers.sort_small_by_key(Answer::directory);
+            answers.sort_by_key(Answer::directory);
             answers.dedup_by_key(|answer| answer.directory());
         }
         self.answers.insert(name, answers);
-        let names: BTreeSet<PeerAddress> = self.names().into_iter().cloned().collect_small();
+        let names: BTreeSet<PeerAddress> = self.names().into_iter().cloned().collect();
         self.answers.retain(|name, _| names.contains(name));
     }
 
@@ -122,7 +122,7 @@ impl Seeds {
             return Err(Wait::Silent(silent));
         }
         let answers = names.iter().flat_map(|name| self.blank_at(name));
-        let set: FoundingSet<'a> = answers.chain([me]).map(|blank| (blank.directory, blank)).collect_small();
+        let set: FoundingSet<'a> = answers.chain([me]).map(|blank| (blank.directory, blank)).collect();
         if is_alone(&set) {
             return Err(Wait::OnlyItself);
         }

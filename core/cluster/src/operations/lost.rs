@@ -8,7 +8,7 @@ use millrace_metadata::membership::{MembershipCommand, OperationKind};
 use millrace_metadata::moves::Absent;
 use millrace_metadata::{Command, CommandResult, TopicIds, plan};
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, Instant};
+use millrace_types::{BrokerId, Instant};
 
 use super::codec::Message;
 use super::event::OperationsEffect;
@@ -63,7 +63,7 @@ impl Lost {
     }
 
     fn absent_for(&self, now: Instant, time: Duration) -> BTreeSet<BrokerId> {
-        self.absent.iter().filter(|(_, absence)| absence.since.after(time) <= now).map(|(id, _)| *id).collect_small()
+        self.absent.iter().filter(|(_, absence)| absence.since.after(time) <= now).map(|(id, _)| *id).collect()
     }
 
     /// The brokers that have been unreachable for so long that plans must not move replicas to them.
@@ -78,7 +78,7 @@ impl Lost {
     pub(super) fn note_report(&mut self, scene: Scene<'_>, from: BrokerId, brokers: &[(BrokerId, Duration)]) {
         let Some(timeout) = scene.settings.lost_timeout.filter(|_| scene.image.broker(from).is_some()) else { return };
         let missed = brokers.iter().filter(|(id, time)| *time >= timeout && self.absent.contains_key(id));
-        self.reports.insert(from, (scene.now, missed.map(|(id, _)| *id).collect_small()));
+        self.reports.insert(from, (scene.now, missed.map(|(id, _)| *id).collect()));
     }
 
     /// Once a broker has been unreachable for `lost_timeout`, reports that to the other brokers. If they cannot reach
@@ -110,7 +110,7 @@ impl Lost {
         if !is_majority(agreeing.len() + 1, scene.image.brokers().len()) || agreeing.iter().any(|id| *id < scene.me) {
             return;
         }
-        let gone: BTreeSet<BrokerId> = self.absent.keys().copied().collect_small();
+        let gone: BTreeSet<BrokerId> = self.absent.keys().copied().collect();
         let Some(absence) = self.absent.get_mut(&broker) else { return };
         let kind = OperationKind::Heal { broker, start: absence.start.unwrap_or(0) };
         let command = MembershipCommand::Begin { kind, bytes_per_second: None };

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use millrace_metadata::moves::{Load, PlannedMove, Space};
 use millrace_metadata::{Assignment, Topic};
-use millrace_types::{BrokerId, CollectSmall, Instant, TopicPartition};
+use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::codec::{MAX_ENTRIES, Message, Size};
 use super::event::OperationsEffect;
@@ -162,7 +162,7 @@ impl Survey {
             self.replicas.retain(|replica, _| hosts.contains(replica));
             self.promised.retain(|(until, ..)| *until > scene.now);
             // Each answer has the disk space of its broker, so also ask the brokers without a moving partition.
-            let busy: BTreeSet<BrokerId> = hosts.iter().map(|(_, id)| *id).chain([scene.me]).collect_small();
+            let busy: BTreeSet<BrokerId> = hosts.iter().map(|(_, id)| *id).chain([scene.me]).collect();
             let message = Message::Ask { token: MOVING, partitions: Vec::new() }.encode();
             let idle = scene.reachable().filter(|id| !busy.contains(id));
             out.extend(idle.map(|to| OperationsEffect::Send { to, message: message.clone() }));
@@ -179,7 +179,7 @@ impl Survey {
             }
             return;
         }
-        (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect_small(), scene.now.after(PAGE_TIMEOUT));
+        (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect(), scene.now.after(PAGE_TIMEOUT));
         self.token += 1;
         self.ask(scene, self.token, page, out);
     }

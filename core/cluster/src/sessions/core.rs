@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_raft::{FetchResponse, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::Core;
-use millrace_types::{BrokerId, CollectSmall, Instant, Now, Random};
+use millrace_types::{BrokerId, Instant, Now, Random};
 
 use super::beats::{self, Beats};
 use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
@@ -54,7 +54,7 @@ impl Sessions {
             peers: BTreeMap::new(),
             former: BTreeMap::new(),
             local: local.clone(),
-            listed: brokers.into_iter().collect_small(),
+            listed: brokers.into_iter().collect(),
             seen: seen.to_vec(),
             settings: settings.clone(),
             seed,

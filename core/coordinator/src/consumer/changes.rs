@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::CollectSmall;
 
 use super::{ConsumerGroup, FIRST_EPOCH};
 use crate::record::{
@@ -190,7 +189,7 @@ impl ConsumerGroup {
 
 /// The distinct names of the classic protocols that `member` supports.
 fn protocol_names(member: &ConsumerMember) -> BTreeSet<&Arc<str>> {
-    member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect_small()
+    member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect()
 }
 
 fn set<K: Ord, V>(map: &mut std::collections::BTreeMap<K, V>, key: K, value: Option<V>) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 use super::{AWAY, Change, ConsumerGroup};
 use crate::config::ConsumerConfig;
@@ -79,7 +79,7 @@ pub(crate) fn member_of(request: &ConsumerHeartbeat, mut member: ConsumerMember)
     (member.client_id, member.client_host) = (request.client_id.clone(), request.client_host.clone());
     member.classic = None;
     if let Some(topics) = &request.topics {
-        member.subscription.names = Arc::new(topics.iter().cloned().collect_small());
+        member.subscription.names = Arc::new(topics.iter().cloned().collect());
     }
     if let Some(pattern) = &request.pattern {
         member.subscription.pattern = Some(pattern.clone()).filter(|pattern| !pattern.is_empty());
@@ -173,7 +173,7 @@ impl ConsumerGroup {
         let (_, current) = self.find(id, request.instance_id.as_ref())?;
         if request.epoch == AWAY {
             // The member keeps its assigned partitions until its session ends, in case its next process comes in time.
-            let assigned = current.assigned.keys().map(|partition| (*partition, 0)).collect_small();
+            let assigned = current.assigned.keys().map(|partition| (*partition, 0)).collect();
             let away = CurrentValue { epoch: AWAY, assigned, ..CurrentValue::default() };
             self.write(Change::Current(id.clone(), Some(away)), work);
             self.rebalances.cancel(id);

@@ -10,7 +10,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, Principal, TopicId};
+use millrace_types::{Principal, TopicId};
 use siphasher::sip::SipHasher13;
 
 use super::{Change, ConsumerGroup};
@@ -124,7 +124,7 @@ impl ConsumerGroup {
         let is_hidden = |name: &&Arc<str>| {
             !subscription.names.contains(*name) && !may_describe(Some(principal), host, catalog, name)
         };
-        let names: BTreeSet<Arc<str>> = matches.topics.iter().filter(is_hidden).cloned().collect_small();
+        let names: BTreeSet<Arc<str>> = matches.topics.iter().filter(is_hidden).cloned().collect();
         let mut hasher = SipHasher13::new();
         names.hash(&mut hasher);
         let hash = hasher.finish();
@@ -141,10 +141,10 @@ impl ConsumerGroup {
     /// assignor has run during the heartbeat of another member, before this member's permissions were checked.
     pub(super) fn withhold_hidden(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) {
         let Some(target) = self.targets.get(&request.member_id).filter(|_| request.principal.is_some()) else { return };
-        let mut hidden: BTreeSet<TopicId> = target.iter().map(|partition| partition.topic).collect_small();
+        let mut hidden: BTreeSet<TopicId> = target.iter().map(|partition| partition.topic).collect();
         hidden.retain(|topic| !self.may_receive(request, work.catalog, *topic));
         if !hidden.is_empty() {
-            let rest = target.iter().filter(|partition| !hidden.contains(&partition.topic)).copied().collect_small();
+            let rest = target.iter().filter(|partition| !hidden.contains(&partition.topic)).copied().collect();
             self.write(Change::Target(request.member_id.clone(), Some(rest)), work);
             self.outdate_target(work);
         }

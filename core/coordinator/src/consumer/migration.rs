@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use millrace_types::CollectSmall;
-
 use super::classic::{classic_assignment, resolve};
 use super::{Change, ConsumerGroup};
 use crate::catalog::Catalog;
@@ -62,8 +60,7 @@ impl ConsumerGroup {
         for (id, target, owned) in claims {
             // In a cooperative rebalance, a member still consumes partitions that are no longer in its assignment.
             let unreleased = owned.into_iter().filter(|partition| taken.insert(*partition));
-            let assigned =
-                target.iter().copied().chain(unreleased).map(|partition| (partition, generation)).collect_small();
+            let assigned = target.iter().copied().chain(unreleased).map(|partition| (partition, generation)).collect();
             let current = CurrentValue {
                 epoch: generation,
                 previous_epoch: generation,
@@ -98,7 +95,7 @@ impl ConsumerGroup {
         let mut members = Vec::with_capacity(self.members.len());
         for (id, member) in &self.members {
             let classic = member.classic.as_ref()?;
-            let owned: Partitions = self.current.get(id)?.owned().copied().collect_small();
+            let owned: Partitions = self.current.get(id)?.owned().copied().collect();
             let value = MemberValue {
                 member_id: id.clone(),
                 instance_id: member.instance_id.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, ErrorCode, Timestamp, TopicPartition};
+use millrace_types::{ErrorCode, Timestamp, TopicPartition};
 
 use super::ConsumerGroup;
 use crate::catalog::Catalog;
@@ -50,8 +50,8 @@ impl ConsumerGroup {
 
     /// Returns those of `topics` to which a member subscribes.
     pub(crate) fn subscribed_among<'a>(&self, topics: impl Iterator<Item = &'a Arc<str>>) -> BTreeSet<Arc<str>> {
-        let all: BTreeSet<_> = self.subscribed_names().collect_small();
-        topics.filter(|topic| all.contains(topic)).cloned().collect_small()
+        let all: BTreeSet<_> = self.subscribed_names().collect();
+        topics.filter(|topic| all.contains(topic)).cloned().collect()
     }
 
     /// When the last member left; `None` if the group has members, or if the time was not recorded.

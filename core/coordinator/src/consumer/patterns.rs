@@ -6,8 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_types::CollectSmall;
-
 use super::{Change, ConsumerGroup};
 use crate::pattern::Pattern;
 use crate::record::{ConsumerKey, PatternValue};
@@ -49,8 +47,7 @@ impl ConsumerGroup {
     /// Drops the patterns that no member uses, starts a search for each new or outdated one, and runs one slice.
     /// Returns whether the topics of a pattern have changed. The caller must then raise the group epoch.
     pub(super) fn follow_patterns(&mut self, work: &mut Work<'_>) -> bool {
-        let used: BTreeSet<Arc<str>> =
-            self.subscriptions.keys().filter_map(|used| used.pattern.clone()).collect_small();
+        let used: BTreeSet<Arc<str>> = self.subscriptions.keys().filter_map(|used| used.pattern.clone()).collect();
         for unused in self.patterns.keys().filter(|pattern| !used.contains(*pattern)).cloned().collect::<Vec<_>>() {
             self.write(Change::Pattern(unused, None), work);
         }

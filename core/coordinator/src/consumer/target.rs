@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, SortSmall};
 use siphasher::sip::SipHasher13;
 
 use super::assignor::{Candidate, Problem};
@@ -65,7 +64,7 @@ impl ConsumerGroup {
     /// Hashes the ids and partition counts of the subscribed topics. The hash is stored, so that the next coordinator
     /// can tell whether the topics have changed (KIP-1101).
     pub(super) fn topics_hash(&self, catalog: &dyn Catalog) -> i64 {
-        let names: BTreeSet<_> = self.subscribed_names().collect_small();
+        let names: BTreeSet<_> = self.subscribed_names().collect();
         let mut hasher = SipHasher13::new();
         for (id, partitions) in names.into_iter().filter_map(|name| catalog.public_topic(name)) {
             hasher.write(id.0.as_bytes());
@@ -83,7 +82,7 @@ impl ConsumerGroup {
     /// The patterns to which members subscribe, each with its topics. Leaves out patterns that are not resolved yet.
     fn used_patterns(&self) -> BTreeMap<&Arc<str>, &BTreeSet<Arc<str>>> {
         let patterns = self.subscriptions.keys().filter_map(|subscription| subscription.pattern.as_ref());
-        patterns.filter_map(|pattern| Some((pattern, &self.patterns.get(pattern)?.topics))).collect_small()
+        patterns.filter_map(|pattern| Some((pattern, &self.patterns.get(pattern)?.topics))).collect()
     }
 
     /// Identifies the topics that a member gets from its pattern. Members with equal keys share one topic list.
@@ -94,7 +93,7 @@ impl ConsumerGroup {
 
     /// Returns the distinct keys of the members' patterns, each with its hidden topics.
     fn matches_keys(&self) -> BTreeMap<MatchesKey<'_>, Option<&Hidden>> {
-        self.members.keys().filter_map(|id| Some((self.matches_key(id)?, self.hidden.get(id)))).collect_small()
+        self.members.keys().filter_map(|id| Some((self.matches_key(id)?, self.hidden.get(id)))).collect()
     }
 
     /// Computes and stores the target assignment for the current group epoch.
@@ -107,7 +106,7 @@ impl ConsumerGroup {
         self.hide_from_new_subscriptions(work.catalog);
         // Static members are ordered by instance id, so that they keep their ranges when their member ids change.
         let mut order: Vec<_> = self.members.iter().collect();
-        order.sort_small_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref()));
+        order.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref()));
         let mut problem = self.subscribed_topics(work.catalog);
         if !self.has_room_for(&problem, work) {
             if self.refused_epoch.replace(self.epoch.epoch) != Some(self.epoch.epoch) {
@@ -115,8 +114,8 @@ impl ConsumerGroup {
             }
             return;
         }
-        let positions: BTreeMap<&Subscription, usize> = self.subscriptions.keys().zip(0..).collect_small();
-        let patterns: BTreeMap<_, usize> = self.matches_keys().into_keys().zip(positions.len()..).collect_small();
+        let positions: BTreeMap<&Subscription, usize> = self.subscriptions.keys().zip(0..).collect();
+        let patterns: BTreeMap<_, usize> = self.matches_keys().into_keys().zip(positions.len()..).collect();
         for (id, member) in &order {
             let names = positions.get(&member.subscription).copied().unwrap_or_default();
             let pattern = self.matches_key(id).and_then(|key| patterns.get(&key).copied());

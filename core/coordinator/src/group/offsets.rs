@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 use super::{CONSUMER, Group, Work};
 use crate::record::{OffsetValue, offset_key, visit_topics};
@@ -110,7 +110,7 @@ impl Group {
         if !self.is_consumer() {
             return None;
         }
-        let topics: BTreeSet<&Arc<str>> = topics.collect_small();
+        let topics: BTreeSet<&Arc<str>> = topics.collect();
         let mut found = BTreeSet::new();
         for member in self.members.values() {
             let metadata = member.metadata(Some(self.protocol.as_deref()?));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 use super::membership::refuse_sync;
 use super::{Group, Work};
@@ -60,7 +60,7 @@ impl Group {
 
     /// Stores the assignments that the leader sent. A member that the leader left out gets an empty assignment.
     fn assign(&mut self, assignments: Vec<(Arc<str>, Bytes)>, work: &mut Work<'_>) {
-        let mut assignments: BTreeMap<_, _> = assignments.into_iter().collect_small();
+        let mut assignments: BTreeMap<_, _> = assignments.into_iter().collect();
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in &members {
             let assignment = assignments.remove(member_id).unwrap_or_default();

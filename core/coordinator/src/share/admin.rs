@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, ErrorCode, TopicId, TopicPartition};
+use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use super::leader::Leader;
 use super::members::Assignment;
@@ -62,7 +62,7 @@ impl ShareGroups {
             instance_id: None,
             client_id: member.client_id,
             client_host: member.client_host,
-            metadata: encode_subscription(&member.topics.into_iter().collect_small()),
+            metadata: encode_subscription(&member.topics.into_iter().collect()),
             assignment: encode_assignment(&member.assignment.into_iter().map(|at| (at.name, at.partitions)).collect()),
         };
         Some(DescribedGroup {

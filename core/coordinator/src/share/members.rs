@@ -8,7 +8,7 @@ use std::hash::Hasher;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{CollectSmall, ErrorCode, TopicId};
+use millrace_types::{ErrorCode, TopicId};
 use siphasher::sip::SipHasher13;
 
 use super::changes::member_bytes;
@@ -71,7 +71,7 @@ impl ShareGroup {
         value.rack = request.rack.clone().or(value.rack);
         (value.client_id, value.client_host) = (request.client_id.clone(), request.client_host.clone());
         if let Some(topics) = &request.topics {
-            value.topics = topics.iter().cloned().collect_small();
+            value.topics = topics.iter().cloned().collect();
         }
         if old != Some(&value) {
             self.check_room(id, &value, work)?;
@@ -126,7 +126,7 @@ impl ShareGroup {
 
     /// Hashes the ids and partition counts of the subscribed topics.
     pub(super) fn hash_topics(&self, catalog: &dyn Catalog) -> i64 {
-        let names: BTreeSet<_> = self.members.values().flat_map(|member| &member.value.topics).collect_small();
+        let names: BTreeSet<_> = self.members.values().flat_map(|member| &member.value.topics).collect();
         let mut hasher = SipHasher13::new();
         for (id, partitions) in names.into_iter().filter_map(|name| catalog.public_topic(name)) {
             hasher.write(id.0.as_bytes());

@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{CollectSmall, Instant, LeaderEpoch, Offset, TopicPartition};
+use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
 use super::delayed::PAGE;
 use super::delivery::{Cause, Delivery, Hold, Lock, Response, Run};
@@ -235,9 +235,8 @@ impl Delivery {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        let owners: BTreeSet<&str> =
-            self.runs.iter().filter_map(|run| Some(&*run.lock.as_ref()?.owner)).collect_small();
-        let owners: BTreeMap<&str, i16> = owners.into_iter().zip(0..i16::MAX).collect_small();
+        let owners: BTreeSet<&str> = self.runs.iter().filter_map(|run| Some(&*run.lock.as_ref()?.owner)).collect();
+        let owners: BTreeMap<&str, i16> = owners.into_iter().zip(0..i16::MAX).collect();
         encode_tagged(|writer| {
             writer.int64(self.next);
             writer.int32(self.leader.epoch);

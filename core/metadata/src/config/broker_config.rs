@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use millrace_types::CollectSmall;
-
 use super::key::{ConfigError, list};
 use super::layers::Layers;
 use super::startup_values::BrokerConfig;
@@ -132,7 +130,7 @@ impl BrokerConfig {
     pub fn of_mechanism(&self, mechanism: &str) -> Self {
         let prefix = format!("{}.", mechanism.to_ascii_lowercase());
         let own = self.iter().filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?, value)));
-        Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect_small() }
+        Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
     }
 
     fn layers(&self) -> Layers<'_> {

@@ -4,8 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::CollectSmall;
-
 use super::startup_values::BrokerConfig;
 use crate::broker::Broker;
 
@@ -25,7 +23,7 @@ impl BrokerConfig {
     /// The values that are set for [`POLICY_KEYS`].
     #[must_use]
     pub fn policy(&self) -> BTreeMap<String, String> {
-        POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.get(key)?.to_owned()))).collect_small()
+        POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.get(key)?.to_owned()))).collect()
     }
 }
 
@@ -38,5 +36,5 @@ pub(crate) fn agreed<'a>(brokers: impl Iterator<Item = &'a Broker> + Clone) -> B
         // A later release may register a value that this one does not know.
         Some((key.to_owned(), BrokerConfig::check_value(key, value).ok()?))
     };
-    POLICY_KEYS.into_iter().filter_map(winner).collect_small()
+    POLICY_KEYS.into_iter().filter_map(winner).collect()
 }

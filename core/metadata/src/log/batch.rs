@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, ErrorCode, Instant};
+use millrace_types::{BrokerId, ErrorCode, Instant};
 
 use crate::apply::apply;
 use crate::ballot::Value;
@@ -160,7 +160,7 @@ impl Log {
             return Planned { entry: None, result: CommandResult::Failed(error) };
         }
         let is_unreachable = |id: &BrokerId| *id != self.me.broker && self.sessions.get(*id).is_none();
-        let unreachable = image.brokers().keys().copied().filter(is_unreachable).collect_small();
+        let unreachable = image.brokers().keys().copied().filter(is_unreachable).collect();
         plan(&image.with_unreachable(unreachable), &mut self.ids, command)
     }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, Instant};
+use millrace_types::{BrokerId, Instant};
 
 use crate::acceptor_choice::{Health, choose};
 use crate::command::Command;
@@ -94,13 +94,11 @@ impl Log {
             let session = self.sessions.get(*id).filter(|session| Some(session.peer.directory) == directory);
             session.is_some_and(|session| session.has_caught_up())
         };
-        let current: BTreeSet<BrokerId> =
-            self.sessions.brokers().filter(is_current).chain([self.me.broker]).collect_small();
+        let current: BTreeSet<BrokerId> = self.sessions.brokers().filter(is_current).chain([self.me.broker]).collect();
         let unreachable = image.acceptors().iter().map(|acceptor| acceptor.broker).filter(|id| !current.contains(id));
         keep_since(&mut self.upkeep.unreachable, unreachable, self.now);
         let is_dead = |since: &Instant| since.after(self.settings.acceptor_timeout) <= self.now;
-        let dead =
-            self.upkeep.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect_small();
+        let dead = self.upkeep.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect();
         let listed = self.members.brokers().keys();
         let awaited =
             listed.filter(|id| image.broker(**id).is_none() && !image.membership().has_removed_id(**id)).count();
@@ -193,5 +191,5 @@ fn can_decide(acceptors: &[Acceptor], health: &Health) -> bool {
 /// Updates the map `since` so that its keys are exactly `brokers`. A broker that was already in the map keeps its time,
 /// and a new one gets `now`.
 fn keep_since(since: &mut BTreeMap<BrokerId, Instant>, brokers: impl Iterator<Item = BrokerId>, now: Instant) {
-    *since = brokers.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect_small();
+    *since = brokers.map(|id| (id, since.get(&id).copied().unwrap_or(now))).collect();
 }

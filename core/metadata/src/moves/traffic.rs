@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, TopicPartition};
+use millrace_types::{BrokerId, TopicPartition};
 
 use crate::image::Image;
 use crate::topic::{Assignment, Topic};
@@ -92,5 +92,5 @@ impl Traffic {
 fn occupied(known: &Assignment, to: &[BrokerId], keeps_witness: bool) -> BTreeSet<BrokerId> {
     let gaining = to.iter().filter(|id| !known.replicas.contains(id));
     let losing = known.replicas.iter().filter(|id| !to.contains(id));
-    gaining.chain(losing).copied().chain(known.witness.filter(|_| !keeps_witness)).collect_small()
+    gaining.chain(losing).copied().chain(known.witness.filter(|_| !keeps_witness)).collect()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, CollectSmall, ErrorCode, TopicId};
+use millrace_types::{BrokerId, ErrorCode, TopicId};
 
 use super::manual::{check_replicas, too_few_brokers};
 use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, internal_config, topic_config};
@@ -21,7 +21,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
     let CreateTopics { topics, validate_only } = request;
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
-        duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect_small();
+        duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect();
     let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false };
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(topics.len());

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 use crate::command::{ConfigOperation, ConfigOperationKind};
 use crate::config::{Key, list};
@@ -25,7 +25,7 @@ pub(super) fn changed(
         ConfigOperation::Replace(values) => {
             let mut names = BTreeSet::new();
             check_keys(values.iter().map(|(key, value)| (key.as_str(), value.is_none())), &mut names)?;
-            Ok(values.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())).collect_small())
+            Ok(values.iter().map(|(key, value)| (key.clone(), value.clone().unwrap_or_default())).collect())
         }
         ConfigOperation::Incremental(operations) => {
             let mut names = BTreeSet::new();

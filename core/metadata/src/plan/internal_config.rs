@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 use crate::config::Defaults;
 use crate::image::Image;
@@ -56,5 +56,5 @@ pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<Strin
         Some(defaults) => configs.push(("segment.bytes", defaults.offsets_topic_segment_bytes.to_string())),
         None => {}
     }
-    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect_small()
+    configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 use super::internal_config::{configs, fixed_configs};
 use super::reassignments::witness;
@@ -84,7 +84,7 @@ fn adopt(topic: &Topic) -> Option<Change> {
 /// J15). The new replicas are placed as a rebalance would place them, and no other topic moves.
 fn raise(image: &Image, topic: &Topic) -> Option<Change> {
     let short = short_topics(image).into_iter().find(|short| *topic.name == *short.name)?;
-    let avoided = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id)).collect_small();
+    let avoided = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id)).collect();
     let kind = OperationKind::Rebalance { replicas: None };
     let operation = Operation { number: 0, kind, bytes_per_second: None, moved: 0 };
     let planner = || Planner::new(Arc::new(image.clone()), operation, Absent { avoided, ..Absent::default() }, false);

@@ -28,7 +28,7 @@ mod topic_config;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::{CollectSmall, ErrorCode};
+use millrace_types::ErrorCode;
 
 pub use self::adoption::{Carried, Carrier, Omitted, check_end, check_link};
 pub use self::brokers::outdated_brokers;
@@ -108,7 +108,7 @@ fn duplicates<'a, T: Ord + ?Sized + 'a>(items: impl IntoIterator<Item = &'a T>) 
     for item in items {
         *seen.entry(item).or_default() += 1;
     }
-    seen.into_iter().filter_map(|(item, count)| (count > 1).then_some(item)).collect_small()
+    seen.into_iter().filter_map(|(item, count)| (count > 1).then_some(item)).collect()
 }
 
 #[cfg(test)]

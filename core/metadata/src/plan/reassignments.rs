@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, DirectoryId, ErrorCode, TopicId};
+use millrace_types::{BrokerId, DirectoryId, ErrorCode, TopicId};
 
 use super::manual::check_replicas;
 use super::{MAX_PARTITIONS_PER_COMMAND, Planned};
@@ -104,7 +104,7 @@ pub(super) fn finish(image: &Image, request: &FinishReassignment) -> Planned {
         let code = ErrorCode::NoReassignmentInProgress;
         return Planned::refused(code, code.message());
     };
-    let voters: BTreeMap<BrokerId, DirectoryId> = voters.iter().copied().collect_small();
+    let voters: BTreeMap<BrokerId, DirectoryId> = voters.iter().copied().collect();
     let registered = known.target_hosts().map(|id| image.broker(id).map(|broker| broker.directory));
     let Some(directories) = registered.collect::<Option<Vec<_>>>() else {
         return Planned::refused(ErrorCode::InvalidRequest, "A broker of the target is not registered.");

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use millrace_mutation::mutation;
+use millrace_types::Principal;
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
-use millrace_types::{CollectSmall, Principal};
 
 use super::acls::{Acls, Pattern, Subject, pattern};
 use super::host::canonical_host;
@@ -65,7 +65,7 @@ pub fn super_users(config: &BrokerConfig) -> BTreeSet<String> {
         None if entry.contains(':') => entry.to_owned(),
         name => format!("User:{}", name.unwrap_or(entry).trim()),
     };
-    entries.iter().map(|entry| principal(entry.trim())).filter(|principal| principal != "User:").collect_small()
+    entries.iter().map(|entry| principal(entry.trim())).filter(|principal| principal != "User:").collect()
 }
 
 /// The settings of a broker that decide about access together with the ACLs. The default allows everything.

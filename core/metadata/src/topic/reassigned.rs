@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::{BrokerId, CollectSmall, DirectoryId};
+use millrace_types::{BrokerId, DirectoryId};
 
 use super::Assignment;
 use crate::reassignment::{PartitionTarget, Reassignment};
@@ -39,7 +39,7 @@ impl Assignment {
     #[must_use]
     pub fn adding(&self) -> Vec<BrokerId> {
         let added = self.target_replicas().iter().filter(|id| !self.replicas.contains(id));
-        added.copied().collect_small::<BTreeSet<_>>().into_iter().collect()
+        added.copied().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Returns the brokers from which the reassignment removes a replica, sorted by id.
@@ -48,7 +48,7 @@ impl Assignment {
         let Some(in_progress) = &self.reassignment else { return Vec::new() };
         let before = self.replicas.iter().chain(&in_progress.leaving);
         let removed = before.filter(|id| !in_progress.replicas.contains(id));
-        removed.copied().collect_small::<BTreeSet<_>>().into_iter().collect()
+        removed.copied().collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Whether `broker` hosts a replica, including one that a reassignment is adding or removing.
@@ -108,7 +108,7 @@ impl Assignment {
 
     /// Whether the reassignment only reorders the replicas: the target has the same brokers in the same roles.
     fn is_only_ordered(&self) -> bool {
-        let set = |ids: &[BrokerId]| ids.iter().copied().collect_small::<BTreeSet<_>>();
+        let set = |ids: &[BrokerId]| ids.iter().copied().collect::<BTreeSet<_>>();
         self.reassignment.as_ref().is_some_and(|target| {
             set(&target.replicas) == set(&self.replicas)
                 && target.witness == self.witness
@@ -119,8 +119,7 @@ impl Assignment {
 
     /// The assignment with the replicas in the order of the target, and without the reassignment.
     fn reordered(&self) -> Self {
-        let of_host: BTreeMap<BrokerId, DirectoryId> =
-            self.hosts().zip(self.directories.iter().copied()).collect_small();
+        let of_host: BTreeMap<BrokerId, DirectoryId> = self.hosts().zip(self.directories.iter().copied()).collect();
         let ordered = Self { replicas: self.target_replicas().to_vec(), reassignment: None, ..self.clone() };
         let directories = ordered.hosts().filter_map(|id| of_host.get(&id).copied()).collect();
         ordered.with_directories(directories)

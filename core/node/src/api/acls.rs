@@ -18,8 +18,8 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host};
 use millrace_metadata::{CommandResult, ItemError, Outcome};
+use millrace_types::ErrorCode;
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType};
-use millrace_types::{CollectSmall, ErrorCode, SortSmall};
 
 use super::answer::Source;
 use super::metadata_call::error_of;
@@ -89,7 +89,7 @@ fn resources(acls: &Acls, filter: &AclFilter) -> Vec<DescribeAclsResource> {
         Some(resource.with_acls(group.iter().map(description).collect()))
     };
     let mut selected: Vec<&Acl> = acls.matching(filter).collect();
-    selected.sort_small();
+    selected.sort();
     selected.chunk_by(|one, next| pattern(one) == pattern(next)).filter_map(resource).collect()
 }
 
@@ -119,7 +119,7 @@ fn delete(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         {
             cx.audit(Decision::Changed { change: "may have deleted ACLs".to_owned() });
         }
-        let deleted: BTreeSet<&Acl> = outcomes.iter().flatten().flatten().collect_small();
+        let deleted: BTreeSet<&Acl> = outcomes.iter().flatten().flatten().collect();
         for acl in deleted {
             cx.audit(Decision::Changed { change: format!("deleted the ACL {}", in_words(acl)) });
         }

@@ -15,7 +15,7 @@ use millrace_metadata::config::{
 };
 use millrace_metadata::{ConfigResource, Endpoint, Image, ItemError, check_topic_name};
 use millrace_types::acl::Operation;
-use millrace_types::{BrokerId, CollectSmall, ErrorCode};
+use millrace_types::{BrokerId, ErrorCode};
 
 use super::access::Resource;
 use super::answer::Source;
@@ -101,7 +101,7 @@ fn describe(
         .configuration_keys
         .as_ref()
         .filter(|keys| !keys.is_empty())
-        .map(|keys| keys.iter().map(|key| key.as_str()).collect_small());
+        .map(|keys| keys.iter().map(|key| key.as_str()).collect());
     let configs =
         rows.into_iter().filter(|row| keys.as_ref().is_none_or(|keys| keys.contains(row.name.as_str()))).collect();
     result.with_error_message(None).with_configs(configs)

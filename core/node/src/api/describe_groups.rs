@@ -7,8 +7,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{ApiKey, DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use millrace_coordinator::{GroupRequest, GroupResponse, GroupState, GroupType, Refusal};
+use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
-use millrace_types::{CollectSmall, ErrorCode};
 
 use super::access::Rights;
 use super::groups::{self, Answered, string};
@@ -86,8 +86,7 @@ impl Plan {
         answers: Vec<Answered>,
         unpack: fn(GroupResponse) -> Vec<T>,
     ) -> impl Iterator<Item = (GroupId, i32, Result<T, ErrorCode>)> {
-        let mut results: BTreeMap<usize, _> =
-            self.refused.into_iter().map(|(at, error)| (at, Err(error))).collect_small();
+        let mut results: BTreeMap<usize, _> = self.refused.into_iter().map(|(at, error)| (at, Err(error))).collect();
         for (positions, answer) in self.asked.into_values().zip(answers) {
             match answer {
                 Ok(response) => results.extend(positions.into_iter().zip(unpack(response).into_iter().map(Ok))),

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{ApiKey, DescribeShareGroupOffsetsRequest, GroupId
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{GroupRequest, ShareOffset, ShareRequest, ShareTopic, TopicPartitions};
 use millrace_types::acl::Operation;
-use millrace_types::{CollectSmall, ErrorCode, Instant, Offset, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::access::{Resource, Rights};
 use super::groups::{self, string};
@@ -64,12 +64,12 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 /// Asks for the high watermarks of the partitions that the groups have read, if the version has the lag, and responds.
 fn respond(cx: &mut Context<'_>, groups: Vec<(GroupId, Offsets)>) -> Result<Step, WireError> {
     let read = groups.iter().filter(|_| cx.version >= 1).flat_map(|(_, result)| partitions(result));
-    let read: BTreeSet<TopicPartition> = read.filter_map(|(partition, _)| partition).collect_small();
+    let read: BTreeSet<TopicPartition> = read.filter_map(|(partition, _)| partition).collect();
     let read: Vec<TopicPartition> = read.into_iter().take(MAX_LAGS).collect();
     let calls = read.clone().into_iter().map(|partition| Call::Routed(RoutedCall::HighWatermark(partition)));
     let deadline = cx.now.instant.after(LEADER_WAIT);
     gather::until(cx, calls, deadline, move |cx, answers| {
-        let ends: BTreeMap<_, _> = read.into_iter().zip(answers.into_iter().map(high_watermark)).collect_small();
+        let ends: BTreeMap<_, _> = read.into_iter().zip(answers.into_iter().map(high_watermark)).collect();
         let lag = |(partition, offset): (Option<TopicPartition>, &ShareOffset)| {
             let end = partition.and_then(|partition| *ends.get(&partition)?);
             end.map_or(-1, |end| end.saturating_sub(offset.finished).max(0))

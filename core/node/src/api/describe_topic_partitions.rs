@@ -8,8 +8,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::describe_topic_partitions_response::DescribeTopicPartitionsResponseTopic;
 use kafka_protocol::messages::{ApiKey, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
+use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
-use millrace_types::{CollectSmall, ErrorCode};
 
 use self::page::Page;
 use super::access::Resource;
@@ -70,7 +70,7 @@ fn describe(
             }
         }
     } else {
-        let names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect_small();
+        let names: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name.as_str()).collect();
         let (visible, hidden): (Vec<&str>, Vec<&str>) =
             names.range(start.topic.as_str()..).copied().partition(|name| is_visible(name));
         hidden.into_iter().for_each(|name| page.refuse(name));
@@ -93,7 +93,7 @@ impl Start {
 /// Builds the response for an invalid cursor. The API has no top-level error code, so every topic gets
 /// `INVALID_REQUEST`.
 fn refused(request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let names: BTreeSet<TopicName> = request.topics.into_iter().map(|topic| topic.name).collect_small();
+    let names: BTreeSet<TopicName> = request.topics.into_iter().map(|topic| topic.name).collect();
     let topics = names.into_iter().map(|name| failed(name, ErrorCode::InvalidRequest)).collect();
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }

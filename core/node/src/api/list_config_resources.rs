@@ -7,8 +7,8 @@ use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ApiKey, ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Image;
+use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
-use millrace_types::{CollectSmall, ErrorCode};
 
 use super::access::Resource;
 use super::config_resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
@@ -30,8 +30,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let types: BTreeSet<i8> = match &request.resource_types[..] {
         _ if cx.version < TYPES_FROM => BTreeSet::from([CLIENT_METRICS]),
-        [] => TYPES.into_iter().collect_small(),
-        types => types.iter().copied().collect_small(),
+        [] => TYPES.into_iter().collect(),
+        types => types.iter().copied().collect(),
     };
     if types.iter().any(|kind| !TYPES.contains(kind)) {
         let error = ErrorCode::UnsupportedVersion.code();

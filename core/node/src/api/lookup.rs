@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_cluster::{Directory, Leader};
 use millrace_metadata::{Image, Topic};
 use millrace_replica::PartitionView;
-use millrace_types::{BrokerId, CollectSmall, ErrorCode, LeaderEpoch, TopicId, TopicPartition};
+use millrace_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId, TopicPartition};
 use uuid::Uuid;
 
 /// Returns the topic with this name.
@@ -75,8 +75,7 @@ pub(super) fn in_sync(
 /// its clients need the other brokers' addresses to move there.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
-    let mut silent: BTreeSet<BrokerId> =
-        registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect_small();
+    let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();
     if silent.len() * 2 >= registered.len() {
         return BTreeSet::new();
     }

@@ -14,7 +14,7 @@ use millrace_cluster::{Directory, Progress};
 use millrace_metadata::membership::Ended;
 use millrace_replica::PartitionView;
 use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
-use millrace_types::{BrokerId, CollectSmall, LeaderEpoch, Offset};
+use millrace_types::{BrokerId, LeaderEpoch, Offset};
 
 /// The tag of the field that holds the reports. Kafka's own tags cannot collide with it: Kafka counts them from 0, and
 /// has fewer than ten in any struct.
@@ -91,7 +91,7 @@ impl ReplicaReport {
             epoch: view.epoch(),
             leader: view.leader().map(|(leader, _)| leader),
             max_lag: view.max_lag(),
-            faults: faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect_small(),
+            faults: faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect(),
             in_sync: view.leader_epoch().map(|_| view.in_sync_brokers().to_vec()).unwrap_or_default(),
         }
     }
@@ -111,7 +111,7 @@ impl ReplicaReport {
         let leader = Some(from.get::<BrokerId>("leader").ok()?).filter(|leader| leader.0 >= 0);
         let (max_lag, bits): (u64, u8) = from.get("state").ok()?;
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
-        let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect_small();
+        let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
         Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()? })
     }
 }

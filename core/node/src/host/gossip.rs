@@ -11,7 +11,7 @@ use millrace_metadata::gossip::{
     Digest, Gossip, GossipEffect, GossipEvent, GossipStatus, Location, Process, Report, State,
 };
 use millrace_raft::ReplicaInstance;
-use millrace_types::{BrokerId, CollectSmall, Instant};
+use millrace_types::{BrokerId, Instant};
 
 use super::load_meter::LoadMeter;
 use super::{Address, Host};
@@ -75,7 +75,7 @@ impl HostedGossip {
             self.running = Some(Box::new(Running { core, meter, next_measure: now, timer: Instant::NEVER }));
             events.extend(self.sessions.iter().copied().map(GossipEvent::SessionUp));
         }
-        events.push(GossipEvent::Brokers(image.brokers().keys().copied().collect_small()));
+        events.push(GossipEvent::Brokers(image.brokers().keys().copied().collect()));
         self.run(now, events, host);
     }
 
@@ -123,7 +123,7 @@ impl HostedGossip {
         }
         if has_changed {
             let statuses = running.core.statuses().map(|(broker, status)| (broker, gossiped(status)));
-            host.context().front.directory.observed().set_gossip(statuses.collect_small());
+            host.context().front.directory.observed().set_gossip(statuses.collect());
         }
         // Reset the timer only for an earlier deadline. If the deadline has moved later, the old timer fires too early,
         // which does no harm.

@@ -2,7 +2,7 @@
 
 use millrace_metadata::Image;
 use millrace_protocol::scram::{self, Keys};
-use millrace_types::{ScramMechanism, Secret, SortSmall};
+use millrace_types::{ScramMechanism, Secret};
 
 use super::credentials::Candidate;
 use super::gs2;
@@ -27,7 +27,7 @@ impl PasswordCheck {
     pub fn new(image: &Image, user: &str, password: Secret) -> Self {
         let find = |mechanism| Candidate::find(image.security(), user, mechanism);
         let mut candidates = [ScramMechanism::Sha256, ScramMechanism::Sha512].map(find);
-        candidates.sort_small_by_key(|candidate| !candidate.is_real);
+        candidates.sort_by_key(|candidate| !candidate.is_real);
         Self { user: user.to_owned(), password, candidates }
     }
 

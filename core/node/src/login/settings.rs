@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::config::{BrokerConfig, listener_key};
-use millrace_types::{CollectSmall, SaslMechanism};
+use millrace_types::SaslMechanism;
 
 /// The login settings of all listeners.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Logins {
         let named = config.iter().filter_map(|(key, _)| listener_key(key)).map(|(listener, _)| listener);
         let own =
             named.map(|name| (name.to_ascii_uppercase(), Arc::new(LoginSettings::new(&config.of_listener(name)))));
-        Self { common: Arc::new(LoginSettings::new(config)), own: own.collect_small() }
+        Self { common: Arc::new(LoginSettings::new(config)), own: own.collect() }
     }
 
     /// Returns the settings of the listener with this name.

@@ -12,7 +12,7 @@ use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
 use millrace_replica::{HardState, Part};
 use millrace_storage::wal;
-use millrace_types::{CollectSmall, TopicPartition};
+use millrace_types::TopicPartition;
 
 use super::replicas::part;
 
@@ -55,7 +55,7 @@ impl Orphans {
             directories: directories.iter().copied().filter(is_orphan).collect(),
             ..Self::default()
         };
-        let known: BTreeSet<TopicPartition> = remembered.keys().chain(directories).copied().collect_small();
+        let known: BTreeSet<TopicPartition> = remembered.keys().chain(directories).copied().collect();
         for partition in known.into_iter().filter(|partition| !is_orphan(partition)) {
             let hard_state = remembered.get(&partition).cloned().unwrap_or_default();
             orphans.check_partition(partition, hard_state, directories.contains(&partition), image, me);

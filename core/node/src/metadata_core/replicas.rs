@@ -8,7 +8,7 @@ use millrace_metadata::{Assignment, Broker, Change, Entry, Image, TargetReached,
 use millrace_mutation::mutation;
 use millrace_raft::{ReplicaKey, Voter, VoterRole};
 use millrace_replica::{Part, TargetVoters, log_config};
-use millrace_types::{BrokerId, CollectSmall, DirectoryId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use super::event::MetadataEffect;
 
@@ -95,7 +95,7 @@ pub(super) fn created(before: &Image, after: &Image, entries: &[Entry]) -> Vec<T
         Change::CreatePartitions(added) => Some(added.id),
         _ => None,
     });
-    let grown: BTreeSet<TopicId> = grown.collect_small();
+    let grown: BTreeSet<TopicId> = grown.collect();
     let count = |image: &Image, id| image.topic_by_id(id).map_or(0, |topic| topic.partition_count());
     let added = |id| (count(before, id)..count(after, id)).map(move |number| TopicPartition::new(id, number));
     grown.into_iter().flat_map(added).collect()
@@ -106,11 +106,11 @@ pub(super) fn created(before: &Image, after: &Image, entries: &[Entry]) -> Vec<T
 pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) -> BTreeSet<Arc<str>> {
     let name = |topic: &Arc<Topic>| Arc::clone(&topic.name);
     let Some(entries) = entries else {
-        return before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()).map(name).collect_small();
+        return before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()).map(name).collect();
     };
     let changes = entries.iter().flat_map(|entry| &entry.changes);
     let ids = changes.filter_map(|change| if let Change::DeleteTopic { id } = change { Some(*id) } else { None });
-    ids.filter_map(|id| before.topic_by_id(id)).map(name).collect_small()
+    ids.filter_map(|id| before.topic_by_id(id)).map(name).collect()
 }
 
 /// Sends the intended voters again to each local replica whose partition involves a broker in `moved`.
@@ -235,12 +235,12 @@ fn voters(topic: &Topic, partition: i32, image: &Image) -> Vec<Voter> {
 /// Emits the effects that bring the replicas of `broker` from image `before` to the snapshot `after`. Compares every
 /// topic, because the log entries in between are not available.
 pub(super) fn follow_snapshot(before: &Image, after: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
-    let all: BTreeSet<TopicId> = before.topics().chain(after.topics()).map(|topic| topic.id).collect_small();
+    let all: BTreeSet<TopicId> = before.topics().chain(after.topics()).map(|topic| topic.id).collect();
     for id in all {
         follow_topic(before, after, id, broker, out);
     }
     let is_moved = |known: &&Broker| after.broker(known.id).is_some_and(|now| now.directory != known.directory);
-    let moved = before.brokers().values().filter(is_moved).map(|known| known.id).collect_small();
+    let moved = before.brokers().values().filter(is_moved).map(|known| known.id).collect();
     retarget(after, &moved, broker, out);
 }
 

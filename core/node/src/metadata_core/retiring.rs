@@ -15,7 +15,7 @@ use std::time::Duration;
 use millrace_metadata::Image;
 use millrace_mutation::mutation;
 use millrace_replica::Part;
-use millrace_types::{BrokerId, CollectSmall, Instant, TopicPartition};
+use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::event::MetadataEffect;
 use super::replicas;
@@ -40,7 +40,7 @@ impl Default for Retiring {
 impl Retiring {
     /// Starts tracking the unassigned replicas and witnesses that were found on disk at startup.
     pub(super) fn left_behind(left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
-        Self { parts: left.into_iter().collect_small(), ..Self::default() }
+        Self { parts: left.into_iter().collect(), ..Self::default() }
     }
 
     /// Adds replicas and witnesses that retire unless the metadata still assign them when the broker begins to serve.

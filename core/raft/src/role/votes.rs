@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, Incarnation, Instant};
+use millrace_types::{Incarnation, Instant};
 
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::state::State;
@@ -67,7 +67,7 @@ impl Votes {
         let wins_without_clean_majority =
             granted == voters || self.has_all_data_voters(state) || state.has_stopped_waiting_for_all(now);
         if granted >= majority && wins_without_clean_majority && state.may_give_up_records() {
-            let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect_small();
+            let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect();
             return Outcome::Won { electors };
         }
         let denied = self.denied.iter().filter(is_voter).count();

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_raft::{Envelope, Message, Raft, RepairRequest, RepairResponse, ReplicaKey};
 use millrace_storage::{CorruptRange, DetectedBy, Log, Rebuild, RebuildStep, SegmentRepair, UpkeepJob, UpkeepResult};
-use millrace_types::{Instant, Now, Offset, SortSmall};
+use millrace_types::{Instant, Now, Offset};
 
 use super::Upkeep;
 use super::rebuilding::{Lender, Rebuilding, Stage};
@@ -376,6 +376,6 @@ fn others(raft: &Raft) -> Vec<ReplicaKey> {
     let (me, leader) = (raft.me().key, raft.leader());
     let members = raft.configuration();
     let mut others: Vec<ReplicaKey> = members.members().filter(|key| *key != me && !members.is_witness(*key)).collect();
-    others.sort_small_by_key(|key| Some(*key) != leader);
+    others.sort_by_key(|key| Some(*key) != leader);
     others
 }

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_storage::is_snapshot;
-use millrace_types::CollectSmall;
 
 use super::archive::{Archive, RestoreError, Survey};
 use super::seed::chunk;
@@ -63,8 +62,7 @@ impl Archive<'_> {
         let mut audit = Audit::default();
         let Some(survey) = audit.note(self.survey(place))? else { return Ok(audit) };
         (audit.objects, audit.bytes) = (survey.manifest.objects(), survey.manifest.bytes());
-        let sizes: BTreeMap<_, _> =
-            self.list(place.folder())?.into_iter().map(|one| (one.path, one.size)).collect_small();
+        let sizes: BTreeMap<_, _> = self.list(place.folder())?.into_iter().map(|one| (one.path, one.size)).collect();
         for entry in &survey.entries {
             let (path, stated) = (place.data(entry.name), entry.snapshot().end);
             match sizes.get(&path) {
@@ -136,5 +134,5 @@ impl Archive<'_> {
 
 fn paths(place: &Place, survey: &Survey) -> BTreeSet<String> {
     let names = survey.entries.iter().map(|entry| entry.name).chain(survey.manifest.pages.iter().map(|page| page.name));
-    names.map(|name| place.data(name)).chain(survey.name.map(|name| place.manifest(name))).collect_small()
+    names.map(|name| place.data(name)).chain(survey.name.map(|name| place.manifest(name))).collect()
 }

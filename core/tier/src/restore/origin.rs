@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_types::{CollectSmall, LeaderEpoch, Offset, Timestamp, is_restore_epoch};
+use millrace_types::{LeaderEpoch, Offset, Timestamp, is_restore_epoch};
 
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
 use crate::edit;
@@ -164,7 +164,7 @@ impl Archive<'_> {
     fn verify_all(self, place: &Place, entries: &[Entry]) -> Result<(), RestoreError> {
         let Some(last) = entries.last() else { return Ok(()) };
         let listed = self.list(&place.objects())?.into_iter().map(|object| (object.path, object.size));
-        let sizes: BTreeMap<String, u64> = listed.collect_small();
+        let sizes: BTreeMap<String, u64> = listed.collect();
         for entry in entries {
             let (path, size) = (place.data(entry.name), entry.snapshot().end);
             // Only a get proves that an object is missing.

@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
-use millrace_types::CollectSmall;
 use parking_lot::Mutex;
 
 use super::content::Content;
@@ -122,7 +121,7 @@ impl Disk for OverlayDisk {
             .into_iter()
             .filter(|entry| !entry.is_dir || !names.removed.contains(&dir.join(&entry.name)))
             .map(|entry| (entry.name.clone(), entry))
-            .collect_small();
+            .collect();
         for (name, named) in names.files.iter().filter_map(|(path, named)| Some((is_child(path, dir)?, named))) {
             match named {
                 None => drop(entries.remove(&name)),

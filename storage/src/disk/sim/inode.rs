@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use millrace_types::CollectSmall;
-
 use super::random::Random;
 
 pub(super) const PAGE: u64 = 4096;
@@ -97,7 +95,7 @@ impl Inode {
     /// dirty.
     pub(super) fn zero(&mut self, range: Range<u64>) {
         let pages = range.start / PAGE..range.end.div_ceil(PAGE);
-        let mut touched: BTreeSet<u64> = self.disk.range(pages.clone()).map(|(number, _)| *number).collect_small();
+        let mut touched: BTreeSet<u64> = self.disk.range(pages.clone()).map(|(number, _)| *number).collect();
         touched.extend(self.cache.range(pages).map(|(number, _)| *number));
         for number in touched {
             let start = range.start.max(number * PAGE) - number * PAGE;

@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
-use millrace_types::CollectSmall;
-
 use super::random::Random;
 
 /// Number of a directory; the root is 0.
@@ -164,14 +162,11 @@ impl Namespace {
     pub(super) fn referenced(&self) -> BTreeSet<FileId> {
         let entries = self.seen.values().chain(self.disk.values());
         let pending = self.pending.iter().flat_map(|change| change.sets.iter().filter_map(|(_, node)| node.as_ref()));
-        entries
-            .chain(pending)
-            .filter_map(|node| if let Node::File(id) = node { Some(*id) } else { None })
-            .collect_small()
+        entries.chain(pending).filter_map(|node| if let Node::File(id) = node { Some(*id) } else { None }).collect()
     }
 
     /// Returns the files that have a directory entry visible to processes. Hard links are not simulated.
     pub(super) fn named(&self) -> BTreeSet<FileId> {
-        self.seen.values().filter_map(|node| if let Node::File(id) = node { Some(*id) } else { None }).collect_small()
+        self.seen.values().filter_map(|node| if let Node::File(id) = node { Some(*id) } else { None }).collect()
     }
 }

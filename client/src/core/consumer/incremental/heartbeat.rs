@@ -7,7 +7,7 @@ use std::time::Duration;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use kafka_protocol::messages::{RequestKind, ResponseKind, TopicName};
-use millrace_types::{CollectSmall, ErrorCode, Instant};
+use millrace_types::{ErrorCode, Instant};
 use uuid::Uuid;
 
 use super::Partitions;
@@ -123,9 +123,8 @@ impl ConsumerCore {
         member.awaits_epoch = false;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            let target: Partitions = topics
-                .flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at)))
-                .collect_small();
+            let target: Partitions =
+                topics.flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at))).collect();
             member.has_news |= target != member.target;
             member.target = target;
         }

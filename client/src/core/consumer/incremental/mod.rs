@@ -10,7 +10,7 @@ mod reconcile;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_types::{CollectSmall, Instant, Now};
+use millrace_types::{Instant, Now};
 use uuid::Uuid;
 
 use super::ConsumerCore;
@@ -58,7 +58,7 @@ impl Incremental {
     /// The partitions that a heartbeat reports as owned. The coordinator may give any other partition to another member
     /// at once. So this includes the target, which the member may start to read before the response arrives.
     fn claimed(&self) -> Partitions {
-        self.owned.iter().chain(self.applying.iter().flatten()).chain(&self.target).copied().collect_small()
+        self.owned.iter().chain(self.applying.iter().flatten()).chain(&self.target).copied().collect()
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, RequestKind, ResponseKind};
-use millrace_types::{CollectSmall, Instant, SortSmall};
+use millrace_types::Instant;
 use uuid::Uuid;
 
 use super::Partitions;
@@ -52,7 +52,7 @@ impl ConsumerCore {
             |entry: &(Uuid, i32)| Some((*entry, TopicPartition::new(member.names.get(&entry.0)?.clone(), entry.1)));
         let (applying, mut partitions): (Partitions, Vec<_>) = member.target.iter().filter_map(named).unzip();
         member.applying = Some(applying);
-        partitions.sort_small();
+        partitions.sort();
         partitions.dedup();
         for partition in &partitions {
             self.cluster.metadata.want(now, &partition.topic);
@@ -74,7 +74,7 @@ impl ConsumerCore {
     pub(super) fn want_topics_in_use(&mut self, now: Instant) {
         let Selection::Topics(subscribed) = &self.selection else { return };
         let read = self.readers.keys().map(|partition| &partition.topic);
-        let topics: BTreeSet<Arc<str>> = subscribed.iter().chain(read).cloned().collect_small();
+        let topics: BTreeSet<Arc<str>> = subscribed.iter().chain(read).cloned().collect();
         self.topics_seen.keep(&topics.iter().cloned().collect::<Vec<_>>());
         self.cluster.metadata.want_only(now, topics);
     }
@@ -86,7 +86,7 @@ impl ConsumerCore {
         if !member.has_news && !is_due {
             return;
         }
-        let mut unknown: BTreeSet<Uuid> = member.target.iter().map(|(topic, _)| *topic).collect_small();
+        let mut unknown: BTreeSet<Uuid> = member.target.iter().map(|(topic, _)| *topic).collect();
         member.names.retain(|topic, _| unknown.remove(topic));
         for (name, topic) in &self.cluster.metadata.topics {
             if unknown.remove(&topic.id) {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use millrace_mutation::mutation;
-use millrace_types::{BrokerId, CollectSmall, DirectoryId, Incarnation, restoration_of};
+use millrace_types::{BrokerId, DirectoryId, Incarnation, restoration_of};
 
 use crate::sessions::codec::{Hello, Plane, Refusal, Start};
 use crate::sessions::event::Remembered;
@@ -36,7 +36,7 @@ impl KnownStarts {
         let mine = seen.into_iter().filter(|seen| seen.broker == broker);
         let known = mine
             .map(|seen| (seen.directory, Known { start: seen.start, pending: None, cloned: false, beats: seen.beats }));
-        Self { known: known.collect_small(), tokens: 0 }
+        Self { known: known.collect(), tokens: 0 }
     }
 
     /// Returns the sender's process start, unless the hello comes from a stale process or from a copied or restored

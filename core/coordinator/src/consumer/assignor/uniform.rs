@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_types::{CollectSmall, SortSmall, TopicId, TopicPartition};
+use millrace_types::{TopicId, TopicPartition};
 
 use super::{Pool, Problem};
 use crate::record::Partitions;
@@ -23,7 +23,7 @@ type Shares = BTreeMap<usize, Vec<TopicPartition>>;
 pub(super) fn assign(problem: &Problem<'_>) -> Vec<Partitions> {
     let mut pools = problem.pools();
     // Topics with few subscribers come first, because the other topics can even out the imbalance that they cause.
-    pools.sort_small_by_key(|pool| pool.members.len());
+    pools.sort_by_key(|pool| pool.members.len());
     let mut loads = vec![0; problem.members.len()];
     let (mut shares, kept) = keep(problem, &pools, &mut loads);
     for (pool, shares) in pools.iter().zip(&mut shares) {
@@ -68,8 +68,7 @@ fn keep(problem: &Problem<'_>, pools: &[Pool], loads: &mut [usize]) -> (Vec<Shar
 
 /// Step 2.
 fn fill(pool: &Pool, shares: &mut Shares, kept: &Partitions, loads: &mut [usize]) {
-    let mut by_load: BTreeSet<(usize, usize)> =
-        pool.members.iter().map(|member| (loads[*member], *member)).collect_small();
+    let mut by_load: BTreeSet<(usize, usize)> = pool.members.iter().map(|member| (loads[*member], *member)).collect();
     let all = pool.topics.iter().flat_map(|&(topic, count)| (0..count).map(move |at| TopicPartition::new(topic, at)));
     for partition in all.filter(|partition| !kept.contains(partition)) {
         let Some((_, member)) = by_load.pop_first() else { return };
@@ -81,9 +80,8 @@ fn fill(pool: &Pool, shares: &mut Shares, kept: &Partitions, loads: &mut [usize]
 
 /// Step 3 for one pool. Returns the number of moves.
 fn level(pool: &Pool, shares: &mut Shares, loads: &mut [usize]) -> usize {
-    let mut takers: BTreeSet<(usize, usize)> =
-        pool.members.iter().map(|member| (loads[*member], *member)).collect_small();
-    let mut givers: BTreeSet<(usize, usize)> = shares.keys().map(|member| (loads[*member], *member)).collect_small();
+    let mut takers: BTreeSet<(usize, usize)> = pool.members.iter().map(|member| (loads[*member], *member)).collect();
+    let mut givers: BTreeSet<(usize, usize)> = shares.keys().map(|member| (loads[*member], *member)).collect();
     let mut moves = 0;
     while let (Some((most, giver)), Some(&(least, taker))) = (givers.pop_last(), takers.first()) {
         if most < least + 2 {

@@ -5,8 +5,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_types::CollectSmall;
-
 use super::mirrors;
 use super::own_settings::{of_link, replication_factor, why_own, with_own_keys};
 use crate::adoption::MirrorTopic;
@@ -57,7 +55,7 @@ impl<'a> Carrier<'a> {
     #[must_use]
     pub fn new(image: &'a Image) -> Self {
         let row = |key: &'static Key| (key.name, (key, image.layers().topic_value(&Configs::new(), key.name)));
-        Self { image, keys: TOPIC_KEYS.iter().map(row).collect_small() }
+        Self { image, keys: TOPIC_KEYS.iter().map(row).collect() }
     }
 
     /// Sorts the `effective` values of the source's topic `name`, which has `replicas` replicas there.

@@ -1,7 +1,5 @@
 //! The settings of a mirror that this cluster decides: the operator's keys, and the number of replicas (rule E9).
 
-use millrace_types::CollectSmall;
-
 use crate::image::Image;
 use crate::outcome::{ItemError, Outcome};
 use crate::plan::edit::Configs;
@@ -25,7 +23,7 @@ pub(super) fn of_link(configs: &Configs) -> impl Iterator<Item = (&String, &Stri
 /// Joins the link's keys of `carried` with the operator's keys of `topic`.
 pub(super) fn with_own_keys(carried: &Configs, topic: Option<&Topic>) -> Configs {
     let own = topic.into_iter().flat_map(|topic| &topic.overrides).filter(|(key, _)| why_own(key).is_some());
-    of_link(carried).chain(own).map(|(key, value)| (key.clone(), value.clone())).collect_small()
+    of_link(carried).chain(own).map(|(key, value)| (key.clone(), value.clone())).collect()
 }
 
 /// Refuses a client's `new` overrides of a mirror if they change a key of the link.

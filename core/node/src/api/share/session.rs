@@ -8,7 +8,7 @@ use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall, ShareOrigin};
 use millrace_replica::ConnectionId;
 use millrace_types::acl::Operation;
-use millrace_types::{CollectSmall, ErrorCode, Offset, TopicPartition};
+use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::check_finalized;
 use super::part::Part;
@@ -88,7 +88,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         request.forgotten.iter().for_each(|partition| _ = session.partitions.remove(partition));
     }
     let part = |(at, batches): (_, Vec<_>)| (at, Part::named(at, &batches, request.renews));
-    let mut parts: BTreeMap<_, _> = named.into_iter().map(part).collect_small();
+    let mut parts: BTreeMap<_, _> = named.into_iter().map(part).collect();
     for (partition, last) in session.partitions.iter().filter(|_| is_fetch || closes) {
         let part = parts.entry(*partition).or_insert_with(|| Part::new(*partition));
         (part.fetches, part.position, part.told) = (!closes, last.position, last.error);

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use litemap::LiteMap;
 use millrace_mutation::mutation;
-use millrace_types::{CollectSmall, Instant, Offset};
+use millrace_types::{Instant, Offset};
 
 use super::Leader;
 use super::progress::Progress;
@@ -117,7 +117,7 @@ impl InSync {
 /// only in-sync replica, it could acknowledge records that no other replica has.
 #[mutation(NoProvisional => BTreeSet::new())]
 fn live_voters(state: &State) -> BTreeSet<ReplicaKey> {
-    state.configuration().data_voters().filter(|key| state.sessions.is_up(*key)).collect_small()
+    state.configuration().data_voters().filter(|key| state.sessions.is_up(*key)).collect()
 }
 
 /// Whether the session with replica `key` is down, which removes the replica from the in-sync set.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use millrace_mutation::mutation;
-use millrace_types::CollectSmall;
 
 use crate::configuration::{Configuration, ConfigurationId};
 use crate::identity::ReplicaKey;
@@ -21,7 +20,7 @@ pub(super) struct Newcomers {
 
 impl Newcomers {
     pub(super) fn of_new_leader(members: &Configuration) -> Self {
-        let joined = untrusted(members).into_iter().map(|key| (key, members.id)).collect_small();
+        let joined = untrusted(members).into_iter().map(|key| (key, members.id)).collect();
         Self { joined, promoted: BTreeMap::new() }
     }
 

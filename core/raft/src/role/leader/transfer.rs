@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, Offset, SortSmall};
+use millrace_types::{Instant, Offset};
 
 use super::{Leader, Resignation};
 use crate::counters::End;
@@ -75,7 +75,7 @@ impl Leader {
         let others = state.configuration().data_voters().filter(|key| *key != state.key());
         let in_sync: Vec<ReplicaKey> = self.in_sync.full().collect();
         let mut successors: Vec<ReplicaKey> = others.filter(|key| in_sync.contains(key) && self.is_fit(*key)).collect();
-        successors.sort_small_by_key(|key| Reverse(self.match_of(*key, state)));
+        successors.sort_by_key(|key| Reverse(self.match_of(*key, state)));
         successors
     }
 
@@ -86,7 +86,7 @@ impl Leader {
         let is_other = |key: &ReplicaKey| *key != state.key() && Some(*key) != chosen;
         let others = self.in_sync.members().filter(|key| is_other(key) && state.configuration().is_data_voter(*key));
         let mut others: Vec<ReplicaKey> = others.collect();
-        others.sort_small_by_key(|key| Reverse(held(key)));
+        others.sort_by_key(|key| Reverse(held(key)));
         chosen.into_iter().chain(others).collect()
     }
 }
