@@ -22,7 +22,7 @@ javascript_files() {
 
 shell_files() {
   if command -v shellcheck >/dev/null; then
-    find .cargo .ci testing/checks packaging -name node_modules -prune -o \( -name '*.sh' -o -name run \) \
+    find .ci testing/checks packaging -name node_modules -prune -o \( -name '*.sh' -o -name run \) \
       -exec shellcheck -x {} +
   else
     echo "shell scripts are not checked, since shellcheck is missing: apt-get install shellcheck" >&2

@@ -21,12 +21,11 @@ const PURE_CRATES: &[&str] = &[
 const IMPURE_DEPENDENCIES: &[&str] = &["actix", "actix-rt", "actix-web", "tokio", "mio", "socket2", "getrandom"];
 
 /// Runs all pre-commit checks in `root`. `skip_tests` omits `cargo test --workspace` and the fresh seeds, for a caller
-/// that runs them separately, and `skip_clippy` omits clippy.
-pub(crate) fn run(root: &Path, skip_tests: bool, skip_clippy: bool) -> Result<(), String> {
+/// that runs them separately.
+pub(crate) fn run(root: &Path, skip_tests: bool) -> Result<(), String> {
     form(root)?;
     // The linters mostly download, so they run beside the compiler.
-    let (linters, clippy) =
-        together(|| step("linters", || lint(root)), || if skip_clippy { Ok(()) } else { clippy(root) });
+    let (linters, clippy) = together(|| step("linters", || lint(root)), || clippy(root));
     clippy.and(linters)?;
     step("purity of the cores", || purity(root))?;
     if !skip_tests {

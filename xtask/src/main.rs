@@ -43,9 +43,6 @@ enum Command {
         /// Skip `cargo test --workspace` and the fresh seeds, for a caller that runs them separately.
         #[arg(long)]
         skip_tests: bool,
-        /// Skip clippy, for a caller that has compiled with it.
-        #[arg(long)]
-        skip_clippy: bool,
     },
     /// Lint a change, and run the tests of its crates, some seeds and some tests of real processes.
     Test(change::Options),
@@ -81,7 +78,7 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let root = root();
     let result = match arguments.command {
-        Command::Ci { skip_tests, skip_clippy } => ci::run(&root, skip_tests, skip_clippy),
+        Command::Ci { skip_tests } => ci::run(&root, skip_tests),
         Command::Test(options) => ci::step("the change", || change::run(&root, &options)),
         Command::ReleaseCheck(options) => release::run(&root, &options),
         Command::FreshSeeds => seeds::few(&root),
