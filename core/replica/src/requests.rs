@@ -1,5 +1,5 @@
-//! Handles the requests that clients and coordinators send to a replica. A request is either answered at once, or waits
-//! as follows.
+//! Handles the requests that clients and coordinators send to a replica. `admission.rs` decides whether the replica
+//! takes a request. The request is then either answered at once, or waits as follows.
 //!
 //! | request | waits for | file |
 //! | --- | --- | --- |
@@ -12,6 +12,7 @@
 //! | read by key, failed condition, end of a restore point | the high watermark, and a probe | `held.rs` |
 //! | produce that may wait for a key | the deletion of the key | `contenders.rs` |
 
+mod admission;
 mod conditional;
 mod contenders;
 mod copies;
@@ -37,7 +38,6 @@ use self::early::Early;
 use self::held::Held;
 use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
-use crate::adoption::Stage;
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::lifecycle::Phase;
@@ -77,6 +77,15 @@ impl Next {
     }
 }
 
+/// A request to append batches or a transaction marker.
+#[derive(Debug)]
+struct ProduceRequest {
+    from: ReplyTo,
+    entry: Entry,
+    acks: Acks,
+    deadline: Instant,
+}
+
 /// The requests that are waiting for an answer from this replica.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
@@ -105,65 +114,69 @@ impl Requests {
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
-        let stage = state.adoption.stage();
-        match (op, state.lifecycle.phase()) {
-            (PartitionOp::Describe, _) => answer(out, from, PartitionAnswer::Described(describe(state))),
-            (_, Phase::Stopping | Phase::Closing | Phase::Stopped) => {
-                refuse(out, from, ErrorCode::NotLeaderOrFollower);
+        let Err(reason) = self.admit(&op, state) else { return self.dispatch(now, from, op, state, out) };
+        match reason.error() {
+            Some(error) => refuse(out, from, error),
+            None => self.keep_early(now, from, op, out),
+        }
+        Next::Nothing
+    }
+
+    /// Passes an admitted call to its handler.
+    fn dispatch(
+        &mut self,
+        now: Now,
+        from: ReplyTo,
+        op: PartitionOp,
+        state: &mut State,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Next {
+        match op {
+            PartitionOp::Produce { batches, token, at, acks, deadline } => {
+                let request = ProduceRequest { from, entry: Entry::Batches(batches, token, at), acks, deadline };
+                return match request.entry.keyed() {
+                    None => self.produce(now, request, state, out),
+                    Some(_) => self.produce_if(now, request, state, out),
+                };
             }
-            (_, Phase::Failed) => refuse(out, from, ErrorCode::KafkaStorageError),
-            (PartitionOp::DescribeProducers, _) => {
-                answer(out, from, PartitionAnswer::Producers(state.log.stored().producers().collect()));
+            PartitionOp::WriteMarker { marker, token, deadline } => {
+                let request = ProduceRequest { from, entry: Entry::Marker(marker, token), acks: Acks::All, deadline };
+                return self.produce(now, request, state, out);
             }
-            (PartitionOp::Watch { log_start: Some(seen), .. }, _) if seen < state.view.log.log_start() => {
-                answer(out, from, PartitionAnswer::Advanced);
+            PartitionOp::Copy(copy) => return self.copy(now, from, &copy, state, out),
+            PartitionOp::ReadKeys { query, .. } => return self.read_keys(now, from, &query, state, out),
+            PartitionOp::DeleteRecords { before, deadline } => {
+                self.delete_records(now, from, before, deadline, state, out);
             }
-            (PartitionOp::Watch { beyond, .. }, _) => {
-                // If the high watermark is already above `beyond`, the watch is answered at the end of this step.
-                if !self.watchers.add(from, beyond) {
-                    refuse(out, from, ErrorCode::ThrottlingQuotaExceeded);
-                }
-            }
-            (PartitionOp::Measure, Phase::Running) if state.leads() && !self.measured.is_full() => {
+            PartitionOp::Watch { beyond, log_start } => self.watch(from, beyond, log_start, state, out),
+            PartitionOp::Measure => {
                 self.measured.push(from, PartitionAnswer::Point(Box::new(measure(state))), state, now.instant);
                 return Next::Probe;
             }
-            // The replica takes an anchor to its uploader, if it has one.
-            (PartitionOp::Measure | PartitionOp::Anchor(_), _) => refuse(out, from, ErrorCode::NotLeaderOrFollower),
-            (op, Phase::Opened | Phase::Running) if !state.leads() => {
-                if state.may_lead_soon() {
-                    self.keep_early(now, from, op, out);
-                } else {
-                    refuse(out, from, ErrorCode::NotLeaderOrFollower);
-                }
+            // A leader with an uploader has passed the anchor to it, and does not get here.
+            PartitionOp::Anchor(_) => refuse(out, from, ErrorCode::NotLeaderOrFollower),
+            PartitionOp::DescribeProducers => {
+                answer(out, from, PartitionAnswer::Producers(state.log.stored().producers().collect()));
             }
-            (op, _) if matches!(stage, Stage::Waiting | Stage::Closing(_)) => self.keep_early(now, from, op, out),
-            // A read waits until the key index has reached the log end, so copies must not move that end meanwhile.
-            (op @ PartitionOp::Copy(_), _) if !self.early.is_empty() => self.keep_early(now, from, op, out),
-            (PartitionOp::Copy(copy), _) => return self.copy(now, from, &copy, state, out),
-            (PartitionOp::Produce { .. } | PartitionOp::WriteMarker { .. } | PartitionOp::DeleteRecords { .. }, _)
-                if stage == Stage::Copying =>
-            {
-                refuse(out, from, ErrorCode::PolicyViolation);
-            }
-            (op @ (PartitionOp::Produce { .. } | PartitionOp::ReadKeys { .. }), _) if self.awaits_keys(state) => {
-                self.keep_early(now, from, op, out);
-            }
-            (PartitionOp::ReadKeys { query, .. }, _) => return self.read_keys(now, from, &query, state, out),
-            (PartitionOp::Produce { batches, token, at, acks, deadline }, _) if batches.keyed().is_some() => {
-                return self.produce_if(now, from, (Entry::Batches(batches, token, at), acks, deadline), state, out);
-            }
-            (PartitionOp::Produce { batches, token, at, acks, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Batches(batches, token, at), acks, deadline), state, out);
-            }
-            (PartitionOp::WriteMarker { marker, token, deadline }, Phase::Opened | Phase::Running) => {
-                return self.produce(now, from, (Entry::Marker(marker, token), Acks::All, deadline), state, out);
-            }
-            (PartitionOp::DeleteRecords { before, deadline }, Phase::Opened | Phase::Running) => {
-                self.delete_records(now, from, (before, deadline), state, out);
-            }
+            PartitionOp::Describe => answer(out, from, PartitionAnswer::Described(describe(state))),
         }
         Next::Nothing
+    }
+
+    /// Registers a watch. If the high watermark is already above `beyond`, it is answered at the end of this step.
+    fn watch(
+        &mut self,
+        from: ReplyTo,
+        beyond: Offset,
+        log_start: Option<Offset>,
+        state: &State,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        if log_start.is_some_and(|seen| seen < state.view.log.log_start()) {
+            answer(out, from, PartitionAnswer::Advanced);
+        } else if !self.watchers.add(from, beyond) {
+            refuse(out, from, ErrorCode::ThrottlingQuotaExceeded);
+        }
     }
 
     /// Raises the log start offset, once the keys below it have their tombstones (rule C9).
@@ -171,7 +184,8 @@ impl Requests {
         &mut self,
         now: Now,
         from: ReplyTo,
-        (before, deadline): (Offset, Instant),
+        before: Offset,
+        deadline: Instant,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) {
@@ -188,19 +202,13 @@ impl Requests {
 
     /// Appends a batch or a marker. With acks=all, the answer waits for the high watermark to pass it. With acks=1, the
     /// answer waits until the batch is as durable on this replica as the topic requires.
-    fn produce(
-        &mut self,
-        now: Now,
-        from: ReplyTo,
-        (entry, acks, deadline): (Entry, Acks, Instant),
-        state: &mut State,
-        out: &mut Vec<ReplicaEffect>,
-    ) -> Next {
+    fn produce(&mut self, now: Now, request: ProduceRequest, state: &mut State, out: &mut Vec<ReplicaEffect>) -> Next {
+        let ProduceRequest { from, entry, acks, deadline } = request;
         if self.awaiting_commit.is_full() || self.awaiting_flush.is_full() {
             refuse(out, from, ErrorCode::RequestTimedOut);
             return Next::Nothing;
         }
-        let epoch = match admit(acks, state) {
+        let epoch = match append_epoch(acks, state) {
             Ok(epoch) => epoch,
             Err(Refusal::Transferring) => {
                 self.keep_early(now, from, operation(entry, acks, deadline), out);
@@ -402,7 +410,7 @@ fn operation(entry: Entry, acks: Acks, deadline: Instant) -> PartitionOp {
 
 /// Returns the epoch in which to append a batch, or the reason to refuse it. Only acks=all requires enough in-sync
 /// replicas.
-fn admit(acks: Acks, state: &State) -> Result<LeaderEpoch, Refusal> {
+fn append_epoch(acks: Acks, state: &State) -> Result<LeaderEpoch, Refusal> {
     match state.raft.admission() {
         Err(Refusal::NotEnoughReplicas) if acks != Acks::All => Ok(state.raft.epoch()),
         admission => admission,

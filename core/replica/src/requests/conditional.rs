@@ -13,7 +13,7 @@ use millrace_types::{generation_of, is_restore_epoch};
 use super::contenders::{Contender, Contenders};
 use super::held::Held;
 use super::removals::Removals;
-use super::{FLUSH_PATIENCE, Next, Requests, admit, answer, operation, refuse};
+use super::{FLUSH_PATIENCE, Next, ProduceRequest, Requests, answer, append_epoch, operation, refuse};
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
@@ -153,11 +153,11 @@ impl Requests {
     pub(super) fn produce_if(
         &mut self,
         now: Now,
-        from: ReplyTo,
-        (mut entry, acks, deadline): (Entry, Acks, Instant),
+        request: ProduceRequest,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
+        let ProduceRequest { from, mut entry, acks, deadline } = request;
         let (log, has_conditions) = (state.log.stored(), entry.keyed().is_some_and(KeyedBatch::has_conditions));
         let (acks, deadline) = if has_conditions { committed(acks, deadline, now) } else { (acks, deadline) };
         let conditional = self.enabled(state);
@@ -166,7 +166,8 @@ impl Requests {
             return Next::Nothing;
         }
         // During a handover, earlier batches may be waiting. `produce` puts this one behind them.
-        if let (Some(conditional), Entry::Batches(batches, ..), Ok(_)) = (conditional, &mut entry, admit(acks, state))
+        if let (Some(conditional), Entry::Batches(batches, ..), Ok(_)) =
+            (conditional, &mut entry, append_epoch(acks, state))
             && let Some(batch) = batches.keyed().filter(|_| is_new(batches, log))
             && let Err(refusal) = conditional.keys.check(batch, log.log_end())
         {
@@ -180,7 +181,7 @@ impl Requests {
             conditional.contenders.push(Contender { from, op: operation(entry, acks, deadline), key, until });
             return Next::Nothing;
         }
-        self.produce(now, from, (entry, acks, deadline), state, out)
+        self.produce(now, ProduceRequest { from, entry, acks, deadline }, state, out)
     }
 
     /// Appends `entry` to the log, and its records to the key index. The index loads any other entry from the log.
@@ -238,7 +239,7 @@ impl Requests {
         let conditional = self.conditional.as_mut().filter(|_| state.lifecycle.phase() == Phase::Running)?;
         let key = &conditional.expired_key(now.instant, state)?;
         // A holder cannot renew its lease while acks=all is refused, so the lease stays too.
-        let append = tombstone(key, state.log.stored(), now).zip(admit(Acks::All, state).ok());
+        let append = tombstone(key, state.log.stored(), now).zip(append_epoch(Acks::All, state).ok());
         match append.map(|(batch, epoch)| self.append(Entry::Batches(batch, None, None), epoch, now, state)) {
             Some(Ok(_)) => Some(Next::Appended),
             failed => {
