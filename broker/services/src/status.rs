@@ -110,7 +110,7 @@ pub fn cluster_status(caller: Caller) -> LocalBoxFuture<'static, ClusterStatus> 
         let directory = &caller.node.directory;
         let image = directory.image();
         let (membership, acceptors) = (image.membership(), image.acceptors());
-        let outdated = if membership.is_up_to_date() { Vec::new() } else { outdated_brokers(&image) };
+        let outdated = if image.has_upgrade_to_finalize() { outdated_brokers(&image) } else { Vec::new() };
         let counts = counts(&image, directory);
         // Also list the peers that this broker is connected to or is dialing. A broker from the cluster file is dialed
         // even before it appears in the metadata log.
@@ -125,7 +125,7 @@ pub fn cluster_status(caller: Caller) -> LocalBoxFuture<'static, ClusterStatus> 
             metadata_epoch: image.epoch(),
             open: membership.is_open(),
             feature_level: membership.feature_level,
-            finalized: membership.is_up_to_date(),
+            finalized: !image.has_upgrade_to_finalize(),
             outdated_brokers: outdated.into_iter().map(|id| id.0).collect(),
             acceptors: acceptors.iter().map(|acceptor| acceptor.broker.0).collect(),
             majority_reachable: has_majority(&caller, &image),

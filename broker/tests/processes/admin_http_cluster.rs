@@ -14,6 +14,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,
 };
+use millrace_metadata::membership::FEATURE_LEVEL;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -198,7 +199,7 @@ fn a_broker_alone_answers_every_command_of_membership() {
     let mut client = broker.connect();
     assert_eq!(client.create_topic("t", 1, &[]), 0);
     client.await_leaders("t");
-    run(&broker, "cluster finalize", 0, &["feature level 3 is finalized"]);
+    run(&broker, "cluster finalize", 0, &[&format!("feature level {FEATURE_LEVEL} is finalized")]);
     run(&broker, "cluster status", 0, &["healthy\n", "acceptors: broker 1; a majority is reachable", "active"]);
     run(&broker, "cluster rebalance --json", 0, &[r#""state":"done""#]);
     run(&broker, "cluster cancel 1", 5, &["Operation 1 has already finished."]);

@@ -1,5 +1,6 @@
 //! A registered broker and its advertised addresses.
 
+use crate::membership::Feature;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -56,6 +57,12 @@ fn is_data(role: &BrokerRole) -> bool {
 }
 
 impl Broker {
+    /// Whether the process has `feature`. It may be used only once the cluster supports it.
+    #[must_use]
+    pub const fn supports(&self, feature: Feature) -> bool {
+        self.feature_level >= feature.level()
+    }
+
     /// Whether this broker may host replicas, and not only witnesses.
     #[must_use]
     pub fn holds_data(&self) -> bool {

@@ -12,7 +12,7 @@ use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
 use crate::identity::{Acceptor, Proposal};
-use crate::membership::{Membership, returned_directory};
+use crate::membership::{FEATURE_LEVEL, Feature, Membership, returned_directory};
 use crate::named::{Colliding, Identified, Named};
 use crate::security::Security;
 use crate::shards::Shards;
@@ -21,12 +21,21 @@ use crate::topic::Topic;
 
 /// The part of an image that is not replicated: the local broker's id and startup configuration, from which its
 /// effective settings are computed.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Local {
     /// The broker that holds the image.
     pub broker: Option<BrokerId>,
     /// The configuration with which the broker was started.
     pub config: BrokerConfig,
+    /// The feature level of the broker's release, to which it finalizes an upgrade. Tests and the simulator set that of
+    /// an earlier or a later release.
+    pub release_level: u16,
+}
+
+impl Default for Local {
+    fn default() -> Self {
+        Self { broker: None, config: BrokerConfig::default(), release_level: FEATURE_LEVEL }
+    }
 }
 
 /// Client metrics subscriptions by name, each with the keys that are set.
@@ -168,6 +177,14 @@ impl Image {
     #[must_use]
     pub fn start_of(&self, id: BrokerId) -> Option<u64> {
         self.starts.get(&id).copied()
+    }
+
+    /// Whether the cluster's feature level is below that of this broker's release.
+    ///
+    /// This is true again after each upgrade, so it must not gate a feature. [`Membership::supports`] does that.
+    #[must_use]
+    pub fn has_upgrade_to_finalize(&self) -> bool {
+        self.membership.feature_level < self.local().release_level
     }
 
     /// The feature level, the brokers that are joining or were removed, and cluster operations such as decommissions.
@@ -333,7 +350,7 @@ impl Image {
     /// Recomputes the policy after a change of the brokers or the feature level. Older releases drop it from the
     /// registrations, so each broker keeps its own values until the upgrade is finalized.
     pub(crate) fn follow_policy(&mut self) {
-        let is_shared = self.membership.is_up_to_date();
+        let is_shared = self.membership.supports(Feature::SharedDefaults);
         let agreed = policy::agreed(self.brokers.values().filter(|_| is_shared));
         let factor = self.membership.follows_size.then(|| self.data_brokers().count().clamp(1, 3));
         if (&agreed, factor) != (&self.configs.agreed, self.configs.factor) {
@@ -450,7 +467,7 @@ pub(crate) mod tests {
     /// The image of broker 1 in a cluster of the brokers 1 to `brokers`.
     pub(crate) fn image(brokers: i32, config: &[(&str, &str)]) -> Image {
         let config = BrokerConfig::new(config.iter().copied()).unwrap();
-        let mut image = Image::new(Local { broker: Some(BrokerId(1)), config });
+        let mut image = Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() });
         let mut changes = vec![Change::Genesis { cluster_id: "cluster".to_owned(), acceptors: Vec::new(), level: 0 }];
         changes.extend((1..=brokers).map(|id| Change::RegisterBroker(broker(id))));
         crate::apply(&mut image, &Entry::new(changes)).unwrap();

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
 use crate::topic::{Assignment, Topic};
 
@@ -30,7 +31,7 @@ pub fn short_topics(image: &Image) -> Vec<ShortTopic> {
         let factor = usize::try_from(image.defaults().internal_replication_factor(name)).unwrap_or(0);
         // Two replicas without a third voter stop when either broker stops, so they are given only on request.
         let possible = if brokers < 3 && factor > 2 { 0 } else { image.data_brokers().count() };
-        let aim = if image.membership().is_finalized() { factor.min(possible) } else { 0 };
+        let aim = if image.membership().supports(Feature::InternalTopicGrowth) { factor.min(possible) } else { 0 };
         let has_witness = replicas >= image.data_brokers().count() && partitions.iter().all(|it| it.witness.is_some());
         (replicas < factor && !has_witness).then_some(ShortTopic { name, replicas, factor, aim })
     };

@@ -277,7 +277,7 @@ mod tests {
         assert_eq!(settings.limits.max_connections(), 7);
         assert_eq!(settings.connections_max_idle, None);
         let config = BrokerConfig::new([("max.connections", "7")]).unwrap();
-        let mut image = Image::new(Local { broker: Some(BrokerId(1)), config });
+        let mut image = Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() });
         settings.refresh(&image);
         assert_eq!(settings.limits.max_connections(), 7);
         let overrides = [("max.connections", "9"), ("max.connections.per.ip", "0")];

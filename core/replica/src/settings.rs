@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use millrace_metadata::Image;
 use millrace_metadata::config::{self, Origin, TimestampType as TopicTimestamps, TopicSettings};
+use millrace_metadata::membership::Feature;
 use millrace_protocol::TimestampType;
 use millrace_raft::{AckPolicy, UncleanRecovery};
 use millrace_storage::{CompactionConfig, ConditionalConfig, LogConfig};
@@ -58,7 +59,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
             image.defaults().producer_expiration_ms
         },
         max_producers: usize::try_from(config.number("producer.ids.max.per.partition")).unwrap_or(1),
-        is_journaled: image.membership().has_level_2(),
+        is_journaled: image.membership().supports(Feature::SharedJournal),
         ..LogConfig::default()
     }
 }
@@ -68,7 +69,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
 fn compaction(topic: &TopicSettings, image: &Image) -> Option<CompactionConfig> {
     let config = &image.local().config;
     let number = |key| u64::try_from(config.number(key)).unwrap_or(0);
-    let is_on = topic.compact && image.membership().is_finalized() && config.flag("log.cleaner.enable");
+    let is_on = topic.compact && image.membership().supports(Feature::Compaction) && config.flag("log.cleaner.enable");
     is_on.then(|| CompactionConfig {
         delete_retention_ms: topic.delete_retention_ms,
         min_lag_ms: topic.min_compaction_lag_ms,
@@ -148,7 +149,7 @@ mod tests {
 
     fn image(config: &[(&str, &str)]) -> Image {
         let config = BrokerConfig::new(config.iter().copied()).unwrap();
-        Image::new(Local { broker: Some(BrokerId(1)), config })
+        Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() })
     }
 
     fn logs(image: &Image, overrides: &[(&str, &str)]) -> LogConfig {

@@ -98,7 +98,7 @@ fn metadata(data_dir: &DataDir, config: &BrokerConfig, wal: Option<&Wal>, report
         }
     };
     report.add_journal(METADATA_DIR, "metadata", &found);
-    let mut replay = Replay::new(Local { broker: None, config: config.clone() });
+    let mut replay = Replay::new(Local { broker: None, config: config.clone(), ..Local::default() });
     let replayed = records.iter().try_for_each(|record| replay.feed(record)).and_then(|()| replay.finish());
     match replayed {
         Ok(image) => {

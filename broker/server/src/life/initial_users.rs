@@ -1,6 +1,7 @@
 //! Delays the first client of a new cluster until the users of `initial.users.file` exist, and warns of a broker that
 //! ignores the permissions of its cluster.
 
+use millrace_metadata::membership::Feature;
 use std::time::Duration;
 
 use crate::config::Config;
@@ -22,7 +23,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
         let image = shared.node.directory.image();
         // A cluster without its first entry may be waiting for brokers that are started after this one is ready.
         let is_new = is_fresh && (image.epoch() > 0 || !shared.peers.has_other_brokers());
-        !image.security().has_had_users() && (image.membership().is_finalized() || is_new)
+        !image.security().has_had_users() && (image.membership().supports(Feature::Security) || is_new)
     };
     let wait = async {
         while is_pending() {

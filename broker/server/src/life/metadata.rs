@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::log::{Members, Settings};
-use millrace_metadata::membership::{FEATURE_LEVEL, Founder};
+use millrace_metadata::membership::{FEATURE_LEVEL, Feature, Founder};
 use millrace_metadata::{Broker, Image, PeerAddress};
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions};
 use millrace_storage::joining::CoFounder;
@@ -115,12 +115,13 @@ fn check_reach(config: &Config, entered: &Entered, core: &MetadataCore) -> Resul
 /// Returns the acceptors (the voters of the metadata log) if this broker needs a cluster file to reach them, and `None`
 /// otherwise.
 ///
-/// Once the upgrade to this release is finalized, the metadata journal holds all brokers' addresses. No cluster file is
+/// Once the upgrade from release 0.1.0 is finalized, the metadata journal holds all brokers' addresses. No cluster file is
 /// needed from then on (membership J13).
 fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
     let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
     deciders.sort();
-    (!image.membership().is_finalized() && deciders.iter().any(|id| *id != me)).then_some(deciders)
+    (!image.membership().supports(Feature::DynamicMembership) && deciders.iter().any(|id| *id != me))
+        .then_some(deciders)
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::Directory;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::moves::moving;
 use millrace_metadata::{ShortTopic, acceptor_count, short_topics};
 use millrace_replica::PartitionView;
@@ -81,7 +82,7 @@ fn awaited(directory: &Directory, me: BrokerId) -> Option<Awaited> {
     let reachable = |ids: &mut dyn Iterator<Item = BrokerId>| ids.filter(|id| directory.is_reachable(*id)).count();
     let staying = || image.staying_brokers().map(|broker| broker.id);
     let acceptors = acceptor_count(staying().count());
-    let can_grow = image.membership().is_finalized() && reachable(&mut staying()) >= acceptors;
+    let can_grow = image.membership().supports(Feature::DynamicMembership) && reachable(&mut staying()) >= acceptors;
     if image.acceptors().len() == 1 && acceptors > 1 && can_grow {
         return Some(Awaited { reason: format!("the metadata log has 1 of {acceptors} acceptors"), progress: 0 });
     }

@@ -209,7 +209,7 @@ fn addresses(listeners: &[Listener]) -> Vec<ListenerAddress> {
 fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: Vec<Contact>) -> FrontState {
     let log_dir = config.absolute_data_dir().display().to_string();
     let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
-    let local = Local { broker: Some(settings.broker_id), config: config.broker.clone() };
+    let local = Local { broker: Some(settings.broker_id), config: config.broker.clone(), ..Local::default() };
     let directory = Arc::new(Directory::new(Image::new(local)));
     directory.contacts().follow(&directory.image(), replayed);
     for contact in contacts {

@@ -3,6 +3,7 @@
 use futures_util::future::join3;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
+use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{ErrorCode, Timestamp};
 use serde::Serialize;
@@ -90,10 +91,10 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         caller.require(Operation::Describe, ResourceType::Group, &id)?;
         let (coordinator, group) = summary::load(&caller, &id).await?.ok_or_else(|| no_group(&id))?;
         let Group { described: group, mut positions } = group;
-        let is_finalized = caller.node.directory.image().membership().is_finalized();
+        let has_consumer_protocol = caller.node.directory.image().membership().supports(Feature::ConsumerProtocol);
         let request = DescribeGroupsRequest::default().with_groups(vec![group_id(&id)]);
         let (is_classic, (sampled, _), ()) = join3(
-            is_classic(is_finalized, async |version| read(&caller, coordinator, &request, version).await),
+            is_classic(has_consumer_protocol, async |version| read(&caller, coordinator, &request, version).await),
             history::groups(&caller, |other| other == id.as_str()),
             positions::measure(&caller, positions.iter_mut().collect()),
         )
@@ -169,10 +170,11 @@ fn catch_up_seconds(lag: i64, trend: &[Option<f64>], has_members: bool) -> Optio
 /// Version 5 describes every group in classic terms, while version 6 refuses consumer and share groups. Until
 /// an upgrade is finalized all groups are classic, and the coordinator may be too old for version 6.
 async fn is_classic(
-    is_finalized: bool,
+    has_consumer_protocol: bool,
     ask: impl AsyncFnOnce(i16) -> Result<DescribeGroupsResponse, ServiceError>,
 ) -> Result<bool, ServiceError> {
-    Ok(!is_finalized || ask(6).await?.groups.iter().all(|group| group.error_code != ErrorCode::GroupIdNotFound.code()))
+    Ok(!has_consumer_protocol
+        || ask(6).await?.groups.iter().all(|group| group.error_code != ErrorCode::GroupIdNotFound.code()))
 }
 
 /// Translates the state that `DescribeGroups` reports for a group with the consumer protocol into that protocol's term.
@@ -192,13 +194,13 @@ mod tests {
 
     #[test]
     fn a_coordinator_is_asked_for_version_6_only_after_the_upgrade_is_finalized() {
-        let ask = |is_finalized, max_version: i16, error: ErrorCode| {
+        let ask = |has_consumer_protocol, max_version: i16, error: ErrorCode| {
             let coordinator = async |version: i16| {
                 let group = DescribedGroup::default().with_error_code(if version >= 6 { error.code() } else { 0 });
                 let response = DescribeGroupsResponse::default().with_groups(vec![group]);
                 if version <= max_version { Ok(response) } else { Err(ServiceError::bad(&"unsupported version")) }
             };
-            futures_util::FutureExt::now_or_never(is_classic(is_finalized, coordinator))?.ok()
+            futures_util::FutureExt::now_or_never(is_classic(has_consumer_protocol, coordinator))?.ok()
         };
         assert_eq!(ask(false, 5, ErrorCode::None), Some(true), "a coordinator of release 0.1.0");
         assert_eq!(ask(true, 6, ErrorCode::None), Some(true));

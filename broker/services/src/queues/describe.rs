@@ -7,6 +7,7 @@ use futures_util::future::join;
 use millrace_ask::{EARLIEST, LATEST, Patience, routed, together};
 use millrace_cluster::calls::RoutedCall;
 use millrace_metadata::config::{LETTER_TOPIC, is_queue_key};
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_node::group::{DelayRoom, JobCounts, ShareCall};
 use millrace_node::letters::{Envelope, Obstacle};
@@ -87,7 +88,7 @@ pub(super) fn letter_topic(image: &Image, id: &str) -> Option<String> {
 /// Asks the coordinator of `id`. Returns `None` if there is no such share group.
 pub(super) async fn counts(caller: &Caller, id: &str) -> Result<Option<Vec<JobCounts>>, ServiceError> {
     let image = caller.node.directory.image();
-    if !image.membership().is_up_to_date() {
+    if !image.membership().supports(Feature::Queues) {
         let text = "queues need a finalized upgrade: run `millrace cluster finalize`".to_owned();
         return Err(ServiceError::new(StatusCode::CONFLICT, "UNSUPPORTED_VERSION", text));
     }

@@ -27,7 +27,8 @@ use crate::{background, history, records, registry, verdict};
 fn start(host: &Arc<Fake>) -> Caller {
     let config = BrokerConfig::new([("node.id", "1"), ("schema.registry.enable", "true")]).unwrap();
     let settings = Arc::new(Settings::new(&config, 1, "/data".to_owned()));
-    let (mut image, mut ids) = (Image::new(Local { broker: Some(BrokerId(1)), config }), TopicIds::new(1));
+    let (mut image, mut ids) =
+        (Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() }), TopicIds::new(1));
     let acceptors = vec![Acceptor { broker: BrokerId(1), directory: directory(1) }];
     apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors, level: 0 }])).unwrap();
     let register = |id| {

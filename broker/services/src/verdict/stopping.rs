@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_cluster::Directory;
-use millrace_metadata::membership::OperationKind;
+use millrace_metadata::membership::{Feature, OperationKind};
 use millrace_metadata::{Assignment, Image, Topic};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
@@ -102,7 +102,7 @@ pub fn admit_drain(caller: &Caller, broker: BrokerId) -> Reply<'_, ()> {
 /// Returns the brokers that cannot be counted on while `stopping` is away.
 fn absent(image: &Image, brokers: &Brokers, stopping: BrokerId) -> BTreeMap<BrokerId, String> {
     let is_other = |id: &BrokerId| *id != stopping && !brokers.down.contains(id);
-    let why = |id: BrokerId, level: u16| {
+    let why = |id: BrokerId, sends_reports: bool| {
         let report = brokers.reports.get(&id);
         // Of two brokers without a session, only one counts.
         let cut =
@@ -112,14 +112,13 @@ fn absent(image: &Image, brokers: &Brokers, stopping: BrokerId) -> BTreeMap<Brok
         match report {
             _ if brokers.down.contains(&id) => Some("is down".to_owned()),
             _ if is_drained => Some("is drained, and so about to stop".to_owned()),
-            // Earlier levels may have no reports.
-            None => (level >= 2).then(|| "does not answer".to_owned()),
+            None => sends_reports.then(|| "does not answer".to_owned()),
             Some(report) if report.not_ready.is_some() => Some("is not ready".to_owned()),
             Some(_) => cut.map(|other| format!("has no session with broker {other}")),
         }
     };
     let others = image.brokers().values().filter(|broker| broker.id != stopping);
-    others.filter_map(|broker| Some((broker.id, why(broker.id, broker.feature_level)?))).collect()
+    others.filter_map(|broker| Some((broker.id, why(broker.id, broker.supports(Feature::HealthReports))?))).collect()
 }
 
 /// Judges the stop of `stopping` for one partition. `able` has the voters that would vote and acknowledge without it.

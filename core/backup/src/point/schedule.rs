@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{
     Broker, Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs,
     Topic,
@@ -60,7 +61,7 @@ async fn add_folders(host: &dyn Host) -> Result<()> {
 pub async fn request(host: &dyn Host, since: Timestamp) -> Result<()> {
     let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
     let image = host.directory().image();
-    if !image.membership().is_up_to_date() {
+    if !image.membership().supports(Feature::RestorePoints) {
         return refuse("restore points need a finalized upgrade: run `millrace cluster finalize`");
     }
     if !image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data) {
@@ -103,7 +104,7 @@ pub(crate) async fn run(host: &dyn Host) {
     let (mut schedule, mut retry_at, mut quiet_until) = (None::<Schedule>, Instant::ZERO, Instant::ZERO);
     let is_scheduled = || {
         let image = directory.image();
-        image.tiering().is_used() && image.membership().is_up_to_date() && host.is_executor()
+        image.tiering().is_used() && image.membership().supports(Feature::RestorePoints) && host.is_executor()
     };
     loop {
         host.sleep(POLL.min(interval)).await;

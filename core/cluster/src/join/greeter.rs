@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_metadata::PeerAddress;
+use millrace_metadata::membership::Feature;
 use millrace_types::{BrokerId, Instant};
 
 use super::member::Member;
@@ -83,7 +84,7 @@ impl Greeter {
         let is_empty = image.cluster_id().is_empty();
         // Send no knocks until the upgrade is finalized. Until then, other brokers may run the first release, which
         // does not understand knocks (membership U2).
-        if !is_empty && !image.membership().is_finalized() {
+        if !is_empty && !image.membership().supports(Feature::DynamicMembership) {
             return Vec::new();
         }
         let others = directory.contacts().all().into_iter().filter(|other| other.broker != self.me.contact.broker);

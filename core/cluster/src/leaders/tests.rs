@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{MembershipChange, Operation, OperationKind};
 use millrace_metadata::{
     Assignment, Broker, BrokerRole, Change, Command, Entry as Record, Image, Local, TopicIds, TopicRecord, apply, plan,
@@ -45,7 +44,7 @@ fn log_view() -> LogView {
 }
 
 fn image(broker: i32) -> Image {
-    let mut image = Image::new(Local { broker: Some(BrokerId(broker)), config: BrokerConfig::default() });
+    let mut image = Image::new(Local { broker: Some(BrokerId(broker)), ..Local::default() });
     apply(
         &mut image,
         &Record::new(vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }]),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::Image;
-use millrace_metadata::membership::{Ended, Operation, OperationKind};
+use millrace_metadata::membership::{Ended, Feature, Operation, OperationKind};
 use millrace_metadata::moves::moving;
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random, TopicPartition};
@@ -219,7 +219,7 @@ impl Core for Operations {
             _ => {}
         }
         self.follow_image();
-        if !self.image.membership().is_finalized() {
+        if !self.image.membership().supports(Feature::Operations) {
             return;
         }
         let Self { me, directory, settings, image, reassigned, parts, .. } = self;

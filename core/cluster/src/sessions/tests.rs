@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{Image, Local};
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_raft::{Acknowledged, BeginEpoch, ConfigurationId, FetchRequest, Message, Position, ReplicaKey};
@@ -71,7 +70,7 @@ impl Side {
             reported: BTreeMap::new(),
             generation: 0,
         };
-        let image = Image::new(Local { broker: Some(BrokerId(broker)), config: BrokerConfig::default() });
+        let image = Image::new(Local { broker: Some(BrokerId(broker)), ..Local::default() });
         let directory = Arc::new(Directory::new(image));
         let brokers = [1, 2].map(BrokerId);
         let core = Sessions::new(&local, brokers, &[], &PeerSettings::default(), Arc::clone(&directory), 7);

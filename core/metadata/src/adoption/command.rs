@@ -8,6 +8,7 @@ use millrace_types::{LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::state::{FenceAcl, FenceOwner, Link, Promotion, Returned, Stop};
+use crate::membership::Feature;
 use crate::security::Quota;
 
 /// A change of the link or of adopted topics. Topic ids are ours, not the public ones.
@@ -67,14 +68,19 @@ pub enum AdoptionCommand {
 }
 
 impl AdoptionCommand {
-    /// Whether brokers below feature level 3 cannot read the command or its changes.
+    /// The feature besides [`Feature::Adoption`] without which a broker cannot read the command or its changes.
     #[must_use]
-    pub fn needs_level_3(&self) -> bool {
+    pub fn extra_feature(&self) -> Option<Feature> {
         match self {
-            Self::Claim(..) | Self::Release(..) | Self::Gaps(_) | Self::Stray(_) | Self::OffsetsAt(..) => true,
-            Self::Fence(topics) => topics.iter().any(|(_, fence)| fence.contains(&FenceAcl::Probe)),
-            Self::Link(link) => !link.exclude.is_empty(),
-            _ => false,
+            Self::Claim(..) | Self::Release(..) => Some(Feature::FenceClaims),
+            Self::Gaps(_) => Some(Feature::MirrorGaps),
+            Self::Stray(_) => Some(Feature::StrayWrites),
+            Self::OffsetsAt(..) => Some(Feature::OffsetImportTime),
+            Self::Fence(topics) if topics.iter().any(|(_, fence)| fence.contains(&FenceAcl::Probe)) => {
+                Some(Feature::FenceProbes)
+            }
+            Self::Link(link) if !link.exclude.is_empty() => Some(Feature::LinkExclusions),
+            _ => None,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_types::BrokerId;
 
 use crate::image::Image;
-use crate::membership::{Ended, EndedOperation, Membership, MembershipChange, OperationKind, Removed};
+use crate::membership::{Ended, EndedOperation, Feature, Membership, MembershipChange, OperationKind, Removed};
 
 /// How many removed brokers are remembered, so that their data directories can be refused. A broker that has dropped
 /// off this list could join again as an empty broker.
@@ -24,8 +24,9 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
         MembershipChange::SetFeature(level) => {
             // An upgrade restarts every broker, so a cluster in which none has restarted is new.
             let is_new = image.epoch == 0 || image.starts.values().all(|start| *start == 1);
-            membership.follows_size |= is_new && membership.feature_level == 0 && *level >= 3;
+            let is_first_level = membership.feature_level == 0;
             membership.feature_level = *level;
+            membership.follows_size |= is_new && is_first_level && membership.supports(Feature::ReplicationBySize);
         }
         MembershipChange::Found(founders) => membership.founders = Some(founders.clone()),
         MembershipChange::Open => membership.founders = None,

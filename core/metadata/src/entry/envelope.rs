@@ -376,9 +376,9 @@ mod tests {
         let unknown = br#"[{"kind":"Decommission","version":3,"minReader":1,"body":{}}]"#;
         let error = Entry::decode(unknown).unwrap_err();
         assert!(matches!(error, EntryError::UnknownKind { ref kind, version: 3 } if kind == "Decommission"), "{error}");
-        let newer = br#"[{"kind":"DeleteTopic","version":9,"minReader":7,"body":{}}]"#;
+        let newer = br#"[{"kind":"DeleteTopic","version":9,"minReader":999,"body":{}}]"#;
         let error = Entry::decode(newer).unwrap_err();
-        assert!(matches!(error, EntryError::TooNew { min_reader: 7, supported: 6, .. }), "{error}");
+        assert!(matches!(error, EntryError::TooNew { min_reader: 999, supported: READER_VERSION, .. }), "{error}");
     }
 
     #[test]

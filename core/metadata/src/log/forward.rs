@@ -5,6 +5,7 @@ use millrace_mutation::mutation;
 
 use crate::command::Command;
 use crate::identity::{Proposal, Proposer};
+use crate::membership::Feature;
 use crate::outcome::CommandResult;
 use crate::tiering::StoreReport;
 
@@ -40,24 +41,19 @@ impl Log {
         true
     }
 
-    /// Whether every broker can decode the commands. Until the upgrade is finalized, the receiver may run release
-    /// 0.1.0.
-    ///
-    /// That release cannot decode commands of membership or security, and would drop the whole batch (membership U2).
+    /// Whether every broker can decode the commands. A receiver whose release lacks the feature of one command would
+    /// drop the whole batch (membership U2).
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
-        let is_new = |command: &Command| matches!(command, Command::Membership(_) | Command::Security(_));
-        let is_newest = |command: &Command| match command {
-            Command::Adoption(command) => command.needs_level_3(),
-            command => matches!(command, Command::ReportStore(StoreReport::Restored(_))),
+        let feature = |command: &Command| match command {
+            Command::Membership(_) => Some(Feature::DynamicMembership),
+            Command::Security(_) => Some(Feature::Security),
+            Command::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),
+            Command::RestoreTopic(_) | Command::ReportStore(_) => Some(Feature::TieredStorage),
+            Command::Adoption(command) => Some(command.extra_feature().unwrap_or(Feature::Adoption)),
+            _ => None,
         };
-        let is_newer = |command: &Command| {
-            matches!(command, Command::RestoreTopic(_) | Command::ReportStore(_) | Command::Adoption(_))
-        };
-        let membership = self.head.membership();
-        (membership.is_finalized() || !commands.iter().any(is_new))
-            && (membership.has_level_2() || !commands.iter().any(is_newer))
-            && (membership.is_up_to_date() || !commands.iter().any(is_newest))
+        commands.iter().filter_map(feature).all(|feature| self.head.membership().supports(feature))
     }
 
     pub(super) fn on_forward(&mut self, from: Proposer, id: u64, (slot, number): (u64, u64), commands: Vec<Command>) {

@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
 use crate::identity::Acceptor;
-use crate::membership::MembershipChange;
+use crate::membership::{Feature, MembershipChange};
 use crate::outcome::CommandResult;
 
 use super::acceptor::founding_quorum;
@@ -59,7 +59,8 @@ impl Log {
         // A new cluster never needs a downgrade, so the founding broker sets the feature level at once. The exception
         // is a cluster file that lists other brokers, because they may run an older release. In that case `upkeep.rs`
         // sets the level after they have registered.
-        let level = (level > 0 && self.members.is_alone()).then_some(MembershipChange::SetFeature(level));
+        let is_final = self.registration.supports(Feature::DynamicMembership) && self.members.is_alone();
+        let level = is_final.then_some(MembershipChange::SetFeature(level));
         let founders = self.members.founders().map(|founders| MembershipChange::Found(founders.to_vec()));
         let membership = level.into_iter().chain(founders).map(Change::Membership);
         let registration = Change::RegisterBroker(self.registration.clone());

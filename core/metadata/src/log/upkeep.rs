@@ -15,7 +15,7 @@ use crate::acceptor_choice::{Health, choose};
 use crate::command::Command;
 use crate::identity::Acceptor;
 use crate::image::Image;
-use crate::membership::{FEATURE_LEVEL, Founder, MembershipCommand};
+use crate::membership::{Feature, Founder, MembershipCommand};
 use crate::plan::outdated_brokers;
 use crate::redundancy::{ShortTopic, short_topics};
 
@@ -33,9 +33,11 @@ impl Log {
         if self.upkeep.is_submitted || !self.is_registered() || self.queue.len() >= self.settings.max_queued {
             return;
         }
-        let duty = if self.durable.membership().is_finalized() { self.next_duty() } else { None };
-        let finalizing = if self.durable.membership().is_up_to_date() { self.policy() } else { self.finalizing() };
-        let Some((at, command)) = duty.into_iter().chain(finalizing).min_by_key(|(at, _)| *at) else { return };
+        let duty = if self.durable.membership().supports(Feature::DynamicMembership) { self.next_duty() } else { None };
+        let policy = if self.durable.membership().supports(Feature::SharedDefaults) { self.policy() } else { None };
+        let finalizing = if self.durable.has_upgrade_to_finalize() { self.finalizing() } else { None };
+        let commands = [duty, policy, finalizing].into_iter().flatten();
+        let Some((at, command)) = commands.min_by_key(|(at, _)| *at) else { return };
         let at = self.upkeep.paused_until.map_or(at, |until| at.max(until));
         if at > self.now {
             self.upkeep.due = Some(at);
@@ -67,7 +69,7 @@ impl Log {
         }
         let since = *self.upkeep.upgraded.get_or_insert(self.now);
         // A cluster in which no earlier release has run never needs a downgrade.
-        let delay = if self.durable.founding_level >= FEATURE_LEVEL {
+        let delay = if self.durable.founding_level >= self.durable.local().release_level {
             Some(Duration::ZERO)
         } else {
             self.settings.finalize_after
@@ -75,7 +77,7 @@ impl Log {
         Some((since.after(delay?), Command::Membership(MembershipCommand::Finalize)))
     }
 
-    /// Returns the maintenance command that is due first, and its due time. Called only after the upgrade is finalized.
+    /// Returns the maintenance command that is due first, and its due time.
     ///
     /// Only the reachable broker with the lowest id submits these commands; the others get `None`.
     fn next_duty(&mut self) -> Option<(Instant, Command)> {

@@ -3,6 +3,7 @@
 
 mod change;
 mod command;
+mod feature;
 mod operation;
 
 use std::collections::BTreeMap;
@@ -12,13 +13,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::change::MembershipChange;
 pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
+pub use self::feature::{FEATURE_LEVEL, Feature};
 pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
-
-/// The feature level of this release. Level 1 has joins, operations and gossip, level 2 the shared journal, tiered
-/// storage, conditions and adoption, and level 3 restore points, one policy for new topics, the validation of schemas
-/// and queues. Release 0.1.0 reports no level, which reads as 0.
-pub const FEATURE_LEVEL: u16 = 3;
 
 /// The highest broker id. Producer ids have no room for a greater one.
 pub const MAX_BROKER_ID: BrokerId = BrokerId(524_287);
@@ -88,23 +85,10 @@ pub const fn returned_directory(old: DirectoryId) -> DirectoryId {
 }
 
 impl Membership {
-    /// Whether all brokers support joins, operations and gossip, and a downgrade to release 0.1.0 is no longer
-    /// possible.
+    /// Whether brokers may use `feature`. None of them can then return to a release without it.
     #[must_use]
-    pub const fn is_finalized(&self) -> bool {
-        self.feature_level >= 1
-    }
-
-    /// Whether brokers may use the shared journal, tiered storage, conditional appends and adoption.
-    #[must_use]
-    pub const fn has_level_2(&self) -> bool {
-        self.feature_level >= 2
-    }
-
-    /// Whether the upgrade to this release is finalized, so that brokers take restore points.
-    #[must_use]
-    pub const fn is_up_to_date(&self) -> bool {
-        self.feature_level >= FEATURE_LEVEL
+    pub const fn supports(&self, feature: Feature) -> bool {
+        self.feature_level >= feature.level()
     }
 
     /// Whether the cluster serves clients. When several brokers found a cluster together, it stays closed until a

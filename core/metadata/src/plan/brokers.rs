@@ -9,7 +9,7 @@ use crate::broker::Broker;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{
-    Admission, Applicant, FEATURE_LEVEL, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
+    Admission, Applicant, Feature, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
     returned_directory,
 };
 use crate::outcome::CommandResult;
@@ -17,12 +17,12 @@ use crate::outcome::CommandResult;
 /// The most brokers that are admitted and not yet registered.
 const MAX_ADMITTED: usize = 256;
 
-/// Plans a membership command. Until the upgrade is finalized, every command except `Finalize` is refused, because
-/// release 0.1.0 could not read the resulting entry (membership U5).
+/// Plans a membership command. In a cluster that comes from release 0.1.0, every command except `Finalize` is refused,
+/// because that release could not read the resulting entry (membership U5).
 pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
     match command {
         MembershipCommand::Finalize => finalize(image),
-        _ if !image.membership().is_finalized() => Planned::refused(
+        _ if !image.membership().supports(Feature::DynamicMembership) => Planned::refused(
             ErrorCode::UnsupportedVersion,
             "The cluster's upgrade is not finalized. Upgrade all brokers, then run `millrace cluster finalize`.",
         ),
@@ -80,7 +80,7 @@ fn refused_as_removed() -> Planned {
 /// Release 0.1.0 omits peer addresses and feature levels from its snapshots. A broker that loaded such a snapshot gets
 /// them back from the repeated registrations (membership U3).
 fn finalize(image: &Image) -> Planned {
-    if image.membership().is_up_to_date() {
+    if !image.has_upgrade_to_finalize() {
         return done(None);
     }
     let outdated = outdated_brokers(image);
@@ -92,9 +92,10 @@ fn finalize(image: &Image) -> Planned {
         );
         return Planned::refused(ErrorCode::FeatureUpdateFailed, &text);
     }
-    let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
+    let level = Change::Membership(MembershipChange::SetFeature(image.local().release_level));
     let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
-    let shrunk = internal_topic::shrink_offsets_segments(image).filter(|_| !image.membership().is_finalized());
+    let shrunk =
+        internal_topic::shrink_offsets_segments(image).filter(|_| !image.membership().supports(Feature::Compaction));
     let changes = std::iter::once(level).chain(brokers).chain(shrunk);
     Planned::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
 }
@@ -104,7 +105,8 @@ fn finalize(image: &Image) -> Planned {
 #[must_use]
 #[mutation(FinalizeEarly => Vec::new())]
 pub fn outdated_brokers(image: &Image) -> Vec<BrokerId> {
-    let older = image.brokers().values().filter(|broker| broker.feature_level < FEATURE_LEVEL).map(|broker| broker.id);
+    let level = image.local().release_level;
+    let older = image.brokers().values().filter(|broker| broker.feature_level < level).map(|broker| broker.id);
     let unknown = image.acceptors().iter().map(|acceptor| acceptor.broker).filter(|id| image.broker(*id).is_none());
     older.chain(unknown).collect()
 }

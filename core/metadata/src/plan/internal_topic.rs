@@ -10,7 +10,7 @@ use super::reassignments::witness;
 use super::{Planned, create_topics, manual, topic_config};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
-use crate::membership::{Move, Operation, OperationKind};
+use crate::membership::{Feature, Move, Operation, OperationKind};
 use crate::moves::{Absent, Load, Planner};
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, holds_state, is_internal};
 use crate::named::Named;
@@ -29,11 +29,11 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
     if !holds_state(name) && !image.defaults().is_of_registry(name) {
         return Planned::refused(ErrorCode::InvalidTopicException, "The topic is not an internal topic.");
     }
-    if name == TRANSACTION_STATE && !image.membership().is_finalized() {
+    if name == TRANSACTION_STATE && !image.membership().supports(Feature::Transactions) {
         let text = "Transactions need a finalized upgrade. Upgrade all brokers, then run `millrace cluster finalize`.";
         return Planned::refused(ErrorCode::UnsupportedVersion, text);
     }
-    if name == SCHEMAS && !image.membership().is_finalized() {
+    if name == SCHEMAS && !image.membership().supports(Feature::Compaction) {
         return Planned::refused(ErrorCode::UnsupportedVersion, topic_config::NOT_FINALIZED);
     }
     if let Some(topic) = image.topic(name) {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::edit::invalid;
 use crate::config::{LETTER_KEYS, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS, is_queue_key};
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::{SCHEMAS, check_topic_name, holds_state};
 use crate::outcome::Outcome;
 
@@ -27,8 +28,8 @@ const LETTERS_NEED: Needs = &[
 ];
 
 /// A broker of an earlier release would deliver jobs early or out of order, and would drop dead ones.
-fn check_finalized(image: &Image) -> Outcome<()> {
-    if image.membership().is_up_to_date() {
+fn check_supported(image: &Image) -> Outcome<()> {
+    if image.membership().supports(Feature::Queues) {
         return Ok(());
     }
     Err(invalid("The settings of queues need a finalized upgrade: run `millrace cluster finalize`."))
@@ -38,7 +39,7 @@ fn check_finalized(image: &Image) -> Outcome<()> {
 /// own, so that no change of the brokers' defaults ends a guarantee.
 pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
     if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_LETTERS) {
-        check_finalized(image)?;
+        check_supported(image)?;
     }
     for (switch, on, needs) in [("delivery.mode", "scheduled", SCHEDULED_NEEDS), (TAKES_LETTERS, "true", LETTERS_NEED)]
     {
@@ -68,7 +69,7 @@ pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
         configs.remove(LETTER_USER);
     }
     if configs.keys().any(|key| is_queue_key(key)) {
-        check_finalized(image)?;
+        check_supported(image)?;
     }
     match configs.get(LETTER_TOPIC).filter(|name| !name.is_empty()) {
         Some(name) if name.starts_with("__") => Err(invalid(&format!("{LETTER_TOPIC} must not begin with '__'."))),

@@ -15,6 +15,7 @@ pub(super) use self::copies::{copy_acls, copy_quotas};
 use super::Planned;
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::security::{MAX_ITEMS, SecurityChange, SecurityCommand, SecurityResult};
 use crate::topic_ids::TopicIds;
@@ -53,7 +54,7 @@ type Plan = (Vec<SecurityChange>, SecurityResult);
 /// which would stop at such an entry (membership U5).
 #[mutation(SecurityBeforeFinalize => true)]
 fn all_can_read(image: &Image) -> bool {
-    image.membership().is_finalized()
+    image.membership().supports(Feature::Security)
 }
 
 fn items(command: &SecurityCommand) -> usize {

@@ -8,6 +8,7 @@ use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, Resou
 use crate::config::{Layers, POLICY_KEYS, broker_key, list, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::{CommandResult, ItemError};
 
 /// The maximum length in bytes of the error message that explains unsupported keys. It must stay below 32 KiB, the
@@ -146,17 +147,22 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
     let value = row.normalize(value).map_err(|error| ItemError::new(ErrorCode::InvalidRequest, error.to_string()))?;
-    if key == "log.cleanup.policy" && !matches!(value.as_str(), "delete" | "") && !image.membership().is_finalized() {
+    if key == "log.cleanup.policy"
+        && !matches!(value.as_str(), "delete" | "")
+        && !image.membership().supports(Feature::Compaction)
+    {
         let text = format!("{key}: {}", topic_config::NOT_FINALIZED);
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
-    if (POLICY_KEYS.contains(&key) || key.ends_with(".throttled.rate")) && !image.membership().is_up_to_date() {
+    if (POLICY_KEYS.contains(&key) && !image.membership().supports(Feature::SharedDefaults))
+        || (key.ends_with(".throttled.rate") && !image.membership().supports(Feature::ThrottledRates))
+    {
         let text = format!(
             "Cannot update these configs dynamically: Set({key}). Upgrade all brokers, then run `millrace cluster finalize`."
         );
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
-    if key.starts_with("adopt.") && !image.membership().has_level_2() {
+    if key.starts_with("adopt.") && !image.membership().supports(Feature::Adoption) {
         return Err(ItemError::new(ErrorCode::InvalidRequest, adoption::NOT_FINALIZED));
     }
     Ok(value)

@@ -9,6 +9,7 @@ use super::restore_topic::MAX_GENERATION;
 use crate::config::AS_TOTAL;
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::tiering::{StoreReport, TieringChange, is_enabled};
@@ -19,7 +20,9 @@ pub(super) const MAX_PURGES: usize = 10_000;
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
     let is_set = |key: &str| new.get(key).is_some_and(|value| value == "true");
-    if (is_enabled(new) || new.contains_key("remote.segment.ms")) && !image.membership().has_level_2() {
+    if (is_enabled(new) || new.contains_key("remote.segment.ms"))
+        && !image.membership().supports(Feature::TieredStorage)
+    {
         return Err(invalid("Tiered storage needs a finalized upgrade: run `millrace cluster finalize`."));
     }
     let tiered = image.topic(name).filter(|topic| topic.tiering.folder.is_some());
@@ -101,7 +104,7 @@ pub(super) fn above_lost_cluster(image: &Image, mut planned: Planned) -> Planned
 pub(super) fn report(image: &Image, report: StoreReport) -> Planned {
     let tiering = image.tiering();
     let change = match report {
-        StoreReport::Restored(_) if !image.membership().is_up_to_date() => {
+        StoreReport::Restored(_) if !image.membership().supports(Feature::RestorePoints) => {
             let text = "A restore needs a finalized upgrade: run `millrace cluster finalize`.";
             return Planned::refused(ErrorCode::UnsupportedVersion, text);
         }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::edit::invalid;
 use crate::config::{Compression, ConfigError, list, topic_key};
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::ItemError;
 
@@ -40,7 +41,9 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
 
 /// A broker of an earlier release would ignore conditions, and coordinators write transactions.
 fn check_conditional(name: &str, configs: &BTreeMap<String, String>, image: &Image) -> Result<(), ItemError> {
-    if configs.keys().any(|key| key.starts_with("conditional.")) && !image.membership().has_level_2() {
+    if configs.keys().any(|key| key.starts_with("conditional."))
+        && !image.membership().supports(Feature::ConditionalAppends)
+    {
         return Err(invalid("Conditional appends need a finalized upgrade: run `millrace cluster finalize`."));
     }
     if holds_state(name) && configs.get("conditional.append.enable").is_some_and(|value| value == "true") {
@@ -52,7 +55,7 @@ fn check_conditional(name: &str, configs: &BTreeMap<String, String>, image: &Ima
 /// A leader of an earlier release would take any record, and one without the registry would take none.
 fn check_validation(name: &str, configs: &Overrides, image: &Image) -> Result<(), ItemError> {
     let mut set = configs.iter().filter(|(key, _)| key.starts_with("confluent.")).peekable();
-    if set.peek().is_some() && !image.membership().is_up_to_date() {
+    if set.peek().is_some() && !image.membership().supports(Feature::SchemaValidation) {
         return Err(invalid("The validation of schemas needs a finalized upgrade: run `millrace cluster finalize`."));
     }
     match set.find(|(_, value)| *value == "true") {
@@ -79,7 +82,7 @@ fn check_compaction(name: &str, checked: &Overrides, image: &Image) -> Result<()
             format!("conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})");
         return Err(invalid(&text));
     }
-    if image.membership().is_finalized() {
+    if image.membership().supports(Feature::Compaction) {
         return Ok(());
     }
     let Some(policy) = checked.get("cleanup.policy").filter(|policy| list(policy).contains(&"compact")) else {

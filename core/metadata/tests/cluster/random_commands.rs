@@ -1,7 +1,7 @@
 //! Applies random commands, and checks that the image's invariants hold after each, and that replaying the journal
 //! restores the same image.
 
-use millrace_metadata::membership::MembershipCommand;
+use millrace_metadata::membership::{Feature, MembershipCommand};
 use millrace_metadata::security::{Credential, QuotaChange, Rate, SecurityCommand, SecurityResult, UserChange};
 use millrace_metadata::{
     AlterReassignments, Broker, BrokerRole, Command, CommandResult, ConfigOperation, ConfigOperationKind,
@@ -236,7 +236,7 @@ proptest! {
                 journal.push(entry_record(&entry, &image).unwrap());
             }
             prop_assert_eq!(image.check(), Ok(()));
-            for topic in image.topics().filter(|_| !image.membership().is_finalized()) {
+            for topic in image.topics().filter(|_| !image.membership().supports(Feature::Compaction)) {
                 prop_assert!(!topic.settings.compact || topic.internal, "{}", topic.name);
             }
             if number == snapshot_at {

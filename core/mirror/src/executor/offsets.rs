@@ -11,6 +11,7 @@ use std::time::Duration;
 use millrace_ask::Brokers;
 use millrace_metadata::Topic;
 use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_types::{Timestamp, TopicId, TopicPartition};
 
@@ -101,7 +102,7 @@ impl<'a> Importer<'a> {
             false => self.timing.note / 60,
         };
         let is_due = |noted: Timestamp| u128::try_from(at.saturating_sub(noted)).unwrap_or(0) >= interval.as_millis();
-        if image.membership().is_up_to_date() && image.imported_offsets_at().is_none_or(is_due) {
+        if image.membership().supports(Feature::OffsetImportTime) && image.imported_offsets_at().is_none_or(is_due) {
             propose(self.here, AdoptionCommand::OffsetsAt(link.cluster_id.clone(), *at)).await?;
             self.noted = Some(Arc::clone(groups));
         }

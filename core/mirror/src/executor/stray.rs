@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use millrace_ask::{Ask, Brokers, FetchLimits, Leader, Patience, Read};
 use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, ItemError, Topic};
 use millrace_protocol::legacy::upgrade;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
@@ -104,7 +105,7 @@ impl Watch {
             is_due.then_some((*at, *from..*to))
         });
         let due: Vec<_> = due.take(PARTITIONS_PER_NOTE).collect();
-        if due.is_empty() || !image.membership().is_up_to_date() {
+        if due.is_empty() || !image.membership().supports(Feature::StrayWrites) {
             return Ok(());
         }
         propose(here, AdoptionCommand::Stray(due)).await

@@ -11,6 +11,7 @@ use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
 use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Command, Image, Topic};
 use millrace_replica::{Core, PartitionOp, PartitionView};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Timestamp, TopicPartition};
@@ -195,7 +196,7 @@ impl Follower {
             let kept = is_same.then(|| former.remove(&key)).flatten();
             let mut partition = kept.unwrap_or_else(|| Partition::new(Arc::clone(topic), view, epoch));
             self.sessions.change(&key, &mut partition, |one| (one.topic, one.final_stop) = (Arc::clone(topic), stop));
-            partition.notes_gaps = image.membership().is_up_to_date();
+            partition.notes_gaps = image.membership().supports(Feature::MirrorGaps);
             self.partitions.insert(key, partition);
         }
         for (key, mut partition) in former {

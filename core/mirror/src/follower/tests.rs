@@ -127,7 +127,7 @@ pub(crate) fn mirrored_with(policy: &str, config: BrokerConfig) -> Arc<Directory
     };
     let genesis = Change::Genesis { cluster_id: "ours".to_owned(), acceptors: Vec::new(), level: 0 };
     let finalize = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
-    let mut image = Image::new(Local { broker: Some(id), config });
+    let mut image = Image::new(Local { broker: Some(id), config, ..Local::default() });
     apply(&mut image, &Entry::new(vec![genesis, Change::RegisterBroker(broker), finalize])).unwrap();
     let directory = Arc::new(Directory::new(image));
     let link = Link {

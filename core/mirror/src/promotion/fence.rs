@@ -12,6 +12,7 @@ use millrace_ask::{Brokers, together};
 use millrace_client::core::raw::Target;
 use millrace_metadata::Topic;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, FenceOwner};
+use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_types::TopicId;
 use millrace_types::acl::{Acl, ResourceType};
@@ -36,7 +37,7 @@ impl Claim {
     #[mutation(LiftAnyFence => Ok(Self(None)))]
     pub(super) async fn take(here: &dyn Here, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
         let (image, now) = (here.image(), here.now().wall);
-        let Some(broker) = image.local().broker.filter(|_| image.membership().is_up_to_date()) else {
+        let Some(broker) = image.local().broker.filter(|_| image.membership().supports(Feature::FenceClaims)) else {
             return Ok(Self(None));
         };
         let time = timing.still + 15 * timing.patience;

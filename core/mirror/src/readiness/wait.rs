@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use millrace_ask::Brokers;
 use millrace_metadata::adoption::AdoptionCommand;
+use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
@@ -106,7 +107,10 @@ async fn import(
     for result in pending.import(here, timing, &reports).await {
         tally.add(Condition::MovedGroups, result.map_err(|error| errors.push(error)).ok().flatten());
     }
-    if let Some(link) = pending.image.link().filter(|_| errors.is_empty() && pending.image.membership().is_up_to_date())
+    if let Some(link) = pending
+        .image
+        .link()
+        .filter(|_| errors.is_empty() && pending.image.membership().supports(Feature::OffsetImportTime))
     {
         propose(here, AdoptionCommand::OffsetsAt(link.cluster_id.clone(), pending.read_at.wall)).await?;
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use millrace_coordinator::{ConsumerBeat, ConsumerHeartbeat, GroupRequest, GroupResponse, Refusal};
+use millrace_metadata::membership::Feature;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
@@ -26,7 +27,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         return cx.reply(&refused(error.into()));
     }
     // A broker of the previous release would skip the group's records if it became the coordinator.
-    if !cx.image().membership().is_finalized() {
+    if !cx.image().membership().supports(Feature::ConsumerProtocol) {
         return cx.reply(&refused(Refusal::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED)));
     }
     let owned = request.topic_partitions.map(|topics| {

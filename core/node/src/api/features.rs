@@ -6,12 +6,14 @@
 //!
 //! The other features are off until the cluster's upgrade is finalized, because only then does every broker serve them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::messages::api_versions_response::{FinalizedFeatureKey, SupportedFeatureKey};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::Image;
+use millrace_metadata::membership::Feature;
 
 /// The first version of `ApiVersions` that has features.
 const FEATURES_FROM: i16 = 3;
@@ -21,13 +23,16 @@ const LEVEL_ZERO_FROM: i16 = 4;
 /// The name and the level of the feature that is always on. The level is Kafka's `3.7-IV4`.
 const METADATA_VERSION: (&str, i16) = ("metadata.version", 19);
 
-const SHARE_VERSION: &str = "share.version";
-
-/// The names and levels of the features that a finalized upgrade turns on.
+/// The names and levels of Kafka's features that a finalized upgrade turns on. A name's last row has its highest level.
 ///
 /// `group.version` 1 stands for groups with the consumer protocol (KIP-848), and `share.version` 2 for share groups
 /// (KIP-932) with dead letters (KIP-1191). With `transaction.version` 2, clients use the new flow of transactions (KIP-890).
-const AFTER_UPGRADE: &[(&str, i16)] = &[("group.version", 1), (SHARE_VERSION, 2), ("transaction.version", 2)];
+const AFTER_UPGRADE: &[(&str, i16, Feature)] = &[
+    ("group.version", 1, Feature::ConsumerProtocol),
+    ("share.version", 1, Feature::ShareGroups),
+    ("share.version", 2, Feature::Queues),
+    ("transaction.version", 2, Feature::Transactions),
+];
 
 /// Adds the features to a response of `version`.
 pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -> ApiVersionsResponse {
@@ -45,20 +50,28 @@ pub(super) fn tell(response: ApiVersionsResponse, version: i16, image: &Image) -
         feature.with_min_version_level(level).with_max_version_level(level)
     };
     let lowest = i16::from(version < LEVEL_ZERO_FROM);
-    let optional = AFTER_UPGRADE.iter().map(|feature| supported(*feature, lowest));
-    let (is_finalized, has_letters) = (image.membership().is_finalized(), image.membership().is_up_to_date());
-    let reached = |(name, level): (&'static str, i16)| (name, level - i16::from(name == SHARE_VERSION && !has_letters));
-    let enabled = AFTER_UPGRADE.iter().copied().filter(|_| is_finalized).map(reached);
+    let (mut highest, mut enabled, mut finalizations) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+    for &(name, level, feature) in AFTER_UPGRADE {
+        highest.insert(name, level);
+        if image.membership().supports(feature) {
+            enabled.insert(name, level);
+            finalizations.insert(feature.level());
+        }
+    }
+    let optional = highest.into_iter().map(|feature| supported(feature, lowest));
     response
         .with_supported_features(once(supported(METADATA_VERSION, METADATA_VERSION.1)).chain(optional).collect())
-        // A running client takes finalized features only if their epoch is higher than the one that it knows.
-        .with_finalized_features_epoch(i64::from(is_finalized) + i64::from(has_letters))
+        // A running client takes finalized features only if their epoch is higher than the one that it knows. So
+        // the epoch counts the feature levels that have changed them.
+        .with_finalized_features_epoch(i64::try_from(finalizations.len()).unwrap_or(i64::MAX))
         .with_finalized_features(once(METADATA_VERSION).chain(enabled).map(finalized).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::ApiVersionsRequest;
+    use millrace_metadata::membership::MembershipChange;
+    use millrace_metadata::{Change, Entry};
 
     use crate::testing::admin::{Admin, text};
 
@@ -89,6 +102,22 @@ mod tests {
             assert!(supported.contains(&("metadata.version", 19, 19)));
             assert!(supported.contains(&("transaction.version", i16::from(version == 3), 2)));
             assert_eq!((finalized, response.finalized_features_epoch), (vec![("metadata.version", 19, 19)], 0));
+        }
+    }
+
+    #[test]
+    fn the_finalized_features_and_their_epoch_follow_the_feature_level() {
+        let mut admin = Admin::new(&[]);
+        let request =
+            ApiVersionsRequest::default().with_client_software_name(text("c")).with_client_software_version(text("1"));
+        for (level, share, epoch) in [(1, 1, 1), (2, 1, 1), (3, 2, 2)] {
+            admin.apply(&Entry::new(vec![Change::Membership(MembershipChange::SetFeature(level))]));
+            let response = admin.request(4, &request);
+            let finalized: Vec<_> =
+                response.finalized_features.iter().map(|one| (one.name.as_str(), one.max_version_level)).collect();
+            let expected =
+                [("metadata.version", 19), ("group.version", 1), ("share.version", share), ("transaction.version", 2)];
+            assert_eq!((&finalized[..], response.finalized_features_epoch), (&expected[..], epoch), "level {level}");
         }
     }
 

@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ApiKey, BrokerId, FindCoordinatorRequest, FindCoo
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::coordinator_partition;
 use millrace_cluster::leaders::LeaderQuery;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, TRANSACTION_STATE, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicPartition};
@@ -84,7 +85,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         |keys, error, why: &str| answer_all(cx.version, keys, |_| Err((error, why.to_owned()))).map(Step::Reply);
     let (name, factor_key) = match key_type {
         GROUP => (CONSUMER_OFFSETS, "offsets.topic.replication.factor"),
-        TRANSACTION if image.membership().is_finalized() => {
+        TRANSACTION if image.membership().supports(Feature::Transactions) => {
             (TRANSACTION_STATE, "transaction.state.log.replication.factor")
         }
         TRANSACTION => {

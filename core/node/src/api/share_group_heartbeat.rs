@@ -21,7 +21,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if let Err(error) = groups::check_member(cx, &request.group_id, request.subscribed_topic_names.as_deref()) {
         return cx.reply(&refused(error.into()));
     }
-    if let Err(refusal) = share::check_finalized(cx) {
+    if let Err(refusal) = share::check_supported(cx) {
         return cx.reply(&refused(refusal));
     }
     let heartbeat = ShareHeartbeat {

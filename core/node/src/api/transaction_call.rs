@@ -2,6 +2,7 @@
 
 use millrace_cluster::calls::coordinator_partition;
 use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse};
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, TRANSACTION_STATE, Topic};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
@@ -26,7 +27,7 @@ pub(super) type Addressed = Result<(i32, TransactionRequest), ErrorCode>;
 /// the settings of an internal topic.
 pub(super) fn state_topic(image: &Image) -> Option<&Topic> {
     let topic = image.topic(TRANSACTION_STATE).filter(|topic| topic.settings.compact);
-    topic.filter(|_| image.membership().is_finalized()).map(|topic| &**topic)
+    topic.filter(|_| image.membership().supports(Feature::Transactions)).map(|topic| &**topic)
 }
 
 /// Like [`address`], for a client that needs the permission for `operation` on the transactional id.
@@ -45,7 +46,7 @@ pub(super) fn address_for(
 /// Fails with `NOT_COORDINATOR` if `__transaction_state` does not exist. The client then sends `FindCoordinator`, which
 /// creates the topic.
 pub(super) fn address(image: &Image, id: &str, request: TransactionRequest) -> Addressed {
-    if !image.membership().is_finalized() {
+    if !image.membership().supports(Feature::Transactions) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     let partition = state_topic(image).and_then(|topic| coordinator_partition(id, topic.partition_count()));

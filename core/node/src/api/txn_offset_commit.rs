@@ -16,6 +16,7 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, GroupRequest, GroupResponse,
 };
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Producer, TransactionFlow, VerificationToken};
@@ -66,7 +67,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     let begun = if committing.commit.topics.iter().all(|topic| topic.partitions.is_empty()) {
         Err(ErrorCode::None)
-    } else if !image.membership().is_finalized() {
+    } else if !image.membership().supports(Feature::Transactions) {
         // No transaction can exist before the cluster's upgrade is finalized.
         Err(ErrorCode::InvalidProducerIdMapping)
     } else {

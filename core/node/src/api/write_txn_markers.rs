@@ -12,6 +12,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{ApiKey, WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, kinds};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Marker, Producer, TransactionFlow, TransactionOutcome};
@@ -83,7 +84,7 @@ fn marker(wanted: &WritableTxnMarker) -> Marker {
 fn routed(image: &Image, topic: &str, partition: i32, marker: Marker) -> Result<RoutedCall, ErrorCode> {
     let topic = lookup::topic_by_name(image, topic)?;
     topic.assignment(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if !image.membership().is_finalized() {
+    if !image.membership().supports(Feature::Transactions) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     kinds::check(image, topic, kinds::Request::Transact).map_err(|refusal| refusal.code)?;

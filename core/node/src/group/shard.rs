@@ -10,6 +10,7 @@ use millrace_coordinator::{
     Catalog, CheckpointCursor, DelayRoom, FetchOffsets, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome,
     Written,
 };
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_mutation::mutation;
 use millrace_protocol::Record;
@@ -45,7 +46,7 @@ impl GroupCoordinator {
     /// Gives the groups the current metadata, from which they learn of new, grown and deleted topics. The host calls
     /// this before each event.
     pub fn set_image(&mut self, image: Arc<Image>) {
-        self.may_probe = image.membership().has_level_2();
+        self.may_probe = image.membership().supports(Feature::LeadershipProbes);
         let version = image.epoch().cast_signed();
         let ((_, catalog), shard) = self.config_and_shard();
         catalog.take_if(|catalog| catalog.version() != version);

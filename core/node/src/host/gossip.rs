@@ -10,6 +10,7 @@ use millrace_metadata::Image;
 use millrace_metadata::gossip::{
     Digest, Gossip, GossipEffect, GossipEvent, GossipStatus, Location, Process, Report, State,
 };
+use millrace_metadata::membership::Feature;
 use millrace_raft::ReplicaInstance;
 use millrace_types::{BrokerId, Instant};
 
@@ -155,7 +156,7 @@ impl Running {
 fn process(image: &Image, me: ReplicaInstance) -> Option<Process> {
     let broker = image.broker(me.key.broker).filter(|broker| broker.directory == me.key.directory)?;
     let process = Process { broker: broker.id, start: image.start_of(broker.id)?, incarnation: me.incarnation };
-    (image.membership().is_finalized() && image.brokers().len() > 1).then_some(process)
+    (image.membership().supports(Feature::Gossip) && image.brokers().len() > 1).then_some(process)
 }
 
 /// Stores the address from another broker's gossip report, so that the next attempt to connect to that broker uses it.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_cluster::sessions::{Plane, PlaneMessage, SessionsEvent};
 use millrace_metadata::CONSUMER_OFFSETS;
+use millrace_metadata::membership::Feature;
 use millrace_raft::Voter;
 use millrace_replica::{Core, Part, Replica, ReplicaEvent, Witness};
 use millrace_storage::Recovery;
@@ -174,7 +175,7 @@ impl HostedMetadata {
         if std::mem::take(&mut self.published) {
             host.image_published();
             let context = host.context();
-            if context.has_peers && context.front.directory.image().membership().is_finalized() {
+            if context.has_peers && context.front.directory.image().membership().supports(Feature::DynamicMembership) {
                 host.send(Message::Sessions(SessionsEvent::BrokersChanged));
             }
         }

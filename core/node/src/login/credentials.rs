@@ -2,6 +2,7 @@
 //! like a real one (security S7).
 
 use millrace_metadata::Image;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::security::{Credential, Security};
 use millrace_mutation::mutation;
 use millrace_protocol::scram;
@@ -42,7 +43,7 @@ pub fn is_ready(image: &Image) -> bool {
 /// finalizes it needs a login too.
 #[must_use]
 pub fn why_not_ready(image: &Image) -> &'static str {
-    if image.cluster_id().is_empty() || image.membership().is_finalized() {
+    if image.cluster_id().is_empty() || image.membership().supports(Feature::Security) {
         return "the broker has not loaded its users yet";
     }
     "the cluster has no users until it is finalized. A new one needs all its brokers for that. For an upgraded one, \

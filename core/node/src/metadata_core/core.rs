@@ -86,7 +86,7 @@ impl MetadataCore {
     /// When the journal cannot be replayed; the broker must not start then.
     pub fn new(options: MetadataOptions, records: &[Bytes]) -> Result<Self, ReplayError> {
         let MetadataOptions { cluster_id, broker, members, config, log, seed } = options;
-        let mut replay = Replay::new(Local { broker: Some(broker.id), config });
+        let mut replay = Replay::new(Local { broker: Some(broker.id), config, release_level: broker.feature_level });
         for record in records {
             replay.feed(record)?;
         }

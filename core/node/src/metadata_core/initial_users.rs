@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use millrace_metadata::membership::Feature;
 use millrace_metadata::security::{InitialUsers, SecurityCommand, SecurityResult};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_types::Instant;
@@ -34,7 +35,7 @@ impl Proposing {
         self.users.take_if(|_| image.security().has_had_users());
         self.retry_at.take_if(|at| *at <= now);
         let users = self.users.as_ref()?;
-        if !image.membership().is_finalized() {
+        if !image.membership().supports(Feature::Security) {
             if !std::mem::replace(&mut self.has_logged_wait, true) {
                 tracing::info!(
                     "the users of `initial.users.file` are created once the cluster is finalized: a new cluster does \

@@ -118,7 +118,7 @@ impl World {
         let config = [("node.id", "1")].iter().chain(config);
         let config = BrokerConfig::new(config.map(|(key, value)| (*key, *value))).expect("valid configuration");
         let settings = Settings::new(&config, 1, "/data".to_owned());
-        let mut image = Image::new(Local { broker: Some(BROKER), config });
+        let mut image = Image::new(Local { broker: Some(BROKER), config, ..Local::default() });
         let genesis = Change::Genesis { cluster_id: "test-cluster".to_owned(), acceptors: Vec::new(), level: 0 };
         apply(&mut image, &Entry::new(vec![genesis])).expect("the first entry");
         let endpoint = Endpoint { listener: LISTENER.to_owned(), host: "broker.test".to_owned(), port: 9092 };

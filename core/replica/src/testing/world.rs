@@ -205,7 +205,7 @@ impl World {
 /// Builds the log settings for a topic with the given configs.
 fn logs(configs: &[(&str, &str)]) -> LogConfig {
     let config = BrokerConfig::new([("node.id", "1")]).expect("valid configuration");
-    let image = Image::new(Local { broker: Some(BROKER), config });
+    let image = Image::new(Local { broker: Some(BROKER), config, ..Local::default() });
     let overrides = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     log_config(&TopicSettings::resolve(&overrides, &image.layers()), &image)
 }

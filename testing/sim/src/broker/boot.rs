@@ -178,7 +178,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let me = ReplicaInstance { key, incarnation: wal.starts().current.incarnation };
     let mut settings = Settings::new(start.config, me.incarnation, "/data".to_owned());
     settings.remote_cache_bytes = start.tiered.map_or(settings.remote_cache_bytes, |own| own.cache_bytes);
-    let local = Local { broker: Some(settings.broker_id), config: start.config.clone() };
+    let local = Local { broker: Some(settings.broker_id), config: start.config.clone(), ..Local::default() };
     let directory = Arc::new(Directory::new(Image::new(local)));
     directory.contacts().follow(&directory.image(), core.image());
     for contact in std::mem::take(&mut start.contacts) {

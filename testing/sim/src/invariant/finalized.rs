@@ -4,7 +4,7 @@
 //! Until then, the metadata log holds no membership state, because the previous release could not read it (rule U5).
 
 use millrace_metadata::Image;
-use millrace_metadata::membership::Membership;
+use millrace_metadata::membership::{Feature, Membership};
 
 use super::violation;
 use crate::observed::Violation;
@@ -15,7 +15,7 @@ use crate::observed::Violation;
 /// The metadata has membership state before the upgrade is finalized, or a broker is below the finalized feature level.
 pub fn check(image: &Image) -> Result<(), Violation> {
     let (membership, epoch) = (image.membership(), image.epoch());
-    if !membership.is_finalized() && *membership != Membership::default() {
+    if !membership.supports(Feature::DynamicMembership) && *membership != Membership::default() {
         return violation("finalized", format!("epoch {epoch} is not finalized, but has {membership:?}"));
     }
     match image.brokers().values().find(|broker| broker.feature_level < membership.feature_level) {

@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use millrace_client::FrameReader;
 use millrace_cluster::calls::CallRefusal;
 use millrace_cluster::trust::Relay;
+use millrace_metadata::membership::Feature;
 use millrace_types::BrokerId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, ToSocketAddrs};
@@ -62,11 +63,11 @@ impl OldBrokers {
         if !RELAYED_KEYS.contains(&key) {
             return Err(RemoteError::Refused(broker, CallRefusal::Unsupported));
         }
-        let is_finalized = self.shared.node.directory.image().membership().is_finalized();
+        let may_relay = self.shared.node.directory.image().membership().supports(Feature::RelayedRequests);
         let answered = async {
             // The semaphore is never closed, so the result always holds a permit.
             let _permit = self.permits.acquire().await;
-            match self.shared.peers.tls.as_ref().filter(|_| is_finalized) {
+            match self.shared.peers.tls.as_ref().filter(|_| may_relay) {
                 Some(tls) => self.ask_peer_port(tls, requester, broker, request).await,
                 None => self.ask_listener(broker, request).await,
             }

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{Broker, BrokerRole, Change, Command, Entry as Record, Image, Local, TopicIds, apply, plan};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::testing::{Cluster, batch};
@@ -26,7 +25,7 @@ fn peer(at: usize) -> ReplicaInstance {
 }
 
 fn image(at: usize) -> Image {
-    let mut image = Image::new(Local { broker: Some(id(at)), config: BrokerConfig::default() });
+    let mut image = Image::new(Local { broker: Some(id(at)), ..Local::default() });
     apply(
         &mut image,
         &Record::new(vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }]),

@@ -1,6 +1,5 @@
 //! The order and the pace of the news.
 
-use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{Image, Local};
 use millrace_replica::{Leadership, PartitionView};
 
@@ -14,7 +13,7 @@ struct Broker(LocalReplicas);
 
 impl Broker {
     fn new() -> Self {
-        let image = Image::new(Local { broker: Some(BrokerId(1)), config: BrokerConfig::default() });
+        let image = Image::new(Local { broker: Some(BrokerId(1)), ..Local::default() });
         let settings = PeerSettings { elections: 2, ..PeerSettings::default() };
         Self(LocalReplicas::new(Arc::new(Directory::new(image)), &settings))
     }

@@ -58,7 +58,8 @@ impl Fleet {
         let id = broker.id.0;
         self.stop(id);
         broker.incarnation = *self.incarnations.entry(id).and_modify(|last| *last += 1).or_insert(1);
-        let mut replay = Replay::new(Local { broker: Some(broker.id), ..Local::default() });
+        let mut replay =
+            Replay::new(Local { broker: Some(broker.id), release_level: broker.feature_level, ..Local::default() });
         self.journals.entry(id).or_default().iter().for_each(|record| replay.feed(record).unwrap());
         let options =
             LogOptions { cluster_id: "c".to_owned(), broker, members, settings: Settings::default(), seed: 7 };

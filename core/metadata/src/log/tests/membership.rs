@@ -9,7 +9,7 @@ use super::fleet::{Fleet, broker, file};
 use crate::broker::Broker;
 use crate::command::Command;
 use crate::log::{Members, Message};
-use crate::membership::{Applicant, Founder, MembershipCommand, MembershipResult};
+use crate::membership::{Applicant, FEATURE_LEVEL, Founder, MembershipCommand, MembershipResult};
 use crate::mutation::{Mutation, with_broken};
 use crate::outcome::CommandResult;
 use crate::record::{Replay, snapshot_records};
@@ -296,14 +296,14 @@ fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
     fleet.pass(60);
     fleet.start(broker(3), file(3));
     fleet.pass(28);
-    assert!(!fleet.image(3).membership().is_finalized());
+    assert_eq!(fleet.image(3).membership().feature_level, 0);
     fleet.pass(4);
-    assert!(fleet.image(3).membership().is_finalized());
+    assert_eq!(fleet.image(3).membership().feature_level, FEATURE_LEVEL);
 
     let mut new = Fleet::default();
     (1..=3).for_each(|id| new.start(broker(id), file(5)));
     new.pass(10);
-    assert!(new.image(3).membership().is_finalized());
+    assert_eq!(new.image(3).membership().feature_level, FEATURE_LEVEL);
     assert_eq!(new.acceptors(3), [1, 2, 3]);
 }
 
@@ -317,13 +317,13 @@ fn a_cluster_is_still_new_after_its_founders_have_restarted() {
     fleet.stop(3);
     (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
     fleet.pass(10);
-    assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().is_finalized()), (2, false));
+    assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().feature_level), (2, 0));
     let mut replay = Replay::new(crate::Local::default());
     snapshot_records(fleet.image(1)).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     assert_eq!(replay.restore().unwrap().image.founding_level, broker(1).feature_level);
     fleet.start(broker(3), file(3));
     fleet.pass(10);
-    assert!(fleet.image(3).membership().is_finalized());
+    assert_eq!(fleet.image(3).membership().feature_level, FEATURE_LEVEL);
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn a_cluster_keeps_its_way_back_once_an_earlier_release_has_registered() {
     fleet.pass(10);
     fleet.start(broker(3), file(3));
     fleet.pass(10);
-    assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().is_finalized()), (3, false));
+    assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().feature_level), (3, 0));
 }
 
 #[test]

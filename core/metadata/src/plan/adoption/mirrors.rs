@@ -12,6 +12,7 @@ use crate::apply::apply_change;
 use crate::command::{NewPartitions, NewTopic};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::is_internal;
 use crate::outcome::{ItemError, Outcome};
 use crate::plan::create_topics::Draft;
@@ -66,7 +67,9 @@ fn adjust(draft: &mut Draft<'_>, topic: &Topic, source: &MirrorTopic, changes: &
         let request = NewPartitions { name: source.name.clone(), count: source.partitions, assignments: None };
         let added = create_partitions::grow(draft.image, topic, &request, &mut draft.partitions)?;
         changes.push(Change::CreatePartitions(added));
-        if draft.image.membership().is_up_to_date() && topic.adopted.as_ref().is_some_and(|it| !it.is_copied) {
+        if draft.image.membership().supports(Feature::MirrorGaps)
+            && topic.adopted.as_ref().is_some_and(|it| !it.is_copied)
+        {
             // These partitions are younger than the mirror, so none of their records went before the link.
             let from_zero = (topic.partition_count()..source.partitions).map(|number| (number, 0..0)).collect();
             changes.push(Change::Adoption(AdoptionChange::Update(vec![(topic.id, TopicUpdate::Gaps(from_zero))])));

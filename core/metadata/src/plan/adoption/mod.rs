@@ -13,6 +13,7 @@ use super::{Planned, security};
 use crate::adoption::{AdoptionChange, AdoptionCommand, Link, Reading};
 use crate::entry::Change;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::outcome::{CommandResult, ItemError, Outcome};
 use crate::security::MAX_ITEMS;
 use crate::topic_ids::TopicIds;
@@ -30,7 +31,7 @@ pub(super) type Refused = Vec<(String, ItemError)>;
 pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) -> Planned {
     let mut refused = Refused::new();
     let changes = match command {
-        _ if command.needs_level_3() && !image.membership().is_up_to_date() => {
+        _ if command.extra_feature().is_some_and(|feature| !image.membership().supports(feature)) => {
             Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
         }
         AdoptionCommand::Link(link) => set_link(image, link),
@@ -72,7 +73,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) 
 pub fn check_link(image: &Image, link: &Link) -> Outcome<()> {
     let Link { name, addresses, pattern, exclude, cluster_id } = link;
     let is_text = |text: &String| (1..=MAX_TEXT_LEN).contains(&text.len()) && !text.contains(char::is_control);
-    if !image.membership().has_level_2() || !(exclude.is_empty() || image.membership().is_up_to_date()) {
+    let feature = if exclude.is_empty() { Feature::Adoption } else { Feature::LinkExclusions };
+    if !image.membership().supports(feature) {
         Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
     } else if !addresses.iter().chain([name, cluster_id]).all(is_text) {
         invalid(format!("A link's name, addresses and cluster id must each have 1 to {MAX_TEXT_LEN} printable bytes."))

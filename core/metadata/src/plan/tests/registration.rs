@@ -117,7 +117,7 @@ fn finalizing_an_upgrade_shrinks_the_segments_of_the_offsets_topic_unless_an_ope
         upgraded.feature_level = FEATURE_LEVEL;
         commit(&mut cluster, crate::Change::RegisterBroker(upgraded));
         cluster.run(Command::Membership(MembershipCommand::Finalize));
-        assert!(cluster.image.membership().is_finalized());
+        assert_eq!(cluster.image.membership().feature_level, FEATURE_LEVEL);
         assert_eq!(cluster.image.topic(CONSUMER_OFFSETS).unwrap().settings.segment_bytes, after << 20);
     }
 }
@@ -126,12 +126,12 @@ fn finalizing_an_upgrade_shrinks_the_segments_of_the_offsets_topic_unless_an_ope
 fn an_upgrade_from_level_1_is_finalized_when_the_brokers_have_the_new_level() {
     let mut cluster = Cluster::new(1, &[]);
     commit(&mut cluster, crate::Change::Membership(crate::membership::MembershipChange::SetFeature(1)));
-    for (level, is_up_to_date) in [(1, false), (FEATURE_LEVEL, true)] {
+    for (level, is_pending) in [(1, true), (FEATURE_LEVEL, false)] {
         let mut broker = cluster.image.brokers().values().next().unwrap().clone();
         broker.feature_level = level;
         commit(&mut cluster, crate::Change::RegisterBroker(broker));
         cluster.run(Command::Membership(MembershipCommand::Finalize));
-        let membership = cluster.image.membership();
-        assert_eq!((membership.is_finalized(), membership.is_up_to_date()), (true, is_up_to_date));
+        let image = &cluster.image;
+        assert_eq!((image.membership().feature_level, image.has_upgrade_to_finalize()), (level, is_pending));
     }
 }

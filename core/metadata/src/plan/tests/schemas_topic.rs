@@ -5,7 +5,7 @@ use crate::command::{
     ConfigOperation, ConfigResource, CreatePartitions, DeleteTopics, NewPartitions, ResourceChange, SetConfigs,
     TopicRef,
 };
-use crate::membership::{FEATURE_LEVEL, MembershipChange};
+use crate::membership::{FEATURE_LEVEL, Feature, MembershipChange};
 use crate::name::SCHEMAS;
 
 fn ensure() -> Command {
@@ -62,7 +62,7 @@ fn validation_needs_the_registry_and_a_finalized_upgrade() {
         wanted.configs.push(("confluent.key.schema.validation".to_owned(), Some("true".to_owned())));
         cluster.create_one(wanted).err().map(|error| error.message).unwrap_or_default()
     };
-    assert!(refusal(FEATURE_LEVEL - 1, "true").contains("finalized"));
+    assert!(refusal(Feature::SchemaValidation.level() - 1, "true").contains("finalized"));
     assert!(refusal(FEATURE_LEVEL, "false").contains("schema.registry.enable"));
     assert_eq!(refusal(FEATURE_LEVEL, "true"), "");
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_metadata::membership::Feature;
 use millrace_protocol::ValidBatches;
 use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow, VerificationToken};
 
@@ -98,7 +99,7 @@ impl Verifier {
             return Ok(None);
         }
         let image = cx.image();
-        if !image.membership().is_finalized() {
+        if !image.membership().supports(Feature::Transactions) {
             let why = "transactions need a finalized upgrade: run `millrace cluster finalize`";
             return Err(Verdict::explained(ErrorCode::InvalidTxnState, why));
         }

@@ -18,6 +18,7 @@ mod session;
 mod waiting;
 
 use millrace_coordinator::{Catalog, Refusal};
+use millrace_metadata::membership::Feature;
 use millrace_types::ErrorCode;
 
 pub(super) use offer::{Wanted, abortions};
@@ -37,8 +38,8 @@ pub(super) fn lock_duration_ms(cx: &Context<'_>, group: &str) -> i32 {
 
 /// Refuses share groups until the cluster's upgrade is finalized. A broker of the previous release could not answer
 /// their calls, and would skip their records if it became the coordinator.
-pub(super) fn check_finalized(cx: &Context<'_>) -> Result<(), Refusal> {
-    if cx.image().membership().is_finalized() {
+pub(super) fn check_supported(cx: &Context<'_>) -> Result<(), Refusal> {
+    if cx.image().membership().supports(Feature::ShareGroups) {
         return Ok(());
     }
     let why = "Share groups need a finished upgrade of the cluster: run `millrace cluster finalize`.";

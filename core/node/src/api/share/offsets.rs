@@ -8,7 +8,7 @@ use millrace_metadata::Image;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::check_finalized;
+use super::check_supported;
 use crate::api::access::Resource;
 use crate::api::groups::{self, Answered, string};
 use crate::api::{Context, Step};
@@ -32,7 +32,7 @@ pub(in crate::api) fn change<T: Send + 'static, R: Response + 'static>(
     respond: fn(Offsets, Topics<T>) -> R,
 ) -> Result<Step, WireError> {
     let allowed = cx.require(operation, Resource::Group(group)).map_err(Refusal::from);
-    if let Err(refusal) = allowed.and_then(|()| check_finalized(cx)) {
+    if let Err(refusal) = allowed.and_then(|()| check_supported(cx)) {
         return cx.reply(&respond(Err(refusal), Vec::new()));
     }
     let (permitted, refused) = topics.into_iter().partition(|(name, _)| cx.may(Operation::Read, Resource::Topic(name)));

@@ -10,7 +10,7 @@ use millrace_replica::ConnectionId;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
-use super::check_finalized;
+use super::check_supported;
 use super::part::Part;
 use crate::api::access::Resource;
 use crate::api::{Context, Outbox, groups};
@@ -50,7 +50,7 @@ pub(super) struct Opened {
 
 /// Applies a request to its session. Only a `ShareFetch` may open a session or change its partitions.
 pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Result<Opened, Refusal> {
-    check_finalized(cx)?;
+    check_supported(cx)?;
     let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
     let id =
         |text: Option<StrBytes>, max| text.filter(|text| (1..=max).contains(&text.len())).map(|id| groups::text(&id));

@@ -1,6 +1,6 @@
 //! The random actions of the fault phase: the operator's commands, and faults such as wiped, lost or cloned disks.
 
-use millrace_metadata::membership::{MembershipCommand, OperationKind};
+use millrace_metadata::membership::{FEATURE_LEVEL, Feature, MembershipCommand, OperationKind};
 use millrace_metadata::{CONSUMER_OFFSETS, Image, TRANSACTION_STATE};
 use millrace_types::BrokerId;
 
@@ -102,7 +102,7 @@ impl World {
         if self.fault_dice.chance(50) {
             self.retire_removed();
         }
-        if !image.membership().is_finalized() && self.fault_dice.chance(80) {
+        if image.membership().feature_level < FEATURE_LEVEL && self.fault_dice.chance(80) {
             return self.roll_upgrade();
         }
         self.trace.line(self.micros(), format_args!("action {action:?}"));
@@ -202,7 +202,7 @@ impl World {
             self.members().all(|one| image.broker(one.broker).is_some_and(|it| it.peer.as_ref() == Some(&one.peer)))
         };
         let are_known = self.members().all(|one| one.image.as_deref().is_some_and(is_known));
-        if is_movable && are_known && image.membership().is_finalized() {
+        if is_movable && are_known && image.membership().supports(Feature::DynamicMembership) {
             self.crash(at, false);
             self.brokers[at].peer.port += 1;
         }

@@ -3,6 +3,7 @@
 //! A cluster must survive the loss of one of three copies. It must survive another loss only after the first disk has
 //! been replaced in all partitions and in the metadata log.
 
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic};
 use millrace_raft::{Configuration, ReplicaKey};
 use millrace_types::TopicPartition;
@@ -12,7 +13,9 @@ use crate::world::World;
 impl World {
     /// Whether the cluster survives the loss of any one disk now.
     pub(super) fn may_destroy(&self) -> bool {
-        let Some(newest) = self.newest.as_deref().filter(|image| image.membership().is_finalized()) else {
+        let Some(newest) =
+            self.newest.as_deref().filter(|image| image.membership().supports(Feature::DynamicMembership))
+        else {
             return false;
         };
         // Check every broker's metadata, not only the newest. A broker that has not learned of a change of the metadata

@@ -1,6 +1,6 @@
 //! After the faults, the simulated operator repairs the cluster as the manual describes, until it has fully recovered.
 
-use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
+use millrace_metadata::membership::{FEATURE_LEVEL, MembershipCommand, Operation, OperationKind};
 use millrace_metadata::{CONSUMER_OFFSETS, Image, acceptor_count};
 use millrace_types::BrokerId;
 
@@ -39,7 +39,7 @@ impl World {
         if self.awaits_answer() || self.members().any(|machine| !machine.is_upgraded) {
             return;
         }
-        if !image.membership().is_finalized() {
+        if image.membership().feature_level < FEATURE_LEVEL {
             return self.submit(MembershipCommand::Finalize);
         }
         let lost = self.lost(&image);
@@ -213,7 +213,7 @@ impl World {
         let is_short = image.brokers().len() >= factor && offsets.any(|known| known.replicas.len() < factor);
         let mut processes = self.members().filter_map(|machine| machine.process.as_deref());
         let causes = [
-            (!membership.is_finalized(), "the upgrade is not finalized"),
+            (membership.feature_level < FEATURE_LEVEL, "the upgrade is not finalized"),
             (!self.lost(image).is_empty(), "a lost broker is registered"),
             (!membership.admitted.is_empty(), "an admitted broker has neither registered nor been forgotten"),
             (!has_acceptors, "the acceptors do not suit the brokers"),

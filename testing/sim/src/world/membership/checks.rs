@@ -1,7 +1,7 @@
 //! Runs the checkers of cluster membership, after each change of the metadata and also periodically.
 
 use millrace_cluster::{Liveness, Progress};
-use millrace_metadata::membership::{Ended, OperationKind};
+use millrace_metadata::membership::{Ended, Feature, OperationKind};
 use millrace_metadata::{Command, ConfigOperation, ConfigResource, Image, ResourceChange, SetConfigs, Topic};
 use millrace_types::{Offset, TopicPartition};
 
@@ -163,8 +163,9 @@ impl World {
     /// Lists each member whose gossip state shows some other member as not alive (liveness rule L7). The list is empty
     /// until all members have sessions with each other.
     pub(super) fn gossip_waits(&self) -> impl Iterator<Item = (Wait, String)> + '_ {
-        let gossips =
-            |machine: &Machine| machine.process.as_deref().is_some_and(|one| one.image().membership().is_finalized());
+        let gossips = |machine: &Machine| {
+            machine.process.as_deref().is_some_and(|one| one.image().membership().supports(Feature::Gossip))
+        };
         let is_due = self.members().all(gossips) && self.is_meshed();
         let members =
             self.brokers.iter().enumerate().filter(move |(_, machine)| is_due && machine.duty == Duty::Member);

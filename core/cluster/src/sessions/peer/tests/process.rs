@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{Image, Local};
 use millrace_raft::{
     Acknowledged, ConfigurationId, FetchBody, FetchRequest, FetchResponse, Message, Position, ReplicaKey,
@@ -38,7 +37,7 @@ pub(crate) fn partition(slot: usize) -> TopicPartition {
 /// Creates a sessions core that hosts all partitions of the test. The core knows no leader for them. So when a session
 /// ends, it notifies them all at once, instead of staggering their elections.
 pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Sessions {
-    let image = Image::new(Local { broker: Some(local.broker), config: BrokerConfig::default() });
+    let image = Image::new(Local { broker: Some(local.broker), ..Local::default() });
     let mut core = Sessions::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
     for slot in (0..SLOTS).step_by(CLASSES) {
         core.step(at_ms(0), SessionsEvent::Hosted(partition(slot)), &mut Vec::new());

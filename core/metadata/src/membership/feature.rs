@@ -1,0 +1,132 @@
+//! The features that wait for a finalized upgrade, each with the feature level that brings it.
+
+/// Declares [`Feature`] from one table, so that no feature lacks a level or is missing from [`Feature::ALL`].
+macro_rules! features {
+    ($($(#[$doc:meta])+ $name:ident = $level:literal,)+) => {
+        /// A behaviour that brokers use only when all of them have it.
+        ///
+        /// A gate asks [`super::Membership::supports`] for its own feature. So it stays open when a later release raises
+        /// the level, and the cluster waits for that finalization.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Feature {
+            $($(#[$doc])+ $name,)+
+        }
+
+        impl Feature {
+            /// All features, in the order of their levels.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// The lowest feature level that has this feature.
+            #[must_use]
+            pub const fn level(self) -> u16 {
+                match self {
+                    $(Self::$name => $level,)+
+                }
+            }
+        }
+    };
+}
+
+// The rows of a released level never change. A new feature goes at the end, with the level after the last released one,
+// and into the table of `docs/operating/cluster.md`.
+features! {
+    /// The metadata holds the peer addresses, brokers join and leave, and the acceptors change.
+    DynamicMembership = 1,
+    /// Drains, decommissions, replacements, rebalances and healing.
+    Operations = 1,
+    /// Brokers exchange their liveness and their addresses in datagrams.
+    Gossip = 1,
+    /// A broker relays the requests of its HTTP API to the peer port of another.
+    RelayedRequests = 1,
+    /// The internal topics get more replicas as the cluster grows.
+    InternalTopicGrowth = 1,
+    /// Compacted topics.
+    Compaction = 1,
+    /// Transactions.
+    Transactions = 1,
+    /// Groups with the consumer protocol (KIP-848).
+    ConsumerProtocol = 1,
+    /// Share groups (KIP-932).
+    ShareGroups = 1,
+    /// Users, ACLs and quotas.
+    Security = 1,
+
+    /// One flush of a shared journal makes the appends of many partitions durable.
+    SharedJournal = 2,
+    /// Tiered storage.
+    TieredStorage = 2,
+    /// Conditional appends.
+    ConditionalAppends = 2,
+    /// A group coordinator confirms that it still leads before it returns offsets.
+    LeadershipProbes = 2,
+    /// Links to a Kafka cluster, and mirrors of its topics.
+    Adoption = 2,
+    /// A broker reports its health to the others.
+    HealthReports = 2,
+
+    /// Restore points, and the generation of a restored cluster.
+    RestorePoints = 3,
+    /// New topics get the defaults that most brokers have registered.
+    SharedDefaults = 3,
+    /// In a new cluster, unset replication factors follow the number of brokers.
+    ReplicationBySize = 3,
+    /// The throttled rates of reassignments.
+    ThrottledRates = 3,
+    /// Leaders validate records against their schemas.
+    SchemaValidation = 3,
+    /// Delayed, ordered and dead-letter records of share groups.
+    Queues = 3,
+    /// A link leaves out the topics that match a pattern.
+    LinkExclusions = 3,
+    /// The metadata holds the offsets that the source deleted before a mirror copied them.
+    MirrorGaps = 3,
+    /// The metadata holds the writes that the source accepted after a promotion.
+    StrayWrites = 3,
+    /// The metadata holds the time at which the groups' offsets were last imported.
+    OffsetImportTime = 3,
+    /// A promotion claims its fences, so that no other broker lifts them.
+    FenceClaims = 3,
+    /// A fence includes an ACL that shows whether the link's user is a super user.
+    FenceProbes = 3,
+}
+
+/// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which
+/// reads as 0.
+///
+/// No gate may compare with this level, since the next release raises it.
+pub const FEATURE_LEVEL: u16 = Feature::ALL[Feature::ALL.len() - 1].level();
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::Membership;
+
+    /// The features that each release has added, from 0.1.0 on.
+    const RELEASED: [&str; 4] = [
+        "",
+        "DynamicMembership Operations Gossip RelayedRequests InternalTopicGrowth Compaction Transactions \
+         ConsumerProtocol ShareGroups Security",
+        "SharedJournal TieredStorage ConditionalAppends LeadershipProbes Adoption HealthReports",
+        "RestorePoints SharedDefaults ReplicationBySize ThrottledRates SchemaValidation Queues LinkExclusions \
+         MirrorGaps StrayWrites OffsetImportTime FenceClaims FenceProbes",
+    ];
+
+    #[test]
+    fn a_released_level_supports_exactly_the_features_of_its_release_and_the_earlier_ones() {
+        let mut expected = Vec::new();
+        for (feature_level, added) in (0..).zip(RELEASED) {
+            expected.extend(added.split_whitespace());
+            let membership = Membership { feature_level, ..Membership::default() };
+            let supported = Feature::ALL.iter().filter(|feature| membership.supports(**feature));
+            let names: Vec<_> = supported.map(|feature| format!("{feature:?}")).collect();
+            assert_eq!(names, expected, "level {feature_level}");
+        }
+    }
+
+    #[test]
+    fn the_levels_rise_in_steps_of_one_to_that_of_this_release() {
+        let mut levels: Vec<u16> = Feature::ALL.iter().map(|feature| feature.level()).collect();
+        levels.dedup();
+        assert_eq!(levels, (1..=FEATURE_LEVEL).collect::<Vec<_>>());
+    }
+}
