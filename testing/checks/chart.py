@@ -17,7 +17,7 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer
 from brokers import until
 from containers import Container, Engine, consume, prepare, produce
 from kubernetes import NAMESPACE, SUFFIX, ControlPlane, Kubelet
-from machine import ROOT, attempt, need, passed, run
+from machine import RELEASES, ROOT, attempt, need, passed, run
 
 
 class Release:
@@ -149,7 +149,7 @@ def producing(client: dict[str, str]) -> Iterator[None]:
 
 def check_life(kubelet: Kubelet, binary: str) -> None:
     released = kubelet.engine.folder / "released.tgz"
-    run("git", "-C", ROOT, "archive", "--prefix=millrace/", "-o", released, "9a92dec:packaging/helm/millrace")
+    run("git", "-C", ROOT, "archive", "--prefix=millrace/", "-o", released, f"{RELEASES[-1]}:packaging/helm/millrace")
     release = Release(kubelet, "millrace-life", "replicas=1,config.offsets.topic.num.partitions=3", released)
     bootstrap = f"--bootstrap={release.client['bootstrap.servers']}"
     with producing(release.client):

@@ -6,11 +6,14 @@ import os
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 from brokers import clean_environment
 
 ROOT = Path(__file__).resolve().parents[2]
+# The commits of the earlier releases, the oldest first.
+RELEASES: list[str] = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["metadata"]["release"]["commits"]
 
 _ISOLATED = "CHECK_IS_ISOLATED"
 

@@ -1,5 +1,5 @@
 """Opens data directories that each release has written: after a clean stop, a kill and a power cut. Then upgrades
-a cluster of the last release under load.
+a cluster of the last release under load, and those of earlier ones until an upgrade has raised the feature level.
 
 Usage: `releases.py BINARY`. It needs root. The first run builds the releases, without optimization.
 """
@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import shutil
 import subprocess
-import tomllib
 from contextlib import closing
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from confluent_kafka import Consumer, TopicPartition
 
 from brokers import Cluster, until
 from disks import Ledger, disk
-from machine import ROOT, isolate, passed, run
+from machine import RELEASES, ROOT, isolate, passed, run
 from tiered_clients import PARTITIONS, Reader, Writer, read_back, repeating
 
 BUILT = ROOT / "target/checks/releases"
@@ -85,8 +84,13 @@ def check(binary: Path, old: Path, ending: str) -> str:
     return f"{old.name:.7} after {ending}: {count} records, {journaled} in the shared journal"
 
 
-def roll(binary: Path, old: Path) -> str:
-    """Replaces three brokers of `old` one by one, while clients write and read."""
+def feature_level(cluster: Cluster) -> int:
+    """Returns the finalized feature level."""
+    return int(cluster.http("GET", "/api/v1/cluster/status")[1]["feature_level"])
+
+
+def roll(binary: Path, old: Path) -> bool:
+    """Replaces three brokers of `old` one by one, while clients write and read. Returns whether the level has risen."""
     with Cluster(old) as cluster:
         for topic in ("plain", "transactions"):
             flags = [f"--partitions={len(PARTITIONS)}", "--replication-factor=3", "--config=min.insync.replicas=2"]
@@ -110,6 +114,7 @@ def roll(binary: Path, old: Path) -> str:
                     cluster.start(broker)
                 await_progress()
                 cluster.binary = binary
+                level = feature_level(cluster)
                 cluster.run("cluster", "finalize")
                 await_progress()
             reader.finish(writers[0].records)
@@ -117,12 +122,19 @@ def roll(binary: Path, old: Path) -> str:
             read_back(cluster, writer)
         errors = [line for one in cluster.brokers for line in one.log.read_text().splitlines() if " ERROR " in line]
         assert not errors, errors
+        has_risen = feature_level(cluster) > level
         broker.kill()
-        refusal = subprocess.run([old, *broker.command()[1:]], capture_output=True, text=True, timeout=60, check=False)
-        assert refusal.returncode and "upgrade" in refusal.stderr, f"the old release must refuse the start: {refusal}"
+        if has_risen:
+            command = [str(old), *broker.command()[1:]]
+            refusal = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+            assert refusal.returncode and "upgrade" in refusal.stderr, f"the old release must not start: {refusal}"
+        else:
+            # A release of the same level can return at any time.
+            broker.binary = old
         cluster.start(broker)
         until("all replicas", lambda: cluster.http("GET", "/api/v1/cluster/health")[1]["status"] == "healthy")
-    return f"{old.name:.7} is upgraded under load: {sum(len(writer.records) for writer in writers)} records"
+    passed(f"{old.name:.7} is upgraded under load: {sum(len(writer.records) for writer in writers)} records")
+    return has_risen
 
 
 def main() -> None:
@@ -130,14 +142,13 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
     binary = parser.parse_args().binary.resolve()
-    commits = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["metadata"]["release"]["commits"]
-    releases = [built(commit) for commit in commits]
+    releases = [built(commit) for commit in RELEASES]
     isolate()
     for old in releases:
         for ending in ("a clean stop", "a kill", "a power cut"):
             passed(result := check(binary, old, ending))
     assert " 0 in the" not in result, "the last release has left no journal to replay"
-    passed(roll(binary, releases[-1]))
+    assert any(roll(binary, old) for old in reversed(releases)), "no upgrade has raised the feature level"
 
 
 if __name__ == "__main__":

@@ -23,7 +23,7 @@ from pathlib import Path
 
 import releases
 from brokers import EXACT_MEMORY, Broker, Cluster, anonymous_mib, free_port, until
-from machine import ROOT, need
+from machine import RELEASES, ROOT, need
 from soak_http import Keys, Schemas
 from soak_kafka import Log, Queue, Transactions, Workload, await_metadata
 from tiered import metric, run
@@ -34,7 +34,6 @@ from tiered_tools import TOOLS
 sys.path.append(str(ROOT / "bench"))
 from distance_speed import relay
 
-OLD_RELEASE = "9a92dec"
 ROUND_TRIP_MS = 4
 WORKLOADS: list[type[Workload]] = [Log, Transactions, Queue, Keys, Schemas]
 # The minutes of each phase in a run of 45. A kill hides a leak, so the last two phases have brokers that keep running.
@@ -202,13 +201,12 @@ class Soak:
                 self.pause(min(self.dice.uniform(0, 15), end - time.monotonic()))
 
     def finalize(self) -> None:
-        """Finalizes the upgrade, which must raise the feature level."""
-        status = partial(self.cluster.http, "GET", "/api/v1/cluster/status")
-        level = status()[1]["feature_level"]
+        """Finalizes the upgrade, which must bring the cluster to the feature level of its brokers."""
         self.cluster.binary = self.options.binary
         self.cluster.run("cluster", "finalize")
         await_metadata(self.cluster)
-        assert status()[1]["feature_level"] > level, f"the feature level has stayed at {level}"
+        status = self.cluster.http("GET", "/api/v1/cluster/status")[1]
+        assert {broker["feature_level"] for broker in status["brokers"]} == {status["feature_level"]}, status
         for workload in self.workloads:
             workload.finalized()
 
@@ -314,7 +312,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
     parser.add_argument("--minutes", type=float, default=sum(PHASES.values()))
-    parser.add_argument("--old", type=Path, help=f"the release to begin with; by default {OLD_RELEASE} is built")
+    parser.add_argument("--old", type=Path, help="the release to begin with; by default the last one is built")
     parser.add_argument("--bench", type=Path, help="millrace-bench; by default beside the binary")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
     options = parser.parse_args()
@@ -322,7 +320,7 @@ def main() -> None:
     options.bench = options.bench or options.binary.with_name("millrace-bench")
     need("build millrace-bench, or name it with --bench", str(options.bench))
     need("see https://go.dev/doc/install", "go")
-    options.old = options.old or releases.built(OLD_RELEASE)
+    options.old = options.old or releases.built(RELEASES[-1])
     os.environ |= EXACT_MEMORY
     # Without a handler, this signal would leave the brokers and the store running.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
