@@ -28,7 +28,9 @@ pub(crate) struct DiskUse {
 }
 
 impl DiskUse {
-    fn of((writes, written): (u64, u64), (records, bytes): (u64, u64), seconds: f64) -> Self {
+    fn of(disk: (u64, u64), total: (u64, u64), seconds: f64) -> Self {
+        let (writes, written) = disk;
+        let (records, bytes) = total;
         Self {
             writes_per_s: ratio(writes as f64, seconds),
             writes_per_record: ratio(writes as f64, records as f64),

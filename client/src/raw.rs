@@ -27,7 +27,8 @@ impl Front for RawFront {
         &mut self.core
     }
 
-    fn deliver(&mut self, (id, result): (u64, Result<ResponseKind>)) {
+    fn deliver(&mut self, outcome: (u64, Result<ResponseKind>)) {
+        let (id, result) = outcome;
         if let Some(waiting) = self.waiting.remove(&id) {
             let _has_left = waiting.send(result);
         }

@@ -7,7 +7,8 @@ use tokio::sync::oneshot;
 
 /// Resolves a host name to socket addresses. Uses a detached thread instead of tokio's blocking pool: a DNS lookup can
 /// hang for many seconds, and the runtime would wait for it at shutdown.
-pub(crate) async fn resolve((host, port): &(Arc<str>, u16)) -> std::io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(address: &(Arc<str>, u16)) -> std::io::Result<Vec<SocketAddr>> {
+    let (host, port) = address;
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, *port)]);
     }

@@ -149,11 +149,8 @@ impl BatchHeader {
     /// `size` is the batch's total size in bytes. `leader_epoch` is the leader epoch of the replaced records, and
     /// `newest` is their greatest timestamp. The checksum is not computed.
     #[must_use]
-    pub fn without_records(
-        offsets: &Range<Offset>,
-        size: u64,
-        (leader_epoch, newest): (LeaderEpoch, Timestamp),
-    ) -> Self {
+    pub fn without_records(offsets: &Range<Offset>, size: u64, replaced: (LeaderEpoch, Timestamp)) -> Self {
+        let (leader_epoch, newest) = replaced;
         let narrow = |number: i64| i32::try_from(number).unwrap_or(i32::MAX);
         Self {
             base_offset: offsets.start,

@@ -143,12 +143,8 @@ fn convert(entry: &[u8]) -> Option<Vec<u8>> {
 /// Writes a message of format `magic`, for the tests of this crate and of others.
 #[cfg(any(test, feature = "testing"))]
 #[must_use]
-pub fn legacy_message(
-    offset: Offset,
-    (magic, attributes): (u8, u8),
-    at: Timestamp,
-    fields: [Option<&[u8]>; 2],
-) -> Vec<u8> {
+pub fn legacy_message(offset: Offset, format: (u8, u8), at: Timestamp, fields: [Option<&[u8]>; 2]) -> Vec<u8> {
+    let (magic, attributes) = format;
     let length = |bytes: &[u8]| i32::try_from(bytes.len()).unwrap_or(i32::MAX);
     let mut body = vec![magic, attributes];
     body.extend(at.to_be_bytes().into_iter().filter(|_| magic == 1));

@@ -184,18 +184,24 @@ mod tests {
 
     type OwnedHeader = (Vec<u8>, Option<Vec<u8>>);
 
-    fn written(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[OwnedHeader], deltas: (i64, i32)) -> Vec<u8> {
+    fn written(
+        key: Option<&[u8]>,
+        value: Option<&[u8]>,
+        headers: &[OwnedHeader],
+        timestamp_delta: i64,
+        offset_delta: i32,
+    ) -> Vec<u8> {
         let headers = headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref()));
         let fields = RecordFields { key, value, headers };
         let mut out = Vec::new();
-        fields.put(&mut out, deltas.0, deltas.1);
+        fields.put(&mut out, timestamp_delta, offset_delta);
         assert!(out.len() <= fields.max_size());
         out
     }
 
     #[test]
     fn a_record_follows_the_definition_byte_for_byte() {
-        let record = written(Some(b"k"), Some(b"v"), &[(b"h".to_vec(), None)], (0, 0));
+        let record = written(Some(b"k"), Some(b"v"), &[(b"h".to_vec(), None)], 0, 0);
         assert_eq!(record, [22, 0, 0, 0, 2, b'k', 2, b'v', 2, 2, b'h', 1]);
     }
 
@@ -235,7 +241,7 @@ mod tests {
         fn a_written_record_is_read_back(
             key: Option<Vec<u8>>, value: Option<Vec<u8>>, headers: Vec<OwnedHeader>, timestamp: i64, offset: i32, tail: Vec<u8>,
         ) {
-            let mut bytes = written(key.as_deref(), value.as_deref(), &headers, (timestamp, offset));
+            let mut bytes = written(key.as_deref(), value.as_deref(), &headers, timestamp, offset);
             bytes.extend_from_slice(&tail);
             let mut rest = bytes.as_slice();
             let record = RawRecord::take(&mut rest).expect("whole");

@@ -36,10 +36,10 @@ pub(super) fn run(options: &Neighbour, greedy: &Settings, round: u16, beside: Be
     let measured = cluster.leaders(&name).and_then(|leaders| {
         let led = leaders.into_iter().max_by_key(|led| led.partitions.len()).ok_or(BenchError::Worker)?;
         if beside != Beside::GreedyWithQuota {
-            return measure(options, greedy, (&name, &led), beside, WARM_UP);
+            return measure(options, greedy, &name, &led, beside, WARM_UP);
         }
         set_quota(&led.address, &name, Some(options.quota))?;
-        let measured = measure(options, greedy, (&name, &led), beside, options.settle);
+        let measured = measure(options, greedy, &name, &led, beside, options.settle);
         let removed = set_quota(&led.address, &name, None);
         measured.and_then(|measured| removed.map(|()| measured))
     });
@@ -53,7 +53,8 @@ pub(super) fn run(options: &Neighbour, greedy: &Settings, round: u16, beside: Be
 fn measure(
     options: &Neighbour,
     greedy: &Settings,
-    (name, led): (&str, &Led),
+    name: &str,
+    led: &Led,
     beside: Beside,
     warm_up: Duration,
 ) -> Result<(Latencies, u64), BenchError> {
@@ -68,11 +69,15 @@ fn measure(
         ))
     };
     let greedy = others.iter().cycle().take(count).map(open).collect::<Result<Vec<_>, BenchError>>()?;
-    let producer = (Connection::open(&led.address)?, Head::new(name, own, Acks::All, &small)?);
+    let connection = Connection::open(&led.address)?;
+    let head = Head::new(name, own, Acks::All, &small)?;
     let (window, large) = (Window::new(now_ns(), warm_up, options.duration), &large);
     thread::scope(|scope| {
-        let threads: Vec<_> = greedy.into_iter().map(|it| scope.spawn(move || flood(it, large, window))).collect();
-        let latencies = trickle(producer, &small, options.rate, window);
+        let threads: Vec<_> = greedy
+            .into_iter()
+            .map(|(connection, head)| scope.spawn(move || flood(connection, head, large, window)))
+            .collect();
+        let latencies = trickle(connection, head, &small, options.rate, window);
         let bytes = threads.into_iter().map(|thread| thread.join().map_err(|_| BenchError::Worker)?);
         let bytes: Vec<Result<u64, BenchError>> = bytes.collect();
         Ok((latencies?, bytes.into_iter().sum::<Result<u64, _>>()?))
@@ -81,8 +86,14 @@ fn measure(
 
 /// Sends `rate` requests per second without waiting for responses. A latency counts from the moment at which its request
 /// was due.
-fn trickle(producer: (Connection, Head), batch: &[u8], rate: u64, window: Window) -> Result<Latencies, BenchError> {
-    let (Connection { mut sender, mut receiver, .. }, mut head) = producer;
+fn trickle(
+    connection: Connection,
+    mut head: Head,
+    batch: &[u8],
+    rate: u64,
+    window: Window,
+) -> Result<Latencies, BenchError> {
+    let Connection { mut sender, mut receiver, .. } = connection;
     let due = (0..).map(move |id: i32| (id, window.start + u64::from(id.unsigned_abs()) * 1_000_000_000 / rate));
     let due = due.take_while(move |(_, moment)| *moment < window.until);
     thread::scope(|scope| {
@@ -107,7 +118,7 @@ fn trickle(producer: (Connection, Head), batch: &[u8], rate: u64, window: Window
 
 /// Sends as fast as the broker answers, and ignores the waits in its responses. Returns the bytes that were acknowledged
 /// during the measurement.
-fn flood((mut connection, mut head): (Connection, Head), batch: &[u8], window: Window) -> Result<u64, BenchError> {
+fn flood(mut connection: Connection, mut head: Head, batch: &[u8], window: Window) -> Result<u64, BenchError> {
     let (mut sent, mut answered, mut bytes) = (0, 0, 0);
     loop {
         while sent - answered < IN_FLIGHT && now_ns() < window.until {

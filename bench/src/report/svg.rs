@@ -36,10 +36,11 @@ pub(crate) struct Plot<'a> {
 /// Returns a line plot.
 pub(crate) fn lines(plot: &Plot<'_>, series: &[Series]) -> String {
     let points = || series.iter().flat_map(|series| &series.points);
-    let x = Scale::linear(bounds(points().map(|point| point.0)), LEFT, WIDTH - RIGHT);
+    let (first, last) = bounds(points().map(|point| point.0));
+    let x = Scale::linear(first, last, LEFT, WIDTH - RIGHT);
     let (low, high) = bounds(points().map(|point| point.1));
     let bottom = HEIGHT - BOTTOM;
-    let y = if plot.is_log { Scale::log(low, high, bottom, TOP) } else { Scale::linear((0.0, high), bottom, TOP) };
+    let y = if plot.is_log { Scale::log(low, high, bottom, TOP) } else { Scale::linear(0.0, high, bottom, TOP) };
     let mut out = open(plot.title);
     let x_marks = if plot.x_marks.is_empty() { x.marks() } else { plot.x_marks.clone() };
     for (value, text) in x_marks {
@@ -78,7 +79,7 @@ pub(crate) fn lines(plot: &Plot<'_>, series: &[Series]) -> String {
 /// range.
 pub(crate) fn bars(title: &str, rows: &[(String, f64, f64, f64)]) -> String {
     let high = rows.iter().map(|row| row.3).fold(0.0, f64::max);
-    let x = Scale::linear((0.0, high), LEFT + 40.0, WIDTH - RIGHT - 70.0);
+    let x = Scale::linear(0.0, high, LEFT + 40.0, WIDTH - RIGHT - 70.0);
     let height = TOP + 30.0 * rows.len() as f64;
     let mut out = open_sized(title, height + 8.0);
     let names: Vec<String> = rows.iter().map(|row| row.0.clone()).collect();
@@ -131,7 +132,7 @@ struct Scale {
 }
 
 impl Scale {
-    fn linear((low, high): (f64, f64), from: f64, to: f64) -> Self {
+    fn linear(low: f64, high: f64, from: f64, to: f64) -> Self {
         let high = if high > low { high } else { low + 1.0 };
         Self { low, high, from, to, is_log: false }
     }
@@ -259,7 +260,7 @@ mod tests {
 
     #[test]
     fn values_are_mapped_between_the_edges() {
-        let scale = Scale::linear((0.0, 10.0), 100.0, 0.0);
+        let scale = Scale::linear(0.0, 10.0, 100.0, 0.0);
         assert_eq!((scale.place(0.0), scale.place(5.0), scale.place(10.0), scale.place(99.0)), (100.0, 50.0, 0.0, 0.0));
         let scale = Scale::log(0.2, 50.0, 0.0, 300.0);
         assert_eq!((scale.place(0.1), scale.place(1.0), scale.place(100.0)), (0.0, 100.0, 300.0));

@@ -50,7 +50,7 @@ async fn commit(consumer: Consumer, partitions: Vec<TopicPartition>, tally: Arc<
         }
         offsets = partitions.iter().map(|partition| (partition.clone(), offset.into())).collect();
         consumer.commit_offsets(&offsets).await?;
-        completed(&tally, &mut outcome, "commit", begun, (1, 0));
+        completed(&tally, &mut outcome, "commit", begun, 1, 0);
     }
     outcome.fault("the last commit was not stored", u64::from(consumer.committed(&partitions).await? != offsets));
     Ok(outcome)
@@ -90,14 +90,14 @@ async fn transact(
             producer.send(record.clone()).await?;
         }
         producer.commit().await?;
-        completed(&tally, &mut outcome, "transaction", begun, (records.len() as u64, bytes));
+        completed(&tally, &mut outcome, "transaction", begun, records.len() as u64, bytes);
     }
     producer.close().await?;
     Ok(outcome)
 }
 
 /// Counts an operation that has just completed.
-fn completed(tally: &Tally, outcome: &mut Outcome, what: &'static str, begun: u64, (records, bytes): (u64, u64)) {
+fn completed(tally: &Tally, outcome: &mut Outcome, what: &'static str, begun: u64, records: u64, bytes: u64) {
     let now = now_ns();
     tally.add(now, records, bytes);
     if tally.window.contains(now) {

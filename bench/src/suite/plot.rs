@@ -32,15 +32,15 @@ pub(super) fn render(results: &Results, name: &str) -> Option<String> {
          <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"#fff\"/>",
         escape(title)
     );
-    text(&mut out, (8.0, 18.0), r#"class="t" font-weight="600""#, title);
+    text(&mut out, 8.0, 18.0, r#"class="t" font-weight="600""#, title);
     // A comparison needs each pair at full length. One cluster alone needs a common scale, which needs a common unit.
     let has_own_scales = results.clusters.len() > 1;
     let scales = if has_own_scales { "Each row has its own scale." } else { "Rows with one unit share a scale." };
     let note = format!("Bars are medians, lines show the lowest and highest run (runs: {}). {scales}", results.reps);
-    text(&mut out, (8.0, 35.0), r##"fill="#555""##, &note);
+    text(&mut out, 8.0, 35.0, r##"fill="#555""##, &note);
     let mut left = LEFT;
     for (cluster, colour) in results.clusters.iter().zip(COLOURS) {
-        text(&mut out, (left, 55.0), &format!(r#"fill="{colour}""#), &format!("■ {}", cluster.label));
+        text(&mut out, left, 55.0, &format!(r#"fill="{colour}""#), &format!("■ {}", cluster.label));
         left += 8.0 * cluster.label.chars().count() as f64 + 28.0;
     }
     for (figure, index) in rows.iter().zip(0u32..) {
@@ -67,25 +67,25 @@ fn rows<'a>(results: &'a Results, name: &str) -> Vec<&'a Figure> {
 
 /// Draws the bars of one figure. A bar of the value `high` has the full length.
 fn row(out: &mut String, figure: &Figure, top: f64, high: f64, has_unit: bool) {
-    text(out, (LEFT - 8.0, top + 11.0), r#"text-anchor="end""#, figure.shape);
+    text(out, LEFT - 8.0, top + 11.0, r#"text-anchor="end""#, figure.shape);
     if has_unit {
-        text(out, (LEFT - 8.0, top + 25.0), r##"text-anchor="end" fill="#555""##, figure.measure.title);
+        text(out, LEFT - 8.0, top + 25.0, r##"text-anchor="end" fill="#555""##, figure.measure.title);
     }
     for ((spread, colour), y) in [figure.a, figure.b].into_iter().zip(COLOURS).zip([top, top + 14.0]) {
         let Some(spread) = spread else { continue };
         let [median, min, max] = [spread.median, spread.min, spread.max].map(|value| value / high * BAR);
         put(out, format_args!(r#"<rect x="{LEFT}" y="{y}" width="{median:.1}" height="13" fill="{colour}"/>"#));
         put(out, format_args!(r##"<path d="M{:.1} {}H{:.1}" stroke="#222"/>"##, LEFT + min, y + 6.5, LEFT + max));
-        text(out, (LEFT + max + 5.0, y + 11.0), "", &spread.median.to_string());
+        text(out, LEFT + max + 5.0, y + 11.0, "", &spread.median.to_string());
     }
     let colour = match figure.verdict {
         Some(Verdict::Better) => "#00694b",
         Some(Verdict::Worse) => "#b00020",
         Some(Verdict::Unclear) | None => "#555",
     };
-    text(out, (WIDTH - 8.0, top + 25.0), &format!(r#"text-anchor="end" fill="{colour}""#), &figure.comparison());
+    text(out, WIDTH - 8.0, top + 25.0, &format!(r#"text-anchor="end" fill="{colour}""#), &figure.comparison());
 }
 
-fn text(out: &mut String, (x, y): (f64, f64), attributes: &str, text: &str) {
+fn text(out: &mut String, x: f64, y: f64, attributes: &str, text: &str) {
     put(out, format_args!(r#"<text x="{x:.1}" y="{y:.1}" {attributes}>{}</text>"#, escape(text)));
 }

@@ -58,7 +58,7 @@ pub(crate) fn run(end_to_end: &EndToEnd, bench_topic: &BenchTopic, tally: &Arc<T
         let connections = bench_topic.connections(end_to_end.load.connections, true);
         let rate = end_to_end.rate / connections.len() as f64;
         let produced =
-            on_threads(connections, |led| produce(end_to_end, &bench_topic.topic, &led, rate, (tally, &account)));
+            on_threads(connections, |led| produce(end_to_end, &bench_topic.topic, &led, rate, tally, &account));
         account.is_over.store(true, Ordering::SeqCst);
         let consumed = consuming.join().map_err(|_| BenchError::Worker)?;
         let mut outcome = produced?;
@@ -87,7 +87,8 @@ fn produce(
     topic: &str,
     led: &Led,
     rate: f64,
-    (tally, account): (&Tally, &Account),
+    tally: &Tally,
+    account: &Account,
 ) -> Result<Outcome, BenchError> {
     let Connection { sender, receiver, .. } = Connection::open(&led.address)?;
     let in_flight = end_to_end.load.in_flight(true);

@@ -137,7 +137,7 @@ async fn acknowledge(
     while let Some((since, delivery)) = deliveries.recv().await {
         match delivery.await {
             Ok(_) => {
-                tally.acknowledged(since, now_ns(), (1, bytes), &mut outcome);
+                tally.acknowledged(since, now_ns(), 1, bytes, &mut outcome);
                 account.acknowledged.fetch_add(1, Ordering::SeqCst);
             }
             Err(error) => outcome.fault(&error.to_string(), 1),

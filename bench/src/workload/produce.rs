@@ -152,7 +152,7 @@ impl Worker<'_> {
                 }
                 Ok(outcome)
             });
-            let sent = send_paced(&mut requests, &mut sender, &waiting, (gap, first, tally.window.until));
+            let sent = send_paced(&mut requests, &mut sender, &waiting, gap, first, tally.window.until);
             drop(waiting);
             let outcome = reading.join().map_err(|_| BenchError::Worker)?;
             sent.and(outcome)
@@ -166,7 +166,9 @@ fn send_paced(
     requests: &mut Requests<'_>,
     sender: &mut Sender,
     waiting: &SyncSender<Pending>,
-    (gap, first, until): (u64, u64, u64),
+    gap: u64,
+    first: u64,
+    until: u64,
 ) -> Result<(), BenchError> {
     let mut next = first;
     sleep_precisely();
@@ -192,7 +194,7 @@ fn receive(
 ) -> Result<(), BenchError> {
     let code = error_code(receiver.receive(pending.correlation)?);
     match code.map_err(|_| receiver.malformed("Produce"))? {
-        0 => tally.acknowledged(pending.since, now_ns(), size, outcome),
+        0 => tally.acknowledged(pending.since, now_ns(), size.0, size.1, outcome),
         code => outcome.refused(code),
     }
     Ok(())

@@ -78,7 +78,7 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
     };
     match &args.command {
         PartitionCommand::Describe { topic, partition, admin } => {
-            describe(args.json, (topic, *partition), &addresses(admin), settings, timeout)?;
+            describe(args.json, topic, *partition, &addresses(admin), settings, timeout)?;
         }
         PartitionCommand::Force { topic, partition, voters, accept_loss, admin } => {
             if !accept_loss {
@@ -100,7 +100,8 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
 /// continues with the next broker.
 fn describe(
     json: bool,
-    (topic, number): (&str, i32),
+    topic: &str,
+    number: i32,
     admin: &[String],
     settings: &Settings,
     timeout: Duration,

@@ -72,7 +72,7 @@ pub(super) fn version_path(subject: &str, version: &str) -> String {
 }
 
 /// The path of the schema that one part of a record in `topic` names.
-pub(super) fn record_path(topic: &str, (part, id): (Part, SchemaId)) -> String {
+pub(super) fn record_path(topic: &str, part: Part, id: SchemaId) -> String {
     let kind = if matches!(id, SchemaId::Guid(_)) { "guids" } else { "ids" };
     format!("/registry/schemas/{kind}/{id}?{}Of={}", part.name(), segment(topic))
 }

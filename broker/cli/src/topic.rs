@@ -153,7 +153,7 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &TopicCommand) -> R
         // `all` can be ignored: with --all, `topics` is empty, which `describe` takes to mean all topics.
         TopicCommand::Describe { topics, all: _ } => describe(connect, admin, topics).await,
         TopicCommand::Alter { topic, set, delete, partitions } => {
-            alter(connect, admin, topic, (set, delete, *partitions)).await
+            alter(connect, admin, topic, set, delete, *partitions).await
         }
         TopicCommand::Sizes => super::topic_space::sizes(connect, admin).await,
         TopicCommand::DeleteRecords { topic, before, partition } => {
@@ -185,7 +185,9 @@ async fn alter(
     connect: &Connect,
     admin: &Admin,
     topic: &str,
-    (set, delete, partitions): (&[(String, String)], &[String], Option<i32>),
+    set: &[(String, String)],
+    delete: &[String],
+    partitions: Option<i32>,
 ) -> Result<(), CliError> {
     if set.is_empty() && delete.is_empty() && partitions.is_none() {
         return Err(CliError::new("nothing to alter; use --config, --delete or --partitions"));

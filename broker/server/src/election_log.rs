@@ -103,16 +103,17 @@ impl Replication {
     }
 
     /// Compares a replica's consensus counters `before` and `after`, and reports the changes as metrics and log lines.
-    /// `of` is the topic name and the partition.
+    /// `topic` is the name of the partition's topic.
     pub(crate) fn tell(
         &self,
         now: Instant,
-        of: (&str, TopicPartition),
+        topic: &str,
+        partition: TopicPartition,
         before: &Counters,
         after: &Counters,
         state: &Status,
     ) {
-        let (topic, TopicPartition { partition, .. }) = of;
+        let partition = partition.partition;
         self.begun.increment(after.elections_begun - before.elections_begun);
         self.won.increment(after.elections_won - before.elections_won);
         self.unclean.increment(after.unclean_recoveries - before.unclean_recoveries);

@@ -91,10 +91,10 @@ pub fn alter_cluster(caller: &Caller, ClusterChange { broker, configs, log_level
             return Err(ServiceError::bad(&format!("Unknown broker config name: {key}")));
         }
         match (configs.is_empty(), log_levels.is_empty()) {
-            (false, true) => alter(caller, caller.me(), (BROKER, &name), configs, false).await?,
+            (false, true) => alter(caller, caller.me(), BROKER, &name, configs, false).await?,
             (true, false) if broker.is_some() => {
                 let levels = log_levels.into_iter().map(|(logger, level)| (logger, Some(level.to_ascii_uppercase())));
-                alter(caller, id, (LOGGER, &name), levels.collect(), false).await?;
+                alter(caller, id, LOGGER, &name, levels.collect(), false).await?;
             }
             _ => return Err(ServiceError::bad(&"name either `configs`, or `log_levels` and their `broker`")),
         }
@@ -132,7 +132,7 @@ pub async fn alter_topic(
     name: &str,
     changes: BTreeMap<String, Option<String>>,
 ) -> Result<(), ServiceError> {
-    alter(caller, caller.me(), (TOPIC, name), changes, false).await
+    alter(caller, caller.me(), TOPIC, name, changes, false).await
 }
 
 /// Sets and removes settings of a group, or only checks them.
@@ -145,13 +145,14 @@ pub(crate) async fn alter_group(
     if let Some(key) = changes.keys().find(|key| group_key(key).is_none()) {
         return Err(ServiceError::bad(&format!("Unknown group config name: {key}")));
     }
-    alter(caller, caller.me(), (GROUP, id), changes, validate_only).await
+    alter(caller, caller.me(), GROUP, id, changes, validate_only).await
 }
 
 async fn alter(
     caller: &Caller,
     to: BrokerId,
-    (kind, name): (i8, &str),
+    kind: i8,
+    name: &str,
     changes: BTreeMap<String, Option<String>>,
     validate_only: bool,
 ) -> Result<(), ServiceError> {

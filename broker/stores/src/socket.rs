@@ -106,7 +106,8 @@ fn tunnel(stream: &mut TcpStream, target: &str, header: &str) -> Result<(), Erro
 }
 
 /// Returns the beginning of a request as a proxy needs it.
-fn forwarded(request: &[u8], (origin, header): &(String, String)) -> Option<Vec<u8>> {
+fn forwarded(request: &[u8], forward: &(String, String)) -> Option<Vec<u8>> {
+    let (origin, header) = forward;
     let (method, rest) = request.split_at(request.iter().position(|byte| *byte == b' ')? + 1);
     let (target, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'\n')? + 1);
     Some([method, origin.as_bytes(), target, header.as_bytes(), rest].concat())

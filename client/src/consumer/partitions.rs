@@ -40,7 +40,8 @@ impl Consumer {
         self.stream_of(Taker::Poll, |core| Ok(core.split()), Self::split_off)
     }
 
-    fn split_off(&self, (partition, assignment): (TopicPartition, AssignmentId)) -> PartitionRecords {
+    fn split_off(&self, assigned: (TopicPartition, AssignmentId)) -> PartitionRecords {
+        let (partition, assignment) = assigned;
         let changed = Arc::new(Notify::new());
         self.host.peek(|front, _| front.splits.insert(assignment.id, Arc::clone(&changed)));
         let split = Split { consumer: self.unowned(), assignment, changed };

@@ -33,7 +33,8 @@ pub struct Receipt {
 }
 
 impl Consumer {
-    pub(super) fn received(&self, (record, ticket): (ConsumerRecord, Ticket)) -> Received {
+    pub(super) fn received(&self, taken: (ConsumerRecord, Ticket)) -> Received {
+        let (record, ticket) = taken;
         Received { record, receipt: Receipt { host: Arc::clone(&self.host), ticket, is_done: false } }
     }
 }

@@ -96,9 +96,10 @@ impl Socket {
     /// Spawns the writer task, and reads until the connection ends. Returns the reason.
     async fn serve(
         self: &Arc<Self>,
-        (reader, writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin + Send + 'static),
+        halves: (impl AsyncRead + Unpin, impl AsyncWrite + Unpin + Send + 'static),
         queue: mpsc::Receiver<Bytes>,
     ) -> ClientError {
+        let (reader, writer) = halves;
         let writing = tokio::spawn(Arc::clone(self).write(writer, queue));
         let Some(frames) = self.host.upgrade().and_then(|host| host.connected(self.id, &writing)) else {
             writing.abort();

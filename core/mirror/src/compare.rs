@@ -32,12 +32,14 @@ pub fn first_difference(ours: &Bytes, theirs: &Bytes) -> Option<Offset> {
     let (Ok(ours), Ok(theirs)) = (one.plain_records(ours, limit), other.plain_records(theirs, limit)) else {
         return Some(first);
     };
-    in_records((&one, &ours), (&other, &theirs)).unwrap_or(Some(first))
+    in_records(&one, &ours, &other, &theirs).unwrap_or(Some(first))
 }
 
 fn in_records(
-    (one, mut ours): (&BatchHeader, &[u8]),
-    (other, mut theirs): (&BatchHeader, &[u8]),
+    one: &BatchHeader,
+    mut ours: &[u8],
+    other: &BatchHeader,
+    mut theirs: &[u8],
 ) -> Result<Option<Offset>, FieldError> {
     while !ours.is_empty() && !theirs.is_empty() {
         let (mut our_rest, mut their_rest) = (ours, theirs);

@@ -127,15 +127,11 @@ pub fn plan<'a>(
             not_carried: NOT_CARRIED.map(str::to_owned).into(),
             ..Plan::default()
         };
-        let mut errors = plan.add_topics((source, here), (&scope, &cluster), &names, &mut tally).await?;
+        let mut errors = plan.add_topics(source, here, &scope, &cluster, &names, &mut tally).await?;
         let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
         plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
         errors.extend(unread);
-        plan.add_access(
-            &scope,
-            access::look(source, (&scope, &cluster), (&names, &groups), &mut tally).await,
-            &mut tally,
-        );
+        plan.add_access(&scope, access::look(source, &scope, &cluster, &names, &groups, &mut tally).await, &mut tally);
         let quotas = setup::of_cluster(&mut tally, Condition::Source, source::quotas(source).await);
         plan.quotas = quotas.flatten().map_or(0, |all| all.len());
         open_transactions(source, &cluster, &names, &mut tally).await;
@@ -228,8 +224,10 @@ impl Plan {
     /// Returns the faults of single topics. They are obstacles if no topic can be copied.
     async fn add_topics(
         &mut self,
-        (source, here): (&dyn Brokers, &dyn Here),
-        (scope, cluster): (&Scope, &Cluster),
+        source: &dyn Brokers,
+        here: &dyn Here,
+        scope: &Scope,
+        cluster: &Cluster,
         names: &[&str],
         tally: &mut Tally<'_>,
     ) -> Result<Vec<Error>> {

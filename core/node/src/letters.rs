@@ -49,7 +49,9 @@ fn may(
     authorizer: &Authorizer,
     image: &Image,
     user: &str,
-    (operation, kind, name): (Operation, ResourceType, &str),
+    operation: Operation,
+    kind: ResourceType,
+    name: &str,
 ) -> bool {
     let (principal, host) = user.rsplit_once('@').unwrap_or((user, ""));
     let principal = principal.strip_prefix("User:").map_or_else(Principal::anonymous, Principal::user);
@@ -65,7 +67,8 @@ impl Envelope {
         image: &Image,
         authorizer: &Authorizer,
         group: Arc<str>,
-        (source, partition): (&Topic, i32),
+        source: &Topic,
+        partition: i32,
     ) -> Result<Self, Obstacle> {
         let value =
             |key: &str| image.group_configs().get(&*group).and_then(|own| own.get(key)).map_or("", String::as_str);
@@ -85,7 +88,7 @@ impl Envelope {
         }
         let reading = if copies { Operation::Read } else { Operation::Describe };
         for (operation, topic) in [(reading, &*source.name), (Operation::Write, name)] {
-            if !may(authorizer, image, user, (operation, ResourceType::Topic, topic)) {
+            if !may(authorizer, image, user, operation, ResourceType::Topic, topic) {
                 return refused(format!(
                     "'{user}' has configured the letters, and lacks the permission {operation:?} on topic '{topic}'. Add \
                      that ACL, or set {LETTER_TOPIC} again as a user who has it."
@@ -95,7 +98,7 @@ impl Envelope {
         let Some(target) = image.topic(name) else {
             let may_create = [(ResourceType::Cluster, CLUSTER), (ResourceType::Topic, name)]
                 .into_iter()
-                .any(|(kind, name)| may(authorizer, image, user, (Operation::Create, kind, name)));
+                .any(|(kind, name)| may(authorizer, image, user, Operation::Create, kind, name));
             if may_create && layers.broker_flag(LETTER_AUTO_CREATE) {
                 return Err(Obstacle::Missing(name.to_owned()));
             }

@@ -58,21 +58,23 @@ impl BothTiers<'_> {
     #[inline]
     pub fn read(
         &mut self,
-        (mut from, upto): (Offset, Offset),
-        (max_bytes, at_least_one): (usize, bool),
+        mut from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
         committed_only: bool,
     ) -> Result<(Slice, Vec<AbortedTransaction>), Unread> {
         let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
         loop {
             let local = if committed_only {
-                log.read_committed((from, upto), max_bytes, at_least_one)
+                log.read_committed(from, upto, max_bytes, at_least_one)
             } else {
                 log.read_records(from, upto, max_bytes, at_least_one).map(|slice| (slice, Vec::new()))
             };
             let (slice, aborted) = match local {
                 Ok(read) => return Ok(read),
                 Err(ReadError::Remote) => {
-                    self.remote(|log| reader.read(now, log, (from, upto), (max_bytes, at_least_one)))?
+                    self.remote(|log| reader.read(now, log, from, upto, max_bytes, at_least_one))?
                 }
                 Err(error) => return Err(error.into()),
             };

@@ -135,7 +135,8 @@ impl HardState {
     }
 
     /// Completes an epoch and its start offset with the stored nonce.
-    pub(crate) fn marker(&self, (epoch, start): (LeaderEpoch, Offset)) -> EpochStart {
+    pub(crate) fn marker(&self, epoch_start: (LeaderEpoch, Offset)) -> EpochStart {
+        let (epoch, start) = epoch_start;
         EpochStart { epoch, start, nonce: self.nonces.get(&epoch).copied().unwrap_or(0) }
     }
 

@@ -196,7 +196,7 @@ impl Requests {
         if before <= state.high_watermark() && before > 0 && self.deletable(before, state) < before {
             self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
         } else {
-            self.deletions.delete(from, (before, deadline), state, out);
+            self.deletions.delete(from, before, deadline, state, out);
         }
     }
 

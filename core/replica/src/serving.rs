@@ -190,7 +190,7 @@ impl Serving {
             Err(ReadError::OutOfRange { start, .. }) if from < start => (Bytes::new(), from),
             Err(error) => not_read(from, &error, state, upkeep),
         };
-        let (records, end) = upkeep.intact_part(from, (records, end), state.log.stored());
+        let (records, end) = upkeep.intact_part(from, records, end, state.log.stored());
         if end == from && upkeep.is_corrupt() {
             // No intact record could be read, so leave the fetch unanswered. The follower fetches again each time this
             // leader repeats `BeginEpoch` (rule R17). That goes on until the records are repaired or another replica

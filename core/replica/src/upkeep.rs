@@ -155,7 +155,7 @@ impl Upkeep {
             }
             UpkeepResult::Checked { next, upto, corrupt } => {
                 self.is_busy = false;
-                self.checked(now, (next, upto), corrupt, state);
+                self.checked(now, next, upto, corrupt, state);
                 Ok(())
             }
             step => {
@@ -174,7 +174,7 @@ impl Upkeep {
     /// Verifies the checksums of `records`, read for a follower at offsets `from..end`. Returns the intact prefix and
     /// its end offset. Recently appended records are returned unchecked, since the append has verified them.
     #[mutation(ServeUnchecked => (records, end))]
-    pub(crate) fn intact_part(&mut self, from: Offset, (records, end): (Bytes, Offset), log: &Log) -> (Bytes, Offset) {
+    pub(crate) fn intact_part(&mut self, from: Offset, records: Bytes, end: Offset, log: &Log) -> (Bytes, Offset) {
         if records.is_empty() || !log.may_come_from_disk(from) {
             return (records, end);
         }

@@ -98,9 +98,12 @@ impl Plan {
     /// Plans a pass over the log `view`, which is compacted below `cleaned`. Its records below `flushed` are durable,
     /// and so are their markers. Returns `None` if the log is not a compacted one, or if no segment can be taken now.
     pub(crate) fn new(
-        (partition, view, permit): (TopicPartition, LogView, Permit),
+        partition: TopicPartition,
+        view: LogView,
+        permit: Permit,
         log_config: &LogConfig,
-        (cleaned, flushed): (Offset, Offset),
+        cleaned: Offset,
+        flushed: Offset,
         now: Timestamp,
     ) -> Option<Self> {
         let config = log_config.compaction?;

@@ -130,7 +130,7 @@ impl Reader {
                 self.take(earlier);
                 continue;
             }
-            let header = match verified(&self.buffer, (due, end), epochs) {
+            let header = match verified(&self.buffer, due, end, epochs) {
                 // A corrupt header of an earlier batch may have led to this position.
                 Err(reason) if due <= from => self.search_first(epochs).ok().flatten().ok_or(reason),
                 verified => verified,
@@ -191,6 +191,6 @@ impl Reader {
 }
 
 #[mutation(CompactUnverified => BatchHeader::parse(bytes).map_err(|error| error.to_string()))]
-fn verified(bytes: &[u8], offsets: (Offset, Offset), epochs: &EpochCache) -> Result<BatchHeader, String> {
-    verify(bytes, offsets.0, offsets.1, epochs)
+fn verified(bytes: &[u8], from: Offset, upto: Offset, epochs: &EpochCache) -> Result<BatchHeader, String> {
+    verify(bytes, from, upto, epochs)
 }

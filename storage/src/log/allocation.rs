@@ -108,7 +108,7 @@ impl Allocation {
 ///
 /// # Errors
 /// The disk has no room, or fails.
-pub(super) fn make_spare(home: &Home, (least, most): (u64, u64)) -> Result<u64, DiskError> {
+pub(super) fn make_spare(home: &Home, least: u64, most: u64) -> Result<u64, DiskError> {
     let path = home.dir.join(SPARE);
     let room = room(home);
     if least > room {

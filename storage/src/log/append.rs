@@ -203,7 +203,7 @@ impl Log {
         let position = self.active.used();
         let file = self.active.file().map_err(AppendError::disk)?;
         let Err(error) = file.write_at(position, parts) else {
-            self.flush.wrote((self.active.base(), position), self.log_end(), parts, self.config.journal_limit());
+            self.flush.wrote(self.active.base(), position, self.log_end(), parts, self.config.journal_limit());
             return Ok(());
         };
         if matches!(error, DiskError::NoDescriptor { .. }) {

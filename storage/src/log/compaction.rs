@@ -91,9 +91,9 @@ impl Log {
         if !self.is_readable() || !self.published.quarantined().is_empty() {
             return None;
         }
-        let (log, offsets) =
-            ((self.partition, self.view(), self.permit()), (self.compacted.cleaned, self.flush.decided()));
-        let mut plan = Plan::new(log, &self.config, offsets, now.wall)?;
+        let (view, permit) = (self.view(), self.permit());
+        let (cleaned, flushed) = (self.compacted.cleaned, self.flush.decided());
+        let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, flushed, now.wall)?;
         plan.removal_limit = removal_limit;
         plan.markers_from = self.compacted.markers_from(self.log_start());
         Some(plan)

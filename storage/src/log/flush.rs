@@ -77,7 +77,7 @@ impl FlushState {
 
     /// Keeps a copy of `parts`, which were just written to `position` of the segment `base`, while the copy stays below
     /// `most` bytes. `end` is the log end offset before them.
-    pub(super) fn wrote(&mut self, (base, position): (Offset, u64), end: Offset, parts: &[&[u8]], most: usize) {
+    pub(super) fn wrote(&mut self, base: Offset, position: u64, end: Offset, parts: &[&[u8]], most: usize) {
         let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, position, most)));
         self.tail = tail.and_then(|tail| tail.extend(base, parts));
     }

@@ -159,11 +159,8 @@ impl GapJob {
     pub fn run(mut self) -> GapDone {
         let outcome = self.step().and_then(|step| match step {
             Some(step) => Ok(Outcome::Step(step)),
-            None => {
-                let known = (&self.gap.known, Checksums::All);
-                open(&self.home, self.home.partition, &self.config, known, self.now)
-                    .map(|log| Outcome::Opened(log.into()))
-            }
+            None => open(&self.home, self.home.partition, &self.config, &self.gap.known, Checksums::All, self.now)
+                .map(|log| Outcome::Opened(log.into())),
         });
         GapDone(Box::new((self.gap, outcome)))
     }

@@ -45,7 +45,7 @@ impl Log {
         let home = config.home(disk, dir, partition);
         release_earlier(&home)?;
         finish_interrupted(&home)?;
-        let opened = open(&home, partition, &config, (known, Checksums::Doubtful), now)?;
+        let opened = open(&home, partition, &config, known, Checksums::Doubtful, now)?;
         Self::of(home, config, PublishedLog::empty(), opened, known, now)
     }
 

@@ -189,7 +189,7 @@ impl PrepareJob {
             token
         });
         let (lens, making) = spare.unzip();
-        let spare = lens.and_then(|lens| make_spare(&home, lens).map_err(refuse).ok());
+        let spare = lens.and_then(|(least, most)| make_spare(&home, least, most).map_err(refuse).ok());
         if seals.is_some() {
             finish_all(&home, &backlog);
         }

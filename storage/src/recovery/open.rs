@@ -68,12 +68,13 @@ pub(crate) fn open(
     home: &Home,
     partition: TopicPartition,
     config: &LogConfig,
-    (known, checksums): (&Known, Checksums),
+    known: &Known,
+    checksums: Checksums,
     now: Now,
 ) -> Result<Opened, LogError> {
     let mut known = Cow::Borrowed(known);
     for _ in 0..MAX_SCANS {
-        if let Some(opened) = try_open(home, partition, config, (&known, checksums), now)? {
+        if let Some(opened) = try_open(home, partition, config, &known, checksums, now)? {
             return Ok(opened);
         }
         known.to_mut().clean = false;
@@ -86,7 +87,8 @@ fn try_open(
     home: &Home,
     partition: TopicPartition,
     config: &LogConfig,
-    (known, checksums): (&Known, Checksums),
+    known: &Known,
+    checksums: Checksums,
     now: Now,
 ) -> Result<Option<Opened>, LogError> {
     let start = known.local_start();
@@ -369,7 +371,7 @@ impl Opening<'_> {
         }
         let (mut epochs, dropped) = merge(&self.known.epochs, &self.batch_epochs(), end);
         let latest = epochs.latest();
-        let records = self.truncation_record(partition, (end, latest), dropped).into_iter().collect();
+        let records = self.truncation_record(partition, end, latest, dropped).into_iter().collect();
         let flushed = self.flushed_after_scan(start, end);
         let start = self.known.log_start.unwrap_or(0).max(0);
         epochs.raise_start(start);
@@ -424,7 +426,8 @@ impl Opening<'_> {
     fn truncation_record(
         &self,
         tp: TopicPartition,
-        (to, epoch): (Offset, LeaderEpoch),
+        to: Offset,
+        epoch: LeaderEpoch,
         dropped_epoch: bool,
     ) -> Option<wal::Record> {
         let truncated = self.tail.is_some() || dropped_epoch || self.is_suspect() || self.truncating().is_some();

@@ -78,10 +78,11 @@ pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache
 /// rather than as an error.
 pub(crate) fn check(
     segment: &Arc<Segment>,
-    (position, due): (u64, Offset),
+    at: (u64, Offset),
     upto: Offset,
     epochs: &EpochCache,
 ) -> Result<Checked, DiskError> {
+    let (position, due) = at;
     let (used, next) = {
         let content = segment.content().read();
         (content.used(), content.next())

@@ -186,7 +186,7 @@ impl UpkeepJob {
 /// Reads about 1 MiB of batches with valid checksums. Also returns the offset of the next batch if that is corrupt.
 pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
     for _ in 0..=MAX_WARM_ROUNDS {
-        match view.read_kept((from, upto), LEND, true) {
+        match view.read_kept(from, upto, LEND, true) {
             Ok(Slice { cold: Some(job), .. }) => job.run(),
             // The first batch may begin below `from`, if the requesting replica's log start offset lies inside that
             // batch. Below this log's own start offset, a batch without records is not sent. It may be a placeholder

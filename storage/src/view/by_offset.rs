@@ -18,18 +18,23 @@ impl LogView {
     /// # Errors
     /// See [`ReadError`].
     pub fn read(&self, from: Offset, upto: Offset, max_bytes: usize, at_least_one: bool) -> Result<Slice, ReadError> {
-        self.read_since(self.local_start(), (from, upto), max_bytes, at_least_one)
+        self.read_since(self.local_start(), from, upto, max_bytes, at_least_one)
     }
 
     /// As [`LogView::read`], but also returns records below the log start offset that a segment still holds.
     ///
-    /// `range` is `(from, upto)`. Another replica may need those records to repair the segment that holds its log start
-    /// offset.
+    /// Another replica may need those records to repair the segment that holds its log start offset.
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub fn read_kept(&self, range: (Offset, Offset), max_bytes: usize, at_least_one: bool) -> Result<Slice, ReadError> {
-        self.read_since(self.first_kept(), range, max_bytes, at_least_one)
+    pub fn read_kept(
+        &self,
+        from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> Result<Slice, ReadError> {
+        self.read_since(self.first_kept(), from, upto, max_bytes, at_least_one)
     }
 
     /// The lowest offset still stored in the log's segments. It may be below the log start offset.
@@ -42,7 +47,8 @@ impl LogView {
     fn read_since(
         &self,
         start: Offset,
-        (from, upto): (Offset, Offset),
+        from: Offset,
+        upto: Offset,
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<Slice, ReadError> {

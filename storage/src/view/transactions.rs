@@ -96,7 +96,8 @@ impl LogView {
     /// See [`ReadError`].
     pub fn read_committed(
         &self,
-        (from, upto): (Offset, Offset),
+        from: Offset,
+        upto: Offset,
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<(Slice, Vec<AbortedTransaction>), ReadError> {

@@ -54,7 +54,7 @@ impl Tally {
 
     /// Adds the records and bytes that were acknowledged at `now`, and their latency to `outcome`. A request that was
     /// due in the measurement window has a latency even if its response is later, so a stall at the end shows.
-    pub fn acknowledged(&self, since: Since, now: u64, (records, bytes): (u64, u64), outcome: &mut Outcome) {
+    pub fn acknowledged(&self, since: Since, now: u64, records: u64, bytes: u64, outcome: &mut Outcome) {
         self.add(now, records, bytes);
         let (start, moment) = match since {
             Since::Sent(sent) => (sent, now),
@@ -182,7 +182,7 @@ mod tests {
         let counts = |since, now| {
             let tally = Tally::new(Window { start: 0, from: 10, until: 20 });
             let mut outcome = Outcome::default();
-            tally.acknowledged(since, now, (2, 30), &mut outcome);
+            tally.acknowledged(since, now, 2, 30, &mut outcome);
             assert_eq!(tally.total(), (2, 30));
             (tally.records(), outcome.latencies.contains_key("ack"))
         };

@@ -131,7 +131,8 @@ impl Kafka {
     }
 }
 
-fn acl((topic, kind): &(String, TopicAcl)) -> DescribeAclsResource {
+fn acl(entry: &(String, TopicAcl)) -> DescribeAclsResource {
+    let (topic, kind) = entry;
     let (operation, permission) = match kind {
         TopicAcl::AllowAll => (Operation::All, Permission::Allow),
         TopicAcl::DenyWrite => (Operation::Write, Permission::Deny),

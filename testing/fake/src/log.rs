@@ -42,7 +42,8 @@ impl Log {
     pub(crate) fn produce(
         &mut self,
         batch: &[u8],
-        (forgets_batches, takes_any): (bool, bool),
+        forgets_batches: bool,
+        takes_any: bool,
     ) -> Result<Offset, ErrorCode> {
         let new = header(batch);
         if new.producer_id < 0 {

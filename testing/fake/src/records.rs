@@ -30,9 +30,9 @@ impl Kafka {
                 if self.produce_error != 0 {
                     return row.with_error_code(self.produce_error);
                 }
-                let (batch, manner) =
-                    (data.records.as_ref().expect("records"), (self.forgets_batches, self.takes_any_first_sequence));
-                match self.log(&topic.name, data.index).produce(batch, manner) {
+                let batch = data.records.as_ref().expect("records");
+                let (forgets_batches, takes_any) = (self.forgets_batches, self.takes_any_first_sequence);
+                match self.log(&topic.name, data.index).produce(batch, forgets_batches, takes_any) {
                     Ok(offset) => row.with_base_offset(offset),
                     Err(code) if self.is_strict => panic!("{code}"),
                     Err(code) => row.with_error_code(code.code()),

@@ -42,7 +42,7 @@ impl Schemas {
             if self.decoder.schemas.contains_key(&name) || self.decoder.failures.contains_key(&name) {
                 continue;
             }
-            let (mut fetched, path) = (std::mem::take(&mut self.fetched), record_path(&record.topic, name));
+            let (mut fetched, path) = (std::mem::take(&mut self.fetched), record_path(&record.topic, name.0, name.1));
             let found;
             (found, self.fetched) =
                 blocking(&self.registry, move |registry| (fetched.get(registry, &path), fetched)).await?;

@@ -48,7 +48,7 @@ impl Schemas {
         for (part, (chosen, message)) in Part::BOTH.into_iter().zip(flags) {
             let Some(chosen) = chosen else { continue };
             let (chosen, topic) = (Choice { message: message.clone(), ..chosen.clone() }, topic.to_owned());
-            let found = blocking(&registry, move |registry| encoder(registry, (&topic, part), chosen)).await?;
+            let found = blocking(&registry, move |registry| encoder(registry, &topic, part, chosen)).await?;
             let named = |error: CliError| CliError::with_code(error.code, format!("--{}-schema: {error}", part.name()));
             encoders.0[part as usize] = Some(found.map_err(named)?);
         }
@@ -56,9 +56,9 @@ impl Schemas {
     }
 }
 
-fn encoder(registry: &AdminFlags, (topic, part): (&str, Part), chosen: Choice) -> Result<Encoder, CliError> {
+fn encoder(registry: &AdminFlags, topic: &str, part: Part, chosen: Choice) -> Result<Encoder, CliError> {
     let (subject, version) = (chosen.subject.unwrap_or_else(|| part.subject(topic)), chosen.version.unwrap_or(-1));
-    let by_id = chosen.id.map(|id| record_path(topic, (part, SchemaId::Number(id))));
+    let by_id = chosen.id.map(|id| record_path(topic, part, SchemaId::Number(id)));
     let (found, schema) =
         Fetched::default().get(registry, &by_id.unwrap_or_else(|| version_path(&subject, &version.to_string())))?;
     require_no_write_rules(found.rule_set.as_ref())

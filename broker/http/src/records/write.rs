@@ -51,7 +51,7 @@ async fn publish(
         (status = "default", description = "`error_code` and `message`")))]
 #[post("/topics/{name}")]
 async fn to_topic(caller: Caller, name: Path<String>, request: HttpRequest, body: Payload) -> HttpResponse {
-    proxy(caller, (&name, None), &request, body).await
+    proxy(caller, &name, None, &request, body).await
 }
 
 /// Produces records to one partition as REST Proxy v2 does.
@@ -64,12 +64,18 @@ async fn to_topic(caller: Caller, name: Path<String>, request: HttpRequest, body
         (status = "default", description = "`error_code` and `message`")))]
 #[post("/topics/{name}/partitions/{partition}")]
 async fn to_partition(caller: Caller, path: Path<(String, i32)>, request: HttpRequest, body: Payload) -> HttpResponse {
-    proxy(caller, (&path.0, Some(path.1)), &request, body).await
+    proxy(caller, &path.0, Some(path.1), &request, body).await
 }
 
-async fn proxy(caller: Caller, to: (&str, Option<i32>), request: &HttpRequest, body: Payload) -> HttpResponse {
+async fn proxy(
+    caller: Caller,
+    topic: &str,
+    partition: Option<i32>,
+    request: &HttpRequest,
+    body: Payload,
+) -> HttpResponse {
     let content_type = login::header(request, CONTENT_TYPE).unwrap_or_default();
-    let (code, body) = serve(caller.user, to, content_type, json(request, body).await).await;
+    let (code, body) = serve(caller.user, topic, partition, content_type, json(request, body).await).await;
     HttpResponse::build(status(code)).content_type(PLAIN).body(body)
 }
 

@@ -169,7 +169,7 @@ impl<'a> Asking<'a> {
         definition: &Definition,
         strictness: Strictness,
     ) -> Result<Schema, RegistryError> {
-        let parsed = self.parser()?.draft(self.catalog, (definition, split(subject).0), strictness);
+        let parsed = self.parser()?.draft(self.catalog, definition, split(subject).0, strictness);
         parsed.or_else(|error| self.require_read_references(subject, definition).and(Err(error)))
     }
 }

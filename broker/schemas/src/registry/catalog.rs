@@ -49,7 +49,8 @@ pub(super) struct Stored {
 
 impl Stored {
     /// The value of a record that gives this schema to a version.
-    pub(super) fn value(&self, (subject, version): Place, deleted: bool) -> SchemaValue {
+    pub(super) fn value(&self, place: Place, deleted: bool) -> SchemaValue {
+        let (subject, version) = place;
         let stated = StatedGuid::of(self.states_guid.then_some(self.guid));
         SchemaValue { subject, version, id: self.key.id, definition: self.definition.clone(), stated, deleted }
     }
@@ -212,7 +213,8 @@ impl Catalog {
         present.max(retired).map_or(0, |key| key.id.max(0))
     }
 
-    pub(super) fn version(&self, (subject, number): &Place) -> Option<Version> {
+    pub(super) fn version(&self, place: &Place) -> Option<Version> {
+        let (subject, number) = place;
         self.subjects.get(subject)?.get(number).copied()
     }
 

@@ -17,7 +17,8 @@ const VIOLATIONS_MAX: usize = 20;
 pub(super) fn violations(
     cx: &Asking<'_>,
     subject: &str,
-    (new, metadata): (&Schema, Option<&Value>),
+    new: &Schema,
+    metadata: Option<&Value>,
     only: Option<(i32, Version)>,
 ) -> Result<Vec<String>, RegistryError> {
     let settings = settings::in_scope(cx.catalog, Some(subject));

@@ -49,7 +49,8 @@ fn references<'a>(
     of.references.iter().map(|one| Ok((one.name.clone(), entry(one.place(context))?))).collect()
 }
 
-pub(super) fn no_reference<T>((subject, version): &Place) -> Result<T, RegistryError> {
+pub(super) fn no_reference<T>(place: &Place) -> Result<T, RegistryError> {
+    let (subject, version) = place;
     Code::InvalidSchema.refuse(format!("Invalid schema: the referenced subject '{subject}' has no version {version}."))
 }
 
@@ -76,7 +77,8 @@ impl Parsed {
     pub(super) fn draft(
         &mut self,
         catalog: &Catalog,
-        (definition, context): (&Definition, &str),
+        definition: &Definition,
+        context: &str,
         strictness: Strictness,
     ) -> Result<Schema, RegistryError> {
         let format = definition.format()?;

@@ -150,7 +150,8 @@ fn schema(cx: &Asking<'_>, stored: &Stored, wishes: Wishes) -> Answer {
     Ok(answer)
 }
 
-fn placed(mut schema: Value, (subject, version): Place, stored: &Stored) -> Value {
+fn placed(mut schema: Value, place: Place, stored: &Stored) -> Value {
+    let (subject, version) = place;
     (schema["subject"], schema["version"], schema["id"]) = (subject.into(), version.into(), stored.key.id.into());
     schema
 }
@@ -236,6 +237,6 @@ fn compatibility(cx: &Asking<'_>, subject: &str, at: Option<Selector>, draft: &D
     sought.inherit();
     cx.require_read_references(subject, &sought.definition)?;
     let schema = cx.parse(subject, &sought.definition, Strictness::New)?;
-    let messages = violations(cx, subject, (&schema, sought.definition.metadata.as_ref()), only)?;
+    let messages = violations(cx, subject, &schema, sought.definition.metadata.as_ref(), only)?;
     Ok(json!({"is_compatible": messages.is_empty(), "messages": messages}))
 }

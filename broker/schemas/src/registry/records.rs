@@ -70,7 +70,7 @@ pub(super) fn lend(cx: &Asking<'_>, wanted: &Wanted) -> Result<(Id, Arc<Schema>)
     Ok((stored.key.id, cx.parser()?.lend(cx.catalog, stored)?))
 }
 
-pub(super) fn encoder(cx: &Asking<'_>, (topic, part): (&str, Part), choice: &Choice) -> Result<Encoder, RegistryError> {
+pub(super) fn encoder(cx: &Asking<'_>, topic: &str, part: Part, choice: &Choice) -> Result<Encoder, RegistryError> {
     let subject = names::subject(&choice.subject.clone().unwrap_or_else(|| part.subject(topic)))?;
     let stored = match (choice.id, choice.version) {
         (Some(id), None) if choice.subject.is_none() => {

@@ -28,7 +28,7 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
         && wanted_id.is_none_or(|id| id == stored.key.id)
         && wanted_version.is_none_or(|wanted| wanted == number)
     {
-        return Ok((Vec::new(), answer(draft, &sought.definition, Some(stored), (stored.key.id, number))?));
+        return Ok((Vec::new(), answer(draft, &sought.definition, Some(stored), stored.key.id, number)?));
     }
     sought.definition.schema = sought.parsed()?.schema.text().to_owned();
     cx.require_read_references(subject, &sought.definition)?;
@@ -37,7 +37,7 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
     let (id, version) = match (is_import, wanted_id) {
         (true, Some(id)) => {
             let version = wanted_version.unwrap_or(next);
-            check_import(cx, (subject, version), id, &mut sought)?;
+            check_import(cx, subject, version, id, &mut sought)?;
             (id, version)
         }
         (true, None) => {
@@ -59,7 +59,7 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
     };
     let (known, subject) = (cx.catalog.schema(subject, id).ok(), subject.to_owned());
     let (key, answer) =
-        (Key::Schema { subject: subject.clone(), version }, answer(draft, &sought.definition, known, (id, version))?);
+        (Key::Schema { subject: subject.clone(), version }, answer(draft, &sought.definition, known, id, version)?);
     // All records of an id have the same text, so compaction cannot change it.
     let value = match known {
         Some(stored) => stored.value((subject, version), false),
@@ -104,7 +104,8 @@ fn answer(
     draft: &Draft,
     own: &Definition,
     known: Option<&Stored>,
-    (id, version): (Id, i32),
+    id: Id,
+    version: i32,
 ) -> Result<Value, RegistryError> {
     let stored = known.map_or(own, |stored| &stored.definition);
     read::require_readable(stored, id)?;
@@ -138,7 +139,7 @@ fn check_new(cx: &Asking<'_>, subject: &str, sought: &mut Sought<'_>) -> Result<
     let metadata = sought.definition.metadata.clone();
     let drafted = sought.parsed()?;
     drafted.flaw.clone().map_or(Ok(()), Err)?;
-    let reasons = violations(cx, subject, (&drafted.schema, metadata.as_ref()), None)?.join("; ");
+    let reasons = violations(cx, subject, &drafted.schema, metadata.as_ref(), None)?.join("; ");
     if reasons.is_empty() {
         return Ok(());
     }
@@ -149,7 +150,8 @@ fn check_new(cx: &Asking<'_>, subject: &str, sought: &mut Sought<'_>) -> Result<
 
 fn check_import<'a>(
     cx: &Asking<'a>,
-    (subject, version): (&str, i32),
+    subject: &str,
+    version: i32,
     id: Id,
     sought: &mut Sought<'a>,
 ) -> Result<(), RegistryError> {

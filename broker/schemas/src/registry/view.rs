@@ -86,8 +86,14 @@ impl View {
     ///
     /// # Errors
     /// As [`Self::schema`], or the schema has rules that a writer must run.
-    pub fn encoder(&self, to: (&str, Part), choice: &Choice, access: Access<'_>) -> Result<Encoder, RegistryError> {
-        records::encoder(&self.asking(access), to, choice)
+    pub fn encoder(
+        &self,
+        topic: &str,
+        part: Part,
+        choice: &Choice,
+        access: Access<'_>,
+    ) -> Result<Encoder, RegistryError> {
+        records::encoder(&self.asking(access), topic, part, choice)
     }
 
     /// Returns the reason why a topic with validation refuses a schema, if it does.

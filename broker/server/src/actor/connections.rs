@@ -86,7 +86,8 @@ impl Connections {
     pub(crate) fn compute(
         &self,
         id: ConnectionId,
-        (workers, is_timed): (&Workers, bool),
+        workers: &Workers,
+        is_timed: bool,
         job: impl FnOnce() -> ConnectionEvent + Send + 'static,
     ) {
         if let Some(entry) = self.entries.borrow_mut().get_mut(&id) {

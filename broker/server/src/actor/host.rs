@@ -165,7 +165,7 @@ impl Threads for ArbiterHost<'_> {
             Pool::Responses => &self.0.shared.workers.builds,
             Pool::Logins => return self.0.connections.check_login(id, &self.0.shared.workers.logins, job),
         };
-        self.0.connections.compute(id, (workers, self.0.shared.node.quotas.exist()), job);
+        self.0.connections.compute(id, workers, self.0.shared.node.quotas.exist(), job);
     }
 }
 

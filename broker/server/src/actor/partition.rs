@@ -83,7 +83,7 @@ impl PartitionActor {
             let image = shared.node.directory.image();
             let name = image.topic_by_id(view.partition.topic).map_or("", |topic| &*topic.name);
             let now = shared.clock.instant();
-            shared.replication.tell(now, (name, view.partition), &before, &self.counters, &consensus.status());
+            shared.replication.tell(now, name, view.partition, &before, &self.counters, &consensus.status());
         }
         let disk = if self.hosted.is_stopped() { (false, false) } else { (view.is_hung(), view.is_full()) };
         shared.arbiters.pulse.replica(std::mem::replace(&mut self.disk, disk), disk);

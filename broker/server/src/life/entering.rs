@@ -74,7 +74,7 @@ pub(super) async fn enter(
     let mut role = registered.map(|own| own.role);
     if let Some(old) = identity.as_ref().filter(|_| is_removed) {
         let port = port.as_ref().ok_or_else(|| StartError::Removed { path: config.absolute_data_dir() })?;
-        contacts = returning::rejoin(config, disk, (old, image.as_ref()), port).await?;
+        contacts = returning::rejoin(config, disk, old, image.as_ref(), port).await?;
     } else if let Some(port) = port.as_ref().filter(|_| config.members.is_none() && !config.peering.seeds.is_empty()) {
         let blank = match (&identity, blank) {
             (Some(identity), _) => give_up_false_start(config, &**disk, identity, image.as_ref(), port).await?,

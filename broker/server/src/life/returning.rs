@@ -23,9 +23,14 @@ use crate::peer::tls::PeerTls;
 use crate::state::ServerState;
 
 /// Returns one of `members` that knows `directory` as removed by healing.
-async fn welcoming(tls: &PeerTls, own: (DirectoryId, &PeerAddress), members: &[PeerAddress]) -> Option<PeerAddress> {
-    let question = &Knock { directory: own.0, address: own.1.clone(), purpose: Purpose::Ask };
-    let others = members.iter().filter(|member| *member != own.1).take(MAX_SEEDS);
+async fn welcoming(
+    tls: &PeerTls,
+    directory: DirectoryId,
+    address: &PeerAddress,
+    members: &[PeerAddress],
+) -> Option<PeerAddress> {
+    let question = &Knock { directory, address: address.clone(), purpose: Purpose::Ask };
+    let others = members.iter().filter(|member| *member != address).take(MAX_SEEDS);
     let answers = join_all(others.map(async |member| (member, knock(tls, member, question).await))).await;
     let is_welcome = |answer: &Answer| answer.bound().is_some_and(|answer| answer.verdict == Verdict::Healed);
     answers.into_iter().find(|(_, all)| all.iter().flatten().any(is_welcome)).map(|(member, _)| member.clone())
@@ -36,7 +41,7 @@ pub(super) async fn may_return(shared: &ServerState, own: &PeerAddress) -> bool 
     let Some(tls) = &shared.peers.tls else { return false };
     let known = shared.node.directory.contacts().all().into_iter().map(|contact| contact.address);
     let members: Vec<PeerAddress> = known.collect();
-    welcoming(tls, (shared.directory_id, own), &members).await.is_some()
+    welcoming(tls, shared.directory_id, own, &members).await.is_some()
 }
 
 /// Joins the cluster again from the removed directory `old`, whose metadata are `image`. Returns the members' addresses.
@@ -46,14 +51,15 @@ pub(super) async fn may_return(shared: &ServerState, own: &PeerAddress) -> bool 
 pub(super) async fn rejoin(
     config: &Config,
     disk: &Arc<dyn Disk>,
-    (old, image): (&Identity, Option<&Image>),
+    old: &Identity,
+    image: Option<&Image>,
     port: &PeerPort,
 ) -> Result<Vec<Contact>, StartError> {
     let registered = || image.into_iter().flat_map(|image| image.brokers().values());
     let listed = config.members.iter().flat_map(|file| file.brokers.values()).map(|member| member.peer.of_log());
     let members = config.peering.seeds.iter().cloned().chain(listed);
     let members: Vec<PeerAddress> = members.chain(registered().filter_map(|broker| broker.peer.clone())).collect();
-    let Some(member) = welcoming(&port.tls, (old.directory_id, &port.address), &members).await else {
+    let Some(member) = welcoming(&port.tls, old.directory_id, &port.address, &members).await else {
         return Err(StartError::Removed { path: config.absolute_data_dir() });
     };
     let own = registered().find(|broker| broker.directory == old.directory_id).map(|broker| broker.id);

@@ -186,10 +186,10 @@ impl Opened {
 
     /// Waits for leaders, then accepts clients. Returns the banner, which has the names and URLs in `http`.
     pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (Running, String) {
-        let Self { mut running, listeners, peer, doubts, .. } = self;
+        let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), .. } = self;
         let shared = &running.shared;
         tokio::select! {
-            () = led(shared, config, &running.data_dir, doubts) => {}
+            () = led(shared, config, &running.data_dir, is_restored, needs_acceptance) => {}
             () = shared.life.until_expelled() => {}
         }
         let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), http, peer.as_ref());
@@ -227,7 +227,8 @@ async fn led(
     shared: &Arc<ServerState>,
     config: &Config,
     data_dir: &DataDir,
-    (is_restored, needs_acceptance): (bool, bool),
+    is_restored: bool,
+    needs_acceptance: bool,
 ) {
     let start = shared.clock.instant();
     if is_restored {

@@ -214,7 +214,8 @@ impl Datagrams {
     }
 }
 
-fn count((datagrams, bytes): &(Counter, Counter), datagram: &[u8]) {
+fn count(counters: &(Counter, Counter), datagram: &[u8]) {
+    let (datagrams, bytes) = counters;
     datagrams.increment(1);
     bytes.increment(datagram.len() as u64);
 }

@@ -168,10 +168,11 @@ impl Link {
     async fn serve(
         &self,
         common: &Common,
-        (read, write): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
+        halves: (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
         turn: Turn,
         forget: impl FnOnce(),
     ) {
+        let (read, write) = halves;
         let ended = {
             let mut writing = pin!(self.writing(common, write, turn));
             let (ended, wrote) = tokio::select! {

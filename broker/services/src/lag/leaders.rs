@@ -14,7 +14,7 @@ use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
 use tokio::sync::{Mutex, oneshot};
 
 use super::coordinators::PATIENCE;
-use super::unread::{Findings, Found};
+use super::unread::{Findings, Found, PartitionLog};
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
 use crate::host::Pool;
@@ -116,7 +116,7 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
             let one = |(partition, offsets): &(TopicPartition, BTreeSet<Offset>)| {
                 let topic = image.topic_by_id(partition.topic)?;
                 user.may(Operation::Describe, ResourceType::Topic, &topic.name).then_some(())?;
-                search(&user, &mut findings, &mut downloads, (partition, offsets), || user.host.instant() < deadline)
+                search(&user, &mut findings, &mut downloads, partition, offsets, || user.host.instant() < deadline)
             };
             let answer: Answer = asked.iter().map(one).collect();
             // The downloads begin here, since the asker may give up during the round.
@@ -148,7 +148,8 @@ fn search(
     caller: &Caller,
     findings: &mut Findings,
     downloads: &mut Downloads,
-    (partition, offsets): (&TopicPartition, &BTreeSet<Offset>),
+    partition: &TopicPartition,
+    offsets: &BTreeSet<Offset>,
     has_time: impl Fn() -> bool,
 ) -> Option<(Offset, Vec<Found>)> {
     let view = caller.node.directory.partition(partition)?;
@@ -158,9 +159,9 @@ fn search(
     if !is_known || view.hides(end) {
         return None;
     }
-    let log = (*partition, &view.log, view.compacts());
+    let log = PartitionLog { partition: *partition, view: &view.log, is_compacted: view.compacts() };
     let mut tiers = BothTiers { front: &caller.node, view: &view, consumer: u64::MAX, now, downloads };
-    let mut remote = |offsets, max_bytes| tiers.read(offsets, (max_bytes, true), true).ok();
-    let find = |offset: &Offset| findings.find(now, log, (start.max(*offset), end), &has_time, &mut remote);
+    let mut remote = |from, upto, max_bytes| tiers.read(from, upto, max_bytes, true, true).ok();
+    let find = |offset: &Offset| findings.find(now, log, start.max(*offset), end, &has_time, &mut remote);
     Some((end, offsets.iter().map(find).collect()))
 }

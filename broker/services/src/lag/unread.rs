@@ -18,7 +18,15 @@ const FINDINGS_MAX: usize = 50_000;
 const COMPACTED_VALIDITY: Duration = Duration::from_secs(60);
 
 /// Reads committed batches from the cache of remote records, by their offsets and the most bytes.
-pub(super) type ReadRemote<'a> = &'a mut dyn FnMut((Offset, Offset), usize) -> Option<(Slice, Vec<AbortedTransaction>)>;
+pub(super) type ReadRemote<'a> = &'a mut dyn FnMut(Offset, Offset, usize) -> Option<(Slice, Vec<AbortedTransaction>)>;
+
+/// The log of the partition that is searched.
+#[derive(Clone, Copy)]
+pub(super) struct PartitionLog<'a> {
+    pub(super) partition: TopicPartition,
+    pub(super) view: &'a LogView,
+    pub(super) is_compacted: bool,
+}
 
 /// The result of a search from an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,11 +50,13 @@ impl Findings {
     pub(super) fn find(
         &mut self,
         now: Instant,
-        (partition, log, is_compacted): (TopicPartition, &LogView, bool),
-        (from, end): (Offset, Offset),
+        log: PartitionLog<'_>,
+        from: Offset,
+        end: Offset,
         has_time: impl Fn() -> bool,
         remote: ReadRemote<'_>,
     ) -> Found {
+        let PartitionLog { partition, view: log, is_compacted } = log;
         if from >= end {
             return Found { next: end, timestamp: None };
         }
@@ -76,12 +86,12 @@ fn search(log: &LogView, mut next: Offset, end: Offset, has_time: impl Fn() -> b
     while next < end && has_time() {
         let stable = log.last_stable_offset().min(end);
         let read = if next < stable {
-            log.read_committed((next, stable), max_bytes, true)
+            log.read_committed(next, stable, max_bytes, true)
         } else {
             log.read_records(next, end, max_bytes, true).map(|slice| (slice, Vec::new()))
         };
         let read = match read {
-            Err(ReadError::Remote) => remote((next, end), max_bytes),
+            Err(ReadError::Remote) => remote(next, end, max_bytes),
             local => local.ok(),
         };
         let Some((slice, aborted)) = read else { break };
@@ -177,20 +187,16 @@ mod tests {
             self.0.append_marker(marker, 1, Now::default()).expect("appended");
         }
 
-        fn find_at(
-            &mut self,
-            (second, is_compacted): (u64, bool),
-            from: Offset,
-            has_time: bool,
-        ) -> (Offset, Option<i64>) {
+        fn find_at(&mut self, second: u64, is_compacted: bool, from: Offset, has_time: bool) -> (Offset, Option<i64>) {
             let (view, end, now) = (self.0.view(), self.0.log_end(), Instant::from_micros(second * 1_000_000));
             view.set_high_watermark(end);
-            let found = self.1.find(now, (PARTITION, &view, is_compacted), (from, end), || has_time, &mut |_, _| None);
+            let log = PartitionLog { partition: PARTITION, view: &view, is_compacted };
+            let found = self.1.find(now, log, from, end, || has_time, &mut |_, _, _| None);
             (found.next, found.timestamp)
         }
 
         fn find(&mut self, from: Offset) -> (Offset, Option<i64>) {
-            self.find_at((0, false), from, true)
+            self.find_at(0, false, from, true)
         }
     }
 
@@ -224,11 +230,11 @@ mod tests {
     fn a_group_that_has_not_moved_costs_no_read() {
         let mut leader = Leader::new();
         leader.write(None, &[10]);
-        assert_eq!(leader.find_at((0, false), 0, false), (0, None), "nothing is known, and there is no time to read");
+        assert_eq!(leader.find_at(0, false, 0, false), (0, None), "nothing is known, and there is no time to read");
         assert_eq!(leader.find(0), (0, Some(10)));
         for second in (10..=90).step_by(10) {
-            assert_eq!(leader.find_at((second, false), 0, false), (0, Some(10)), "after {second} s");
+            assert_eq!(leader.find_at(second, false, 0, false), (0, Some(10)), "after {second} s");
         }
-        assert_eq!(leader.find_at((90, true), 0, false), (0, None), "compaction may have removed the record");
+        assert_eq!(leader.find_at(90, true, 0, false), (0, None), "compaction may have removed the record");
     }
 }

@@ -96,7 +96,8 @@ fn failed(topic: &str, partition: i32, failure: Failure<ClientError>) -> Service
 /// Returns the records from `offset` on, and the offset after them. There are none if `offset` is deleted.
 async fn fetch(
     ask: Ask<'_>,
-    (topic, partition): (&str, i32),
+    topic: &str,
+    partition: i32,
     offset: Offset,
     max_bytes: i32,
 ) -> Result<(Vec<Whole>, Offset), ServiceError> {
@@ -175,7 +176,7 @@ impl Run<'_> {
         if letter.key.is_some() || letter.value.is_some() || has_headers {
             return Ok(Some((place, letter)));
         }
-        let (records, _) = fetch(self.ask, (&place.0, place.1), offset, 1).await?;
+        let (records, _) = fetch(self.ask, &place.0, place.1, offset, 1).await?;
         // Kafka's letters have no id. There, a newer record belongs to a new topic of the same name.
         let own = [topic.id, topic.public_id()].map(|id| id.to_string());
         let is_same_topic = letter.about("topic.id").map(|ids| ids.split(',').any(|id| own.iter().any(|it| it == id)));
@@ -187,9 +188,10 @@ impl Run<'_> {
     /// Sends the first of `jobs` in one batch. Returns their number with the result.
     async fn send<'j>(
         &self,
-        (topic, partition): &(String, i32),
+        place: &(String, i32),
         jobs: impl Iterator<Item = &'j Whole>,
     ) -> (usize, Result<(), ServiceError>) {
+        let (topic, partition) = place;
         let limit = self.caller.node.directory.image().topic(topic).map_or(0, |it| it.settings.max_message_bytes);
         let (limit, now) = (usize::try_from(limit).unwrap_or(0), self.caller.host.now().wall);
         let (mut batch, mut jobs, mut count) = (BatchBuilder::new(now, Codec::None), jobs.map(fields).peekable(), 0);
@@ -212,9 +214,15 @@ impl Run<'_> {
 
     /// Sends the jobs of some letters below `end`, and moves `from` past them. After an error, `from` is at the letter
     /// that has failed.
-    async fn send_some(&mut self, place: (&str, i32), from: &mut Offset, end: Offset) -> Result<(), ServiceError> {
+    async fn send_some(
+        &mut self,
+        topic: &str,
+        partition: i32,
+        from: &mut Offset,
+        end: Offset,
+    ) -> Result<(), ServiceError> {
         let (begun, (letters, mut next), mut jobs) =
-            (*from, fetch(self.ask, place, *from, FETCH_BYTES).await?, Vec::new());
+            (*from, fetch(self.ask, topic, partition, *from, FETCH_BYTES).await?, Vec::new());
         for letter in letters.into_iter().filter(|letter| letter.offset < end && letter.about("group") == Some(self.id))
         {
             let offset = letter.offset;
@@ -254,8 +262,10 @@ impl Run<'_> {
     /// Handles the letters of one partition from `from` to `end` while there is time. Returns the offset after them.
     async fn pass(
         &mut self,
-        (name, partition): (&str, i32),
-        (mut from, end): (Offset, Offset),
+        name: &str,
+        partition: i32,
+        mut from: Offset,
+        end: Offset,
         discards: bool,
     ) -> Result<Offset, ServiceError> {
         let (broker, group, patience) = (self.caller.as_broker(), redrive_group(self.id), self.ask.patience);
@@ -269,7 +279,7 @@ impl Run<'_> {
             }
         }
         while from < end && !self.step.is_over() {
-            let result = self.send_some((name, partition), &mut from, end).await;
+            let result = self.send_some(name, partition, &mut from, end).await;
             store(from).await?;
             result.map_err(|error| {
                 let text = format!(
@@ -288,7 +298,7 @@ impl Run<'_> {
         for (partition, (from, end)) in (0..).zip(left) {
             let bound = |ends: &Vec<i64>| ends.get(self.done.ends.len()).map_or(0, |asked| end.min(*asked));
             let end = asked.ends.as_ref().map_or(end, bound);
-            let from = self.pass((name, partition), (from, end), asked.discard).await?;
+            let from = self.pass(name, partition, from, end, asked.discard).await?;
             self.done.remaining += (end - from).max(0);
             self.done.ends.push(end);
         }

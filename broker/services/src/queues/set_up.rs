@@ -136,7 +136,7 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         }
         alter_group(&caller, &id, changes, false).await?;
         caller.changed(format!("set up queue {id} on topic {name}"));
-        begin(&caller, (&id, &name), &read).await?;
+        begin(&caller, &id, &name, &read).await?;
         describe_queue(caller, id).await
     })
 }
@@ -162,7 +162,7 @@ fn topic_of(image: &Image, id: &str, wanted: &NewQueue, read: &[JobCounts]) -> R
 }
 
 /// Gives the group start offsets in a topic that is new to it, so that its jobs are counted before a worker comes.
-async fn begin(caller: &Caller, (id, name): (&str, &str), read: &[JobCounts]) -> Result<(), ServiceError> {
+async fn begin(caller: &Caller, id: &str, name: &str, read: &[JobCounts]) -> Result<(), ServiceError> {
     let image = caller.node.directory.image();
     let reset = image.group_configs().get(id).and_then(|own| own.get("share.auto.offset.reset"));
     let may_read =

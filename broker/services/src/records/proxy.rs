@@ -50,16 +50,18 @@ type Refusal = (u32, String);
 /// Produces [`ProxyRecords`] to a topic, or to one of its partitions. Returns the status and the body of the response.
 pub fn serve<'a>(
     caller: Caller,
-    to: (&'a str, Option<i32>),
+    topic: &'a str,
+    partition: Option<i32>,
     content_type: &'a str,
     body: Body,
 ) -> LocalBoxFuture<'a, (StatusCode, Bytes)> {
-    Box::pin(async move { respond(write(caller, to, content_type, body).await) })
+    Box::pin(async move { respond(write(caller, topic, partition, content_type, body).await) })
 }
 
 async fn write(
     caller: Caller,
-    (name, partition): (&str, Option<i32>),
+    name: &str,
+    partition: Option<i32>,
     content_type: &str,
     body: Body,
 ) -> Result<Vec<Outcome>, Refusal> {

@@ -135,7 +135,7 @@ impl Subscription {
             let place = topic.caller.records.tails.take().await?;
             let (from, began) = (query.from.unwrap_or(Start::End), topic.caller.host.now().wall);
             let mut source = Source::new(topic, query.is_committed);
-            source.begin(&mut cursor, query.cursor.is_none(), (from, Start::Beginning)).await?;
+            source.begin(&mut cursor, query.cursor.is_none(), from, Start::Beginning).await?;
             // From now on, the next round is the next attempt.
             source.patience = Duration::ZERO;
             // The end of a partition that answers later would hide the records that have arrived meanwhile.
@@ -206,7 +206,7 @@ impl Tail {
         let known = self.cursor.unread.keys().next_back().map_or(0, |last| last + 1);
         let added = (known..source.topic.partitions()?).filter(|_| self.follows_topic);
         self.cursor.unread.extend(added.map(|partition| (partition, Some(0..0))));
-        source.resolve(&mut self.cursor.unread, (self.from, Start::Beginning), &mut unreachable).await?;
+        source.resolve(&mut self.cursor.unread, self.from, Start::Beginning, &mut unreachable).await?;
         let next =
             |(partition, range): (&i32, &Option<std::ops::Range<Offset>>)| Some((*partition, range.as_ref()?.start));
         let next: BTreeMap<i32, Offset> = self.cursor.unread.iter().filter_map(next).collect();

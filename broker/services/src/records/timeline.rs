@@ -49,11 +49,11 @@ pub(crate) struct TimelineSpan {
 pub fn timeline(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Reply<'static, Timeline> {
     Box::pin(async move {
         let query = Query::of(&pairs, &["partition", "from", "to"], caller.host.now().wall)?;
-        let between = (time(query.from, Start::Beginning)?, time(query.to, Start::End)?);
+        let (from, to) = (time(query.from, Start::Beginning)?, time(query.to, Start::End)?);
         let source = Source::new(Topic::open(caller, &name)?, false);
         let (partitions, mut unreachable) = (query.partitions_of(&source.topic)?, Reasons::new());
         let _place = source.topic.caller.records.timelines.take().await?;
-        let counting = count(&source, partitions, between, &mut unreachable);
+        let counting = count(&source, partitions, from, to, &mut unreachable);
         let spans = source.topic.caller.host.within(TIME, counting).await.ok_or_else(|| {
             let message = format!("the timeline takes more than {} s; name fewer partitions", TIME.as_secs());
             ServiceError::new(StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT", message)
@@ -73,7 +73,8 @@ fn time(position: Option<Start>, default: Start) -> Result<Option<Timestamp>, Se
 async fn count(
     source: &Source,
     partitions: Vec<i32>,
-    (from, to): (Option<Timestamp>, Option<Timestamp>),
+    from: Option<Timestamp>,
+    to: Option<Timestamp>,
     unreachable: &mut Reasons,
 ) -> Result<Vec<TimelineSpan>, ServiceError> {
     // For each partition, this is the first record at or after the start of the present span.

@@ -52,7 +52,8 @@ impl Decoder {
 
     /// Returns the content of a key or value, or the reason why it is unknown.
     #[must_use]
-    pub fn decode(&self, (part, Framed { id, payload }): (Part, Framed<'_>)) -> Option<Result<Decoded, String>> {
+    pub fn decode(&self, encoded: (Part, Framed<'_>)) -> Option<Result<Decoded, String>> {
+        let (part, Framed { id, payload }) = encoded;
         let Some((schema_id, schema)) = self.schemas.get(&(part, id)) else {
             return self.failures.get(&(part, id)).or(self.otherwise.as_ref()).cloned().map(Err);
         };
@@ -71,7 +72,8 @@ pub fn parts_of(record: &ConsumerRecord) -> impl Iterator<Item = (Part, Framed<'
 
 /// Returns the name of a part's schema.
 #[must_use]
-pub const fn name_of((part, framed): (Part, Framed<'_>)) -> Name {
+pub const fn name_of(encoded: (Part, Framed<'_>)) -> Name {
+    let (part, framed) = encoded;
     (part, framed.id)
 }
 
@@ -123,7 +125,8 @@ impl<'a> Lookup<'a> {
     }
 
     /// Each schema is a job of its own, so that others get their turn. The error tells whether it is final.
-    async fn schema(&mut self, worker: Worker<'_>, (part, id): Name) -> Result<(Id, Arc<Schema>), (String, bool)> {
+    async fn schema(&mut self, worker: Worker<'_>, name: Name) -> Result<(Id, Arc<Schema>), (String, bool)> {
+        let (part, id) = name;
         loop {
             let (wanted, access) = (Wanted::InRecord(id, self.topic.to_owned(), part), access(self.caller));
             let found = worker.ask(move |view| view.schema(&wanted, &access)).await;

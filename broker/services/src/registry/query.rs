@@ -104,6 +104,6 @@ pub fn answer(caller: &Caller, query: Query, wishes: Wishes, form: Form) -> Loca
 pub(crate) async fn encoder(caller: &Caller, topic: &str, part: Part, choice: Choice) -> Result<Encoder, Refusal> {
     let (worker, topic, access) = (worker(caller)?, topic.to_owned(), access(caller));
     catch_up(caller, worker).await?;
-    let found = worker.parse(move |view| view.encoder((&topic, part), &choice, &access)).await?;
+    let found = worker.parse(move |view| view.encoder(&topic, part, &choice, &access)).await?;
     found.map_err(|error| refusal(caller, error))
 }

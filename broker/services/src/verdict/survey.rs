@@ -152,7 +152,7 @@ impl Survey {
         for topic in image.topics() {
             for (number, assignment) in (0..).zip(&topic.partitions) {
                 let at = TopicPartition::new(topic.id, number);
-                let health = survey.note_partition(&brokers, (topic, at, assignment), directory.leader(&at));
+                let health = survey.note_partition(&brokers, topic, at, assignment, directory.leader(&at));
                 // The cluster raises its internal topics by itself.
                 if holders > 1 && !topic.internal && assignment.target_replicas().len() == 1 {
                     survey.note(Trouble::SingleCopy(holders), topic);
@@ -243,7 +243,9 @@ impl Survey {
     fn note_partition(
         &mut self,
         brokers: &Brokers,
-        (topic, at, assignment): (&Topic, TopicPartition, &Assignment),
+        topic: &Topic,
+        at: TopicPartition,
+        assignment: &Assignment,
         leader: Option<Leader>,
     ) -> Health {
         let fault = |id: BrokerId| brokers.reports.get(&id)?.fault(at);

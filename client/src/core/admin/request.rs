@@ -176,8 +176,9 @@ fn creatable(topic: &NewTopic) -> m::create_topics_request::CreatableTopic {
 }
 
 fn altered(
-    (resource, changes): &(Resource, Vec<ConfigChange>),
+    resource_changes: &(Resource, Vec<ConfigChange>),
 ) -> m::incremental_alter_configs_request::AlterConfigsResource {
+    let (resource, changes) = resource_changes;
     use m::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let row = |change: &ConfigChange| {
         let (operation, key, value) = match change {

@@ -46,7 +46,8 @@ impl Cluster {
     pub(crate) fn send_on(
         &mut self,
         now: Instant,
-        (broker, lane): (i32, Lane),
+        broker: i32,
+        lane: Lane,
         request: RequestKind,
         expects_answer: bool,
     ) -> RequestId {

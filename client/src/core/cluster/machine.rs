@@ -129,7 +129,7 @@ impl Cluster {
         request: RequestKind,
         expects_answer: bool,
     ) -> RequestId {
-        self.send_on(now, (broker, Lane::Data), request, expects_answer)
+        self.send_on(now, broker, Lane::Data, request, expects_answer)
     }
 
     /// Whether `broker` can receive another data request immediately. Starts to connect if there is no connection.

@@ -202,13 +202,13 @@ impl ConsumerCore {
                     );
                 }
                 if let Some(slot) = self.readers.slot(&partition) {
-                    self.fetch_row(now, broker, (slot, topic.topic_id), row);
+                    self.fetch_row(now, broker, slot, topic.topic_id, row);
                 }
             }
         }
     }
 
-    fn fetch_row(&mut self, now: Instant, broker: i32, (slot, topic_id): (Slot, Uuid), row: PartitionData) {
+    fn fetch_row(&mut self, now: Instant, broker: i32, slot: Slot, topic_id: Uuid, row: PartitionData) {
         let Some(Entry { partition, reader, .. }) = self.readers.at_mut(slot) else { return };
         // Ignore a stale response: a seek or a leader change has abandoned this fetch since it was sent.
         if !reader.is_fetching_from(broker) || reader.stage != Stage::Reading {

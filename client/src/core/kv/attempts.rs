@@ -33,14 +33,14 @@ impl StoreCore {
             let lane = lane.filter(|lane| !self.cluster.is_lane_out_of_reach(now.instant, leader.0, *lane));
             let (lane, wait) = lane.map_or((Lane::Data, Duration::ZERO), |lane| (lane, wait));
             if self.cluster.ready_on(now.instant, leader.0, lane)
-                && let Err(error) = self.send(now, id, leader, (lane, wait))
+                && let Err(error) = self.send(now, id, leader, lane, wait)
             {
                 self.finish(id, Err(error));
             }
         }
     }
 
-    fn send(&mut self, now: Now, id: CallId, leader: (i32, LeaderEpoch), (lane, wait): (Lane, Duration)) -> Result<()> {
+    fn send(&mut self, now: Now, id: CallId, leader: (i32, LeaderEpoch), lane: Lane, wait: Duration) -> Result<()> {
         let Some(call) = self.calls.get_mut(&id) else { return Ok(()) };
         let (request, wait) = if let Operation::Read(query) = &call.operation {
             (RequestKind::ListOffsets(read_request(&self.store, query)), wait)
@@ -56,7 +56,7 @@ impl StoreCore {
         if call.doubt == Doubt::None {
             call.since = now.instant;
         }
-        let request = self.cluster.send_on(now.instant, (leader.0, lane), request, true);
+        let request = self.cluster.send_on(now.instant, leader.0, lane, request, true);
         self.cluster.allow_wait(leader.0, lane, wait);
         (call.attempt, call.leader) = (Some(Attempt { request, lane, sent: now.instant, wait }), leader);
         call.retry_at = now.instant;

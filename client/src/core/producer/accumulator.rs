@@ -58,6 +58,14 @@ struct TopicQueues {
 }
 
 impl TopicQueues {
+    /// Adds empty queues until there are at least `count`.
+    fn grow_to(&mut self, count: usize) {
+        if self.partitions.len() < count {
+            self.partitions.resize_with(count, PartitionQueue::default);
+            self.filed.resize_with(count, Filed::default);
+        }
+    }
+
     /// Estimates a batch size that brokers will accept for this topic. Returns `usize::MAX` until a batch has been
     /// refused as too large.
     fn batch_bytes(&self) -> usize {
@@ -98,7 +106,8 @@ impl Accumulator {
         now: Now,
         config: &ProducerConfig,
         random: &mut Random,
-        (record, rest): (&ProducerRecord, &[ProducerRecord]),
+        record: &ProducerRecord,
+        rest: &[ProducerRecord],
         topic: &Topic,
     ) -> Result<Appended> {
         let records = || std::iter::once(record).chain(rest);
@@ -122,10 +131,7 @@ impl Accumulator {
         }
         let topic = self.topics.get_mut(place).ok_or(ClientError::Closed)?;
         let at = usize::try_from(partition).unwrap_or(0);
-        if topic.partitions.len() <= at {
-            topic.partitions.resize_with(at + 1, PartitionQueue::default);
-            topic.filed.resize_with(at + 1, Filed::default);
-        }
+        topic.grow_to(at + 1);
         let batch_bytes = config.batch_size.min(config.max_request_size - REQUEST_BYTES).min(topic.batch_bytes());
         let queue = topic.partitions.get_mut(at).ok_or(ClientError::Closed)?;
         let fits = |batch: &Batch| batch.is_open() && batch.attempts == 0 && batch.bytes() + size <= batch_bytes;

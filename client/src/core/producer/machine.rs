@@ -127,7 +127,7 @@ impl ProducerCore {
             return self.check_waiting(&record.topic).map(|()| None);
         };
         let (was_short, random) = (self.is_short_of_memory(), &mut self.cluster.random);
-        let mut appended = self.accumulator.append(now, &self.config, random, (record, rest), topic)?;
+        let mut appended = self.accumulator.append(now, &self.config, random, record, rest, topic)?;
         // A timer that expires within the linger time finds the new batch soon enough.
         let next = self.schedule.deadline();
         let is_timed = now.instant < next && next <= now.instant.after(self.config.linger);

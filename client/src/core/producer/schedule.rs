@@ -43,7 +43,8 @@ impl Schedule {
         self.timers.first().map_or(Instant::NEVER, |(at, _)| *at)
     }
 
-    fn set_of(&mut self, (broker, is_due): (i32, bool)) -> &mut BTreeSet<Place> {
+    fn set_of(&mut self, key: (i32, bool)) -> &mut BTreeSet<Place> {
+        let (broker, is_due) = key;
         let ready = self.brokers.entry(broker).or_default();
         if is_due { &mut ready.due } else { &mut ready.lingering }
     }

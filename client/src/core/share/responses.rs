@@ -121,7 +121,7 @@ impl ShareCore {
                     self.cluster.metadata.hint(&partition.topic, key.1, hint.leader_id, hint.leader_epoch);
                     self.retry_or_report(error.on_topic(&partition.topic));
                 } else if !self.is_leaving {
-                    session.queued.extend(self.take_records(now, (origin, session.lock), partition, row));
+                    session.queued.extend(self.take_records(now, origin, session.lock, partition, row));
                 }
             }
         }
@@ -137,7 +137,8 @@ impl ShareCore {
     fn take_records(
         &mut self,
         now: Instant,
-        (origin, lock): (Origin, Duration),
+        origin: Origin,
+        lock: Duration,
         partition: &TopicPartition,
         row: PartitionData,
     ) -> Vec<Verdict> {

@@ -158,7 +158,9 @@ impl Leaders {
         let broker = from.key.broker;
         match LeadersMessage::decode(body) {
             Ok(LeadersMessage::Update { stream, number, complete, entries }) => {
-                self.update(now, from.key, (stream, number), (complete, entries), out);
+                if self.follow_stream(broker, stream, number) {
+                    self.update(now, from.key, complete, entries, out);
+                }
                 let ack = LeadersMessage::Ack { stream, number };
                 out.push(LeadersEffect::Send { to: broker, message: ack.encode() });
             }
@@ -174,23 +176,27 @@ impl Leaders {
         }
     }
 
+    /// Switches to `stream` at its first update. Returns whether the update belongs to the current stream of `broker`.
+    fn follow_stream(&mut self, broker: BrokerId, stream: u64, number: u64) -> bool {
+        let remote = self.remotes.entry(broker).or_default();
+        if number == 0 {
+            remote.stream = stream;
+            remote.unconfirmed = Some(remote.entries.keys().copied().collect());
+        }
+        remote.stream == stream
+    }
+
     /// Applies a leadership update from the peer `from`. Once the peer's initial list is complete, drops the entries
     /// from earlier sessions that are not in that list.
     fn update(
         &mut self,
         now: Instant,
         from: ReplicaKey,
-        (stream, number): (u64, u64),
-        (complete, entries): (bool, Vec<(TopicPartition, Entry)>),
+        complete: bool,
+        entries: Vec<(TopicPartition, Entry)>,
         out: &mut Vec<LeadersEffect>,
     ) {
         let remote = self.remotes.entry(from.broker).or_default();
-        if number == 0 {
-            remote.stream = stream;
-            remote.unconfirmed = Some(remote.entries.keys().copied().collect());
-        } else if remote.stream != stream {
-            return;
-        }
         let mut touched = Vec::with_capacity(entries.len());
         for (partition, entry) in entries {
             if let Some(unconfirmed) = &mut remote.unconfirmed {
@@ -272,7 +278,8 @@ impl Leaders {
 
     fn elect(
         &mut self,
-        (from, partition): (ReplyTo, TopicPartition),
+        from: ReplyTo,
+        partition: TopicPartition,
         to: BrokerId,
         deadline: Instant,
         out: &mut Vec<LeadersEffect>,
@@ -316,7 +323,7 @@ impl Core for Leaders {
             LeadersEvent::Reachable(peer) => self.peer_up(now.instant, peer.key.broker, out),
             LeadersEvent::Unreachable(broker) => self.peer_down(now.instant, broker, out),
             LeadersEvent::Plane { from, body } => self.message(now.instant, from, body, out),
-            LeadersEvent::Elect { from, partition, to, deadline } => self.elect((from, partition), to, deadline, out),
+            LeadersEvent::Elect { from, partition, to, deadline } => self.elect(from, partition, to, deadline, out),
             LeadersEvent::Timer => {
                 self.timer = Instant::NEVER;
                 self.elections.expire(now.instant, out);

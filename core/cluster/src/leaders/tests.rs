@@ -168,12 +168,19 @@ impl Net {
         }
     }
 
-    fn view(&mut self, at: i32, number: i32, leadership: (LeaderEpoch, Option<i32>), in_sync: &[i32]) {
-        self.view_of(at, tp(number), leadership, in_sync);
+    fn view(&mut self, at: i32, number: i32, epoch: LeaderEpoch, leader: Option<i32>, in_sync: &[i32]) {
+        self.view_of(at, tp(number), epoch, leader, in_sync);
     }
 
     /// Sets the leader and the in-sync replicas in the view of the replica on broker `at`.
-    fn view_of(&mut self, at: i32, partition: TopicPartition, leadership: (LeaderEpoch, Option<i32>), in_sync: &[i32]) {
+    fn view_of(
+        &mut self,
+        at: i32,
+        partition: TopicPartition,
+        epoch: LeaderEpoch,
+        leader: Option<i32>,
+        in_sync: &[i32],
+    ) {
         let directory = Arc::clone(&self.sides[&at].directory);
         let view = directory.partition(&partition).unwrap_or_else(|| {
             let view = Arc::new(PartitionView::new(partition, self.log.clone()));
@@ -181,8 +188,9 @@ impl Net {
             view
         });
         let before = view.changes();
-        let (epoch, leader) = (leadership.0, leadership.1.map(BrokerId));
-        view.set_leadership(Leadership { epoch, leader, is_own: leadership.1 == Some(at) });
+        let is_own = leader == Some(at);
+        let leader = leader.map(BrokerId);
+        view.set_leadership(Leadership { epoch, leader, is_own });
         view.set_in_sync(in_sync.iter().copied().map(BrokerId).collect());
         if view.changes() != before {
             self.step(at, LeadersEvent::View(partition));
@@ -202,7 +210,7 @@ fn caller(number: u64) -> ReplyTo {
 #[test]
 fn leaders_are_announced_to_all_reachable_brokers() {
     let mut net = Net::new();
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.join(1, 2);
     net.join(1, 3);
     net.settle();
@@ -210,7 +218,7 @@ fn leaders_are_announced_to_all_reachable_brokers() {
         assert_eq!(net.leader(at, 0), Some((1, 5, vec![1, 2])), "at {at}");
     }
     assert_eq!(net.leader(4, 0), None, "broker 4 has no session");
-    net.view(1, 0, (5, Some(1)), &[1, 2, 3]);
+    net.view(1, 0, 5, Some(1), &[1, 2, 3]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((1, 5, vec![1, 2, 3])), "changes are announced");
     net.part(1, 3);
@@ -221,13 +229,13 @@ fn leaders_are_announced_to_all_reachable_brokers() {
 #[test]
 fn the_greater_epoch_wins_whatever_comes_first() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
-    net.view(2, 0, (6, Some(2)), &[2]);
+    net.view(2, 0, 6, Some(2), &[2]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((2, 6, vec![2])));
     // Broker 1, the previous leader, announces epoch 5 late, as after a pause. Epoch 6 of broker 2 still wins.
-    net.view(1, 0, (5, Some(1)), &[1, 4]);
+    net.view(1, 0, 5, Some(1), &[1, 4]);
     net.settle();
     assert_eq!(net.leader(3, 0), Some((2, 6, vec![2])));
     net.part(2, 3);
@@ -240,16 +248,16 @@ fn the_greater_epoch_wins_whatever_comes_first() {
 fn hole_23_hints_of_a_deleted_topic_do_not_apply_to_a_recreated_one() {
     let mut net = Net::joined();
     let again = TopicPartition::new(TopicId(Uuid::from_u128(8)), 0);
-    net.view_of(3, again, (1, Some(3)), &[3, 4]);
+    net.view_of(3, again, 1, Some(3), &[3, 4]);
     net.settle();
     // Broker 2 does not know of the deletion yet, and announces that it leads the old topic in epoch 9.
-    net.view(2, 0, (9, Some(2)), &[2]);
+    net.view(2, 0, 9, Some(2), &[2]);
     net.settle();
     for at in 1..=BROKERS {
         let leader = net.sides[&at].directory.leader(&again).expect("a leader");
         assert_eq!((leader.broker.0, leader.epoch), (3, 1), "as broker {at} knows");
     }
-    net.view_of(3, again, (1, None), &[]);
+    net.view_of(3, again, 1, None, &[]);
     net.settle();
     assert!((1..=BROKERS).all(|at| net.sides[&at].directory.leader(&again).is_none()), "the old hint is no fallback");
 }
@@ -257,22 +265,22 @@ fn hole_23_hints_of_a_deleted_topic_do_not_apply_to_a_recreated_one() {
 #[test]
 fn a_replica_gets_a_hint_about_an_unknown_leader() {
     let mut net = Net::joined();
-    net.view(2, 0, (4, None), &[]);
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(2, 0, 4, None, &[]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
     assert_eq!(net.sides[&2].hints, [(tp(0), peer(1).key, 5)]);
     assert!(net.sides[&3].hints.is_empty(), "nothing is hosted there");
     assert_eq!(net.leader(2, 0), Some((1, 5, vec![1])));
-    net.view(2, 0, (7, None), &[]);
+    net.view(2, 0, 7, None, &[]);
     assert_eq!(net.leader(2, 0), None, "the replica knows that the epoch is over");
 }
 
 #[test]
 fn a_former_leader_is_not_reported() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
-    net.view(1, 0, (6, None), &[]);
+    net.view(1, 0, 6, None, &[]);
     net.settle();
     assert_eq!(net.leader(3, 0), None);
     assert!(net.sides[&3].directory.hints().is_empty());
@@ -282,11 +290,11 @@ fn a_former_leader_is_not_reported() {
 fn left_entries_are_dropped_once_all_peers_acknowledge_them() {
     let mut net = Net::joined();
     for number in 0..3_000 {
-        net.view(1, number, (1, Some(1)), &[1]);
+        net.view(1, number, 1, Some(1), &[1]);
     }
     net.settle();
     for number in 0..3_000 {
-        net.view(1, number, (2, None), &[]);
+        net.view(1, number, 2, None, &[]);
     }
     assert_eq!(net.sides[&1].core.owned(), 3_000, "others do not know yet");
     net.settle();
@@ -294,15 +302,15 @@ fn left_entries_are_dropped_once_all_peers_acknowledge_them() {
     assert!((2..=4).all(|at| net.sides[&at].directory.hints().is_empty()));
     // With no reachable peer to notify, the entry of a lost leadership is dropped at once.
     let mut alone = Net::new();
-    alone.view(1, 0, (1, Some(1)), &[1]);
-    alone.view(1, 0, (2, None), &[]);
+    alone.view(1, 0, 1, Some(1), &[1]);
+    alone.view(1, 0, 2, None, &[]);
     assert_eq!(alone.sides[&1].core.owned(), 0);
 }
 
 #[test]
 fn a_new_session_removes_outdated_entries() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
     net.part(1, 3);
     // Broker 1 starts again and leads nothing.
@@ -320,7 +328,7 @@ fn many_entries_go_a_few_messages_at_a_time() {
     let mut net = Net::new();
     let count = 6 * i32::try_from(MAX_ENTRIES).expect("small");
     for number in 0..count {
-        net.view(1, number, (1, Some(1)), &[1]);
+        net.view(1, number, 1, Some(1), &[1]);
     }
     net.join(1, 2);
     let on_the_way = &net.links[&(1, 2)];
@@ -333,7 +341,7 @@ fn many_entries_go_a_few_messages_at_a_time() {
 #[test]
 fn an_election_is_carried_to_the_leader_and_answered_when_it_is_done() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.settle();
     let deadline = at_ms(500).instant;
     for (at, number) in [(1, 10), (4, 40)] {
@@ -342,8 +350,8 @@ fn an_election_is_carried_to_the_leader_and_answered_when_it_is_done() {
     net.settle();
     assert_eq!(net.sides[&1].transfers, [(tp(0), peer(2).key); 2], "one local and one forwarded request");
     assert!(net.sides[&4].elected.is_empty());
-    net.view(2, 0, (6, Some(2)), &[2, 1]);
-    net.view(1, 0, (6, Some(2)), &[]);
+    net.view(2, 0, 6, Some(2), &[2, 1]);
+    net.view(1, 0, 6, Some(2), &[]);
     net.settle();
     assert_eq!(net.sides[&1].elected, [(10, ErrorCode::None)]);
     assert_eq!(net.sides[&4].elected, [(40, ErrorCode::None)]);
@@ -352,7 +360,7 @@ fn an_election_is_carried_to_the_leader_and_answered_when_it_is_done() {
 #[test]
 fn an_election_that_does_not_come_times_out() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
     let deadline = at_ms(500).instant;
     net.step(4, LeadersEvent::Elect { from: caller(1), partition: tp(0), to: BrokerId(2), deadline });
@@ -372,7 +380,7 @@ fn malformed_and_stale_messages_are_ignored() {
     net.step(1, LeadersEvent::Plane { from: peer(2), body: Bytes::from_static(&[9, 9]) });
     let stale = LeadersMessage::Ack { stream: 77, number: 3 };
     net.step(1, LeadersEvent::Plane { from: peer(2), body: stale.encode().body });
-    net.view(1, 0, (1, Some(1)), &[1]);
+    net.view(1, 0, 1, Some(1), &[1]);
     net.settle();
     assert_eq!(net.leader(2, 0), Some((1, 1, vec![1])));
 }
@@ -394,13 +402,13 @@ fn tables_agree_when_sessions_hold() {
                     let (epoch, leader) = truth.get(&number).copied().unwrap_or((0, 0));
                     if leader != a {
                         truth.insert(number, (epoch + 1, a));
-                        net.view(a, number, (epoch + 1, Some(a)), &[a]);
+                        net.view(a, number, epoch + 1, Some(a), &[a]);
                     }
                 }
                 3 => {
                     // Broker `a` learns that another broker leads. If `a` still acted as the leader, it stops now.
                     if let Some((epoch, leader)) = truth.get(&number).copied().filter(|(_, leader)| *leader != a) {
-                        net.view(a, number, (epoch, Some(leader)), &[]);
+                        net.view(a, number, epoch, Some(leader), &[]);
                     }
                 }
                 4 if a != b => net.part(a, b),
@@ -438,18 +446,18 @@ fn rebalance(net: &mut Net, at: i32, moments: impl IntoIterator<Item = u64>) {
 #[test]
 fn a_preferred_leader_asks_once_it_has_been_in_sync_for_a_while() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
     rebalance(&mut net, 2, (1..=10).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty(), "broker 2 has not caught up");
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.settle();
     rebalance(&mut net, 2, (11..=16).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty(), "in sync for five seconds");
     rebalance(&mut net, 2, [17_000]);
     assert_eq!(net.sides[&1].transfers, [(tp(0), peer(2).key)]);
-    net.view(2, 0, (6, Some(2)), &[1, 2]);
-    net.view(1, 0, (6, Some(2)), &[]);
+    net.view(2, 0, 6, Some(2), &[1, 2]);
+    net.view(1, 0, 6, Some(2), &[]);
     net.settle();
     rebalance(&mut net, 2, (18..=30).map(|seconds| seconds * 1_000));
     assert_eq!(net.sides[&1].transfers.len(), 1, "broker 2 already leads");
@@ -463,7 +471,7 @@ fn a_drained_preferred_leader_does_not_ask() {
     let mut drained = image(2);
     apply(&mut drained, &Record::new(vec![Change::Membership(drain)])).expect("applies");
     net.sides[&2].directory.publish_image(Arc::new(drained));
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.settle();
     rebalance(&mut net, 2, (1..=20).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty());
@@ -472,13 +480,13 @@ fn a_drained_preferred_leader_does_not_ask() {
 #[test]
 fn the_delay_restarts_when_the_preferred_leader_falls_behind() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.settle();
     rebalance(&mut net, 2, (1..=5).map(|seconds| seconds * 1_000));
-    net.view(1, 0, (5, Some(1)), &[1]);
+    net.view(1, 0, 5, Some(1), &[1]);
     net.settle();
     rebalance(&mut net, 2, [6_000]);
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.settle();
     rebalance(&mut net, 2, (7..=12).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty());
@@ -490,12 +498,12 @@ fn the_delay_restarts_when_the_preferred_leader_falls_behind() {
 fn a_few_partitions_are_asked_for_at_once_and_none_while_others_catch_up() {
     let mut net = Net::joined();
     for number in 0..40 {
-        net.view(1, number, (5, Some(1)), if number == 39 { &[1] } else { &[1, 2] });
+        net.view(1, number, 5, Some(1), if number == 39 { &[1] } else { &[1, 2] });
     }
     net.settle();
     rebalance(&mut net, 2, (1..=20).map(|seconds| seconds * 1_000));
     assert!(net.sides[&1].transfers.is_empty(), "one of the forty catches up");
-    net.view(1, 39, (5, Some(1)), &[1, 2]);
+    net.view(1, 39, 5, Some(1), &[1, 2]);
     net.settle();
     rebalance(&mut net, 2, [21_000]);
     assert_eq!(net.sides[&1].transfers.len(), 16);
@@ -507,7 +515,7 @@ fn a_few_partitions_are_asked_for_at_once_and_none_while_others_catch_up() {
 #[test]
 fn only_the_preferred_leader_requests_a_transfer() {
     let mut net = Net::joined();
-    net.view(4, 40, (5, Some(4)), &[1, 2, 4]);
+    net.view(4, 40, 5, Some(4), &[1, 2, 4]);
     net.settle();
     for at in 1..=4 {
         rebalance(&mut net, at, (1..=20).map(|seconds| seconds * 1_000));
@@ -518,7 +526,7 @@ fn only_the_preferred_leader_requests_a_transfer() {
 #[test]
 fn a_waiting_request_is_answered_when_a_leader_is_known() {
     let mut net = Net::joined();
-    net.view(1, 0, (5, Some(1)), &[1, 2]);
+    net.view(1, 0, 5, Some(1), &[1, 2]);
     net.settle();
     let wait = |net: &Net, at: i32, token| {
         let asked = LeaderQuery::Partitions(vec![tp(0)]);
@@ -532,7 +540,7 @@ fn a_waiting_request_is_answered_when_a_leader_is_known() {
     // keeps waiting until broker 2 announces that it is the new leader.
     net.join(1, 4);
     assert_eq!(net.sides[&4].elected, [(3, ErrorCode::None)]);
-    net.view(2, 0, (6, Some(2)), &[2]);
+    net.view(2, 0, 6, Some(2), &[2]);
     assert!(net.sides[&3].elected.is_empty());
     net.settle();
     assert_eq!(net.sides[&3].elected, [(2, ErrorCode::None)]);

@@ -115,7 +115,7 @@ impl Execution {
         }
         if self.next_report <= scene.now {
             self.next_report = scene.now.after(scene.settings.interval);
-            self.report(scene, operation, (&own, first), survey, out);
+            self.report(scene, operation, &own, first, survey, out);
         }
         deadline.min(self.next_report)
     }
@@ -203,7 +203,8 @@ impl Execution {
         &mut self,
         scene: Scene<'_>,
         operation: &Operation,
-        (own, first): (&[Moving<'_>], Option<&Operation>),
+        own: &[Moving<'_>],
+        first: Option<&Operation>,
         survey: &Survey,
         out: &mut Vec<OperationsEffect>,
     ) {

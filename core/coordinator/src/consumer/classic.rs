@@ -37,8 +37,7 @@ impl ConsumerGroup {
         let decoded =
             first.and_then(|first| Some((first.name.clone(), ClassicSubscription::decode(&first.metadata).ok()?)));
         let (protocol, subscription) = decoded.ok_or_else(|| refuse(ErrorCode::InconsistentGroupProtocol))?;
-        let client = (request.principal.as_ref(), &*request.client_host);
-        if !may_describe_classic(client, work.catalog, &subscription.topics) {
+        if !may_describe_classic(request.principal.as_ref(), &request.client_host, work.catalog, &subscription.topics) {
             return Err(refuse(ErrorCode::TopicAuthorizationFailed));
         }
         let (id, predecessor) = self.classic_identity(ids, request)?;

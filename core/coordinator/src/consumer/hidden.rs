@@ -55,7 +55,8 @@ fn may_describe(principal: Option<&Principal>, host: &str, catalog: &dyn Catalog
 /// topics exist.
 #[mutation(TrustClassicSubscription => true)]
 pub(crate) fn may_describe_classic<'a>(
-    (principal, host): (Option<&Principal>, &str),
+    principal: Option<&Principal>,
+    host: &str,
     catalog: &dyn Catalog,
     names: impl IntoIterator<Item = &'a Arc<str>>,
 ) -> bool {

@@ -19,7 +19,8 @@ const STANDARD_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "coopera
 pub(crate) type ClassicMember = (MemberValue, Vec<JoinProtocol>);
 
 /// Returns the topics that a member of a classic group subscribes to, is assigned, or claims to own.
-pub(crate) fn named_topics((value, protocols): &ClassicMember) -> Vec<Arc<str>> {
+pub(crate) fn named_topics(classic_member: &ClassicMember) -> Vec<Arc<str>> {
+    let (value, protocols) = classic_member;
     let subscription = protocols.first().and_then(|first| ClassicSubscription::decode(&first.metadata).ok());
     let ClassicSubscription { topics, owned, .. } = subscription.unwrap_or_default();
     let (assigned, _) = decode_assignment(&value.assignment).unwrap_or_default();

@@ -88,8 +88,8 @@ impl Group {
         }
         let members = self.members.values().map(|member| (member.to_value(None), member.protocols.clone()));
         let members: Vec<_> = members.collect();
-        let client = (request.principal.as_ref(), &*request.client_host);
-        if !members.iter().all(|member| may_describe_classic(client, work.catalog, &named_topics(member))) {
+        let (principal, host) = (request.principal.as_ref(), &*request.client_host);
+        if !members.iter().all(|member| may_describe_classic(principal, host, work.catalog, &named_topics(member))) {
             let why = "The group is a classic group whose members name a topic that the client may not describe.";
             return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, why));
         }

@@ -186,7 +186,7 @@ impl PatternValue {
 }
 
 pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<BTreeSet<Arc<str>>, FormatError> {
-    super::flexible::read_all(reader, (1, "topics"), |reader| reader.string("topic").map(Arc::from))
+    super::flexible::read_all(reader, 1, "topics", |reader| reader.string("topic").map(Arc::from))
 }
 
 pub(super) fn write_names(writer: &mut Writer, names: &BTreeSet<Arc<str>>) {

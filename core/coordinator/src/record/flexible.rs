@@ -64,7 +64,8 @@ pub(crate) fn decode_tags<'a, T>(
 /// Reads an array whose elements have at least `element_min` bytes each.
 pub(crate) fn read_all<T, C: Default + Extend<T> + FromIterator<T>>(
     reader: &mut Reader<'_>,
-    (element_min, field): (usize, &'static str),
+    element_min: usize,
+    field: &'static str,
     mut read: impl FnMut(&mut Reader<'_>) -> Result<T, FormatError>,
 ) -> Result<C, FormatError> {
     let mut all = C::default();

@@ -32,7 +32,7 @@ impl Import {
             Ok(Self {
                 epoch: reader.int64("epoch")?.cast_unsigned(),
                 is_share: reader.int8("kind")? != 0,
-                offsets: read_all(reader, (29, "offsets"), |reader| {
+                offsets: read_all(reader, 29, "offsets", |reader| {
                     Ok((read_partition(reader)?, (reader.int64("offset")?, reader.string("metadata")?.into())))
                 })?,
             })
@@ -55,7 +55,7 @@ impl Imported {
     /// # Errors
     /// When the bytes are not the result of an import.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        decode(bytes, "Imported", |reader| Ok(Self { kept: read_all(reader, (20, "kept"), read_partition)? }))
+        decode(bytes, "Imported", |reader| Ok(Self { kept: read_all(reader, 20, "kept", read_partition)? }))
     }
 }
 
@@ -83,11 +83,11 @@ impl HeldImports {
     /// When the bytes are not a list of imports.
     pub fn decode(bytes: &[u8]) -> Result<Vec<Self>, FormatError> {
         decode(bytes, "HeldImports", |reader| {
-            read_all(reader, (3, "groups"), |reader| {
+            read_all(reader, 3, "groups", |reader| {
                 Ok(Self {
                     group: reader.string("group")?.into(),
                     is_share: reader.int8("kind")? != 0,
-                    epochs: read_all(reader, (28, "imports"), |reader| {
+                    epochs: read_all(reader, 28, "imports", |reader| {
                         Ok((read_partition(reader)?, reader.int64("epoch")?.cast_unsigned()))
                     })?,
                 })

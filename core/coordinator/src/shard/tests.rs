@@ -74,7 +74,8 @@ impl Stage {
         stage
     }
 
-    fn step(&mut self, (kind, client, which, number): Step) {
+    fn step(&mut self, step: Step) {
+        let (kind, client, which, number) = step;
         let group: Arc<str> = ["a", "b", "c", "d"][usize::from(client) % 4].into();
         let ids: Vec<_> = self.known.iter().filter(|(known, _)| *known == group).map(|(_, id)| id.clone()).collect();
         let member_id = match ids.len() {

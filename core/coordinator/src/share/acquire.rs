@@ -90,7 +90,8 @@ impl Delivery {
     /// Locks records of `offer`, the lowest offsets first, and returns them with their delivery counts.
     pub(super) fn acquire(
         &mut self,
-        (offer, log_start): (&Offer, Offset),
+        offer: &Offer,
+        log_start: Offset,
         demand: &mut Demand,
         rules: &Rules,
     ) -> Vec<(Offsets, i16)> {
@@ -103,7 +104,7 @@ impl Delivery {
         self.edit(&holes(offer), |run, _| if run.lock.is_some() { Some(run) } else { run.removed(rules) });
         if let Some(planned) = planned {
             self.learn_keys(Some((offer, planned)), log_start);
-            self.admit((offer, planned), demand.wanted, rules);
+            self.admit(offer, planned, demand.wanted, rules);
         }
         let suspect = self.runs.iter().find(|run| run.is_free() && is_suspect(run.count, demand.delivery_limit));
         let taken = match suspect.cloned() {

@@ -212,7 +212,7 @@ impl ShareGroup {
                 None => error = ErrorCode::UnknownTopicOrPartition,
                 Some(partition) if !seen.insert(partition) => error = ErrorCode::InvalidRequest,
                 Some(partition) if start < 0 => self.remove_partition(partition, work),
-                Some(partition) if self.begin_partition(partition, (start, Leader::of_epoch(epoch)), work) => {
+                Some(partition) if self.begin_partition(partition, start, Leader::of_epoch(epoch), work) => {
                     self.store(partition, work)
                 }
                 Some(_) => error = ErrorCode::PolicyViolation,

@@ -222,7 +222,8 @@ impl ShareGroup {
     pub(super) fn begin_partition(
         &mut self,
         partition: TopicPartition,
-        (next, leader): (Offset, Leader),
+        next: Offset,
+        leader: Leader,
         work: &mut Work<'_, '_>,
     ) -> bool {
         let first_partitions = self.first_partitions(partition.topic);
@@ -260,7 +261,7 @@ impl ShareGroup {
         let bytes = self.id.len() + value.len();
         work.usage.bytes = work.usage.bytes - delivery.stored_bytes + bytes;
         (delivery.stored_bytes, delivery.has_changed) = (bytes, false);
-        write_state(&self.id, (partition, delivery), Some(value), work);
+        write_state(&self.id, partition, delivery, Some(value), work);
         self.set_timer(partition, work);
         self.wake(partition, work);
     }
@@ -291,7 +292,7 @@ impl ShareGroup {
         delivery.runs.clear();
         delivery.queue.delayed.truncate(0);
         delivery.report(&mut work.usage.queues);
-        write_state(&self.id, (partition, &mut delivery), None, work);
+        write_state(&self.id, partition, &mut delivery, None, work);
         self.set_timer(partition, work);
     }
 }
@@ -299,7 +300,8 @@ impl ShareGroup {
 /// Writes the `value` of a partition's state and its changed pages. A job that moves between the two is in one batch.
 fn write_state(
     group: &str,
-    (partition, delivery): (TopicPartition, &mut Delivery),
+    partition: TopicPartition,
+    delivery: &mut Delivery,
     value: Option<Bytes>,
     work: &mut Work<'_, '_>,
 ) {

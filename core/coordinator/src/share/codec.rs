@@ -103,16 +103,14 @@ impl ShareCall {
                     is_exact: false,
                     max_records: reader.int32("maxRecords")?,
                     closes: matches!(kind, CLOSING_EXCHANGE | CLOSING_RENEWING_EXCHANGE),
-                    partitions: read_all(reader, (49, "partitions"), read_exchange)?,
+                    partitions: read_all(reader, 49, "partitions", read_exchange)?,
                 }),
                 COUNT_JOBS => Ok(Self::CountJobs),
                 WAIT => Ok(Self::Wait {
                     member: member.into(),
                     broker: BrokerId(reader.int32("broker")?),
                     timeout: Duration::from_micros(u64::try_from(reader.int64("timeout")?).unwrap_or(0)),
-                    seen: read_all(reader, (28, "seen"), |reader| {
-                        Ok((read_partition(reader)?, read_position(reader)?))
-                    })?,
+                    seen: read_all(reader, 28, "seen", |reader| Ok((read_partition(reader)?, read_position(reader)?)))?,
                 }),
                 _ => Err(FormatError::UnknownVersion { schema: "ShareCall", version: kind.into() }),
             }
@@ -158,7 +156,7 @@ fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
 fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatError> {
     let (partition, leader_epoch) = (read_partition(reader)?, reader.int32("leaderEpoch")?);
     let (log_start, mut end) = (reader.int64("logStart")?, 0);
-    let acknowledgements = read_all(reader, (17, "acknowledgements"), |reader| {
+    let acknowledgements = read_all(reader, 17, "acknowledgements", |reader| {
         let offsets = read_offsets(reader, &mut end)?;
         let verdict = match reader.int8("verdict")? {
             0 => Verdict::Finish,
@@ -171,7 +169,7 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
     let initial = Some(reader.int64("initial")?).filter(|initial| *initial >= 0);
     let (from, mut end, mut offer) = (reader.int64("from")?, 0, None);
     if from >= 0 {
-        let batches = read_all(reader, (16, "batches"), |reader| read_offsets(reader, &mut end))?;
+        let batches = read_all(reader, 16, "batches", |reader| read_offsets(reader, &mut end))?;
         offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end), planned: None });
     }
     Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs: Vec::new() })
@@ -205,7 +203,7 @@ fn read_queue(reader: &mut Reader<'_>, exchange: &mut PartitionExchange) -> Resu
     let has_keys = reader.int8("hasKeys")?;
     if has_keys >= 0 {
         let (inspected_from, unread) = (reader.int64("inspectedFrom")?, read_ranges(reader)?);
-        let jobs = read_all(reader, (24, "jobs"), |reader| {
+        let jobs = read_all(reader, 24, "jobs", |reader| {
             Ok(Job {
                 offset: reader.int64("offset")?,
                 due: reader.int64("due")?,
@@ -250,13 +248,13 @@ impl ShareAnswer {
             let acquired = |reader: &mut Reader<'_>| Ok((read_offsets(reader, &mut end)?, reader.int16("count")?));
             Ok(PartitionExchanged {
                 acknowledged: ErrorCode::from_code(reader.int16("error")?),
-                acquired: read_all(reader, (18, "acquired"), acquired)?,
+                acquired: read_all(reader, 18, "acquired", acquired)?,
                 position: read_position(reader)?,
                 plan: None,
             })
         };
         let (mut answer, mut tag) =
-            decode_tagged(bytes, "ShareAnswer", |reader| read_all(reader, (11, "partitions"), partition).map(Self))?;
+            decode_tagged(bytes, "ShareAnswer", |reader| read_all(reader, 11, "partitions", partition).map(Self))?;
         if let Some(reader) = &mut tag {
             for partition in &mut answer.0 {
                 partition.plan = read_plan(reader)?;
@@ -330,7 +328,7 @@ impl JobCounts {
                 problem,
             })
         };
-        decode(bytes, "JobCounts", |reader| read_all(reader, (86, "partitions"), one))
+        decode(bytes, "JobCounts", |reader| read_all(reader, 86, "partitions", one))
     }
 }
 
@@ -349,7 +347,7 @@ fn write_ranges(writer: &mut Writer, ranges: &[RangeInclusive<Offset>]) {
 
 fn read_ranges(reader: &mut Reader<'_>) -> Result<Vec<RangeInclusive<Offset>>, FormatError> {
     let mut end = 0;
-    read_all(reader, (16, "ranges"), |reader| read_offsets(reader, &mut end))
+    read_all(reader, 16, "ranges", |reader| read_offsets(reader, &mut end))
 }
 
 fn write_offsets(writer: &mut Writer, offsets: &RangeInclusive<Offset>) {

@@ -243,7 +243,8 @@ impl Delivery {
     /// record.
     pub(super) fn acknowledge(
         &mut self,
-        (lock, is_repeat): (Option<&Lock>, bool),
+        lock: Option<&Lock>,
+        is_repeat: bool,
         all: &[Acknowledgement],
         rules: &Rules,
     ) -> ErrorCode {

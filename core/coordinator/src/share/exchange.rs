@@ -37,7 +37,7 @@ impl ShareGroups {
                     holds_suspects: false,
                     delivery_limit: work.settings.delivery_limit,
                 };
-                let answer = group.exchange(&partitions, (origin, closes), demand, work);
+                let answer = group.exchange(&partitions, origin, closes, demand, work);
                 work.env.out.reply(token, GroupResponse::Share(ShareResponse::Call(answer)));
             }
             ShareCall::Wait { member, broker, timeout, seen } => {
@@ -97,7 +97,8 @@ impl ShareGroup {
     fn exchange(
         &mut self,
         requests: &[PartitionExchange],
-        (origin, closes): (Option<ShareOrigin>, bool),
+        origin: Option<ShareOrigin>,
+        closes: bool,
         mut demand: Demand,
         work: &mut Work<'_, '_>,
     ) -> ShareAnswer {
@@ -124,7 +125,7 @@ impl ShareGroup {
                     let rules = delivery.configure(work.rules());
                     delivery.advance(&rules);
                     if let Some(offer) = &request.offer {
-                        result.acquired = delivery.acquire((offer, request.log_start), &mut demand, &rules);
+                        result.acquired = delivery.acquire(offer, request.log_start, &mut demand, &rules);
                     }
                     let withholds = delivery.withholds(&demand);
                     result.position = if withholds { SharePosition::Withheld } else { delivery.position(&rules) };
@@ -157,7 +158,7 @@ impl ShareGroup {
             match if self.was_added(partition) { Some(request.log_start.max(0)) } else { request.initial } {
                 None => position = SharePosition::Unset,
                 Some(initial) if work.env.catalog.topic_name(partition.topic).is_some() => {
-                    self.begin_partition(partition, (initial, Leader::default()), work);
+                    self.begin_partition(partition, initial, Leader::default(), work);
                 }
                 Some(_) => {}
             }
@@ -174,7 +175,7 @@ impl ShareGroup {
             error = ErrorCode::InvalidRecordState;
         } else if has_verdicts {
             let is_repeat = origin.is_some_and(|origin| origin.is_repeat);
-            error = delivery.acknowledge((holder, is_repeat), &request.acknowledgements, &rules);
+            error = delivery.acknowledge(holder, is_repeat, &request.acknowledgements, &rules);
         }
         if holder.is_none() && error != ErrorCode::None {
             error = ErrorCode::NotLeaderOrFollower;

@@ -48,7 +48,7 @@ impl ShareGroups {
         let had_room = self.with_group(id, env, |group, work| {
             starts.all(|(at, start)| {
                 let source = Leader { imported_in: Some(epoch), ..Leader::default() };
-                let has_room = group.begin_partition(at, (start, source), work);
+                let has_room = group.begin_partition(at, start, source, work);
                 group.store(at, work);
                 has_room
             })

@@ -234,7 +234,7 @@ impl LetterCall {
             })
         };
         decode(bytes, "LetterCall", |reader| match reader.int8("kind")? {
-            0 => Ok(Self::Compose(reader.string("group")?.into(), read_all(reader, (11, "jobs"), job)?)),
+            0 => Ok(Self::Compose(reader.string("group")?.into(), read_all(reader, 11, "jobs", job)?)),
             1 => Ok(Self::Append(reader.bytes("batch")?)),
             kind => Err(FormatError::UnknownVersion { schema: "LetterCall", version: kind.into() }),
         })
@@ -266,7 +266,7 @@ impl Letters {
             let mut letters = Self { batch: None, problem: reader.nullable_string("problem")?.map(Arc::from) };
             if reader.int8("hasBatch")? != 0 {
                 let (target, batch) = (read_partition(reader)?, reader.bytes("batch")?);
-                let offsets: Vec<Offset> = read_all(reader, (8, "offsets"), |reader| reader.int64("offset"))?;
+                let offsets: Vec<Offset> = read_all(reader, 8, "offsets", |reader| reader.int64("offset"))?;
                 if !offsets.is_sorted_by(|one, next| one < next) {
                     return Err(FormatError::Truncated { field: "offsets" });
                 }

@@ -168,7 +168,8 @@ impl ShareGroup {
 
 /// Returns the partitions of the subscriber with this `rank`. A topic's partitions are dealt out to its subscribers in
 /// turn. If there are more subscribers than partitions, they are dealt out again until each subscriber has one.
-fn deal((topic, partitions): (TopicId, i32), rank: usize, subscribers: usize) -> Option<(TopicId, Vec<i32>)> {
+fn deal(subscribed: (TopicId, i32), rank: usize, subscribers: usize) -> Option<(TopicId, Vec<i32>)> {
+    let (topic, partitions) = subscribed;
     let first = i32::try_from(rank).ok()?.checked_rem(partitions)?;
     Some((topic, (first..partitions).step_by(subscribers).collect()))
 }

@@ -286,7 +286,7 @@ impl Delivery {
     }
 
     /// Admits the new records of `offer`, batch by batch, until `wanted` records are free.
-    pub(super) fn admit(&mut self, (offer, planned): (&Offer, &Planned), wanted: i64, rules: &Rules) {
+    pub(super) fn admit(&mut self, offer: &Offer, planned: &Planned, wanted: i64, rules: &Rules) {
         let is_inspected = planned.inspected_from <= self.next && (planned.has_keys || !self.queue.is_ordered);
         if !is_inspected || !self.may_admit(rules) {
             return;

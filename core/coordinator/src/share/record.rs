@@ -96,7 +96,7 @@ impl ShareKey {
 }
 
 pub(super) fn read_epochs(reader: &mut Reader<'_>) -> Result<Vec<(LeaderEpoch, Offset)>, FormatError> {
-    read_all(reader, (12, "epochs"), |reader| Ok((reader.int32("epoch")?, reader.int64("start")?)))
+    read_all(reader, 12, "epochs", |reader| Ok((reader.int32("epoch")?, reader.int64("start")?)))
 }
 
 pub(super) fn write_epochs(writer: &mut Writer, epochs: &[(LeaderEpoch, Offset)]) {
@@ -116,7 +116,7 @@ pub(super) fn decode_page(number: i64, bytes: &[u8]) -> Result<Vec<Job>, FormatE
         from = offset % PAGE + 1;
         Ok(Job { offset, due: reader.int64("due")?, key: reader.int64("key")?.cast_unsigned() })
     };
-    decode(bytes, "ShareDelayedValue", |reader| read_all(reader, (17, "jobs"), job))
+    decode(bytes, "ShareDelayedValue", |reader| read_all(reader, 17, "jobs", job))
 }
 
 pub(super) fn encode_page(jobs: &[Job]) -> Bytes {
@@ -146,7 +146,7 @@ impl MemberValue {
                 rack: reader.nullable_string("rackId")?.map(Arc::from),
                 client_id: reader.string("clientId")?.into(),
                 client_host: reader.string("clientHost")?.into(),
-                topics: read_all(reader, (1, "topics"), |reader| reader.string("topic").map(Arc::from))?,
+                topics: read_all(reader, 1, "topics", |reader| reader.string("topic").map(Arc::from))?,
             })
         })
     }
@@ -168,10 +168,9 @@ impl Delivery {
         let (mut delivery, [mut tag, mut queue]) = decode_tags(bytes, "ShareDeliveryValue", |reader| {
             let (next, leader_epoch) = (reader.int64("next")?, reader.int32("leaderEpoch")?);
             let known_at = reader.int64("metadataVersion")?;
-            let owners: Vec<Arc<str>> =
-                read_all(reader, (1, "owners"), |reader| reader.string("owner").map(Arc::from))?;
+            let owners: Vec<Arc<str>> = read_all(reader, 1, "owners", |reader| reader.string("owner").map(Arc::from))?;
             let mut end = 0;
-            let runs = read_all(reader, (RUN_BYTES, "runs"), |reader| {
+            let runs = read_all(reader, RUN_BYTES, "runs", |reader| {
                 let (first, length) = (reader.int64("first")?, i64::from(reader.int32("length")?));
                 let (count, owner) = (reader.int16("deliveryCount")?, reader.int16("owner")?);
                 if first < end || length < 1 || count < 0 || length > next.saturating_sub(first) {

@@ -122,7 +122,7 @@ impl Log {
     }
 
     /// Adds a part to the snapshot that is being fetched, and installs the snapshot when it is complete.
-    pub(super) fn on_snapshot_part(&mut self, from: Proposer, (epoch, total, offset): (u64, u64, u64), part: &[u8]) {
+    pub(super) fn on_snapshot_part(&mut self, from: Proposer, epoch: u64, total: u64, offset: u64, part: &[u8]) {
         if self.catch_up.asked.is_none_or(|(peer, _)| peer != from.broker) {
             return;
         }

@@ -245,9 +245,9 @@ impl Log {
             Message::Head { id, applied, undecided } => self.on_head(from, id, applied, undecided),
             Message::Fetch { after, snapshot } => self.on_fetch(from, after, snapshot),
             Message::Snapshot { epoch, total, offset, bytes } => {
-                self.on_snapshot_part(from, (epoch, total, offset), &bytes);
+                self.on_snapshot_part(from, epoch, total, offset, &bytes);
             }
-            Message::Forward { id, slot, number, commands } => self.on_forward(from, id, (slot, number), commands),
+            Message::Forward { id, slot, number, commands } => self.on_forward(from, id, slot, number, commands),
             Message::Forwarded { id, outcome } => self.on_forwarded(from, id, outcome),
         }
     }

@@ -56,7 +56,7 @@ impl Log {
         commands.iter().filter_map(feature).all(|feature| self.head.membership().supports(feature))
     }
 
-    pub(super) fn on_forward(&mut self, from: Proposer, id: u64, (slot, number): (u64, u64), commands: Vec<Command>) {
+    pub(super) fn on_forward(&mut self, from: Proposer, id: u64, slot: u64, number: u64, commands: Vec<Command>) {
         let Some(session) = self.sessions.of(from) else { return };
         if session.has_forwarded(id) {
             return;

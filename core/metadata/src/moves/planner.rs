@@ -147,7 +147,7 @@ impl Planner {
         let hosts: Vec<usize> = known.target_replicas().iter().filter_map(|id| self.layout.position(*id)).collect();
         let load = loads(partition).charged();
         self.layout.charge(&hosts, load);
-        let need = self.need(topic, (partition, known), &hosts);
+        let need = self.need(topic, partition, known, &hosts);
         if need.is_some() || (self.levels && known.reassignment.is_none()) {
             self.needs.extend(need);
             self.layout.items.push(Item { partition, hosts, load, is_changed: false });
@@ -157,7 +157,7 @@ impl Planner {
 
     /// Describes the change that the partition needs, if any. The replicas of all leaving brokers are placed together,
     /// so that several operations fill the remaining brokers evenly.
-    fn need(&self, topic: &Topic, (partition, known): (TopicPartition, &Assignment), hosts: &[usize]) -> Option<Need> {
+    fn need(&self, topic: &Topic, partition: TopicPartition, known: &Assignment, hosts: &[usize]) -> Option<Need> {
         let image = &*self.image;
         let is_ours = known.reassignment.as_ref().map(|target| target.operation.is_some());
         let is_stuck = |id| self.absent.given_up.contains(&id) || self.space.waiting.contains_key(&(partition, id));

@@ -102,7 +102,6 @@ impl Authorizer {
 
     /// Whether `principal`, connected from the IP address `host`, may perform `operation` on the resource `name`.
     #[must_use]
-    #[expect(clippy::too_many_arguments, reason = "an ACL has as many parts")]
     pub fn allows(
         &self,
         security: &Security,

@@ -105,7 +105,8 @@ impl World {
         self.at(after, What::Start { host });
     }
 
-    pub(crate) fn heal_later(&mut self, (from, to): (usize, usize), after: u64) {
+    pub(crate) fn heal_later(&mut self, link: (usize, usize), after: u64) {
+        let (from, to) = link;
         self.at(after, What::Heal { from, to });
     }
 

@@ -68,7 +68,7 @@ impl Watch {
                         self.cuts.get_mut(&at).ok_or_else(|| ItemError::new(ErrorCode::LeaderNotAvailable, text()))?;
                     while *cut < to
                         && !self.found.contains_key(&at)
-                        && pass(source, origin.leader(index), (topic, index), cut).await?
+                        && pass(source, origin.leader(index), topic, index, cut).await?
                     {}
                     Ok::<_, Error>(*cut..to)
                 };
@@ -116,7 +116,8 @@ impl Watch {
 async fn pass(
     source: &dyn Brokers,
     leader: Option<Leader>,
-    (topic, partition): (&Topic, i32),
+    topic: &Topic,
+    partition: i32,
     next: &mut Offset,
 ) -> Result<bool> {
     const MAX_BYTES: i32 = 64 << 10;

@@ -49,7 +49,7 @@ pub(super) struct Run {
 
 /// Takes the batches after our `end`, within the source's log start and high watermark. A bad batch ends the run, and
 /// is an error once it comes first.
-pub(super) fn run(mut bytes: Bytes, end: Offset, (start, high_watermark): (Offset, Offset)) -> Result<Run, Stop> {
+pub(super) fn run(mut bytes: Bytes, end: Offset, start: Offset, high_watermark: Offset) -> Result<Run, Stop> {
     let (mut run, mut size) = (Run { batches: Bytes::new(), upto: end, epoch: None, compacted_at: None }, 0);
     loop {
         let due = run.upto.max(start);

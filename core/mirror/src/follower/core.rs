@@ -304,7 +304,7 @@ impl Follower {
             }
             (Asked::Fetch(broker, sent_at), Ok(ResponseKind::Fetch(response))) => {
                 match ErrorCode::from_code(response.error_code) {
-                    ErrorCode::None => self.fetched(now, (broker, sent_at), response, out),
+                    ErrorCode::None => self.fetched(now, broker, sent_at, response, out),
                     ErrorCode::FetchSessionTopicIdError
                     | ErrorCode::FetchSessionIdNotFound
                     | ErrorCode::InvalidFetchSessionEpoch => self.end_session(broker),
@@ -333,7 +333,7 @@ impl Follower {
         }
     }
 
-    fn fetched(&mut self, now: Now, (broker, sent): (i32, Now), response: FetchResponse, out: &mut Vec<Effect>) {
+    fn fetched(&mut self, now: Now, broker: i32, sent: Now, response: FetchResponse, out: &mut Vec<Effect>) {
         let (session, sent_at) = (self.sessions.of(broker), sent.wall);
         session.continue_with(response.session_id);
         // A throttled response is empty whatever the partitions hold.

@@ -253,7 +253,7 @@ impl Partition {
         }
         let is_paused = self.lack_of_space.is_some() && data.high_watermark > self.end.max(start);
         records.truncate(if is_paused { 0 } else { records.len() });
-        let run = batches::run(records, self.end, (start, data.high_watermark))?;
+        let run = batches::run(records, self.end, start, data.high_watermark)?;
         if self.end <= start {
             // The response may have waited, so it shows the source as of the request.
             self.empty_at = sent_at;

@@ -178,7 +178,7 @@ impl Check<'_> {
             tally.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
         }
         let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
-        setup::follow(source, here, self.timing, (&scope, &cluster), self.order.topics, tally).await?;
+        setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, tally).await?;
         // The offsets in an open transaction end with it, and the promotion aborts it.
         let (groups, unread) = if is_last && !tally.is_waived(Condition::OpenTransactions) {
             source::groups(source, &cluster, &names).await
@@ -191,7 +191,7 @@ impl Check<'_> {
         let (open, unread): (Vec<_>, Vec<_>) = unread.into_iter().partition(is_open);
         tally.fail(Condition::OpenTransactions, open);
         tally.fail(Condition::Offsets, unread);
-        access::look(source, (&scope, &cluster), (&names, &groups), tally).await;
+        access::look(source, &scope, &cluster, &names, &groups, tally).await;
         let readers =
             tally.ok(Condition::Members, source::readers(source, &groups, &names).await).into_iter().flatten();
         tally.add(Condition::Members, readers.map(|(group, topic)| format!("{group} reads {topic} at the source")));

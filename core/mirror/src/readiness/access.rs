@@ -31,8 +31,10 @@ pub(crate) struct Access {
 /// Adds the conditions about the clients of `topics` and `groups`.
 pub(crate) async fn look(
     source: &dyn Brokers,
-    (scope, cluster): (&Scope, &Cluster),
-    (topics, groups): (&[&str], &[Group]),
+    scope: &Scope,
+    cluster: &Cluster,
+    topics: &[&str],
+    groups: &[Group],
     tally: &mut Tally<'_>,
 ) -> Access {
     let image = &*scope.image;

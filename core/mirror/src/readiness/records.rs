@@ -110,7 +110,8 @@ impl Position {
 pub(crate) async fn catch_up(
     source: &dyn Brokers,
     here: &dyn Here,
-    (timing, deadline): (Timing, Instant),
+    timing: Timing,
+    deadline: Instant,
     mirrors: &[Arc<Topic>],
     tally: &mut Tally<'_>,
 ) {

@@ -17,7 +17,8 @@ pub(crate) async fn follow(
     source: &dyn Brokers,
     here: &dyn Here,
     timing: Timing,
-    (scope, cluster): (&Scope, &Cluster),
+    scope: &Scope,
+    cluster: &Cluster,
     names: Option<&[String]>,
     tally: &mut Tally<'_>,
 ) -> Result<Wanted> {

@@ -48,19 +48,19 @@ pub(crate) async fn within<T>(here: &dyn Here, limit: Duration, work: impl Futur
 
 async fn look(source: &dyn Brokers, here: &dyn Here, timing: Timing, tally: &mut Tally<'_>) -> Result<()> {
     let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
-    setup::follow(source, here, timing, (&scope, &cluster), None, tally).await?;
+    setup::follow(source, here, timing, &scope, &cluster, None, tally).await?;
     tally.forget(Condition::Formats);
     let image = here.image();
     let unfed = image.topics().filter(|topic| topic.is_mirror() && !image.feeds(topic));
     tally.add(Condition::Stopped, unfed.map(|topic| format!("{} (it has another source)", topic.name)));
     let mut records = tally.fresh();
     let deadline = here.now().instant.after(timing.patience);
-    records::catch_up(source, here, (timing, deadline), &mirrors(&image), &mut records).await;
+    records::catch_up(source, here, timing, deadline, &mirrors(&image), &mut records).await;
     records.forget(Condition::OpenTransactions);
     tally.merge(records);
     if tally.holds() && !mirrors(&image).is_empty() {
         let deadline = here.now().instant.after(timing.markers + timing.patience);
-        let result = import(source, here, (timing, deadline), tally).await;
+        let result = import(source, here, timing, deadline, tally).await;
         tally.ok(Condition::Offsets, result);
     }
     Ok(())
@@ -70,7 +70,8 @@ async fn look(source: &dyn Brokers, here: &dyn Here, timing: Timing, tally: &mut
 async fn import(
     source: &dyn Brokers,
     here: &dyn Here,
-    (timing, deadline): (Timing, Instant),
+    timing: Timing,
+    deadline: Instant,
     tally: &mut Tally<'_>,
 ) -> Result<()> {
     // Older offsets may still wait in the executor, and would replace these if they had their epoch.

@@ -74,7 +74,7 @@ impl Rights {
     /// Whether the operation is allowed. Nothing is written to the audit log.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.0.as_ref().is_none_or(|(settings, image, Viewer { principal, host })| {
-            decide(settings, image, (principal, host), operation, resource)
+            decide(settings, image, principal, host, operation, resource)
         })
     }
 
@@ -88,7 +88,8 @@ impl Rights {
 fn decide(
     settings: &Settings,
     image: &Image,
-    (principal, host): (&Principal, &str),
+    principal: &Principal,
+    host: &str,
     operation: Operation,
     resource: Resource<'_>,
 ) -> bool {
@@ -140,9 +141,9 @@ impl Context<'_> {
 
     /// Whether the operation is allowed. Nothing is audited or cached, so this suits the filtering of long lists.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        let client = (&self.connection.principal, &*self.connection.origin.client_host);
+        let (principal, host) = (&self.connection.principal, &*self.connection.origin.client_host);
         !self.settings.authorizer.is_enabled()
-            || decide(self.settings, self.deciding_image(), client, operation, resource)
+            || decide(self.settings, self.deciding_image(), principal, host, operation, resource)
     }
 
     /// Whether the client may write to at least one topic, which need not exist.
@@ -202,9 +203,10 @@ impl Context<'_> {
     fn decide_cached(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
         let image = self.checks.image.get_or_init(|| self.directory.image());
         let (settings, connection) = (self.settings, &mut *self.connection);
-        let client = (&connection.principal, &*connection.origin.client_host);
-        let decide = || decide(settings, image, client, operation, resource);
-        connection.decisions.get_or_decide((image.epoch(), client.0), operation, resource.parts(), decide)
+        let (principal, host) = (&connection.principal, &*connection.origin.client_host);
+        let decide = || decide(settings, image, principal, host, operation, resource);
+        let (kind, name) = resource.parts();
+        connection.decisions.get_or_decide(image.epoch(), principal, operation, kind, name, decide)
     }
 
     /// Writes a decision to the audit log, unless it repeats an event of this request or exceeds the limits.

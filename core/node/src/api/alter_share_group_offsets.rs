@@ -32,7 +32,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     });
     let topics = topics.collect();
     let alter = |topics| ShareRequest::AlterOffsets(groups::text(&request.group_id), topics);
-    offsets::change(cx, (Operation::Read, &request.group_id), topics, alter, respond)
+    offsets::change(cx, Operation::Read, &request.group_id, topics, alter, respond)
 }
 
 fn respond(result: Offsets, refused: Topics<StartOffsets>) -> AlterShareGroupOffsetsResponse {

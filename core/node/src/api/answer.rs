@@ -79,7 +79,9 @@ impl Context<'_> {
     /// API, the version, the listener, the bytes that `request` returns and, while ACLs are on, the client's identity.
     pub(super) fn answer<R: Response>(
         &self,
-        (api, size, source): (ApiKey, usize, Source),
+        api: ApiKey,
+        size: usize,
+        source: Source,
         request: impl FnOnce() -> Bytes,
         make: impl FnOnce(&Context<'_>) -> R + Send + 'static,
     ) -> Result<Answered, WireError> {

@@ -54,7 +54,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         owned,
     };
     let heartbeat = GroupRequest::ConsumerHeartbeat(Box::new(heartbeat));
-    groups::ask(cx, (Operation::Read, &request.group_id), heartbeat, |version, answer| {
+    groups::ask(cx, Operation::Read, &request.group_id, heartbeat, |version, answer| {
         let response = match answer {
             Ok(GroupResponse::ConsumerHeartbeat(result)) => result.map_or_else(refused, accepted),
             Ok(_) => refused(ErrorCode::UnknownServerError.into()),

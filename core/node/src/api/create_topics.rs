@@ -40,7 +40,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         };
         let image = cx.image();
         let outcomes = outcomes.into_iter().chain(refused.outcomes());
-        let topics = outcomes.map(|(name, outcome)| result_of((&image, &rights), cx.version, name, outcome)).collect();
+        let topics = outcomes.map(|(name, outcome)| result_of(&image, &rights, cx.version, name, outcome)).collect();
         wire::encode_body(&CreateTopicsResponse::default().with_topics(topics), cx.version)
     };
     if is_all_refused {
@@ -69,7 +69,8 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
 }
 
 fn result_of(
-    (image, rights): (&Image, &Rights),
+    image: &Image,
+    rights: &Rights,
     version: i16,
     name: String,
     outcome: Outcome<CreatedTopic>,

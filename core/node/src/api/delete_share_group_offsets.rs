@@ -25,7 +25,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             topics.into_iter().map(|(name, ())| name).collect(),
         )
     };
-    offsets::change(cx, (Operation::Delete, &request.group_id), topics, delete, respond)
+    offsets::change(cx, Operation::Delete, &request.group_id, topics, delete, respond)
 }
 
 fn respond(result: Offsets, refused: Topics<()>) -> DeleteShareGroupOffsetsResponse {

@@ -32,7 +32,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let limit = limit(cx, &request);
     let size = limit.min(cx.image().partition_count());
     let answered = cx.answer(
-        (API.key, size, Source::Directory),
+        API.key,
+        size,
+        Source::Directory,
         || Bytes::copy_from_slice(&body),
         move |cx| describe(cx, request, limit),
     )?;

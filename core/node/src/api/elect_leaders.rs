@@ -71,7 +71,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                 wanted.entry(topic.topic).or_default().extend(topic.partitions);
             }
             for (name, numbers) in wanted {
-                named(cx, &image, election, (name, numbers), &mut electing);
+                named(cx, &image, election, name, numbers, &mut electing);
             }
         }
     }
@@ -98,7 +98,8 @@ fn named(
     cx: &mut Context<'_>,
     image: &Image,
     election: Result<Election, ErrorCode>,
-    (name, numbers): (TopicName, BTreeSet<i32>),
+    name: TopicName,
+    numbers: BTreeSet<i32>,
     electing: &mut Electing,
 ) {
     let topic = lookup::topic_by_name(image, &name);

@@ -36,7 +36,8 @@ pub(super) fn partition_for(cx: &mut Context<'_>, operation: Operation, group: &
 /// API version and the answer, and builds the response.
 pub(super) fn ask<F>(
     cx: &mut Context<'_>,
-    (operation, group): (Operation, &str),
+    operation: Operation,
+    group: &str,
     request: GroupRequest,
     finish: F,
 ) -> Result<Step, WireError>

@@ -21,19 +21,14 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         instance_id: groups::optional(request.group_instance_id.as_ref()),
         generation: request.generation_id,
     };
-    groups::ask(
-        cx,
-        (Operation::Read, &heartbeat.group.clone()),
-        GroupRequest::Heartbeat(heartbeat),
-        |version, answer| {
-            let error = match answer {
-                // As in Kafka, a heartbeat succeeds while the group is being loaded, since no member is removed during that
-                // time.
-                Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
-                Ok(GroupResponse::Heartbeat(error)) | Err(error) => error,
-                Ok(_) => ErrorCode::UnknownServerError,
-            };
-            wire::encode_body(&HeartbeatResponse::default().with_error_code(error.code()), version)
-        },
-    )
+    groups::ask(cx, Operation::Read, &heartbeat.group.clone(), GroupRequest::Heartbeat(heartbeat), |version, answer| {
+        let error = match answer {
+            // As in Kafka, a heartbeat succeeds while the group is being loaded, since no member is removed during that
+            // time.
+            Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
+            Ok(GroupResponse::Heartbeat(error)) | Err(error) => error,
+            Ok(_) => ErrorCode::UnknownServerError,
+        };
+        wire::encode_body(&HeartbeatResponse::default().with_error_code(error.code()), version)
+    })
 }

@@ -41,7 +41,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         supports_skipping_assignment: cx.version >= 9,
     };
     let member_id = request.member_id;
-    groups::ask(cx, (Operation::Read, &join.group.clone()), GroupRequest::Join(join), move |version, answer| {
+    groups::ask(cx, Operation::Read, &join.group.clone(), GroupRequest::Join(join), move |version, answer| {
         finish(version, answer, member_id)
     })
 }

@@ -29,7 +29,8 @@ impl Leaders {
         &mut self,
         cx: &Context<'_>,
         partition: TopicPartition,
-        (error, known): (ErrorCode, LeaderEpoch),
+        error: ErrorCode,
+        known: LeaderEpoch,
     ) -> Option<(BrokerId, LeaderEpoch)> {
         let leader = cx.directory.leader(&partition).filter(|leader| leader.epoch > known)?;
         if error == ErrorCode::NotLeaderOrFollower && leader.broker == cx.settings.broker_id {

@@ -26,7 +26,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         vec![LeavingMember { member_id: groups::text(&request.member_id), instance_id: None }]
     };
     let leave = LeaveGroup { group: groups::text(&request.group_id), members };
-    groups::ask(cx, (Operation::Read, &leave.group.clone()), GroupRequest::Leave(leave), finish)
+    groups::ask(cx, Operation::Read, &leave.group.clone(), GroupRequest::Leave(leave), finish)
 }
 
 fn finish(version: i16, answer: Answered) -> Result<Frame, WireError> {

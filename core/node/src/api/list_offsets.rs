@@ -82,7 +82,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
         cx.version = cx.version.min(CODEC_MAX);
         let answered = cx.answer(
-            (API.key, size, Source::Moment),
+            API.key,
+            size,
+            Source::Moment,
             || Bytes::copy_from_slice(&body),
             move |cx| Listing::new(request).ends(cx),
         )?;

@@ -49,7 +49,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         knows_missing_group: cx.version >= 9,
         topics,
     };
-    groups::ask(cx, (Operation::Read, &commit.group.clone()), GroupRequest::Commit(commit), move |version, answer| {
+    groups::ask(cx, Operation::Read, &commit.group.clone(), GroupRequest::Commit(commit), move |version, answer| {
         pending.finish(version, answer)
     })
 }

@@ -40,7 +40,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let delete = DeleteOffsets { group: groups::text(&request.group_id), topics };
     groups::ask(
         cx,
-        (Operation::Delete, &delete.group.clone()),
+        Operation::Delete,
+        &delete.group.clone(),
         GroupRequest::DeleteOffsets(delete),
         move |version, answer| finish(version, answer, response, &positions),
     )

@@ -43,7 +43,7 @@ fn fetch_one(cx: &mut Context<'_>, request: OffsetFetchRequest) -> Result<Step, 
         require_stable: request.require_stable,
         member: None,
     };
-    groups::ask(cx, (Operation::Describe, &fetch.group.clone()), GroupRequest::Fetch(fetch), move |version, answer| {
+    groups::ask(cx, Operation::Describe, &fetch.group.clone(), GroupRequest::Fetch(fetch), move |version, answer| {
         finish_one(version, filter.fetched(answer), asked.unwrap_or_default())
     })
 }

@@ -64,7 +64,8 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
     wire::encode_share_acknowledge(&response, lock_ms, cx.version)
 }
 
-fn partition(part: &Part, (leader, epoch): (i32, i32)) -> PartitionData {
+fn partition(part: &Part, current_leader: (i32, i32)) -> PartitionData {
+    let (leader, epoch) = current_leader;
     let mut data = PartitionData::default()
         .with_partition_index(part.partition.partition)
         .with_current_leader(LeaderIdAndEpoch::default().with_leader_id(leader).with_leader_epoch(epoch));

@@ -92,7 +92,8 @@ fn respond(cx: &Context<'_>, outcome: Outcome<'_>) -> Result<Frame, WireError> {
     wire::encode_share_fetch(&response)
 }
 
-fn partition(part: &Part, (leader, epoch): (i32, i32)) -> PartitionData {
+fn partition(part: &Part, current_leader: (i32, i32)) -> PartitionData {
+    let (leader, epoch) = current_leader;
     let acquired = part.acquired.iter().map(|(offsets, count)| {
         let records = AcquiredRecords::default().with_first_offset(*offsets.start());
         records.with_last_offset(*offsets.end()).with_delivery_count(*count)

@@ -34,7 +34,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         topics: request.subscribed_topic_names.map(|names| names.iter().map(|name| groups::text(name)).collect()),
     };
     let heartbeat = GroupRequest::Share(ShareRequest::Heartbeat(heartbeat));
-    groups::ask(cx, (Operation::Read, &request.group_id), heartbeat, |version, answer| {
+    groups::ask(cx, Operation::Read, &request.group_id, heartbeat, |version, answer| {
         let response = match answer {
             Ok(GroupResponse::Share(ShareResponse::Heartbeat(result))) => result.map_or_else(refused, accepted),
             Ok(_) => refused(ErrorCode::UnknownServerError.into()),

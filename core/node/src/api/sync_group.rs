@@ -32,7 +32,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             .map(|assignment| (groups::text(&assignment.member_id), assignment.assignment))
             .collect(),
     };
-    groups::ask(cx, (Operation::Read, &sync.group.clone()), GroupRequest::Sync(sync), finish)
+    groups::ask(cx, Operation::Read, &sync.group.clone(), GroupRequest::Sync(sync), finish)
 }
 
 fn finish(version: i16, answer: Answered) -> Result<Frame, WireError> {

@@ -187,8 +187,8 @@ impl Connection {
             self.front += 1;
             self.bytes -= request.size;
             if let State::Done(mut response) = request.state {
-                let api = (request.api.key, request.header.api_version);
-                self.state.throttle.finish(&self.shared.quotas, now.instant, api, &mut response);
+                let (key, version) = (request.api.key, request.header.api_version);
+                self.state.throttle.finish(&self.shared.quotas, now.instant, key, version, &mut response);
                 out.extend(response.map(ConnectionEffect::Send));
             }
         }
@@ -219,7 +219,7 @@ impl Connection {
         // Before a login no quota applies, so strangers cannot use up the rates of others.
         if self.gate.is_authenticated() {
             let ConnectionState { throttle, principal, .. } = &mut self.state;
-            throttle.begin(&self.shared.quotas, now.instant, principal, (&request.header, request.size));
+            throttle.begin(&self.shared.quotas, now.instant, principal, &request.header, request.size);
         }
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);
         let step = handle(&mut cx, body).map_err(|error| refused(&request.header, &error))?;

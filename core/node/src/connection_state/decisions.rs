@@ -42,9 +42,11 @@ impl Decisions {
     /// would never find one.
     pub(crate) fn get_or_decide(
         &mut self,
-        (epoch, principal): (u64, &Principal),
+        epoch: u64,
+        principal: &Principal,
         operation: Operation,
-        (kind, name): (ResourceType, &str),
+        kind: ResourceType,
+        name: &str,
         decide: impl FnOnce() -> bool,
     ) -> bool {
         if !self.hold_for(epoch, principal) {
@@ -96,7 +98,7 @@ mod tests {
                 hits -= 1;
                 model
             };
-            assert_eq!(decisions.get_or_decide((epoch, &principal), operation, (kind, &name), decide), model, "{step}");
+            assert_eq!(decisions.get_or_decide(epoch, &principal, operation, kind, &name, decide), model, "{step}");
             fullest = fullest.max(decisions.by_name.len());
         }
         assert!(hits > 5_000 && (500..=MAX_BYTES / ENTRY_BYTES).contains(&fullest), "{hits} hits, {fullest} names");

@@ -98,7 +98,8 @@ impl FetchSessions {
         &self,
         now: Instant,
         uses_topic_ids: bool,
-        owner: (ConnectionId, Option<Viewer>),
+        owner: ConnectionId,
+        viewer: Option<Viewer>,
         partitions: usize,
     ) -> Option<SharedSession> {
         if self.slots == 0 || partitions > MAX_PARTITIONS {
@@ -113,7 +114,7 @@ impl FetchSessions {
             return None;
         }
         let id = cache.draw_id();
-        let session = Arc::new(Mutex::new(FetchSession::new(id, uses_topic_ids, owner)));
+        let session = Arc::new(Mutex::new(FetchSession::new(id, uses_topic_ids, owner, viewer)));
         let entry = Entry { session: Arc::clone(&session), created: now, used: now, partitions };
         cache.entries.insert(id, entry);
         cache.partitions += partitions;
@@ -193,14 +194,14 @@ fn split_mix(state: &mut u64) -> u64 {
 mod tests {
     use super::*;
 
-    const OWNER: (ConnectionId, Option<Viewer>) = (ConnectionId(1), None);
+    const OWNER: ConnectionId = ConnectionId(1);
 
     fn at(seconds: u64) -> Instant {
         Instant::from_micros(seconds * 1_000_000)
     }
 
     fn create(cache: &FetchSessions, seconds: u64, partitions: usize) -> Option<i32> {
-        cache.create(at(seconds), false, OWNER, partitions).map(|session| session.lock().id())
+        cache.create(at(seconds), false, OWNER, None, partitions).map(|session| session.lock().id())
     }
 
     #[test]

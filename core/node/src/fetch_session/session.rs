@@ -86,7 +86,7 @@ pub(crate) struct FetchSession {
 
 impl FetchSession {
     /// A session without partitions.
-    pub(crate) fn new(id: i32, uses_topic_ids: bool, (owner, viewer): (ConnectionId, Option<Viewer>)) -> Self {
+    pub(crate) fn new(id: i32, uses_topic_ids: bool, owner: ConnectionId, viewer: Option<Viewer>) -> Self {
         Self {
             id,
             epoch: next_epoch(INITIAL_EPOCH),
@@ -258,7 +258,7 @@ mod tests {
     }
 
     fn session(partitions: i32) -> FetchSession {
-        let mut session = FetchSession::new(9, false, (ConnectionId(1), None));
+        let mut session = FetchSession::new(9, false, ConnectionId(1), None);
         for partition in 0..partitions {
             session.want(key(partition), WANTED);
         }

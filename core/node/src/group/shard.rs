@@ -76,7 +76,8 @@ impl Shard for GroupShard {
     const TOPIC: &'static str = CONSUMER_OFFSETS;
     const CALLS_AFTER_COMMIT: bool = true;
 
-    fn create((config, catalog): &Self::Config, _epoch: LeaderEpoch, seed: u64) -> Self {
+    fn create(config: &Self::Config, _epoch: LeaderEpoch, seed: u64) -> Self {
+        let (config, catalog) = config;
         let mut shard = Self::new(config.clone(), seed);
         if let Some(catalog) = catalog {
             shard.set_catalog(Arc::clone(catalog));

@@ -82,7 +82,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Some(PointCall::Anchor(want)) => Call::Partition(partition, PartitionOp::Anchor(want)),
             None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
-        RoutedCall::Letters(partition, body) => return super::letters::serve(now, from, (partition, &body), host),
+        RoutedCall::Letters(partition, body) => return super::letters::serve(now, from, partition, &body, host),
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
         }

@@ -26,10 +26,10 @@ const READ_BYTES: usize = 1 << 20;
 /// Stands for a connection in the reader of remote records.
 const READER: u64 = u64::MAX;
 
-pub(super) fn serve(now: Now, from: ReplyTo, (partition, body): (TopicPartition, &[u8]), host: &mut impl Host) {
+pub(super) fn serve(now: Now, from: ReplyTo, partition: TopicPartition, body: &[u8], host: &mut impl Host) {
     let result = match LetterCall::decode(body) {
-        Ok(LetterCall::Compose(group, jobs)) => compose(now, from, (partition, group, jobs), host),
-        Ok(LetterCall::Append(batch)) => append(now, from, (partition, batch), host),
+        Ok(LetterCall::Compose(group, jobs)) => compose(now, from, partition, group, jobs, host),
+        Ok(LetterCall::Append(batch)) => append(now, from, partition, batch, host),
         Err(_) => Err(ErrorCode::InvalidRequest),
     };
     result.unwrap_or_else(|error| reply(from, Answer::Gone(error), host));
@@ -38,7 +38,8 @@ pub(super) fn serve(now: Now, from: ReplyTo, (partition, body): (TopicPartition,
 fn append(
     now: Now,
     from: ReplyTo,
-    (partition, batch): (TopicPartition, Bytes),
+    partition: TopicPartition,
+    batch: Bytes,
     host: &mut impl Host,
 ) -> Result<(), ErrorCode> {
     let image = host.context().front.directory.image();
@@ -58,7 +59,9 @@ fn append(
 fn compose(
     now: Now,
     from: ReplyTo,
-    (partition, group, mut jobs): (TopicPartition, Arc<str>, Vec<DeadJob>),
+    partition: TopicPartition,
+    group: Arc<str>,
+    mut jobs: Vec<DeadJob>,
     host: &mut impl Host,
 ) -> Result<(), ErrorCode> {
     let front = Arc::clone(&host.context().front);
@@ -66,7 +69,7 @@ fn compose(
     let view = front.directory.partition(&partition).filter(|view| view.leader_epoch().is_some());
     let (view, topic) = view.zip(image.topic_by_id(partition.topic)).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let answer = |letters: Letters| Answer::Routed(RoutedAnswer::Data(letters.encode()));
-    let envelope = match Envelope::new(&image, &front.settings.authorizer, group, (topic, partition.partition)) {
+    let envelope = match Envelope::new(&image, &front.settings.authorizer, group, topic, partition.partition) {
         Ok(envelope) => envelope,
         Err(obstacle) => {
             let problem = Some(overcome(obstacle, host).into());
@@ -143,7 +146,7 @@ impl Read {
         if job.offset >= end || self.bytes >= READ_BYTES {
             return false;
         }
-        match tiers.read((job.offset, end), (1, true), false) {
+        match tiers.read(job.offset, end, 1, true, false) {
             Ok((slice, _)) if slice.cold.is_some() => self.cold.extend(slice.cold),
             Ok((slice, _)) if slice.next > job.offset => {
                 (self.bytes, self.end) = (self.bytes + slice.bytes.len(), slice.next);

@@ -360,7 +360,7 @@ impl MetadataCore {
             for partition in &created {
                 self.fresh.remove(partition);
             }
-            self.awaited.hold(now, (to, result), created);
+            self.awaited.hold(now, to, result, created);
         }
     }
 

@@ -34,7 +34,7 @@ struct Waiting {
 
 impl Awaited {
     /// Keeps an answer until every one of `partitions` has a leader.
-    pub(super) fn hold(&mut self, now: Now, (to, result): (ReplyTo, CommandResult), partitions: Vec<TopicPartition>) {
+    pub(super) fn hold(&mut self, now: Now, to: ReplyTo, result: CommandResult, partitions: Vec<TopicPartition>) {
         let number = self.next;
         self.next += 1;
         let missing = partitions.len();

@@ -73,7 +73,8 @@ impl Throttle {
         quotas: &Quotas,
         now: Instant,
         who: &Principal,
-        (header, size): (&RequestHeader, usize),
+        header: &RequestHeader,
+        size: usize,
     ) {
         let version = quotas.version();
         if version == 0 {
@@ -156,7 +157,8 @@ impl Throttle {
         &mut self,
         quotas: &Quotas,
         now: Instant,
-        (key, version): (ApiKey, i16),
+        key: ApiKey,
+        version: i16,
         response: &mut Option<Frame>,
     ) {
         if self.account.is_none() {

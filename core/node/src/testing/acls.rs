@@ -8,10 +8,17 @@ use super::World;
 
 impl World {
     /// Adds a literal ACL for `user` on any host.
-    pub(crate) fn acl(&self, permission: Permission, user: &str, operation: Operation, resource: (ResourceType, &str)) {
+    pub(crate) fn acl(
+        &self,
+        permission: Permission,
+        user: &str,
+        operation: Operation,
+        resource_type: ResourceType,
+        name: &str,
+    ) {
         let acl = Acl {
-            resource_type: resource.0,
-            resource_name: resource.1.to_owned(),
+            resource_type,
+            resource_name: name.to_owned(),
             pattern_type: PatternType::Literal,
             principal: format!("User:{user}"),
             host: WILDCARD.to_owned(),

@@ -43,7 +43,7 @@ pub(super) struct Pair {
 }
 
 impl Pair {
-    fn replica(id: i32, epoch: i32, (log_start, log_end): (Offset, Offset), compacted: Compacted) -> Raft {
+    fn replica(id: i32, epoch: i32, log_start: Offset, log_end: Offset, compacted: Compacted) -> Raft {
         let voters = vec![Voter { key: instance(1).key, role: VoterRole::Data }];
         let configuration = Configuration { learners: vec![instance(2).key], ..Configuration::first(voters) };
         let epochs = vec![EpochStart { epoch: 1, start: 0, nonce: 0 }];
@@ -57,15 +57,17 @@ impl Pair {
     }
 
     /// The leader's log ends at 100. The follower's log has the given start and end.
-    pub(super) fn new(leaders: Compacted, log: (Offset, Offset), followers: Compacted) -> Self {
-        let mut pair =
-            Self { leader: Self::replica(1, 1, (0, 100), leaders), follower: Self::replica(2, 1, log, followers) };
+    pub(super) fn new(leaders: Compacted, log_start: Offset, log_end: Offset, followers: Compacted) -> Self {
+        let mut pair = Self {
+            leader: Self::replica(1, 1, 0, 100, leaders),
+            follower: Self::replica(2, 1, log_start, log_end, followers),
+        };
         pair.announce();
         pair
     }
 
     fn behind() -> Self {
-        Self::new(PURGED, (0, 20), Compacted::default())
+        Self::new(PURGED, 0, 20, Compacted::default())
     }
 
     fn announce(&mut self) {
@@ -107,8 +109,8 @@ impl Pair {
 
 fn a_follower_behind_removed_tombstones_copies_the_log_once() {
     assert_eq!(Pair::behind().ends(8), [0, 10, 20, 30, 40, 50, 60, 70]);
-    assert_eq!(Pair::new(PURGED, (0, 50), Compacted::default()).ends(1), [60], "it has every removed tombstone");
-    assert_eq!(Pair::new(PURGED, (5, 20), Compacted::default()).ends(2), [5, 15], "deleted records stay deleted");
+    assert_eq!(Pair::new(PURGED, 0, 50, Compacted::default()).ends(1), [60], "it has every removed tombstone");
+    assert_eq!(Pair::new(PURGED, 5, 20, Compacted::default()).ends(2), [5, 15], "deleted records stay deleted");
 }
 
 fn a_further_removal_restarts_the_copy() {
@@ -122,7 +124,7 @@ fn a_further_removal_restarts_the_copy() {
 fn another_leader_restarts_the_copy() {
     let mut pair = Pair::behind();
     assert_eq!(pair.ends(3), [0, 10, 20]);
-    pair.leader = Pair::replica(1, 2, (0, 100), PURGED);
+    pair.leader = Pair::replica(1, 2, 0, 100, PURGED);
     pair.announce();
     assert_eq!(pair.ends(2), [0, 10]);
 }
@@ -138,7 +140,7 @@ fn a_response_for_an_earlier_copy_is_dropped() {
 }
 
 fn tombstones_stay_for_reachable_members() {
-    let mut pair = Pair::new(PURGED, (0, 80), Compacted::default());
+    let mut pair = Pair::new(PURGED, 0, 80, Compacted::default());
     assert_eq!(pair.leader.removal_limit(), 0, "the member has not fetched yet");
     assert_eq!((pair.ends(2), pair.leader.removal_limit()), (vec![90, 100], 90));
     step(&mut pair.leader, Event::SessionDown { broker: BrokerId(2), last_frame: NOW });
@@ -178,7 +180,7 @@ fn resumed(prefix: Prefix, leaders: Compacted) -> Vec<Offset> {
     let mut pair = Pair::behind();
     assert_eq!(pair.ends(3), [0, 10, 20]);
     step(&mut pair.follower, Event::Prefix(Some(prefix)));
-    pair.leader = Pair::replica(1, 2, (0, 100), leaders);
+    pair.leader = Pair::replica(1, 2, 0, 100, leaders);
     pair.announce();
     let first = pair.ends(1);
     // The copy has an open transaction from here on.
@@ -206,8 +208,8 @@ fn a_corrupt_leader_resets_no_follower() {
 
 fn a_truncation_below_the_compared_offset_empties_the_log() {
     let compared = |compared| Compacted { compared, ..Compacted::default() };
-    assert_eq!(Pair::new(Compacted::default(), (0, 130), compared(100)).ends(1), [100]);
-    assert_eq!(Pair::new(Compacted::default(), (0, 130), compared(101)).ends(2), [0, 10]);
+    assert_eq!(Pair::new(Compacted::default(), 0, 130, compared(100)).ends(1), [100]);
+    assert_eq!(Pair::new(Compacted::default(), 0, 130, compared(101)).ends(2), [0, 10]);
 }
 
 #[test]
@@ -216,7 +218,7 @@ fn a_compacted_log_that_may_lose_a_committed_marker_is_emptied() {
     for (compared, left) in [(0, 55), (20, 0)] {
         // A fetch tells the follower that its records are committed. Without one, only the epoch tells.
         for (end, fetches, epoch) in [(50, 1, 2), (60, 0, millrace_types::restore_epoch(1) + 1)] {
-            let mut pair = Pair::new(none, (0, end), Compacted { compared, ..none });
+            let mut pair = Pair::new(none, 0, end, Compacted { compared, ..none });
             pair.ends(fetches);
             let response = pair.fetch().expect("an answer");
             pair.deliver(Message::BeginEpoch(BeginEpoch { epoch }));
@@ -229,8 +231,8 @@ fn a_compacted_log_that_may_lose_a_committed_marker_is_emptied() {
 
 fn a_partial_copy_of_a_log_that_is_lost_is_dropped() {
     let compared = |compared| Compacted { compared, ..Compacted::default() };
-    assert_eq!(Pair::new(Compacted::default(), (0, 30), compared(100)).ends(1), [40]);
-    assert_eq!(Pair::new(Compacted::default(), (0, 30), compared(101)).ends(2), [0, 10]);
+    assert_eq!(Pair::new(Compacted::default(), 0, 30, compared(100)).ends(1), [40]);
+    assert_eq!(Pair::new(Compacted::default(), 0, 30, compared(101)).ends(2), [0, 10]);
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn sendings(raft: &mut Raft) -> Vec<u128> {
 
 #[test]
 fn announcements_slow_down() {
-    let mut pair = Pair::new(Compacted::default(), (0, 100), Compacted::default());
+    let mut pair = Pair::new(Compacted::default(), 0, 100, Compacted::default());
     assert_eq!(sendings(&mut pair.leader)[..6], [400, 800, 1_600, 3_200, 6_400, 9_600]);
 }
 

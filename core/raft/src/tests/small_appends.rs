@@ -9,7 +9,7 @@ const DELAY: Duration = Duration::from_millis(200);
 
 /// A pair whose logs end at 100, and whose follower knows all that the leader knows.
 fn idle() -> Pair {
-    let mut pair = Pair::new(Compacted::default(), (0, 100), Compacted::default());
+    let mut pair = Pair::new(Compacted::default(), 0, 100, Compacted::default());
     step(&mut pair.leader, Event::Configure(Settings { watermark_delay: DELAY, ..Settings::default() }));
     while let Some(response) = pair.fetch() {
         pair.deliver(Message::FetchResponse(response));

@@ -10,12 +10,7 @@ use super::index::{Index, Version};
 
 /// Checks `batch` for an append at the offset `end`. The index may grow to `max_bytes`, and is not kept if that is 0.
 /// The broker has memory for an index of `room` bytes.
-pub(super) fn check(
-    batch: &KeyedBatch,
-    end: Offset,
-    index: &Index,
-    (max_bytes, room): (u64, u64),
-) -> Result<(), Refusal> {
+pub(super) fn check(batch: &KeyedBatch, end: Offset, index: &Index, max_bytes: u64, room: u64) -> Result<(), Refusal> {
     let mut earlier: BTreeMap<&[u8], Version> = BTreeMap::new();
     let mut bytes = index.bytes();
     for (record, at) in batch.records(end).zip(0..) {

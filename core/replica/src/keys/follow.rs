@@ -166,7 +166,7 @@ impl Keys {
     }
 
     /// Adds a batch that the leader has appended at `base_offset..end`.
-    pub(crate) fn appended(&mut self, batch: &KeyedBatch, (base_offset, end): (Offset, Offset), now: Instant) {
+    pub(crate) fn appended(&mut self, batch: &KeyedBatch, base_offset: Offset, end: Offset, now: Instant) {
         if self.is_kept() && self.next == base_offset {
             self.apply(batch, &(base_offset..end), now);
             self.next = end;
@@ -199,7 +199,7 @@ impl Keys {
     /// Checks `batch` for an append at the offset `end`.
     pub(crate) fn check(&self, batch: &KeyedBatch, end: Offset) -> Result<(), Refusal> {
         let max_bytes = self.config.max_bytes;
-        self.trouble.map_or_else(|| check(batch, end, &self.index, (max_bytes, self.counted.most(max_bytes))), Err)
+        self.trouble.map_or_else(|| check(batch, end, &self.index, max_bytes, self.counted.most(max_bytes)), Err)
     }
 
     pub(crate) fn read(&self, query: &Query, now: Instant) -> Result<Page, Refusal> {

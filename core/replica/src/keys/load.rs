@@ -37,7 +37,7 @@ impl Load {
     pub(crate) fn run(self) -> Loaded {
         let mut loaded = Loaded { batches: Vec::new(), rest: self.offsets.clone(), is_unreadable: false };
         for _ in 0..MAX_READS {
-            match self.view.read_committed((self.offsets.start, self.offsets.end), STEP_BYTES, true) {
+            match self.view.read_committed(self.offsets.start, self.offsets.end, STEP_BYTES, true) {
                 Ok((slice, aborted)) => match slice.cold {
                     Some(job) => {
                         job.run();

@@ -88,7 +88,7 @@ impl LogWriter {
     }
 
     /// Raises the log start offset to `allowed`. Retention tries again soon if it has `wanted` more.
-    pub(crate) fn retain_from(&mut self, now: Now, (wanted, allowed): (Offset, Offset), out: &mut Vec<ReplicaEffect>) {
+    pub(crate) fn retain_from(&mut self, now: Now, wanted: Offset, allowed: Offset, out: &mut Vec<ReplicaEffect>) {
         if allowed > self.log.log_start() {
             self.write_log_start(allowed, out);
         }

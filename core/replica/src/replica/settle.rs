@@ -58,7 +58,7 @@ impl Replica {
             let deletable = self.state.raft.latest().filter(|_| is_local && self.state.leads());
             if let Some(wanted) = self.state.log.delete_old(now, deletable, out) {
                 let allowed = self.requests.deletable(wanted, &self.state);
-                self.state.log.retain_from(now, (wanted, allowed), out);
+                self.state.log.retain_from(now, wanted, allowed, out);
             }
         }
         if self.state.lifecycle.is_running() {

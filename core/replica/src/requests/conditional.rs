@@ -195,7 +195,7 @@ impl Requests {
         let keyed = self.conditional.as_mut().zip(entry.keyed().cloned());
         let appended = state.log.append(entry, epoch, now)?;
         if let Some((conditional, batch)) = keyed.filter(|_| !appended.duplicate) {
-            conditional.keys.appended(&batch, (appended.base_offset, appended.last_offset + 1), now.instant);
+            conditional.keys.appended(&batch, appended.base_offset, appended.last_offset + 1, now.instant);
         }
         Ok(appended)
     }

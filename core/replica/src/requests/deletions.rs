@@ -27,7 +27,8 @@ impl Deletions {
     pub(super) fn delete(
         &mut self,
         from: ReplyTo,
-        (before, deadline): (Offset, Instant),
+        before: Offset,
+        deadline: Instant,
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) {

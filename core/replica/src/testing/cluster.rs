@@ -135,13 +135,14 @@ impl Cluster {
         config: LogConfig,
         min_in_sync: usize,
     ) -> Self {
-        Self::with_spares(seed, (brokers, 0), witness, config, min_in_sync)
+        Self::with_spares(seed, brokers, 0, witness, config, min_in_sync)
     }
 
     /// Like `with_witness`, but adds spare brokers that have no replica and are not running yet.
     pub fn with_spares(
         seed: u64,
-        (brokers, spares): (usize, usize),
+        brokers: usize,
+        spares: usize,
         witness: Option<usize>,
         config: LogConfig,
         min_in_sync: usize,

@@ -49,7 +49,7 @@ impl Copies {
             upkeep: Upkeep::new(scrub),
             ..LogConfig::default()
         };
-        let mut cluster = Cluster::with_spares(seed, (3, 1), None, config.clone(), 1);
+        let mut cluster = Cluster::with_spares(seed, 3, 1, None, config.clone(), 1);
         cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
         Self { cluster, config }
     }

@@ -16,7 +16,7 @@ fn config() -> LogConfig {
 
 /// Creates three brokers with an elected leader, plus `spares` brokers without a replica.
 fn scene(seed: u64, spares: usize) -> Cluster {
-    let mut cluster = Cluster::with_spares(seed, (3, spares), None, config(), 2);
+    let mut cluster = Cluster::with_spares(seed, 3, spares, None, config(), 2);
     lead(&mut cluster);
     cluster
 }
@@ -135,7 +135,7 @@ fn all_replicas_move_while_records_are_written() {
 #[test]
 fn no_produce_fails_while_the_number_of_replicas_changes() {
     for (seed, min_in_sync) in [(1, 2), (2, 2), (3, 3), (4, 3)] {
-        let mut cluster = Cluster::with_spares(seed, (1, 2), None, config(), min_in_sync);
+        let mut cluster = Cluster::with_spares(seed, 1, 2, None, config(), min_in_sync);
         lead(&mut cluster);
         let (mut tokens, mut was_short) = (Vec::new(), false);
         for (epoch, target) in [(1, &[0, 1, 2][..]), (2, &[0][..])] {

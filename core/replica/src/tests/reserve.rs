@@ -12,7 +12,7 @@ const RESERVE: u64 = 100_000;
 /// Three brokers with 20 kB of records, and a spare one whose disk has `free` bytes.
 fn scene(free: u64) -> Cluster {
     let config = LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() };
-    let mut cluster = Cluster::with_spares(1, (3, 1), None, config, 2);
+    let mut cluster = Cluster::with_spares(1, 3, 1, None, config, 2);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     for _ in 0..20 {
         cluster.write(&"x".repeat(1_000));

@@ -105,13 +105,14 @@ impl Upkeep {
     pub(super) fn checked(
         &mut self,
         now: Now,
-        (next, upto): (ScrubPosition, Offset),
+        next: ScrubPosition,
+        upto: Offset,
         corrupt: Option<CorruptRange>,
         state: &mut State,
     ) {
         let corrupt = corrupt.filter(|_| state.lifecycle.phase() == Phase::Running);
         if self.checking.take() == Some(Checking::Suspicious) {
-            return self.suspicious_checked(now, (next, upto), corrupt.as_ref(), state.log.stored());
+            return self.suspicious_checked(now, next, upto, corrupt.as_ref(), state.log.stored());
         }
         state.log.scrubbed(&next);
         if let Some(corrupt) = corrupt {
@@ -122,7 +123,8 @@ impl Upkeep {
     fn suspicious_checked(
         &mut self,
         now: Now,
-        (next, upto): (ScrubPosition, Offset),
+        next: ScrubPosition,
+        upto: Offset,
         corrupt: Option<&CorruptRange>,
         log: &Log,
     ) {

@@ -24,8 +24,10 @@ impl Reader {
         &self,
         now: Instant,
         log: &RemoteLog<'_>,
-        (mut from, upto): (Offset, Offset),
-        (max_bytes, at_least_one): (usize, bool),
+        mut from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
     ) -> Result<(Slice, Vec<AbortedTransaction>), Miss> {
         for skips in 0..=MAX_SKIPS {
             let Some(blocks) = self.0.lock().find(now, log, &mut from, |_| false)? else { break };

@@ -24,7 +24,7 @@ fn a_batch_above_the_limit_is_returned_only_as_the_first() {
     let mut scene = Scene::new(1 << 20, 8);
     let len = batch(0, 1).len();
     let ends = [len - 1, len, 2 * len - 1, 2 * len]
-        .map(|max| scene.settle(|reader, now, log| reader.read(now, log, (0, 8), (max, false))).unwrap().0.next);
+        .map(|max| scene.settle(|reader, now, log| reader.read(now, log, 0, 8, max, false)).unwrap().0.next);
     assert_eq!(ends, [0, 1, 1, 2]);
 }
 
@@ -55,7 +55,7 @@ fn empty_batches_are_skipped_across_objects_and_up_to_the_local_start() {
     assert_eq!(scene.read(0, 1).unwrap().0.bytes, batch(19, 1));
     let (slice, _) = scene.read(20, 1).unwrap();
     assert_eq!((slice.bytes.len(), slice.next), (0, 30));
-    let (last, _) = scene.settle(|reader, now, log| reader.read(now, log, (20, 30), (1_000, true))).unwrap();
+    let (last, _) = scene.settle(|reader, now, log| reader.read(now, log, 20, 30, 1_000, true)).unwrap();
     assert_eq!((last.bytes.is_empty(), last.next), (false, 30), "the consumer needs a batch to move on");
 }
 

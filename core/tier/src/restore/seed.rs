@@ -278,7 +278,7 @@ impl Seed {
         } else if let Some(next) = self.entries.pop_front() {
             self.ask(Request::Get(place.data(next.name), Some(next.footer())), Step::Footer(log, next))
         } else {
-            Next::Done(log.complete(&self.manifest, (self.chosen.1, self.chosen.1 > self.epoch), &entry, &footer)?)
+            Next::Done(log.complete(&self.manifest, self.chosen.1, self.chosen.1 > self.epoch, &entry, &footer)?)
         })
     }
 }

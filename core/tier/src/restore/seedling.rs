@@ -78,7 +78,8 @@ impl Seedling {
     pub(super) fn complete(
         mut self,
         manifest: &Manifest,
-        (epoch, replaces): (LeaderEpoch, bool),
+        epoch: LeaderEpoch,
+        replaces: bool,
         last: &Entry,
         footer: &Footer,
     ) -> Result<Vec<Record>, RestoreError> {

@@ -9,7 +9,7 @@ use crate::disk::CrashKind;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::segment::Walk;
 
-fn fetch(rig: &Rig, (from, upto): (Offset, Offset), max_bytes: usize) -> Slice {
+fn fetch(rig: &Rig, from: Offset, upto: Offset, max_bytes: usize) -> Slice {
     let view = rig.log.view();
     loop {
         let slice = view.without_empty_runs(view.read_records(from, upto, max_bytes, true).unwrap(), upto);
@@ -45,9 +45,9 @@ fn no_response_has_two_empty_batches_in_a_row() {
     let rig = compacted(&["a=1", "h=1", "h=2", "h=3", "h=4", "h=5", "h=6"]);
     assert_eq!(rig.shape(), "a=1|-|header|header|header|header|h=6");
     for rig in [&rig, &rig.crashed(CrashKind::Process)] {
-        assert_eq!(batches(&fetch(rig, (0, 7), 1000)), [(0, 1), (6, 1)]);
-        assert_eq!(batches(&fetch(rig, (0, 7), 300)), [(0, 1)], "the run is at the end");
-        assert_eq!(batches(&fetch(rig, (1, 7), 1)), [(6, 1)], "the run is at the start");
+        assert_eq!(batches(&fetch(rig, 0, 7, 1000)), [(0, 1), (6, 1)]);
+        assert_eq!(batches(&fetch(rig, 0, 7, 300)), [(0, 1)], "the run is at the end");
+        assert_eq!(batches(&fetch(rig, 1, 7, 1)), [(6, 1)], "the run is at the start");
     }
 }
 
@@ -61,14 +61,14 @@ fn runs_of_empty_batches_are_left_out() {
 #[test]
 fn batches_are_copied_only_around_a_run_and_within_a_limit() {
     let single = compacted(&["a=1", "h=1", "h=2"]);
-    let slice = fetch(&single, (0, 3), 1000);
+    let slice = fetch(&single, 0, 3, 1000);
     assert_eq!((batches(&slice), is_mapped(&single)), (vec![(0, 1), (1, 0), (2, 1)], true));
 
     let [a, b, h] = ["a", "b", "h"].map(|key| format!("{key}={}", "x".repeat(600_000)));
     let large = compacted(&[&a, &b, "h=1", "h=2", &h]);
-    let slice = fetch(&large, (0, 5), 4 << 20);
+    let slice = fetch(&large, 0, 5, 4 << 20);
     assert_eq!((batches(&slice), slice.next, is_mapped(&large)), (vec![(0, 1), (1, 1)], 4, true));
-    assert_eq!(batches(&fetch(&large, (1, 5), 4 << 20)), [(1, 1), (4, 1)], "the first batch never comes alone");
+    assert_eq!(batches(&fetch(&large, 1, 5, 4 << 20)), [(1, 1), (4, 1)], "the first batch never comes alone");
 }
 
 #[test]
@@ -78,17 +78,17 @@ fn a_small_fetch_gets_past_a_long_run_in_many_segments() {
     rig.seal();
     rig.pass();
     assert!(rig.log.view().segments().len() > 40);
-    assert_eq!(batches(&fetch(&rig, (0, 400), 1)), [(399, 1)]);
+    assert_eq!(batches(&fetch(&rig, 0, 400, 1)), [(399, 1)]);
 }
 
 #[test]
 fn a_consumer_with_only_empty_batches_ahead_waits_if_records_follow() {
     let mut rig = compacted(&["a=1", "h=1", "h=2", "h=3", "h=4"]);
-    let early = fetch(&rig, (1, 4), 1000);
+    let early = fetch(&rig, 1, 4, 1000);
     assert!(early.bytes.is_empty() && early.next == 4 && !early.is_older);
     // A forced recovery can leave a log that ends with empty batches.
     let _ = rig.log.set_compaction_state(crate::wal::CompactionState { compared: 4, ..Default::default() });
-    assert_eq!(batches(&fetch(&rig, (1, 4), 1000)), [(3, 0)]);
+    assert_eq!(batches(&fetch(&rig, 1, 4, 1000)), [(3, 0)]);
 }
 
 #[test]
@@ -99,6 +99,6 @@ fn markers_stay_between_the_empty_batches_of_aborted_transactions() {
     rig.end_transaction(7, Abort);
     rig.segment("b=1");
     rig.pass();
-    assert_eq!(batches(&fetch(&rig, (0, 6), 1000)), [(0, 1), (4, 1), (5, 1)]);
+    assert_eq!(batches(&fetch(&rig, 0, 6, 1000)), [(0, 1), (4, 1), (5, 1)]);
     rig.check();
 }

@@ -29,7 +29,7 @@ fn corruption_below_the_log_start_is_replaced_by_fillers_once() {
         rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), position as u64, 1).unwrap();
         delete_below(&mut rig, Offset::try_from(start).unwrap());
         assert_eq!((rig.pass().unwrap().corrupt_at, rig.log.compaction_state().cleaned), (None, 6));
-        let kept = rig.log.view().read_kept((0, 6), 1000, true).unwrap();
+        let kept = rig.log.view().read_kept(0, 6, 1000, true).unwrap();
         assert!(BatchHeader::parse(&kept.bytes).unwrap().is_filler());
         let segment = rig.log.view().segments()[0].clone();
         rig.pass();

@@ -236,7 +236,7 @@ impl Rig {
         let (view, mut seen) = (self.log.view(), Vec::new());
         let (mut at, end) = (view.log_start(), view.last_stable_offset());
         while at < end {
-            let (slice, mut aborted) = view.read_committed((at, end), 200, true).unwrap();
+            let (slice, mut aborted) = view.read_committed(at, end, 200, true).unwrap();
             if let Some(job) = slice.cold {
                 job.run();
                 continue;

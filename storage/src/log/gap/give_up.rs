@@ -24,7 +24,8 @@ pub(super) struct Replacement {
 
 impl GapJob {
     /// The bytes of a segment from `position` on. A missing file has none.
-    fn rest_of(&self, (base, position): (Offset, u64)) -> Result<Bytes, DiskError> {
+    fn rest_of(&self, place: (Offset, u64)) -> Result<Bytes, DiskError> {
+        let (base, position) = place;
         match self.home.disk.open(&self.path(base), 0) {
             Err(error) if error.is_not_found() => Ok(Bytes::new()),
             file => read_around_errors(&file?, position..u64::MAX),

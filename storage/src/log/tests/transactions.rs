@@ -23,13 +23,14 @@ fn token(log: &Log, flow: TransactionFlow) -> Option<VerificationToken> {
     Some(VerificationToken { leader_epoch: 1, log_end: log.log_end(), flow })
 }
 
-/// Appends a transactional record of the producer `(id, epoch)`.
+/// Appends a transactional record of `producer`, which is an id and an epoch.
 fn write(
     log: &mut Log,
-    (id, epoch): (i64, i16),
+    producer: (i64, i16),
     sequence: i32,
     token: Option<VerificationToken>,
 ) -> Result<Offset, ErrorCode> {
+    let (id, epoch) = producer;
     let batch = BatchBuilder::new(WALL, Codec::None).producer(id, epoch, sequence).transactional().push(None, None);
     let limits = BatchLimits { allow_control: true, ..BatchLimits::default() };
     let batch = ValidBatches::check(batch.build().expect("builds"), &limits, WALL).expect("valid");
@@ -44,7 +45,8 @@ fn verified(log: &mut Log, producer: (i64, i16)) -> Offset {
     write(log, producer, -1, token).expect("appends")
 }
 
-fn marker((id, epoch): (i64, i16), outcome: TransactionOutcome, decided_at: Offset) -> Marker {
+fn marker(producer: (i64, i16), outcome: TransactionOutcome, decided_at: Offset) -> Marker {
+    let (id, epoch) = producer;
     Marker { producer: Producer { id, epoch }, outcome, flow: V1, coordinator_epoch: 1, decided_at: Some(decided_at) }
 }
 
@@ -170,7 +172,7 @@ fn the_last_stable_offset_follows_the_log_start_past_an_open_transaction() {
     assert_eq!(view.last_stable_offset(), 5);
     assert_eq!(end(&mut log, marker((7, 0), Abort, 1)), Ok(true));
     view.set_high_watermark(9);
-    let (_, aborted) = view.read_committed((5, view.last_stable_offset()), 1, true).expect("reads");
+    let (_, aborted) = view.read_committed(5, view.last_stable_offset(), 1, true).expect("reads");
     assert_eq!(aborted, [AbortedTransaction { producer_id: 7, first_offset: 0, marker_offset: 8 }]);
 }
 

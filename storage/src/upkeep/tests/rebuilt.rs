@@ -47,7 +47,7 @@ fn layout(log: &Log) -> Vec<(Offset, Offset, i32)> {
     let view = log.view();
     let (mut next, mut batches) = (view.first_kept(), Vec::new());
     while next < view.log_end() {
-        let header = BatchHeader::parse(&view.read_kept((next, view.log_end()), 1, true).unwrap().bytes).unwrap();
+        let header = BatchHeader::parse(&view.read_kept(next, view.log_end(), 1, true).unwrap().bytes).unwrap();
         next = header.last_offset() + 1;
         batches.push((header.base_offset, next, header.records));
     }

@@ -40,7 +40,7 @@ pub fn run(
     brokers: Option<&mut dyn Killable>,
 ) -> Result<Measured, BenchError> {
     with_topic(stage, "output", &options.topic, |output| {
-        let run = |table: Option<&str>| copy(options, stage, (output, table), runtime, brokers);
+        let run = |table: Option<&str>| copy(options, stage, output, table, runtime, brokers);
         if !options.table {
             return run(None);
         }
@@ -51,7 +51,8 @@ pub fn run(
 fn copy(
     options: &ExactlyOnce,
     stage: &Stage,
-    (output, table): (&str, Option<&str>),
+    output: &str,
+    table: Option<&str>,
     runtime: &Runtime,
     brokers: Option<&mut dyn Killable>,
 ) -> Result<Measured, BenchError> {

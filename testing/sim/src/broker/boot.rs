@@ -184,7 +184,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     for contact in std::mem::take(&mut start.contacts) {
         directory.contacts().hear_of(contact);
     }
-    let peers = sessions(&mut start, (&data_dir.identity().cluster_id, me), &wal, &directory);
+    let peers = sessions(&mut start, &data_dir.identity().cluster_id, me, &wal, &directory);
     let leaders = Leaders::new(start.broker, Arc::clone(&directory), Some(start.cluster.patience));
     let context = Context {
         front: Arc::new(FrontState::new(directory, Arc::new(settings), start.dice.number())),
@@ -196,7 +196,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         has_peers: !peers.is_alone() || start.is_upgraded,
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
-    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, (journal, shared), start.first_flushed);
+    let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, shared, start.first_flushed);
     let tier_sizes = start.tiered.map(|own| own.sizes).unwrap_or_default();
     let services = Services::new(context, storage, start.segment_divisor, tier_sizes, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(core, remembered), sessions))
@@ -208,7 +208,8 @@ fn reported_start(reported: ReportedStart) -> PeerStart {
 
 fn sessions(
     start: &mut Start<'_>,
-    (cluster_id, me): (&str, ReplicaInstance),
+    cluster_id: &str,
+    me: ReplicaInstance,
     wal: &Wal,
     directory: &Arc<Directory>,
 ) -> Sessions {

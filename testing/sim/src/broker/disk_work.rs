@@ -74,7 +74,8 @@ impl StorageThreads {
     pub(super) fn new(
         disk: Arc<dyn Disk>,
         wal: Wal,
-        (journal, shared): (Journal, SharedJournal),
+        journal: Journal,
+        shared: SharedJournal,
         first_flushed: usize,
     ) -> Self {
         Self {

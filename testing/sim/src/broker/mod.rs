@@ -23,7 +23,7 @@ use millrace_metadata::CommandResult;
 use millrace_raft::{Configuration, Status};
 use millrace_replica::{Part, PartitionView, ReplyTo};
 use millrace_types::{BrokerId, TopicPartition};
-pub use port::{Event, Happening, Knocker, Knocking, Net, Port, Recovery, Wire};
+pub use port::{Dial, Event, Happening, Knocker, Knocking, Net, Port, Recovery, Wire};
 pub use process::Process;
 
 use crate::observed::{Guarded, Violation};

@@ -66,24 +66,28 @@ pub enum Net {
     Lost(u64),
 }
 
+/// A connection attempt from one broker to another.
+#[derive(Debug)]
+pub struct Dial {
+    /// The number that the connection gets if the dial succeeds.
+    pub link: LinkId,
+    /// The process number and broker id of the dialer.
+    pub from: (u64, BrokerId),
+    /// The machine of the dialer, and the machine that has the dialed address.
+    pub machines: (usize, usize),
+    /// The broker that is dialed.
+    pub to: BrokerId,
+    /// The index of this connection among the parallel connections (shards) between the two brokers.
+    pub shard: u8,
+    /// The number of the connection attempt.
+    pub attempt: u64,
+}
+
 /// An event on the network between brokers. Both ends of a connection identify it by the same `LinkId`.
 #[derive(Debug)]
 pub enum Wire {
     /// A connection attempt reaches the target broker.
-    Dial {
-        /// The number that the connection gets if the dial succeeds.
-        link: LinkId,
-        /// The process number and broker id of the dialer.
-        from: (u64, BrokerId),
-        /// The machine of the dialer, and the machine that has the dialed address.
-        machines: (usize, usize),
-        /// The broker that is dialed.
-        to: BrokerId,
-        /// The index of this connection among the parallel connections (shards) between the two brokers.
-        shard: u8,
-        /// The number of the connection attempt.
-        attempt: u64,
-    },
+    Dial(Dial),
     /// A process learns that its connection attempt has succeeded or failed.
     Dialed {
         /// The process that has dialed.

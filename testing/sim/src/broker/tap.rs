@@ -158,11 +158,7 @@ impl Tap {
             ResponseKind::Metadata(response) => response.throttle_time_ms,
             ResponseKind::SaslAuthenticate(response) if response.error_code == 0 => {
                 let token = SaslAuthenticateRequest::decode(&mut body, version).unwrap_or_default().auth_bytes;
-                return self.logins.exchanged(
-                    (step.now, &step.images[current]),
-                    [&token, &response.auth_bytes],
-                    counts,
-                );
+                return self.logins.exchanged(step.now, &step.images[current], [&token, &response.auth_bytes], counts);
             }
             ResponseKind::SaslAuthenticate(_) => {
                 counts.failed_logins += 1;

@@ -25,7 +25,8 @@ impl Bindings {
     pub fn started(
         &mut self,
         directory: DirectoryId,
-        (cluster, broker): (&str, BrokerId),
+        cluster: &str,
+        broker: BrokerId,
         has_node_id: bool,
     ) -> Result<(), Violation> {
         let binding = (cluster.to_owned(), broker);
@@ -68,11 +69,11 @@ mod tests {
     fn a_second_binding_is_a_violation() {
         let (first, second) = (DirectoryId::from_u128(1), DirectoryId::from_u128(2));
         let mut bindings = Bindings::default();
-        assert_eq!(bindings.started(first, ("a", BrokerId(1)), false), Ok(()));
-        assert_eq!(bindings.started(first, ("a", BrokerId(1)), false), Ok(()), "a restart");
-        assert!(bindings.started(first, ("b", BrokerId(1)), false).is_err(), "another cluster");
-        assert!(bindings.started(first, ("a", BrokerId(2)), true).is_err(), "another id");
-        assert!(bindings.started(second, ("a", BrokerId(1)), false).is_err(), "the id is given twice");
-        assert_eq!(bindings.started(second, ("a", BrokerId(1)), true), Ok(()), "a wiped disk with its node.id");
+        assert_eq!(bindings.started(first, "a", BrokerId(1), false), Ok(()));
+        assert_eq!(bindings.started(first, "a", BrokerId(1), false), Ok(()), "a restart");
+        assert!(bindings.started(first, "b", BrokerId(1), false).is_err(), "another cluster");
+        assert!(bindings.started(first, "a", BrokerId(2), true).is_err(), "another id");
+        assert!(bindings.started(second, "a", BrokerId(1), false).is_err(), "the id is given twice");
+        assert_eq!(bindings.started(second, "a", BrokerId(1), true), Ok(()), "a wiped disk with its node.id");
     }
 }

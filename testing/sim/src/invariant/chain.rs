@@ -25,7 +25,7 @@ impl Chains {
         let slot = (image.cluster_id().to_owned(), epoch);
         let (known, first) = self.0.entry(slot).or_insert_with(|| (Arc::clone(image), broker));
         if known.hash() == image.hash() {
-            return replayed::check((*first, known), (broker, image));
+            return replayed::check(*first, known, broker, image);
         }
         violation("chain", format!("brokers {first} and {broker} have applied different metadata at epoch {epoch}"))
     }

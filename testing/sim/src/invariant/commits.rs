@@ -19,7 +19,8 @@ pub fn check(
     part: &Part,
     commits: &[Commit],
     epoch: LeaderEpoch,
-    (asked, found): (Tick, Offset),
+    asked: Tick,
+    found: Offset,
 ) -> Result<(), Violation> {
     let last_begun = commits
         .iter()

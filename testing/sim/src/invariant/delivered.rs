@@ -165,9 +165,11 @@ impl Deliveries {
     /// The first violation.
     pub fn commit(
         &mut self,
-        (part, log): (&Part, &Partition),
+        part: &Part,
+        log: &Partition,
         state: DeliveryState,
-        (own, facts): (&ShareOptions, Option<Facts<'_>>),
+        own: &ShareOptions,
+        facts: Option<Facts<'_>>,
         now: Micros,
     ) -> Result<(), Violation> {
         let before = self.states.insert(part.clone(), state.clone());
@@ -198,7 +200,7 @@ impl Deliveries {
             let story = self.stories.entry((part.clone(), offset)).or_default();
             story.grants.last_mut().into_iter().for_each(|grant| _ = grant.ended.get_or_insert(now));
             let Some(new) = new else {
-                self.check_end((part, log), (offset, old), (own, facts))?;
+                self.check_end(part, log, offset, old, own, facts)?;
                 continue;
             };
             let count = old.count + i16::from(new.holder.is_some());
@@ -212,7 +214,8 @@ impl Deliveries {
                 story.grants.push(Grant { member, count: new.count, leader_epoch, is_received: false, ended: None });
             }
             if let Some(facts) = facts {
-                self.check_job(facts, (offset, old, new), (&state, own), is_undone)?;
+                self.check_job(facts, offset, old, new, own, is_undone)?;
+                facts.check_step(offset, old, new, &state)?;
             }
         }
         Ok(())
@@ -221,9 +224,12 @@ impl Deliveries {
     /// Checks that the record at `offset`, which had the state `old`, may be finished.
     fn check_end(
         &mut self,
-        (part, log): (&Part, &Partition),
-        (offset, old): (Offset, &InFlight),
-        (own, facts): (&ShareOptions, Option<Facts<'_>>),
+        part: &Part,
+        log: &Partition,
+        offset: Offset,
+        old: &InFlight,
+        own: &ShareOptions,
+        facts: Option<Facts<'_>>,
     ) -> Result<(), Violation> {
         let story = self.stories.entry((part.clone(), offset)).or_default();
         let has_letters = own.queue.is_some_and(|queue| queue.letters_after_ms.is_some());
@@ -249,8 +255,10 @@ impl Deliveries {
     fn check_job(
         &mut self,
         facts: Facts<'_>,
-        (offset, old, new): (Offset, &InFlight, &InFlight),
-        (state, own): (&DeliveryState, &ShareOptions),
+        offset: Offset,
+        old: &InFlight,
+        new: &InFlight,
+        own: &ShareOptions,
         is_undone: bool,
     ) -> Result<(), Violation> {
         let (part, was_dead) = (facts.part, matches!(old.hold, Some(Hold::Dead { .. })));
@@ -272,7 +280,7 @@ impl Deliveries {
         if old.holder.is_some() && !is_undone {
             facts.check_failure(offset, new)?;
         }
-        facts.check_step(offset, (old, new), state)
+        Ok(())
     }
 
     /// Checks that each record in the final `log` of `part` is accepted, rejected or exhausted.
@@ -304,7 +312,8 @@ impl Deliveries {
     ///
     /// # Errors
     /// No committed lock explains the delivery.
-    pub fn received(&mut self, (part, offset): &(Part, Offset), member: &str, count: i16) -> Result<(), Violation> {
+    pub fn received(&mut self, record: &(Part, Offset), member: &str, count: i16) -> Result<(), Violation> {
+        let (part, offset) = record;
         let story = self.stories.entry((part.clone(), *offset)).or_default();
         match story
             .grants
@@ -320,12 +329,7 @@ impl Deliveries {
     }
 
     /// Records a member's decision to accept or reject `value`, before the member sends it.
-    pub fn finish(
-        &mut self,
-        record: &(Part, Offset),
-        (member, decision): (&str, Acknowledgement),
-        value: Option<Value>,
-    ) {
+    pub fn finish(&mut self, record: &(Part, Offset), member: &str, decision: Acknowledgement, value: Option<Value>) {
         let story = self.stories.entry(record.clone()).or_default();
         story.finishers.push((member.to_owned(), decision));
         story.finished_values.extend(value);
@@ -335,7 +339,8 @@ impl Deliveries {
     ///
     /// # Errors
     /// The record is accepted or rejected, but the committed state still has it.
-    pub fn confirmed(&self, (part, offset): &(Part, Offset), decision: Acknowledgement) -> Result<(), Violation> {
+    pub fn confirmed(&self, record: &(Part, Offset), decision: Acknowledgement) -> Result<(), Violation> {
+        let (part, offset) = record;
         let state = self.states.get(part);
         let is_dead = |state: &DeliveryState| {
             state.in_flight.get(offset).is_some_and(|job| matches!(job.hold, Some(Hold::Dead { .. })))
@@ -355,7 +360,8 @@ impl Deliveries {
     pub fn answered(
         &mut self,
         record: &(Part, Offset),
-        (decided, is_refused): (&Decided, bool),
+        decided: &Decided,
+        is_refused: bool,
         own: &ShareOptions,
         now: Micros,
     ) -> Result<(), Violation> {

@@ -52,7 +52,8 @@ pub fn check(found: Found, ends: &[Offset]) -> Result<(), String> {
 pub fn check_target(
     image: &Image,
     topic: &Topic,
-    (before, to): (&Assignment, &[BrokerId]),
+    before: &Assignment,
+    to: &[BrokerId],
     kind: OperationKind,
 ) -> Result<(), String> {
     let from = before.target_replicas();

@@ -36,7 +36,8 @@ pub fn check(
     partition: &Partition,
     part: &Part,
     request: &LatestRequest,
-    (latest, epoch): (Offset, LeaderEpoch),
+    latest: Offset,
+    epoch: LeaderEpoch,
 ) -> Result<(), Violation> {
     // Skip the check if the log is corrupt. Also skip it if the topic acknowledges before it flushes, and the disk of
     // the only replica has failed. That replica serves only flushed records until it restarts, so its latest offset can
@@ -72,18 +73,18 @@ mod tests {
         }
     }
 
-    fn is_too_low(partition: &Partition, request: &LatestRequest, answer: (Offset, LeaderEpoch)) -> bool {
-        check(partition, &Part::new("orders", 0), request, answer).is_err()
+    fn is_too_low(partition: &Partition, request: &LatestRequest, latest: Offset, epoch: LeaderEpoch) -> bool {
+        check(partition, &Part::new("orders", 0), request, latest, epoch).is_err()
     }
 
     #[test]
     fn the_latest_offset_covers_the_leaders_epoch_and_earlier_ones() {
         let partition = with_isolated_leader();
         let request = LatestRequest::new(&partition, 9);
-        assert!(is_too_low(&partition, &request, (1, 1)) && !is_too_low(&partition, &request, (2, 1)));
-        assert!(is_too_low(&partition, &request, (3, 2)) && !is_too_low(&partition, &request, (4, 2)));
+        assert!(is_too_low(&partition, &request, 1, 1) && !is_too_low(&partition, &request, 2, 1));
+        assert!(is_too_low(&partition, &request, 3, 2) && !is_too_low(&partition, &request, 4, 2));
         let early = LatestRequest::new(&partition, 5);
-        assert!(!is_too_low(&partition, &early, (0, 2)), "nothing was acknowledged yet");
+        assert!(!is_too_low(&partition, &early, 0, 2), "nothing was acknowledged yet");
     }
 
     #[test]
@@ -91,7 +92,7 @@ mod tests {
         let mut partition = with_isolated_leader();
         let request = LatestRequest::new(&partition, 9);
         partition.high_watermarks.insert(1, 4);
-        assert!(!is_too_low(&partition, &request, (2, 1)));
-        assert!(is_too_low(&partition, &LatestRequest::new(&partition, 10), (2, 1)), "the request came after the rise");
+        assert!(!is_too_low(&partition, &request, 2, 1));
+        assert!(is_too_low(&partition, &LatestRequest::new(&partition, 10), 2, 1), "the request came after the rise");
     }
 }

@@ -68,7 +68,8 @@ impl Facts<'_> {
     pub fn check_step(
         &self,
         offset: Offset,
-        (old, new): (&InFlight, &InFlight),
+        old: &InFlight,
+        new: &InFlight,
         state: &DeliveryState,
     ) -> Result<(), Violation> {
         let (part, wall) = (self.part, self.wall);
@@ -136,8 +137,10 @@ impl Letters {
     /// The job was not given up, or the letter has another record.
     pub fn write(
         &mut self,
-        (part, offset): (Part, Offset),
-        (letter, headers): (&Record, &[Header]),
+        part: Part,
+        offset: Offset,
+        letter: &Record,
+        headers: &[Header],
         facts: Option<Facts<'_>>,
     ) -> Result<(), Violation> {
         self.written.insert((part.clone(), offset));

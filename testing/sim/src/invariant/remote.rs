@@ -33,7 +33,8 @@ pub fn check_read(ledger: &Ledger, batches: &[Batch], aborted: Option<&[(Produce
 /// The record does not match, or a better one exists.
 pub fn check_search(
     ledger: &Ledger,
-    (wanted, end): (Timestamp, Offset),
+    wanted: Timestamp,
+    end: Offset,
     found: Option<(Offset, Timestamp)>,
 ) -> Result<(), String> {
     let records = || ledger.entries.values().flat_map(|entry| entry.batch.offsets.clone().zip(&entry.batch.timestamps));
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_search_finds_the_first_matching_record() {
-        let is_right = |wanted, found| check_search(&ledger(LOG), (wanted, 5), found).is_ok();
+        let is_right = |wanted, found| check_search(&ledger(LOG), wanted, 5, found).is_ok();
         assert!(is_right(2, Some((2, 2))) && is_right(5, None) && is_right(GREATEST, Some((4, 4))));
         for (wanted, found) in [(2, Some((4, 4))), (2, Some((2, 3))), (4, None), (GREATEST, Some((2, 2)))] {
             assert!(!is_right(wanted, found), "{wanted} {found:?}");

@@ -13,7 +13,7 @@ use crate::observed::Violation;
 ///
 /// # Errors
 /// Names the part in which the images differ.
-pub fn check((first, one): (BrokerId, &Image), (second, other): (BrokerId, &Image)) -> Result<(), Violation> {
+pub fn check(first: BrokerId, one: &Image, second: BrokerId, other: &Image) -> Result<(), Violation> {
     let has_topics = one.topics().all(|topic| {
         other.topic(&topic.name).is_some_and(|same| same.id == topic.id && same.partitions == topic.partitions)
     });

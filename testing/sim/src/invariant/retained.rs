@@ -23,12 +23,11 @@ pub fn bytes_below(ledger: &Ledger, offset: Offset) -> u64 {
 }
 
 impl Retained {
-    /// Checks that the limit `retention`, a key and its value, allows the deletion of the offsets `deleted`.
+    /// Checks that the `limit` of the retention setting `key` allows the deletion of the offsets `deleted`.
     ///
     /// # Errors
     /// Too few bytes remain, or a deleted record is too young.
-    pub fn check(&self, ledger: &Ledger, retention: (&str, u64), deleted: Range<Offset>) -> Result<(), String> {
-        let (key, limit) = retention;
+    pub fn check(&self, ledger: &Ledger, key: &str, limit: u64, deleted: Range<Offset>) -> Result<(), String> {
         let found = if key == "retention.bytes" {
             self.bytes.saturating_sub(bytes_below(ledger, deleted.end))
         } else {
@@ -47,9 +46,9 @@ mod tests {
     #[test]
     fn retention_stops_at_its_limit() {
         let (ledger, retained) = (ledger("a=1 a=2 a=3 a=4"), Retained { bytes: 4, wall: 11 });
-        for retention in [("retention.bytes", 2), ("retention.ms", 10)] {
-            assert_eq!(retained.check(&ledger, retention, 0..2), Ok(()));
-            assert!(retained.check(&ledger, retention, 0..3).is_err());
+        for (key, limit) in [("retention.bytes", 2), ("retention.ms", 10)] {
+            assert_eq!(retained.check(&ledger, key, limit, 0..2), Ok(()));
+            assert!(retained.check(&ledger, key, limit, 0..3).is_err());
         }
     }
 }

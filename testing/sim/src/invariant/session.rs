@@ -54,7 +54,8 @@ impl Logins {
     /// The broker has accepted a wrong password, or another user than before.
     pub fn exchanged(
         &mut self,
-        (now, image): (Instant, &Image),
+        now: Instant,
+        image: &Image,
         tokens: [&[u8]; 2],
         counts: &mut Guarded,
     ) -> Result<(), Violation> {

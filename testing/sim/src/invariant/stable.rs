@@ -23,8 +23,10 @@ use crate::queue::Micros;
 /// The last stable offset is too high or too low.
 pub fn check(
     ledger: &Ledger,
-    (is_compacted, is_settled): (bool, bool),
-    (start, high_watermark): (Offset, Offset),
+    is_compacted: bool,
+    is_settled: bool,
+    start: Offset,
+    high_watermark: Offset,
     stable: Option<Offset>,
 ) -> Result<(), String> {
     let exact = ledger.stable_between(start, high_watermark);
@@ -77,16 +79,14 @@ mod tests {
         let ledger = ledger("a=1 7:a=2 b=1 7:commit 8:a=3 b=2");
         for (high_watermark, stable) in [(1, 1), (3, 1), (4, 4), (6, 4)] {
             let passing: Vec<_> =
-                (0..7).filter(|at| check(&ledger, (false, true), (0, high_watermark), Some(*at)).is_ok()).collect();
+                (0..7).filter(|at| check(&ledger, false, true, 0, high_watermark, Some(*at)).is_ok()).collect();
             assert_eq!(passing, [stable]);
         }
         assert!(
-            check(&ledger, (true, true), (0, 3), Some(3)).is_ok()
-                && check(&ledger, (true, true), (0, 6), Some(5)).is_err()
+            check(&ledger, true, true, 0, 3, Some(3)).is_ok() && check(&ledger, true, true, 0, 6, Some(5)).is_err()
         );
         assert!(
-            check(&ledger, (false, false), (0, 4), Some(0)).is_ok()
-                && check(&ledger, (false, false), (0, 3), Some(2)).is_err()
+            check(&ledger, false, false, 0, 4, Some(0)).is_ok() && check(&ledger, false, false, 0, 3, Some(2)).is_err()
         );
         assert!(check_ended(&ledger, 0).is_ok() && check_ended(&ledger, 1).is_err());
     }
@@ -94,11 +94,10 @@ mod tests {
     #[test]
     fn exactly_the_deleted_batches_are_ignored() {
         let ledger = ledger("7:a=1 b=1 b=2 7:a=2 b=3");
-        let passing =
-            |start| (0..6).filter(|at| check(&ledger, (false, true), (start, 5), Some(*at)).is_ok()).collect();
+        let passing = |start| (0..6).filter(|at| check(&ledger, false, true, start, 5, Some(*at)).is_ok()).collect();
         let found: [Vec<_>; 3] = [0, 2, 4].map(passing);
         assert_eq!(found, [vec![0], vec![3], vec![5]]);
-        assert_eq!([0, 2].map(|start| check(&ledger, (false, true), (start, 5), None).is_ok()), [false, true]);
+        assert_eq!([0, 2].map(|start| check(&ledger, false, true, start, 5, None).is_ok()), [false, true]);
     }
 
     #[test]

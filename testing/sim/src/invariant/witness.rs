@@ -15,10 +15,10 @@ use crate::ghost::Ghost;
 pub fn check(
     ghost: &Ghost,
     witness: &Status,
-    leader: (ReplicaKey, &Status),
+    leads: ReplicaKey,
+    leader: &Status,
     in_sync: &[(ReplicaKey, Status)],
 ) -> Result<(), String> {
-    let (leads, leader) = leader;
     if witness.epoch != leader.epoch || witness.role != RoleKind::Follower {
         return Ok(());
     }
@@ -69,7 +69,7 @@ mod tests {
         let in_sync = [(key(1), leader.clone()), (key(2), follower)];
         let mut ghost = Ghost::default();
         ghost.acks.extend([((3, key(1)), 10), ((3, key(2)), 7)]);
-        let check = |witness: Status, ghost: &Ghost| check(ghost, &witness, (key(1), &leader), &in_sync);
+        let check = |witness: Status, ghost: &Ghost| check(ghost, &witness, key(1), &leader, &in_sync);
         assert_eq!(check(status(RoleKind::Follower, 3, 7), &ghost), Ok(()));
         assert!(check(status(RoleKind::Follower, 3, 8), &ghost).is_err(), "the follower has not flushed");
         ghost.acks.insert((3, key(2)), 8);

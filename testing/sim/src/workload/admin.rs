@@ -101,7 +101,7 @@ impl Admin {
             let mut configs = configs(topic);
             configs.extend(tiered(topic.kind).into_iter().filter(|_| topic.name != STORE));
             configs.extend(cx.options.delay_ms(topic.name).map(|_| ("delivery.mode", "scheduled".to_owned())));
-            let request = create(topic.name, (topic.partitions, topic.replicas as u64), &configs);
+            let request = create(topic.name, topic.partitions, topic.replicas as u64, &configs);
             self.doing = Some(Doing::CreatePermanent(topic.name.to_owned()));
             self.raw.ask(cx.now, CREATE, &request);
             return true;
@@ -132,7 +132,7 @@ impl Admin {
                 (known.deleted, known.assigned) = (false, false);
                 let partitions = i32::try_from(self.dice.between(1, 2)).unwrap_or(1);
                 let replicas = if self.brokers == 1 { 1 } else { self.dice.between(self.replicas_min, self.brokers) };
-                self.raw.ask(cx.now, CREATE, &create(name, (partitions, replicas), &tiered(TopicKind::Plain)));
+                self.raw.ask(cx.now, CREATE, &create(name, partitions, replicas, &tiered(TopicKind::Plain)));
             }
             Doing::Delete(name) => {
                 cx.history.churned.entry(name.clone()).or_default().created = false;
@@ -240,7 +240,8 @@ fn deleted(mut body: Bytes) -> Option<ErrorCode> {
 
 pub(super) fn create(
     name: &str,
-    (partitions, replicas): (i32, u64),
+    partitions: i32,
+    replicas: u64,
     configs: &[(&'static str, String)],
 ) -> CreateTopicsRequest {
     let config = |(key, value): &(&'static str, String)| {

@@ -58,7 +58,7 @@ impl Member {
         config.session_timeout = Duration::from_secs(6);
         config.heartbeat_interval = Duration::from_millis(dice.pick(&[100, 1_000]));
         let pattern = format!("{}|{TEMPORARY}.*", topic.name);
-        let (core, has_pattern) = group_consumer(now, config, (topic.name, &pattern), options, &mut dice)?;
+        let (core, has_pattern) = group_consumer(now, config, topic.name, &pattern, options, &mut dice)?;
         Ok(Self {
             core,
             group: group.to_owned(),
@@ -203,7 +203,8 @@ impl Client for Member {
 pub(super) fn group_consumer(
     now: Now,
     config: ConsumerConfig,
-    (topic, pattern): (&str, &str),
+    topic: &str,
+    pattern: &str,
     options: &Options,
     dice: &mut Dice,
 ) -> Result<(ConsumerCore, bool), ClientError> {

@@ -77,7 +77,7 @@ impl CommittedOffsets {
             let part = Part::new(&partition.topic, partition.partition);
             let offset = found.get(partition).map_or(-1, |found| found.offset);
             let commits = cx.history.commits.get(&(self.group.clone(), part.clone())).cloned().unwrap_or_default();
-            cx.history.check(commits::check(&self.group, &part, &commits, epoch, (self.asked, offset)));
+            cx.history.check(commits::check(&self.group, &part, &commits, epoch, self.asked, offset));
         }
         self.answered = true;
     }

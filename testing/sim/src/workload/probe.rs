@@ -49,7 +49,7 @@ impl Probe {
         match asked {
             Asked::Latest(part, request) => {
                 let Some(partition) = cx.history.parts.get(&part) else { return };
-                let result = latest::check(partition, &part, &request, (found.offset, found.leader_epoch));
+                let result = latest::check(partition, &part, &request, found.offset, found.leader_epoch);
                 cx.history.check(result);
             }
             Asked::Delete(part, before) => {

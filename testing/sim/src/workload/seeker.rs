@@ -101,7 +101,7 @@ impl Seeker {
                 };
                 cx.history.coverage.count(Case::Search, true);
                 let found = (found.offset >= 0).then_some((found.offset, found.timestamp));
-                Some(remote::check_search(ledger, (time, end), found))
+                Some(remote::check_search(ledger, time, end, found))
             }
             Asked::Fetch { offset, is_committed } => {
                 let found = FetchResponse::decode(&mut body, FETCH).ok()?.responses.pop()?.partitions.pop()?;

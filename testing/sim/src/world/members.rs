@@ -50,7 +50,7 @@ impl World {
             let kept = |key: &ReplicaKey| !self.gone.contains(key);
             let in_sync = leader.in_sync_full().into_iter().filter(kept).filter_map(running).filter(is_intact);
             let in_sync: Vec<_> = in_sync.map(|(_, raft)| (raft.me().key, raft.status())).collect();
-            found.push(witness::check(ghost, &status, (leader.me().key, &leader.status()), &in_sync));
+            found.push(witness::check(ghost, &status, leader.me().key, &leader.status(), &in_sync));
         }
         for result in found {
             self.judge("witness", partition, result);

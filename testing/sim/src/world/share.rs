@@ -84,7 +84,7 @@ impl World {
             let History { deliveries, ledgers, parts, .. } = &mut self.history;
             let facts = facts(&self.options, &part, ledgers, deliveries.wall);
             let facts = facts.filter(|_| parts.get(&part).is_some_and(|known| !known.may_have_lost));
-            let result = deliveries.letters.write((part.clone(), offset), (letter, headers), facts);
+            let result = deliveries.letters.write(part.clone(), offset, letter, headers, facts);
             self.history.check(result);
         }
     }
@@ -97,12 +97,14 @@ impl World {
                 None => return self.history.violated("stored", format!("a group's record is malformed: {record:?}")),
                 Some(ShareChange::Other) => {}
                 Some(ShareChange::Removed(member)) => {
-                    pending.take().into_iter().for_each(|state| self.enter_state(state, own));
+                    pending.take().into_iter().for_each(|(partition, state)| self.enter_state(partition, state, own));
                     self.trace.line(now, format_args!("share member {member} is removed"));
                     self.history.deliveries.removed.insert(member, now);
                 }
                 Some(ShareChange::Delivery(partition, state)) => {
-                    pending.replace((partition, state)).into_iter().for_each(|state| self.enter_state(state, own));
+                    if let Some((partition, state)) = pending.replace((partition, state)) {
+                        self.enter_state(partition, state, own);
+                    }
                 }
                 Some(ShareChange::Delayed(partition, page, offsets)) => {
                     let delayed = self.history.deliveries.delayed.entry(partition).or_default();
@@ -111,10 +113,10 @@ impl World {
                 }
             }
         }
-        pending.into_iter().for_each(|state| self.enter_state(state, own));
+        pending.into_iter().for_each(|(partition, state)| self.enter_state(partition, state, own));
     }
 
-    fn enter_state(&mut self, (partition, state): (TopicPartition, Option<DeliveryState>), own: &ShareOptions) {
+    fn enter_state(&mut self, partition: TopicPartition, state: Option<DeliveryState>, own: &ShareOptions) {
         let now = self.micros();
         let topic = self.newest.as_deref().and_then(|image| image.topic_by_id(partition.topic));
         let (Some(topic), Some(mut state)) = (topic, state) else {
@@ -129,7 +131,7 @@ impl World {
         self.trace.line(now, format_args!("share {part} {state}"));
         let (log, facts) =
             (parts.entry(part.clone()).or_default(), facts(&self.options, &part, ledgers, deliveries.wall));
-        let result = deliveries.commit((&part, &*log), state, (own, facts), now);
+        let result = deliveries.commit(&part, log, state, own, facts, now);
         self.history.check(result);
     }
 

@@ -12,7 +12,7 @@ use millrace_types::{BrokerId, Instant};
 
 use super::World;
 use super::machine::Duty;
-use crate::broker::{Entry, Happening, Wire};
+use crate::broker::{Dial, Entry, Happening, Wire};
 use crate::queue::Micros;
 use crate::trace::hash_on;
 
@@ -158,7 +158,7 @@ impl World {
     /// Sends the output of a process to other brokers.
     pub(super) fn send_wired(&mut self, at: usize, process: u64, effect: SocketEffect) {
         match effect {
-            SocketEffect::Dial { broker, shard, attempt } => self.dial(at, process, (broker, shard, attempt)),
+            SocketEffect::Dial { broker, shard, attempt } => self.dial(at, process, broker, shard, attempt),
             SocketEffect::Write { connection: link, frame } => {
                 if let Some(side) = self.wires.side(link, process) {
                     self.write_wire(link, side, frame.to_bytes().slice(4..));
@@ -184,20 +184,21 @@ impl World {
         }
     }
 
-    fn dial(&mut self, at: usize, process: u64, (broker, shard, attempt): (BrokerId, u8, u64)) {
+    fn dial(&mut self, at: usize, process: u64, broker: BrokerId, shard: u8, attempt: u64) {
         let Some(to) = self.address_of(at, broker) else {
-            return self.dial_fails(process, (broker, shard, attempt), true);
+            return self.dial_fails(process, broker, shard, attempt, true);
         };
         if self.wires.is_blocked(at, to) || self.wires.is_blocked(to, at) {
-            return self.dial_fails(process, (broker, shard, attempt), false);
+            return self.dial_fails(process, broker, shard, attempt, false);
         }
         self.wires.next += 1;
         let (link, from) = (self.wires.next, (process, self.brokers[at].broker));
         let delay = self.wire_delay();
-        self.after(delay, Happening::Wire(Wire::Dial { link, from, machines: (at, to), to: broker, shard, attempt }));
+        let dial = Dial { link, from, machines: (at, to), to: broker, shard, attempt };
+        self.after(delay, Happening::Wire(Wire::Dial(dial)));
     }
 
-    fn dial_fails(&mut self, process: u64, (broker, shard, attempt): (BrokerId, u8, u64), refused: bool) {
+    fn dial_fails(&mut self, process: u64, broker: BrokerId, shard: u8, attempt: u64, refused: bool) {
         // An unreachable machine sends no refusal. Half of such attempts hang forever, and the rest fail after a delay.
         if !refused && self.net_dice.chance(50) {
             return;
@@ -244,9 +245,7 @@ impl World {
 
     pub(super) fn wire(&mut self, wire: Wire) {
         match wire {
-            Wire::Dial { link, from, machines, to, shard, attempt } => {
-                self.dialed(link, from, machines, (to, shard, attempt))
-            }
+            Wire::Dial(dial) => self.dialed(dial),
             Wire::Dialed { process, event } => {
                 if let Some(at) = self.machine_of(process) {
                     self.with_process(at, |process, port| process.notify_sessions(port, *event));
@@ -265,17 +264,12 @@ impl World {
     }
 
     /// Handles a connection attempt that has reached its target machine.
-    fn dialed(
-        &mut self,
-        link: LinkId,
-        from: (u64, BrokerId),
-        (dialer, at): (usize, usize),
-        (broker, shard, attempt): (BrokerId, u8, u64),
-    ) {
+    fn dialed(&mut self, dial: Dial) {
+        let Dial { link, from, machines: (dialer, at), to: broker, shard, attempt } = dial;
         let machine = &self.brokers[at];
         if machine.process.is_none() {
             let refused = !machine.off;
-            return self.dial_fails(from.0, (broker, shard, attempt), refused);
+            return self.dial_fails(from.0, broker, shard, attempt, refused);
         }
         let end = |at, process, broker| End {
             at,

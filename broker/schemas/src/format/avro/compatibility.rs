@@ -64,7 +64,7 @@ impl<'a> Walk<'a> {
             (Type::Array(reader), Type::Array(writer)) | (Type::Map(reader), Type::Map(writer)) => {
                 self.visit(own.part(*reader), other.part(*writer), &below(path, "*"))?;
             }
-            (Type::Record(_, reader), Type::Record(_, writer)) => self.fields((own, reader), (other, writer), path)?,
+            (Type::Record(_, reader), Type::Record(_, writer)) => self.fields(own, reader, other, writer, path)?,
             (Type::Enum(name, reader), Type::Enum(_, writer)) if !reader.has_default => {
                 self.budget.spend(reader.set.len() + writer.set.len())?;
                 let lacking: Vec<&str> = writer.set.difference(&reader.set).take(10).map(String::as_str).collect();
@@ -83,8 +83,10 @@ impl<'a> Walk<'a> {
 
     fn fields(
         &mut self,
-        (own, reader): (Typed<'a>, &[Field]),
-        (other, writer): (Typed<'a>, &[Field]),
+        own: Typed<'a>,
+        reader: &[Field],
+        other: Typed<'a>,
+        writer: &[Field],
         path: &str,
     ) -> Result<(), SchemaError> {
         self.budget.spend(writer.len())?;

@@ -111,12 +111,7 @@ impl Encoder<'_> {
     }
 
     /// Returns the bytes of `datum` in one branch, or the reason why it does not fit there.
-    fn attempt(
-        &mut self,
-        (index, branch): (usize, Typed<'_>),
-        datum: &Datum<'_>,
-        depth: usize,
-    ) -> Fitted<Fitted<Vec<u8>>> {
+    fn attempt(&mut self, index: usize, branch: Typed<'_>, datum: &Datum<'_>, depth: usize) -> Fitted<Fitted<Vec<u8>>> {
         let start = self.bytes.len();
         self.long(index as i64);
         let (outcome, bytes) = (self.value(branch, datum, depth), self.bytes.split_off(start));
@@ -133,16 +128,16 @@ impl Encoder<'_> {
         let (mut fitting, mut faults, mut named) = (Vec::new(), Vec::new(), None);
         if let (Datum::Object(members), false) = (datum, self.is_default)
             && let (Some((name, inner)), 1) = (members.first_key_value(), members.len())
-            && let Some(branch) = (all().find(|(_, one)| one.get().branch_name() == name))
+            && let Some((index, branch)) = (all().find(|(_, one)| one.get().branch_name() == name))
                 .or_else(|| only(all().filter(|(_, one)| split(one.get().branch_name()).1 == name)))
         {
-            named = Some(self.attempt(branch, inner, depth + 1)?.map_err(|error| error.in_member(name)));
+            named = Some(self.attempt(index, branch, inner, depth + 1)?.map_err(|error| error.in_member(name)));
         }
         let is_settled = named.is_some() && own.is_ambiguous(branches);
-        for branch in all().filter(|_| !is_settled) {
-            match self.attempt(branch, datum, depth)? {
-                Ok(bytes) => fitting.push((branch.1.get(), bytes)),
-                Err(fault) => faults.extend((branch.1.get().json_kind() != "null").then_some(fault)),
+        for (index, branch) in all().filter(|_| !is_settled) {
+            match self.attempt(index, branch, datum, depth)? {
+                Ok(bytes) => fitting.push((branch.get(), bytes)),
+                Err(fault) => faults.extend((branch.get().json_kind() != "null").then_some(fault)),
             }
         }
         if let (Datum::Object(_), [(first, _), (second, _), ..], false) = (datum, &fitting[..], self.is_default) {

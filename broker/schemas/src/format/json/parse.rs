@@ -127,7 +127,7 @@ impl<'a> Parser<'a> {
         for (written, value) in object {
             if let Some((keyword, form)) = keywords::form(written, object, scope.draft) {
                 let path = format!("{}/{written}", self.nodes[id].path);
-                self.keyword(id, (keyword, form), value, scope, &path)?;
+                self.keyword(id, keyword, form, value, scope, &path)?;
             }
         }
         let listed = ["enum", "const"].into_iter().filter_map(|keyword| object.get(keyword));
@@ -146,7 +146,8 @@ impl<'a> Parser<'a> {
     fn keyword(
         &mut self,
         id: NodeId,
-        (keyword, form): (&'static str, Form),
+        keyword: &'static str,
+        form: Form,
         value: &'a Value,
         scope: &Scope<'a>,
         path: &str,

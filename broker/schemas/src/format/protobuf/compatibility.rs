@@ -82,7 +82,7 @@ impl<'a> Walk<'a> {
                 self.found.add(&reader.path(field), "the reader requires this field, and the writer does not");
             }
             let Some(written) = written else { continue };
-            self.field((reader, field), (writer, written));
+            self.field(reader, field, writer, written);
             let Some(oneof) = field.oneof else { continue };
             let first = firsts.entry(oneof).or_insert(written);
             if first.number != written.number && (first.oneof.is_none() || first.oneof != written.oneof) {
@@ -93,7 +93,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn field(&mut self, (own, reader): (Named<'a>, &'a Field), (other, writer): (Named<'a>, &'a Field)) {
+    fn field(&mut self, own: Named<'a>, reader: &'a Field, other: Named<'a>, writer: &'a Field) {
         let same_type = match (own.target(reader), other.target(writer)) {
             (Some(first), Some(second)) if reader.is_message() && writer.is_message() => {
                 // The name of a map's entry follows the name of its field, which may change. So may the package.

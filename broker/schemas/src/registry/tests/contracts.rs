@@ -24,7 +24,7 @@ fn a_version_inherits_rules_until_a_request_states_others() {
         let registered = scene.register("t-value", draft).unwrap();
         assert_eq!((&found["id"], &registered["id"], &registered["ruleSet"]), (&json!(1), &json!(1), &copied));
     }
-    let refusal = scene.registry.view().encoder(("t", Part::Value), &Choice::default(), &everything).err().unwrap();
+    let refusal = scene.registry.view().encoder("t", Part::Value, &Choice::default(), &everything).err().unwrap();
     assert!(refusal.to_string().contains("(mask)"), "{refusal}");
     scene.register("t-value", record("x y?")).unwrap();
     assert_eq!(latest(&mut scene)["ruleSet"], copied);

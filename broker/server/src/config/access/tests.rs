@@ -4,7 +4,8 @@ use crate::config::{Flags, Report};
 use crate::error::chain;
 
 /// Reads a file with the name `name`, variables and `--set` flags.
-fn report((name, text): (&str, &str), environment: &[(&str, &str)], flags: &[(&str, &str)]) -> Report {
+fn report(file: (&str, &str), environment: &[(&str, &str)], flags: &[(&str, &str)]) -> Report {
+    let (name, text) = file;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join(name);
     std::fs::write(&path, text).expect("written");

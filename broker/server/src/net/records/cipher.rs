@@ -35,7 +35,8 @@ pub(super) struct Cipher {
 }
 
 impl Cipher {
-    pub(super) fn new((sequence, secrets): (u64, ConnectionTrafficSecrets), is_13: bool) -> Result<Self, RecordError> {
+    pub(super) fn new(extracted: (u64, ConnectionTrafficSecrets), is_13: bool) -> Result<Self, RecordError> {
+        let (sequence, secrets) = extracted;
         let (algorithm, key, iv, layout, budget) = match &secrets {
             ConnectionTrafficSecrets::Aes128Gcm { key, iv } => (&AES_128_GCM, key, iv, Layout::Tls12Gcm, GCM_LIMIT),
             ConnectionTrafficSecrets::Aes256Gcm { key, iv } => (&AES_256_GCM, key, iv, Layout::Tls12Gcm, GCM_LIMIT),

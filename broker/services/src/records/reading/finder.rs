@@ -197,7 +197,7 @@ impl Finder {
             if self.unread_of(partition, &offsets).is_empty() {
                 continue;
             }
-            if let Err(reason) = self.read_batch(partition, (&header, batch), &offsets) {
+            if let Err(reason) = self.read_batch(partition, &header, batch, &offsets) {
                 self.skip(partition, &self.unread_of(partition, &offsets), reason);
             }
             self.pause();
@@ -228,7 +228,8 @@ impl Finder {
     fn read_batch(
         &mut self,
         partition: i32,
-        (header, batch): (&BatchHeader, &[u8]),
+        header: &BatchHeader,
+        batch: &[u8],
         offsets: &Range<Offset>,
     ) -> Result<(), String> {
         let unpacked = self.unpack(header, batch)?;
@@ -348,7 +349,7 @@ impl Finder {
         if self.bar.is_some_and(|bar| rank > bar) {
             return self.close_at(partition, offset);
         }
-        let mut hit = Hit::new((&self.topic, partition), header, record, WHOLE_FACTOR * self.goal.answer_bytes);
+        let mut hit = Hit::new(&self.topic, partition, header, record, WHOLE_FACTOR * self.goal.answer_bytes);
         hit.transaction = self.transaction;
         self.hit_bytes += hit.bytes;
         self.hits.insert(rank, hit);

@@ -45,7 +45,13 @@ pub(super) fn headers<'a>(record: &RawRecord<'a>) -> impl Iterator<Item = (&'a [
 
 impl Hit {
     /// Copies a record. One of more than `whole_max` bytes is cut.
-    pub(super) fn new(place: (&Arc<str>, i32), batch: &BatchHeader, raw: &RawRecord<'_>, whole_max: usize) -> Self {
+    pub(super) fn new(
+        topic: &Arc<str>,
+        partition: i32,
+        batch: &BatchHeader,
+        raw: &RawRecord<'_>,
+        whole_max: usize,
+    ) -> Self {
         let is_whole = headers(raw).nth(HEADERS_MAX).is_none() && weight(raw.key, raw.value, headers(raw)) <= whole_max;
         let (of_data, (count, of_header)) =
             if is_whole { (usize::MAX, (usize::MAX, usize::MAX)) } else { (CUT_BYTES, CUT_HEADERS) };
@@ -57,8 +63,8 @@ impl Hit {
             value: value.map(Bytes::copy_from_slice),
         };
         let record = ConsumerRecord {
-            topic: Arc::clone(place.0),
-            partition: place.1,
+            topic: Arc::clone(topic),
+            partition,
             offset: batch.offset_of(raw),
             leader_epoch: batch.leader_epoch,
             timestamp: batch.timestamp_of(raw),

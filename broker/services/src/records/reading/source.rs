@@ -76,7 +76,8 @@ impl Source {
     pub(crate) async fn resolve(
         &self,
         unread: &mut BTreeMap<i32, Option<Range<Offset>>>,
-        (from, to): (Start, Start),
+        from: Start,
+        to: Start,
         unreachable: &mut Reasons,
     ) -> Result<Option<Offset>, ServiceError> {
         let unknown = unread.iter().filter(|(_, range)| range.is_none()).map(|(partition, _)| *partition).collect();
@@ -99,17 +100,18 @@ impl Source {
         &self,
         cursor: &mut Cursor,
         is_new: bool,
-        between: (Start, Start),
+        from: Start,
+        to: Start,
     ) -> Result<Reasons, ServiceError> {
         let mut unreachable = Reasons::new();
-        let end = self.resolve(&mut cursor.unread, between, &mut unreachable).await?;
+        let end = self.resolve(&mut cursor.unread, from, to, &mut unreachable).await?;
         if cursor.order.is_some() {
             cursor.unread.retain(|_, range| range.as_ref().is_none_or(|range| !range.is_empty()));
         }
         if !is_new {
             return Ok(unreachable);
         }
-        if let (Start::At(offset), Some(end)) = (between.0, end)
+        if let (Start::At(offset), Some(end)) = (from, end)
             && offset > end
             && unreachable.is_empty()
         {

@@ -33,7 +33,8 @@ impl Network {
     }
 
     /// Delivers a datagram, and the challenge that it causes. Returns whether the datagram is accepted.
-    fn deliver(&mut self, to: usize, (nonce, writer): (Nonce, Option<Process>)) -> bool {
+    fn deliver(&mut self, to: usize, datagram: (Nonce, Option<Process>)) -> bool {
+        let (nonce, writer) = datagram;
         let removed = self.removed;
         let registered = |broker| (removed != Some(broker)).then_some(process(broker, 1));
         let freshness = self.guards[to].check(nonce, writer, registered);

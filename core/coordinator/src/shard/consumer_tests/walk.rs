@@ -50,7 +50,7 @@ struct Walk {
 }
 
 impl Walk {
-    fn step(&mut self, (kind, who, number): (u8, usize, u8)) {
+    fn step(&mut self, kind: u8, who: usize, number: u8) {
         match kind {
             0..=9 => self.act(who, number % 4 == 0),
             10..=12 => self.give_up(who),
@@ -206,7 +206,7 @@ impl Walk {
     fn settle(&mut self) {
         for _ in 0..30 {
             for who in 0..CLIENTS {
-                self.step((0, who, 1));
+                self.step(0, who, 1);
                 self.give_up(who);
             }
             self.pass(3_000);
@@ -238,7 +238,7 @@ proptest! {
     ) {
         let stage = Stage::new(|config| config.consumer.timing.assignment_interval = Duration::from_secs(interval));
         let mut walk = Walk { stage, clients: (0..CLIENTS).map(|_| Client::default()).collect(), starts: 0 };
-        steps.into_iter().for_each(|(kind, who, number)| walk.step((kind, first + who % (CLIENTS - first), number)));
+        steps.into_iter().for_each(|(kind, who, number)| walk.step(kind, first + who % (CLIENTS - first), number));
         walk.settle();
     }
 }

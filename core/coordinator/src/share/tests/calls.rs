@@ -39,7 +39,7 @@ pub(super) fn a_late_close_leaves_the_locks_of_the_next_connection() {
     assert_eq!(stage.fetch("a", 1, thirty()), [(10, 19, 1)]);
     stage.restart();
     stage.origin.connection = 1;
-    stage.call("a", (0, true), plain());
+    stage.call("a", 0, true, plain());
     assert_eq!(stage.fetch("b", 100, thirty()), [(0, 9, 2), (20, 29, 1)]);
     assert_eq!(stage.acknowledge("a", &[(10, 19, ACCEPT)]), ErrorCode::None);
 }

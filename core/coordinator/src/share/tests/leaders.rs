@@ -48,7 +48,7 @@ pub(super) fn a_deposed_leader_changes_nothing() {
     stage.epochs = vec![(1, 0), (2, 20)];
     assert_eq!(stage.fetch("a", 100, thirty()), [(20, 29, 1)]);
     stage.epochs.pop();
-    let result = stage.call("a", (100, false), PartitionExchange { log_start: 35, ..forty() });
+    let result = stage.call("a", 100, false, PartitionExchange { log_start: 35, ..forty() });
     assert_eq!((result.acquired, result.position), (vec![], SharePosition::Fenced));
     assert_eq!(stage.acknowledge("a", &[(20, 29, ACCEPT)]), ErrorCode::NotLeaderOrFollower);
     assert_eq!(stage.acknowledge("a", &[(0, 19, ACCEPT)]), ErrorCode::None, "it may repeat its earlier call");
@@ -62,7 +62,7 @@ fn a_log_that_begins_again_with_a_lower_epoch_is_followed_when_the_old_leader_st
     assert_eq!(stage.fetch("a", 100, forty()), []);
     stage.pass(30_000);
     let new = std::mem::replace(&mut stage.epochs, old);
-    stage.call("a", (0, false), plain());
+    stage.call("a", 0, false, plain());
     stage.epochs = new;
     assert_eq!(stage.fetch("a", 100, forty()), []);
     stage.pass(30_000);

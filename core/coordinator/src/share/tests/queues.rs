@@ -50,7 +50,7 @@ impl Queue {
         let mut offer = None;
         for call in 0..self.jobs.len() + 9 {
             let exchange = PartitionExchange { offer, log_start: self.log_start, ..plain() };
-            let answer = self.stage.call(member, (max_records, false), exchange);
+            let answer = self.stage.call(member, max_records, false, exchange);
             let SharePosition::At(from) = answer.position else { return offsets(&answer) };
             offer = self.offer(
                 from.max(self.log_start),
@@ -161,11 +161,11 @@ fn a_key_waits_for_a_worker_that_is_out_of_reach() {
         |stage| {
             stage.epochs.push((2, 2));
             (stage.origin.process, stage.origin.response) = (2, stage.origin.response - 1);
-            stage.call("a", (0, false), plain());
+            stage.call("a", 0, false, plain());
         },
         |stage| {
             stage.origin.is_cut = true;
-            stage.call("a", (0, true), plain());
+            stage.call("a", 0, true, plain());
             stage.origin.is_cut = false;
         },
         // Its session ends in the last second of the lock.
@@ -190,7 +190,7 @@ fn a_key_waits_for_a_worker_that_is_out_of_reach() {
 fn a_worker_that_closes_its_session_frees_its_keys_at_once() {
     let mut queue = Queue::new([(1, 0); 2], |it| it.is_ordered = true);
     assert_eq!(queue.fetch("a", 9), [0]);
-    queue.stage.call("a", (0, true), plain());
+    queue.stage.call("a", 0, true, plain());
     assert_eq!(queue.fetch("b", 9), [0]);
 }
 
@@ -300,7 +300,7 @@ fn a_job_that_is_given_up_waits_for_its_letter_and_so_does_its_key() {
     queue.pass(1_000);
     assert_eq!(queue.post(Err(ErrorCode::RequestTimedOut)), dead);
     queue.stage.restart();
-    queue.stage.call("a", (0, false), PartitionExchange { log_start: 1, ..plain() });
+    queue.stage.call("a", 0, false, PartitionExchange { log_start: 1, ..plain() });
     assert_eq!(queue.post(Ok(())), dead, "a deleted record gets its letter too");
     assert_eq!(
         (queue.post(Ok(())), queue.fetch("a", 9), queue.stage.shard.queue_stats().letters),
@@ -347,7 +347,7 @@ fn a_letter_that_cannot_be_written_holds_up_no_other() {
 fn deleted_records_and_deleted_groups_leave_no_page() {
     let mut queue = Queue::new([(0, 900); 200], |_| {});
     assert_eq!(queue.fetch("a", 9), []);
-    queue.stage.call("a", (0, false), PartitionExchange { log_start: 70, ..plain() });
+    queue.stage.call("a", 0, false, PartitionExchange { log_start: 70, ..plain() });
     queue.stage.restart();
     assert_eq!((queue.stage.start(), queue.counts().delayed), (70, 130));
     ["a", "b"].into_iter().for_each(|member| assert!(queue.stage.beat(member, -1).is_ok()));

@@ -48,7 +48,7 @@ fn a_record_is_given_up_at_the_delivery_limit() {
 #[test]
 fn an_offer_must_begin_at_the_first_undelivered_record() {
     let mut stage = Stage::new(|_| {});
-    let result = stage.call("a", (100, false), offer(10, 20, &[10..=19]));
+    let result = stage.call("a", 100, false, offer(10, 20, &[10..=19]));
     assert_eq!((result.acquired, result.position), (vec![], SharePosition::At(0)));
 }
 
@@ -60,7 +60,7 @@ fn offsets_without_records_for_the_group_are_passed() {
     // Compaction has removed the first batch.
     assert_eq!(stage.fetch("a", 100, offer(5, 902, &[900..=901])), [(900, 901, 2)]);
     assert_eq!(stage.start(), 900);
-    let result = stage.call("a", (1, false), PartitionExchange { log_start: 2_000_000, ..plain() });
+    let result = stage.call("a", 1, false, PartitionExchange { log_start: 2_000_000, ..plain() });
     assert_eq!((result.position, stage.start()), (SharePosition::At(2_000_000), 2_000_000));
 }
 
@@ -69,7 +69,7 @@ fn records_in_flight_are_limited() {
     let mut stage = Stage::new(|config| config.share.max_locks = 15);
     assert_eq!(stage.fetch("a", 100, thirty()), [(0, 9, 1)]);
     assert_eq!(stage.fetch("b", 100, thirty()), [(10, 14, 1)]);
-    assert_eq!(stage.call("b", (100, false), thirty()).position, SharePosition::Blocked);
+    assert_eq!(stage.call("b", 100, false, thirty()).position, SharePosition::Blocked);
     let waiting = stage.wait("a", SharePosition::Blocked);
     assert!(stage.replies.is_empty());
     stage.acknowledge("b", &[(10, 14, ACCEPT)]);
@@ -81,7 +81,7 @@ fn records_in_flight_are_limited() {
 fn locks_end_with_the_session_the_member_or_the_leader() {
     let mut stage = Stage::new(|config| config.share.lock_duration *= 2);
     stage.fetch("a", 1, thirty());
-    stage.call("a", (0, true), plain());
+    stage.call("a", 0, true, plain());
     assert_eq!(stage.fetch("b", 1, thirty()), [(0, 9, 2)]);
     stage.pass(40_000);
     assert!(stage.beat("a", 2).is_ok());

@@ -156,7 +156,8 @@ impl Stage {
     pub(super) fn call(
         &mut self,
         member: &str,
-        (max_records, closes): (i32, bool),
+        max_records: i32,
+        closes: bool,
         one: PartitionExchange,
     ) -> PartitionExchanged {
         let (origin, is_exact, epochs) = (Some(self.origin), self.is_exact, self.epochs.clone());
@@ -179,14 +180,14 @@ impl Stage {
         max_records: i32,
         one: PartitionExchange,
     ) -> Vec<(Offset, Offset, i16)> {
-        let acquired = self.call(member, (max_records, false), one).acquired.into_iter();
+        let acquired = self.call(member, max_records, false, one).acquired.into_iter();
         acquired.map(|(offsets, count)| (*offsets.start(), *offsets.end(), count)).collect()
     }
 
     pub(super) fn acknowledge(&mut self, member: &str, verdicts: &[(Offset, Offset, Verdict)]) -> ErrorCode {
         let verdict = |&(first, last, verdict)| Acknowledgement { offsets: first..=last, verdict };
         let one = PartitionExchange { acknowledgements: verdicts.iter().map(verdict).collect(), ..plain() };
-        self.call(member, (0, false), one).acknowledged
+        self.call(member, 0, false, one).acknowledged
     }
 
     /// Begins a wait of one second, and returns its token.

@@ -16,7 +16,7 @@ pub(super) fn a_poison_record_takes_no_other_record_along() {
                 // The worker dies before it acknowledges anything of the poison's response.
                 if runs.iter().any(|run| (run.0..=run.1).contains(&poison)) {
                     crashes += 1;
-                    stage.call("a", (0, true), plain());
+                    stage.call("a", 0, true, plain());
                 } else {
                     accepted.extend(runs.iter().flat_map(|run| run.0..=run.1));
                     stage.acknowledge("a", &runs.iter().map(|run| (run.0, run.1, ACCEPT)).collect::<Vec<_>>());
@@ -47,7 +47,7 @@ fn suspects_come_in_smaller_portions_and_apart_from_other_records() {
     stage.origin.response += 1;
     stage.acknowledge("a", &[(0, 1, RELEASE)]);
 
-    let result = stage.call("a", (500, false), thirty());
+    let result = stage.call("a", 500, false, thirty());
     assert_eq!((result.acquired, result.position), (vec![], SharePosition::Withheld), "it still holds 2 to 4");
     assert_eq!(stage.fetch("b", 500, thirty()), [(0, 0, 5)]);
     assert_eq!(stage.fetch("b", 500, thirty()), []);

@@ -117,7 +117,7 @@ impl Walk {
         self.stage.epochs.retain(|(_, start)| *start <= end);
         self.stage.epochs.push((epoch, end));
         (0..self.random.below(4)).for_each(|_| self.append());
-        self.stage.call("a", (0, false), plain());
+        self.stage.call("a", 0, false, plain());
         self.change_locks(|count, _, _| Some(State::Waiting(count - 1)));
     }
 
@@ -139,7 +139,7 @@ impl Walk {
                 self.ms = now;
             }
             20 => {
-                self.stage.call(member, (0, true), plain());
+                self.stage.call(member, 0, true, plain());
                 self.change_locks(|count, owner, _| (owner == member).then(|| released(count)));
             }
             21 => {
@@ -150,7 +150,7 @@ impl Walk {
             22 => self.elect(),
             _ => {
                 let log_start = self.offset() / 2;
-                self.stage.call(member, (0, false), PartitionExchange { log_start, ..plain() });
+                self.stage.call(member, 0, false, PartitionExchange { log_start, ..plain() });
                 self.model[..log_start as usize].fill(State::Finished);
             }
         }

@@ -39,9 +39,8 @@ pub(super) fn follow(
         let outcome = match image.topic(&source.name) {
             _ if !is_first => invalid("The source names this topic, or its id, twice.".to_owned()),
             Some(topic) if is_fed(image, topic, source) => adjust(&mut draft, topic, source, &mut changes),
-            None if !image.is_retired(&source.name) => {
-                place(&mut draft, ids, source, None).map(|new| changes.extend(create(new, reading, source, None)))
-            }
+            None if !image.is_retired(&source.name) => place(&mut draft, ids, source, None)
+                .map(|(record, generation)| changes.extend(create(record, generation, reading, source, None))),
             _ => Ok(()),
         };
         refused.extend(outcome.err().map(|error| (source.name.clone(), error)));
@@ -110,8 +109,13 @@ pub(super) fn place(
     Ok((draft.create(ids, new)?.0, generation))
 }
 
-fn create(new: (TopicRecord, u32), reading: &Reading, source: &MirrorTopic, old: Option<&Adopted>) -> [Change; 3] {
-    let (record, generation) = new;
+fn create(
+    record: TopicRecord,
+    generation: u32,
+    reading: &Reading,
+    source: &MirrorTopic,
+    old: Option<&Adopted>,
+) -> [Change; 3] {
     let adopted = Adopted {
         source_cluster: reading.cluster_id.clone(),
         source_id: source.source_id,
@@ -148,7 +152,7 @@ pub(super) fn recopy(
     if let Some(deletion) = &deletion {
         apply_change(&mut without, deletion).or_else(|error| invalid(error.to_string()))?;
     }
-    let new = place(&mut Draft::of_copies(&without), ids, source, old)?;
+    let (record, generation) = place(&mut Draft::of_copies(&without), ids, source, old)?;
     let adopted = old.filter(|old| image.link_of(old).is_some()).and_then(|old| old.adopted.as_deref());
-    Ok(deletion.into_iter().chain(create(new, reading, source, adopted)).collect())
+    Ok(deletion.into_iter().chain(create(record, generation, reading, source, adopted)).collect())
 }

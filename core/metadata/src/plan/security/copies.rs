@@ -40,7 +40,8 @@ pub(in crate::plan) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &
 }
 
 /// Returns the changes of a plan, and adds its refused items to `refused`.
-fn accepted((changes, result): Plan, names: Vec<String>, refused: &mut Refused) -> std::vec::IntoIter<SecurityChange> {
+fn accepted(plan: Plan, names: Vec<String>, refused: &mut Refused) -> std::vec::IntoIter<SecurityChange> {
+    let (changes, result) = plan;
     if let SecurityResult::Altered(outcomes) = result {
         refused.extend(names.into_iter().zip(outcomes).filter_map(|(name, outcome)| Some((name, outcome.err()?))));
     }

@@ -49,8 +49,7 @@ async fn look(job: Job<'_>, names: Option<&[String]>, tally: &mut Tally<'_>) -> 
         let all = topics.iter().filter_map(|topic| image.topic_by_id(topic.id));
         all.filter(|topic| topic.is_mirror() == is_mirror).cloned().collect::<Vec<_>>()
     };
-    records::catch_up(source, here, (timing, here.now().instant.after(2 * timing.patience)), &of_kind(true), tally)
-        .await;
+    records::catch_up(source, here, timing, here.now().instant.after(2 * timing.patience), &of_kind(true), tally).await;
     // A promotion ends that wait, and a forced one leaves records behind.
     fresh_image(here).await?;
     let promoted = of_kind(false);

@@ -107,7 +107,7 @@ fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
 /// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
 fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     let (owner, by_id) = (cx.connection.id, cx.version >= TOPIC_ID_FROM);
-    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, (owner, cx.viewer()), targets.len())
+    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, owner, cx.viewer(), targets.len())
     else {
         return outside(cx, targets);
     };

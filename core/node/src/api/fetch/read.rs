@@ -178,7 +178,7 @@ pub(super) fn read(
             _ => {
                 // The broker's own services show and copy all records.
                 let now = (topic.settings.is_scheduled && !cx.connection.origin.is_local).then_some(cx.now.wall);
-                slice(cx.tiers(&view), topic, target, (consumer.committed_only, now), budget)
+                slice(cx.tiers(&view), topic, target, consumer.committed_only, now, budget)
             }
         },
     };
@@ -268,7 +268,8 @@ fn slice(
     mut tiers: BothTiers<'_>,
     topic: &Topic,
     target: &Target,
-    (committed_only, now): (bool, Option<Timestamp>),
+    committed_only: bool,
+    now: Option<Timestamp>,
     budget: &mut Budget,
 ) -> Result<Outcome, ErrorCode> {
     let view = tiers.view;
@@ -311,7 +312,7 @@ fn slice(
     let spent = max_bytes == 0 && !budget.at_least_one;
     // The download for a remote partition begins even if this response has no room for it (rule B11).
     if from < end && ((!spent && budget.cold < MAX_COLD) || from < log.local_start()) {
-        let read = tiers.read((from, end.min(readable)), (max_bytes, budget.at_least_one), committed_only);
+        let read = tiers.read(from, end.min(readable), max_bytes, budget.at_least_one, committed_only);
         let (slice, aborted) = match read {
             Ok(read) => read,
             Err(Unread::Failed(error)) => return Err(read_error(view, &error)),

@@ -90,8 +90,8 @@ fn add_leader(cx: &Context<'_>, outcome: &Outcome, data: &mut PartitionData, lea
     if !matches!(outcome.error, ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch) {
         return;
     }
-    let known = (outcome.error, outcome.known_epoch);
-    if let Some((leader, epoch)) = outcome.partition.and_then(|partition| leaders.current(cx, partition, known)) {
+    let current = |partition| leaders.current(cx, partition, outcome.error, outcome.known_epoch);
+    if let Some((leader, epoch)) = outcome.partition.and_then(current) {
         data.current_leader = LeaderIdAndEpoch::default().with_leader_id(leader.0.into()).with_leader_epoch(epoch);
     }
 }

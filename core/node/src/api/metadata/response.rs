@@ -90,7 +90,9 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
     let Some(mut items) = items else {
         let size = image.partition_count();
         return cx.answer(
-            (ApiKey::Metadata, size, Source::Directory),
+            ApiKey::Metadata,
+            size,
+            Source::Directory,
             || question(None, options),
             move |cx| all(cx, options),
         );
@@ -108,7 +110,7 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
         items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
     }
     let request = if size >= LARGE { question(Some(&items), options) } else { Bytes::new() };
-    cx.answer((ApiKey::Metadata, size, Source::Directory), || request, move |cx| of(cx, items, options))
+    cx.answer(ApiKey::Metadata, size, Source::Directory, || request, move |cx| of(cx, items, options))
 }
 
 /// Encodes the requested topics and options, as a part of the key in the response cache. The API version, the

@@ -159,7 +159,7 @@ pub(super) fn add_leader(
     response: &mut PartitionProduceResponse,
 ) {
     if cx.version >= LEADER_FROM
-        && let Some((leader, epoch)) = leaders.current(cx, partition, (ErrorCode::NotLeaderOrFollower, -1))
+        && let Some((leader, epoch)) = leaders.current(cx, partition, ErrorCode::NotLeaderOrFollower, -1)
     {
         response.current_leader = LeaderIdAndEpoch::default().with_leader_id(leader.0.into()).with_leader_epoch(epoch);
     }

@@ -124,7 +124,8 @@ impl Producing {
         }
     }
 
-    fn decide(&mut self, cx: &mut Context<'_>, (batch, refusal): Decided) {
+    fn decide(&mut self, cx: &mut Context<'_>, decided: Decided) {
+        let (batch, refusal) = decided;
         let admission = match refusal {
             Some(verdict) => Admission::Refuse(batch, verdict),
             None => self.verifier.admit(cx, batch),
@@ -239,7 +240,8 @@ impl Producing {
         if self.left == 0 { self.finish(cx) } else { Ok(Resume::Wait) }
     }
 
-    fn entry(&mut self, (topic, partition): Place) -> Option<&mut PartitionProduceResponse> {
+    fn entry(&mut self, place: Place) -> Option<&mut PartitionProduceResponse> {
+        let (topic, partition) = place;
         self.response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
     }
 }

@@ -108,12 +108,13 @@ impl Offers {
     /// `now` is the time of the wall clock.
     pub(super) fn add(
         &mut self,
-        (mut tiers, now): (BothTiers<'_>, Option<Timestamp>),
+        mut tiers: BothTiers<'_>,
+        now: Option<Timestamp>,
         part: &mut Part,
         exchange: &mut PartitionExchange,
     ) {
         let has_failed_before = std::mem::take(&mut part.store_fails);
-        match self.read((&mut tiers, now), part, exchange) {
+        match self.read(&mut tiers, now, part, exchange) {
             // The log start has just moved. The next read begins there.
             Ok(()) | Err(Unread::Failed(ReadError::OutOfRange { .. })) => {}
             Err(Unread::Failed(error)) => part.error = error.error_code(),
@@ -123,7 +124,8 @@ impl Offers {
 
     fn read(
         &mut self,
-        (tiers, now): (&mut BothTiers<'_>, Option<Timestamp>),
+        tiers: &mut BothTiers<'_>,
+        now: Option<Timestamp>,
         part: &mut Part,
         exchange: &mut PartitionExchange,
     ) -> Result<(), Unread> {
@@ -162,11 +164,11 @@ impl Offers {
         }
         let (upto, is_first) = (end.min(view.readable_end()), self.bytes == 0);
         if let Some(plan) = part.plan.clone().or_else(|| now.map(|_| first_plan(from))) {
-            exchange.offer = self.follow((tiers, now), (&plan, from..upto), part)?;
+            exchange.offer = self.follow(tiers, now, &plan, from..upto, part)?;
             return Ok(());
         }
         let max_bytes = self.max_bytes.saturating_sub(self.bytes).min(MAX_PARTITION_BYTES);
-        let (slice, aborted) = tiers.read((from, upto), (max_bytes, is_first), committed_only)?;
+        let (slice, aborted) = tiers.read(from, upto, max_bytes, is_first, committed_only)?;
         let offer = self.list(from, &slice, &aborted);
         if offer.to == from && !slice.bytes.is_empty() {
             // The first batch is corrupt. The group waits here until it is repaired.

@@ -26,7 +26,8 @@ pub(in crate::api) type Topics<T> = Vec<(Arc<str>, T)>;
 /// coordinator's result and the refused topics.
 pub(in crate::api) fn change<T: Send + 'static, R: Response + 'static>(
     cx: &mut Context<'_>,
-    (operation, group): (Operation, &str),
+    operation: Operation,
+    group: &str,
     topics: Topics<T>,
     request: impl FnOnce(Topics<T>) -> ShareRequest,
     respond: fn(Offsets, Topics<T>) -> R,
@@ -37,7 +38,7 @@ pub(in crate::api) fn change<T: Send + 'static, R: Response + 'static>(
     }
     let (permitted, refused) = topics.into_iter().partition(|(name, _)| cx.may(Operation::Read, Resource::Topic(name)));
     let image = cx.image();
-    groups::ask(cx, (operation, group), GroupRequest::Share(request(permitted)), move |version, answer| {
+    groups::ask(cx, operation, group, GroupRequest::Share(request(permitted)), move |version, answer| {
         wire::encode_body(&respond(with_public_ids(&image, read(answer)), refused), version)
     })
 }

@@ -167,7 +167,7 @@ impl Part {
     pub(in crate::api) fn leader(&self, cx: &Context<'_>, leaders: &mut Leaders) -> (i32, i32) {
         let moved = ErrorCode::NotLeaderOrFollower;
         let has_moved = self.error == moved || self.acknowledged == moved;
-        let leader = has_moved.then(|| leaders.current(cx, self.own, (moved, -1))).flatten();
+        let leader = has_moved.then(|| leaders.current(cx, self.own, moved, -1)).flatten();
         leader.map_or((-1, -1), |(broker, epoch)| (broker.0, epoch))
     }
 }

@@ -57,8 +57,10 @@ impl Offers {
     /// Reads the offsets of `plan` that are `readable`. The offer ends in front of the first one that is not at hand.
     pub(super) fn follow(
         &mut self,
-        (tiers, now): (&mut BothTiers<'_>, Option<Timestamp>),
-        (plan, readable): (&ReadPlan, Range<Offset>),
+        tiers: &mut BothTiers<'_>,
+        now: Option<Timestamp>,
+        plan: &ReadPlan,
+        readable: Range<Offset>,
         part: &mut Part,
     ) -> Result<Option<Offer>, Unread> {
         let from = readable.start;
@@ -75,13 +77,13 @@ impl Offers {
                 break;
             }
             let offsets = usize::try_from(range.end() - range.start() + 1).unwrap_or(usize::MAX);
-            let limit = (left.min(offsets.saturating_mul(BYTES_PER_OFFSET)), true);
-            let (slice, aborted) = match tiers.read((*range.start(), readable.end), limit, self.reading.committed_only)
-            {
-                Ok(read) => read,
-                Err(unread) if listing.offer.to == from => return Err(unread),
-                Err(_) => break,
-            };
+            let max_bytes = left.min(offsets.saturating_mul(BYTES_PER_OFFSET));
+            let (slice, aborted) =
+                match tiers.read(*range.start(), readable.end, max_bytes, true, self.reading.committed_only) {
+                    Ok(read) => read,
+                    Err(unread) if listing.offer.to == from => return Err(unread),
+                    Err(_) => break,
+                };
             if slice.cold.is_some() || (slice.bytes.len() > left && self.bytes > 0) {
                 self.cold.extend(slice.cold);
                 self.has_more = true;
@@ -97,7 +99,7 @@ impl Offers {
                 if !is_intact(&header, batch, due) {
                     break;
                 }
-                self.list_batch(&mut listing, (&header, batch), is_aborted(&header));
+                self.list_batch(&mut listing, &header, batch, is_aborted(&header));
                 (due, length) = (header.last_offset().saturating_add(1), place.end);
             }
             if listing.offer.to == reached {
@@ -120,7 +122,7 @@ impl Offers {
     }
 
     /// Adds the wanted offsets up to the end of a batch.
-    fn list_batch(&mut self, listing: &mut Listing<'_>, (header, batch): (&BatchHeader, &[u8]), is_aborted: bool) {
+    fn list_batch(&mut self, listing: &mut Listing<'_>, header: &BatchHeader, batch: &[u8], is_aborted: bool) {
         let (spans, end) = (self.spans(header, batch, is_aborted), header.last_offset().saturating_add(1));
         let listed = listing.offer.batches.len();
         listing.add(end, &spans);

@@ -208,7 +208,7 @@ impl Sharing {
             if let Some(offers) = offers.as_mut().filter(|_| part.fetches) {
                 let is_scheduled = image.topic_by_id(part.own.topic).is_some_and(|topic| topic.settings.is_scheduled);
                 let now = is_scheduled.then_some(cx.now.wall);
-                offers.add((cx.tiers(&view), now), part, &mut exchange);
+                offers.add(cx.tiers(&view), now, part, &mut exchange);
             }
             exchanges.push((at, exchange));
         }

@@ -29,8 +29,8 @@ fn scene() -> (World, ConnectionId) {
     let mut world = World::with_config(1, &[("authorizer.class.name", "standard"), ("super.users", "User:root")]);
     world.topic("a", 1, &[]);
     world.topic("b", 1, &[]);
-    world.acl(Permission::Allow, "ann", Operation::Read, (ResourceType::Topic, "a"));
-    world.acl(Permission::Allow, "ann", Operation::Write, (ResourceType::Topic, "a"));
+    world.acl(Permission::Allow, "ann", Operation::Read, ResourceType::Topic, "a");
+    world.acl(Permission::Allow, "ann", Operation::Write, ResourceType::Topic, "a");
     let ann = world.connect_as(Principal::user("ann"));
     (world, ann)
 }
@@ -71,7 +71,7 @@ fn audited(world: &mut World) -> Vec<String> {
 fn revoked_from_a_producer() {
     let (mut world, ann) = scene();
     assert_eq!(write(&mut world, ann), 0);
-    world.acl(Permission::Deny, "ann", Operation::Write, (ResourceType::Topic, "a"));
+    world.acl(Permission::Deny, "ann", Operation::Write, ResourceType::Topic, "a");
     world.take_log();
     assert_eq!((write(&mut world, ann), world.take_log()), (REFUSED, Vec::new()));
     world.send(ann, 9, 1, &produce(0, "a", &[(0, batch(&["x"]))]));
@@ -82,7 +82,7 @@ fn revoked_from_an_idle_session() {
     let (mut world, ann) = scene();
     let session = open_session(&mut world, ann);
     assert_eq!(results(&world.request(ann, 12, &incremental(session, 1))), []);
-    world.acl(Permission::Deny, "ann", Operation::Read, (ResourceType::Topic, "a"));
+    world.acl(Permission::Deny, "ann", Operation::Read, ResourceType::Topic, "a");
     for epoch in [2, 3] {
         assert_eq!(results(&world.request(ann, 12, &incremental(session, epoch))), [(REFUSED, false)]);
     }
@@ -91,7 +91,7 @@ fn revoked_from_an_idle_session() {
 fn revoked_from_a_waiting_fetch() {
     let (mut world, ann) = scene();
     world.send(ann, 12, 1, &fetch("a", &[(0, 0)]));
-    world.acl(Permission::Deny, "ann", Operation::Read, (ResourceType::Topic, "a"));
+    world.acl(Permission::Deny, "ann", Operation::Read, ResourceType::Topic, "a");
     let root = world.connect_as(Principal::user("root"));
     assert_eq!(write(&mut world, root), 0);
     assert_eq!(results(&world.receive::<FetchRequest>(ann, 12).unwrap().1), [(REFUSED, false)]);
@@ -131,7 +131,7 @@ fn cached_response_of_another_user() {
         topics.filter(|topic| !topic.topic_id.is_nil()).map(|topic| topic.name.unwrap().to_string()).collect::<String>()
     };
     assert_eq!([root, ann, bob, ann, root].map(&mut seen), ["ab", "a", "", "a", "ab"]);
-    world.acl(Permission::Deny, "ann", Operation::All, (ResourceType::Topic, "a"));
+    world.acl(Permission::Deny, "ann", Operation::All, ResourceType::Topic, "a");
     assert!(world.request(ann, 12, &large).topics.iter().all(|topic| topic.error_code == REFUSED));
 }
 
@@ -147,7 +147,7 @@ fn sessions_and_cached_responses_belong_to_one_user() {
 
 fn topic_created_during_a_request() {
     let (mut world, _) = scene();
-    world.acl(Permission::Allow, "ANONYMOUS", Operation::Describe, (ResourceType::Topic, "*"));
+    world.acl(Permission::Allow, "ANONYMOUS", Operation::Describe, ResourceType::Topic, "*");
     let (shared, origin) = (world.shared.clone(), Origin::plaintext("L".into(), "127.0.0.1".into()));
     let cx = Context {
         now: world.now,
@@ -162,7 +162,7 @@ fn topic_created_during_a_request() {
         checks: Checks::default(),
     };
     assert!(cx.allows(Operation::Describe, Resource::Topic("a")));
-    world.acl(Permission::Deny, "ANONYMOUS", Operation::All, (ResourceType::Topic, "new"));
+    world.acl(Permission::Deny, "ANONYMOUS", Operation::All, ResourceType::Topic, "new");
     world.topic("new", 1, &[]);
     assert!(cx.image().topic("new").is_none() || !cx.allows(Operation::Describe, Resource::Topic("new")));
 }
@@ -213,7 +213,7 @@ fn the_cursor_of_a_page_names_no_hidden_topic() {
 #[test]
 fn refused_changes_do_not_reach_the_metadata_core() {
     let (mut world, ann) = scene();
-    world.acl(Permission::Allow, "ann", Operation::Delete, (ResourceType::Topic, "a"));
+    world.acl(Permission::Allow, "ann", Operation::Delete, ResourceType::Topic, "a");
     let unknown = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_u128(5));
     let deleted = world.request(ann, 6, &DeleteTopicsRequest::default().with_topics(vec![unknown]));
     assert_eq!(deleted.responses[0].error_code, ErrorCode::UnknownTopicId.code());
@@ -223,8 +223,8 @@ fn refused_changes_do_not_reach_the_metadata_core() {
 
     // Metadata creates a topic only with both permissions.
     for (operation, name) in [(Operation::Describe, "x"), (Operation::Create, "y")] {
-        world.acl(Permission::Allow, "ann", operation, (ResourceType::Topic, name));
-        world.acl(Permission::Allow, "ann", operation, (ResourceType::Topic, "z"));
+        world.acl(Permission::Allow, "ann", operation, ResourceType::Topic, name);
+        world.acl(Permission::Allow, "ann", operation, ResourceType::Topic, "z");
     }
     world.send(ann, 12, 1, &named(["x", "y", "z"]));
     let Some((_, Command::CreateTopics(create))) = world.commands.pop_front() else { panic!("no creation") };

@@ -93,14 +93,14 @@ fn a_read_that_cannot_be_served_names_its_cause() {
 fn a_read_needs_the_permission_to_read() {
     let (mut world, _) = scene();
     let ann = world.connect_as(Principal::user("ann"));
-    world.acl(Permission::Allow, "ann", Operation::Write, (ResourceType::Topic, "store"));
+    world.acl(Permission::Allow, "ann", Operation::Write, ResourceType::Topic, "store");
     for topic in ["store", "plain", "missing"] {
         assert_eq!(
             read(&mut world, ann, &get(topic, &[0])),
             (ErrorCode::TopicAuthorizationFailed.code(), Bytes::new())
         );
     }
-    world.acl(Permission::Allow, "ann", Operation::Read, (ResourceType::Topic, "store"));
+    world.acl(Permission::Allow, "ann", Operation::Read, ResourceType::Topic, "store");
     let (error, page) = read(&mut world, ann, &get("store", &[0]));
     assert_eq!((error, &Page::decode(&page).unwrap().entries[0].value[..]), (0, &b"1"[..]));
 }

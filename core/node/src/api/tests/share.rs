@@ -173,7 +173,8 @@ impl Scene {
     fn acknowledge_request(
         &mut self,
         member: &'static str,
-        (first, last): (Offset, Offset),
+        first: Offset,
+        last: Offset,
         types: &[i8],
     ) -> (ConnectionId, ShareAcknowledgeRequest) {
         let (connection, epoch) = self.next(member);
@@ -190,8 +191,8 @@ impl Scene {
         (connection, request)
     }
 
-    fn send_acknowledgement(&mut self, member: &'static str, offsets: (Offset, Offset), types: &[i8]) {
-        let (connection, request) = self.acknowledge_request(member, offsets, types);
+    fn send_acknowledgement(&mut self, member: &'static str, first: Offset, last: Offset, types: &[i8]) {
+        let (connection, request) = self.acknowledge_request(member, first, last, types);
         self.world.send(connection, 1, 0, &request);
         self.coordinate();
     }
@@ -204,8 +205,8 @@ impl Scene {
     }
 
     /// Acknowledges offsets of partition 0.
-    fn acknowledge(&mut self, member: &'static str, offsets: (Offset, Offset), types: &[i8]) -> ErrorCode {
-        self.send_acknowledgement(member, offsets, types);
+    fn acknowledge(&mut self, member: &'static str, first: Offset, last: Offset, types: &[i8]) -> ErrorCode {
+        self.send_acknowledgement(member, first, last, types);
         self.acknowledged(member).expect("a response")
     }
 
@@ -240,11 +241,11 @@ fn each_type_of_acknowledgement_takes_effect() {
     let header = BatchHeader::parse(&records).unwrap();
     assert_eq!((header.base_offset, header.size()), (4, records.len()), "only the acquired batch is sent");
 
-    for (offsets, types) in [((0, 3), &[1, 1][..]), ((0, 3), &[4]), ((3, 0), &[1]), ((0, Offset::MAX), &[1])] {
-        assert_eq!(scene.acknowledge("a", offsets, types), ErrorCode::InvalidRequest);
+    for (first, last, types) in [(0, 3, &[1, 1][..]), (0, 3, &[4]), (3, 0, &[1]), (0, Offset::MAX, &[1])] {
+        assert_eq!(scene.acknowledge("a", first, last, types), ErrorCode::InvalidRequest);
     }
-    assert_eq!(scene.acknowledge("a", (4, 5), &[1]), ErrorCode::InvalidRecordState);
-    assert_eq!(scene.acknowledge("a", (0, 3), &[0, 1, 2, 3]), ErrorCode::None);
+    assert_eq!(scene.acknowledge("a", 4, 5, &[1]), ErrorCode::InvalidRecordState);
+    assert_eq!(scene.acknowledge("a", 0, 3, &[0, 1, 2, 3]), ErrorCode::None);
     let batch = share_fetch_request::AcknowledgementBatch::default().with_first_offset(4).with_last_offset(5);
     let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch.with_acknowledge_types(vec![1])]);
     let topic = FetchTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![partition]);
@@ -266,7 +267,7 @@ fn a_waiting_fetch_wakes_for_new_and_for_released_records() {
     assert_eq!(acquired(&scene.received("a").unwrap()), [(1, 2, 1)]);
     scene.send("b", |_| {});
     assert_eq!(
-        (scene.acknowledge("a", (1, 1), &[2]), acquired(&scene.received("b").unwrap())),
+        (scene.acknowledge("a", 1, 1, &[2]), acquired(&scene.received("b").unwrap())),
         (ErrorCode::None, vec![(1, 1, 2)])
     );
     scene.send("b", |_| {});
@@ -298,7 +299,7 @@ fn sessions_have_epochs_and_a_bound() {
         scene.sessions.entry(member).and_modify(|session| session.1 = epoch);
         ErrorCode::from_code(scene.fetch(member, 1).error_code)
     };
-    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::InvalidShareSessionEpoch);
+    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::InvalidShareSessionEpoch);
     assert_eq!(error(&mut scene, "a", 1), ErrorCode::ShareSessionNotFound);
     assert_eq!(["a", "a", "b"].map(|member| error(&mut scene, member, 0)), [ErrorCode::None; 3]);
     assert_eq!(error(&mut scene, "c", 0), ErrorCode::ShareSessionLimitReached);
@@ -314,7 +315,7 @@ fn sessions_have_epochs_and_a_bound() {
     scene.produce(0, &["0", "1"]);
     assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 1, 1)]);
     scene.sessions.entry("a").and_modify(|session| session.1 = -1);
-    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::None);
+    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
     assert_eq!(error(&mut scene, "c", 0), ErrorCode::None);
     scene.produce(1, &["forgotten"]);
     let forgotten = ForgottenTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![1]);
@@ -395,7 +396,7 @@ fn a_follower_names_the_leader() {
     let data = &response.responses[0].partitions[0];
     let leader = (data.current_leader.leader_id, data.current_leader.leader_epoch, &*response.node_endpoints[0].host);
     assert_eq!((data.error_code, leader), (ErrorCode::NotLeaderOrFollower.code(), (2, 7, "broker-2.test")));
-    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]
@@ -417,7 +418,7 @@ fn requests_outlast_the_election_of_a_coordinator() {
     scene.fetch("a", 1);
     scene.failure = Some(ErrorCode::NotCoordinator);
     scene.send("b", |_| {});
-    scene.send_acknowledgement("a", (0, 0), &[1]);
+    scene.send_acknowledgement("a", 0, 0, &[1]);
     scene.pass(1_000);
     let response = scene.received("b").unwrap();
     assert!(response.error_code == 0 && response.responses[0].partitions.iter().all(|data| data.error_code == 0));
@@ -426,7 +427,7 @@ fn requests_outlast_the_election_of_a_coordinator() {
     scene.pass(100);
     assert_eq!(scene.acknowledged("a"), Some(ErrorCode::None));
     scene.failure = Some(ErrorCode::NetworkException);
-    scene.send_acknowledgement("a", (1, 1), &[1]);
+    scene.send_acknowledgement("a", 1, 1, &[1]);
     scene.pass(10_000);
     assert_eq!(scene.acknowledged("a"), Some(ErrorCode::CoordinatorNotAvailable));
 }
@@ -456,14 +457,14 @@ fn an_open_session_notices_a_revoked_permission() {
     scene.produce(0, &["x"]);
     assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 0, 1)]);
     scene.send("a", |_| {});
-    scene.world.acl(Permission::Allow, "ANONYMOUS", Operation::Write, (ResourceType::Topic, "t"));
+    scene.world.acl(Permission::Allow, "ANONYMOUS", Operation::Write, ResourceType::Topic, "t");
     scene.produce(0, &["y"]);
     let refused = ErrorCode::TopicAuthorizationFailed;
     for response in [scene.received("a").expect("the waiting fetch ends"), scene.fetch("a", 1)] {
         assert!(response.responses[0].partitions.iter().all(|data| data.error_code == refused.code()));
         assert_eq!(acquired(&response), []);
     }
-    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), refused);
-    scene.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, (ResourceType::Group, "g"));
+    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), refused);
+    scene.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, ResourceType::Group, "g");
     assert_eq!(scene.fetch("a", 1).error_code, ErrorCode::GroupAuthorizationFailed.code());
 }

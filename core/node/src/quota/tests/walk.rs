@@ -19,13 +19,13 @@ static RECORDS: [u8; 400_000] = [0; 400_000];
 /// Serves one request whose first batch has `batch` bytes, and returns the bytes that were transferred.
 fn serve(throttle: &mut Throttle, quotas: &Quotas, now: Instant, key: ApiKey, batch: usize) -> usize {
     let header = RequestHeader { api_key: key as i16, api_version: 7, correlation_id: 0, client_id: "test".into() };
-    throttle.begin(quotas, now, &Principal::anonymous(), (&header, batch));
+    throttle.begin(quotas, now, &Principal::anonymous(), &header, batch);
     let bytes = match key {
         ApiKey::Fetch => throttle.fetch_bytes(quotas, now).map_or(0, |most| most.max(batch)),
         _ => batch,
     };
     let body = Frame::from(Bytes::from_static(&RECORDS[..bytes]));
-    throttle.finish(quotas, now, (key, 7), &mut wire::respond(key, 7, 0, body).ok());
+    throttle.finish(quotas, now, key, 7, &mut wire::respond(key, 7, 0, body).ok());
     bytes
 }
 

@@ -67,7 +67,7 @@ pub(super) fn open_transactions_are_aborted_once() {
 
 #[test]
 fn the_cut_moves_with_the_partition() {
-    let mut cluster = Cluster::with_spares(1, (1, 2), None, config(), 1).mirror();
+    let mut cluster = Cluster::with_spares(1, 1, 2, None, config(), 1).mirror();
     copy(&mut cluster, &[(3, batch(&["a"]))]).unwrap();
     cluster.move_to(&[1, 2], 1);
     cluster.promote(0);

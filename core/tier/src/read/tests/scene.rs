@@ -163,11 +163,11 @@ impl Scene {
     }
 
     pub(super) fn read_cached(&self, from: Offset) -> Result<Slice, Miss> {
-        Ok(self.ask(|reader, now, log| reader.read(now, log, (from, Offset::MAX), (usize::MAX, true)))?.0)
+        Ok(self.ask(|reader, now, log| reader.read(now, log, from, Offset::MAX, usize::MAX, true))?.0)
     }
 
     pub(super) fn read(&mut self, from: Offset, max_bytes: usize) -> Result<(Slice, Vec<AbortedTransaction>), Miss> {
-        self.settle(|reader, now, log| reader.read(now, log, (from, Offset::MAX), (max_bytes, true)))
+        self.settle(|reader, now, log| reader.read(now, log, from, Offset::MAX, max_bytes, true))
     }
 
     pub(super) fn search(&mut self, since: Option<i64>, local: Found) -> Found {

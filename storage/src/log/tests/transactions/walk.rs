@@ -102,8 +102,7 @@ impl Walk {
     fn consume(&self, mut from: Offset) -> Vec<Offset> {
         let (view, mut seen) = (self.log.view(), Vec::new());
         while from < view.last_stable_offset() {
-            let (slice, mut aborted) =
-                view.read_committed((from, view.last_stable_offset()), 200, true).expect("reads");
+            let (slice, mut aborted) = view.read_committed(from, view.last_stable_offset(), 200, true).expect("reads");
             slice.cold.into_iter().for_each(crate::view::WarmJob::run);
             let (mut rest, mut skipped) = (slice.bytes, BTreeSet::new());
             while let Ok(header) = BatchHeader::parse(&rest) {

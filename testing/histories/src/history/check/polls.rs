@@ -47,11 +47,11 @@ pub(super) fn order(events: &[Event], index: &Index, found: &mut Vec<Anomaly>) {
 fn poll(process: u32, key: &str, partition: &Partition, last: Option<i64>, offsets: &[i64], found: &mut Vec<Anomaly>) {
     if let (Some(last), Some(first)) = (last, offsets.first()) {
         let kinds = [Kind::NonmonotonicPoll, Kind::PollSkip];
-        step(process, key, partition, (last, *first), kinds, found);
+        step(process, key, partition, last, *first, kinds, found);
     }
     for pair in offsets.windows(2) {
         let kinds = [Kind::IntNonmonotonicPoll, Kind::IntPollSkip];
-        step(process, key, partition, (pair[0], pair[1]), kinds, found);
+        step(process, key, partition, pair[0], pair[1], kinds, found);
     }
 }
 
@@ -59,7 +59,8 @@ fn step(
     process: u32,
     key: &str,
     partition: &Partition,
-    (from, to): (i64, i64),
+    from: i64,
+    to: i64,
     [back, skip]: [Kind; 2],
     found: &mut Vec<Anomaly>,
 ) {

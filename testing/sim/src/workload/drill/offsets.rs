@@ -86,11 +86,7 @@ fn payments() -> TopicName {
 }
 
 /// Commits an offset outside any transaction, and returns the error code.
-pub(super) async fn commit(
-    desk: &Desk,
-    (member, epoch): (&str, i32),
-    (partition, offset): (i32, Offset),
-) -> Result<i16, Stop> {
+pub(super) async fn commit(desk: &Desk, member: &str, epoch: i32, partition: i32, offset: Offset) -> Result<i16, Stop> {
     let partitions =
         vec![OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset)];
     let request = OffsetCommitRequest::default()
@@ -135,7 +131,7 @@ pub(super) async fn stage(desk: Desk) -> Result<(), Stop> {
         let (commits, mut racing) = (desk.below(3) > 0, None);
         match desk.below(5) {
             0 => {
-                succeeded(commit(&desk, ("", -1), (0, staged + 1)).await?)?;
+                succeeded(commit(&desk, "", -1, 0, staged + 1).await?)?;
                 (expected, staged) = (staged + 1, staged + 1);
             }
             // The answer does not matter: a transaction that commits must not lose its offset.

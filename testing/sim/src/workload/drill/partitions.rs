@@ -48,7 +48,7 @@ async fn produce(desk: &Desk, producer: Producer, sequence: i32, size: usize) ->
 /// T8). The topic is then deleted before the transaction ends, and needs no marker (transactions T3).
 pub(super) async fn write_briefly(desk: Desk) -> Result<(), Stop> {
     let name = desk.name();
-    let request = create(&name, (1, desk.options.replicas_min()), &[("segment.bytes", SEGMENT_BYTES.to_string())]);
+    let request = create(&name, 1, desk.options.replicas_min(), &[("segment.bytes", SEGMENT_BYTES.to_string())]);
     succeeded(only(desk.ask(Line::Main, CREATE, &request).await?.topics)?.error_code)?;
     let mut transactor = Transactor::init(&desk, false).await?;
     let producer = transactor.producer;

@@ -55,7 +55,7 @@ impl Copier {
         mut dice: Dice,
     ) -> Result<Self, ClientError> {
         let instance = dice.chance(20).then(|| name.clone());
-        let pair = start((now, false), (&name, instance.clone()), options, &mut dice)?;
+        let pair = start(now, false, &name, instance.clone(), options, &mut dice)?;
         let mishap = now.instant.after(Duration::from_millis(dice.between(300, 3_000)));
         let (id, own, restart) = (name.clone(), own.clone(), Instant::NEVER);
         Ok(Self { pair, name, id, instance, own, work: None, mishap, restart, last_error: None, remade: false, dice })
@@ -68,7 +68,7 @@ impl Copier {
     fn start_over(&mut self, cx: &mut Context<'_>) {
         cx.history.owners.revoked(&self.name, |_| true);
         (self.work, self.restart, self.remade) = (None, Instant::NEVER, true);
-        match start((cx.now, cx.calm), (&self.id, self.instance.clone()), cx.options, &mut self.dice) {
+        match start(cx.now, cx.calm, &self.id, self.instance.clone(), cx.options, &mut self.dice) {
             Ok(pair) => self.pair = pair,
             Err(error) => cx.history.violated("simulator", format!("cannot create a copier: {error}")),
         }
@@ -169,8 +169,10 @@ impl Copier {
 
 /// Starts a consumer and a producer, with a transactional id and perhaps a `group.instance.id`.
 fn start(
-    (now, calm): (Now, bool),
-    (id, instance): (&str, Option<String>),
+    now: Now,
+    calm: bool,
+    id: &str,
+    instance: Option<String>,
     options: &Options,
     dice: &mut Dice,
 ) -> Result<Pair, ClientError> {
@@ -186,7 +188,7 @@ fn start(
     config.assignors =
         vec![if options.safety_ms.is_multiple_of(2) { Assignor::Range } else { Assignor::CooperativeSticky }];
     // A pattern must match a whole name, so the second alternative must not select the output topic.
-    let (consumer, _) = group_consumer(now, config, (PAYMENTS, "pay.*|cop"), options, dice)?;
+    let (consumer, _) = group_consumer(now, config, PAYMENTS, "pay.*|cop", options, dice)?;
     let session = Session::new(Some(id.to_owned()), options, calm, dice)?;
     Ok(Pair { consumer, session, hangs_until: Instant::ZERO, hangs: false })
 }

@@ -77,7 +77,7 @@ impl SecurityAdmin {
         match task {
             Task::CreateTopic(name) => {
                 let replicas = self.dice.between(cx.options.replicas_min(), cx.options.data_brokers() as u64);
-                self.ask(cx, CREATE, &create(name, (1, replicas), &[]));
+                self.ask(cx, CREATE, &create(name, 1, replicas, &[]));
             }
             Task::CreateFixedAcls => self.ask(cx, ACLS, &create_acls(&rules::fixed(cx.options))),
             Task::DeleteChangingAcls => self.ask(cx, ACLS, &delete_acls(rules::changing())),
@@ -129,7 +129,8 @@ impl SecurityAdmin {
 }
 
 /// Whether all items of a request have succeeded.
-fn has_succeeded((key, version): (ApiKey, i16), mut body: Bytes) -> bool {
+fn has_succeeded(api: (ApiKey, i16), mut body: Bytes) -> bool {
+    let (key, version) = api;
     let codes: Vec<i16> = match ResponseKind::decode(key, &mut body, version) {
         Ok(ResponseKind::CreateTopics(all)) => all.topics.iter().map(|one| one.error_code).collect(),
         Ok(ResponseKind::CreateAcls(all)) => all.results.iter().map(|one| one.error_code).collect(),

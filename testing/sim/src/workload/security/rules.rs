@@ -25,7 +25,8 @@ pub const SECURED_TOPICS: [&str; 3] = [OPEN, CLOSED, VAULT];
 const PATTERNS: [(&str, PatternType); 6] =
     [(OPEN, Literal), (CLOSED, Literal), (OPEN, Prefixed), ("guest-", Prefixed), ("g", Prefixed), (WILDCARD, Literal)];
 
-fn acl(permission: Permission, user: &str, operation: Operation, (name, pattern_type): (&str, PatternType)) -> Acl {
+fn acl(permission: Permission, user: &str, operation: Operation, pattern: (&str, PatternType)) -> Acl {
+    let (name, pattern_type) = pattern;
     Acl {
         resource_type: ResourceType::Topic,
         resource_name: name.to_owned(),

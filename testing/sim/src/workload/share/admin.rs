@@ -76,7 +76,7 @@ impl ShareAdmin {
             // A cluster whose brokers have left may be too small for the usual number.
             let may_have_shrunk = cx.calm && cx.options.membership.is_some();
             let replicas = if may_have_shrunk { 1 } else { cx.options.cluster.offsets_replicas as u64 };
-            self.raw.ask(cx.now, CREATE, &create(LETTERS, (2, replicas), &configs));
+            self.raw.ask(cx.now, CREATE, &create(LETTERS, 2, replicas, &configs));
             return true;
         }
         let Some((first, count)) = &self.to_add else { return false };

@@ -135,7 +135,7 @@ impl Worker {
         }
         let (place, member) = (place(record), self.core.member_id().to_owned());
         if decision != Acknowledgement::Release {
-            cx.history.deliveries.finish(&place, (&member, decision), record.value.as_deref().and_then(decode));
+            cx.history.deliveries.finish(&place, &member, decision, record.value.as_deref().and_then(decode));
         }
         // The response came after the last empty poll, and at most one timeout after its request.
         let timeout = u64::try_from(self.config.client.request_timeout.as_micros()).unwrap_or(u64::MAX);
@@ -152,9 +152,9 @@ impl Worker {
         &mut self,
         cx: &mut Context<'_>,
         place: &(Part, Offset),
-        outcome: (Acknowledgement, &Result<(), ClientError>),
+        decision: Acknowledgement,
+        result: &Result<(), ClientError>,
     ) {
-        let (decision, result) = outcome;
         let Some(decided) = self.open.get_mut(place).and_then(Vec::pop) else {
             return cx.history.violated("reads", format!("{place:?} has an outcome without a decision"));
         };
@@ -170,7 +170,7 @@ impl Worker {
             || cx.history.ledgers.get(&place.0).is_some_and(|ledger| place.1 < ledger.start);
         if let Some(decided) = decided.filter(|_| (result.is_ok() || is_refused) && !is_deleted) {
             let now = cx.now.instant.as_micros();
-            let result = cx.history.deliveries.answered(place, (&decided, is_refused), &self.own, now);
+            let result = cx.history.deliveries.answered(place, &decided, is_refused, &self.own, now);
             cx.history.check(result);
         }
     }
@@ -242,7 +242,7 @@ impl Client for Worker {
                 ShareEvent::Acknowledged(partition, decisions, result) => {
                     for (offset, decision) in decisions {
                         let place = (Part::new(&partition.topic, partition.partition), offset);
-                        self.answered(cx, &place, (decision, &result));
+                        self.answered(cx, &place, decision, &result);
                     }
                 }
                 ShareEvent::Left if self.open.values().all(Vec::is_empty) => self.restart(cx),

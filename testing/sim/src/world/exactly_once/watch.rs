@@ -71,8 +71,8 @@ impl World {
                 (view.leader_epoch().filter(|_| view.reports_latest()), view.log.known_last_stable_offset());
             // A truncation lowers the log end offset at once, but forgets the transactions only when its job has run.
             let is_outdated = status.is_busy && known.is_none();
-            let kind = (is_compacted, led.is_some() || (high_watermark == view.log.log_end() && !is_outdated));
-            found.push(("stable", stable::check(ledger, kind, (start, high_watermark), known)));
+            let is_settled = led.is_some() || (high_watermark == view.log.log_end() && !is_outdated);
+            found.push(("stable", stable::check(ledger, is_compacted, is_settled, start, high_watermark, known)));
             found.extend(led.zip(known).map(|(epoch, known)| ("stable", stable::check_reported(ledger, epoch, known))));
             found.push(("compacted", compacted::check_bound(ledger, progress.purged)));
         }

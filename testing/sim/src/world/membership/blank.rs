@@ -99,7 +99,7 @@ impl World {
             }
             JoinEffect::Bind(binding) => {
                 let (number, directory) = (blank.number, blank.directory);
-                self.bind(at, (number, directory), binding)?;
+                self.bind(at, number, directory, binding)?;
             }
             JoinEffect::GiveUp(why) => self.history.violated("joined", format!("{} gives up: {why}", machine.peer)),
             JoinEffect::Report(wait) => self.trace.line(moment, format_args!("{} waits: {wait}", machine.peer)),
@@ -112,7 +112,7 @@ impl World {
         Ok(())
     }
 
-    fn bind(&mut self, at: usize, (number, directory): (u64, DirectoryId), binding: Binding) -> Result<(), DiskError> {
+    fn bind(&mut self, at: usize, number: u64, directory: DirectoryId, binding: Binding) -> Result<(), DiskError> {
         let Binding { cluster_id, broker, founder, founders, contacts } = binding;
         self.trace.line(self.micros(), format_args!("machine {} is broker {broker} of {cluster_id}", at + 1));
         if self.brokers[at].duty == Duty::Intruder {

@@ -21,7 +21,7 @@ impl World {
             return;
         }
         let has_node_id = machine.entry.node_id().is_some();
-        self.history.check(self.operator.bindings.started(key.directory, (cluster, key.broker), has_node_id));
+        self.history.check(self.operator.bindings.started(key.directory, cluster, key.broker, has_node_id));
         for other in self.brokers.iter_mut().filter(|other| other.key.is_some_and(|own| own != key)) {
             other.missed_starts.entry(key.broker).or_insert(1);
         }
@@ -49,7 +49,7 @@ impl World {
         for topic in image.topics().filter(|topic| topic.is_reassigned()) {
             for number in 0..topic.partition_count() {
                 let known = found.get(&TopicPartition::new(topic.id, number)).copied();
-                self.note_move((before, image), (topic, number), known);
+                self.note_move(before, image, topic, number, known);
             }
         }
     }
@@ -72,7 +72,7 @@ impl World {
     /// in sync at that point (I27).
     ///
     /// If the reassignment began earlier, `known` is the state that was recorded then, and is kept unchanged.
-    fn note_move(&mut self, (before, image): (&Image, &Image), (topic, number): (&Topic, i32), known: Option<Found>) {
+    fn note_move(&mut self, before: &Image, image: &Image, topic: &Topic, number: i32, known: Option<Found>) {
         let partition = TopicPartition::new(topic.id, number);
         let Some(assignment) = topic.assignment(number) else { return };
         let Some((epoch, operation)) = assignment.reassignment.as_ref().and_then(|it| Some((it.epoch, it.operation?)))
@@ -87,8 +87,8 @@ impl World {
         let previous = before.topic_by_id(topic.id).filter(|_| before.epoch() + 1 == image.epoch());
         let previous = previous.and_then(|topic| topic.assignment(number));
         if let (Some(operation), Some(previous)) = (image.membership().operations.get(&operation), previous) {
-            let targets = (previous, assignment.target_replicas());
-            self.judge("in_sync", partition, in_sync::check_target(image, topic, targets, operation.kind));
+            let target = assignment.target_replicas();
+            self.judge("in_sync", partition, in_sync::check_target(image, topic, previous, target, operation.kind));
         }
         // Do not count copies if a replica can lose records through a power loss or corruption. The checker would
         // wrongly attribute that loss to the reassignment.

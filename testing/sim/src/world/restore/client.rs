@@ -103,7 +103,8 @@ impl Client {
         self.handle.act(move |world| world.history.violated(invariant, text));
     }
 
-    pub(super) fn leader(&self, (topic, partition): Place) -> Option<(Target, Uuid)> {
+    pub(super) fn leader(&self, place: Place) -> Option<(Target, Uuid)> {
+        let (topic, partition) = place;
         let topic = self.cluster.topics.get(topic)?;
         Some((Target::Broker(topic.leaders.get(usize::try_from(partition).ok()?)?.broker?), topic.id?.0))
     }
@@ -169,7 +170,8 @@ impl Client {
     }
 
     /// The stable offset of `group`, or -1.
-    pub(super) async fn position(&self, group: &str, (topic, partition): Place) -> Option<Offset> {
+    pub(super) async fn position(&self, group: &str, place: Place) -> Option<Offset> {
+        let (topic, partition) = place;
         let topic = OffsetFetchRequestTopics::default().with_name(text(topic).into());
         let wanted = OffsetFetchRequestGroup::default().with_group_id(text(group).into());
         let wanted = wanted.with_topics(Some(vec![topic.with_partition_indexes(vec![partition])]));
@@ -180,7 +182,8 @@ impl Client {
         self.check(row.error_code).map(|()| row.committed_offset)
     }
 
-    pub(super) async fn commit(&self, group: &str, (topic, partition): (&str, i32), offset: Offset) -> Option<()> {
+    pub(super) async fn commit(&self, group: &str, place: (&str, i32), offset: Offset) -> Option<()> {
+        let (topic, partition) = place;
         let row = OffsetCommitRequestPartition::default().with_partition_index(partition).with_committed_offset(offset);
         let topic = OffsetCommitRequestTopic::default().with_name(text(topic).into()).with_partitions(vec![row]);
         let request = OffsetCommitRequest::default().with_group_id(text(group).into()).with_topics(vec![topic]);
@@ -189,7 +192,8 @@ impl Client {
     }
 
     /// Adds an offset to the transaction. The group has the name of the producer.
-    pub(super) async fn commit_in(&self, producer: &Producer, (topic, partition): Place, offset: Offset) -> Option<()> {
+    pub(super) async fn commit_in(&self, producer: &Producer, place: Place, offset: Offset) -> Option<()> {
+        let (topic, partition) = place;
         let (name, id) = (producer.name, producer.id);
         let request = AddOffsetsToTxnRequest::default().with_transactional_id(text(name).into());
         let request = request.with_group_id(text(name).into()).with_producer_id(id.0.into()).with_producer_epoch(id.1);

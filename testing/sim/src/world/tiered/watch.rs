@@ -191,12 +191,12 @@ impl World {
 
     /// Checks that the retention limit of `part` allows the deletion of the offsets `deleted`.
     pub(in crate::world) fn check_expired(&mut self, part: &Part, partition: TopicPartition, deleted: Range<Offset>) {
-        let Some(retention) = self.retention_of(part).filter(|_| !deleted.is_empty()) else { return };
+        let Some((key, limit)) = self.retention_of(part).filter(|_| !deleted.is_empty()) else { return };
         self.history.coverage.count(Case::Expiry, true);
         let mut most = self.tiering.retained.get(&partition).copied().unwrap_or_default();
         let shelves = self.tiering.shelves.iter().filter(|((own, _), _)| *own == partition);
         most.bytes += shelves.map(|(_, shelf)| shelf.stored.cut_bytes(deleted.end)).sum::<u64>();
-        let result = most.check(&self.history.ledgers[part], retention, deleted);
+        let result = most.check(&self.history.ledgers[part], key, limit, deleted);
         self.judge("retained", partition, result);
     }
 

@@ -115,7 +115,7 @@ fn a_member_learns_nothing_of_a_topic_that_it_may_not_describe() {
         .with_group_id(GroupId(string("g")))
         .with_topics(vec![offsets.with_partitions(vec![OffsetCommitRequestPartition::default()])]);
     assert_eq!(ask_by_id(&mut apis, &commit, &[hidden]).topics[0].partitions[0].error_code, 0);
-    apis.world.acl(Permission::Deny, "ANONYMOUS", Operation::All, (ResourceType::Topic, "tx"));
+    apis.world.acl(Permission::Deny, "ANONYMOUS", Operation::All, ResourceType::Topic, "tx");
 
     let refused = ErrorCode::TopicAuthorizationFailed.code();
     assert_eq!(ask_by_id(&mut apis, &commit, &[hidden]).topics[0].partitions[0].error_code, refused);

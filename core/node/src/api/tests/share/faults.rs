@@ -8,7 +8,7 @@ fn an_acknowledgement_that_has_taken_effect_is_confirmed_although_the_leader_has
     scene.produce(0, &["0", "1"]);
     scene.fetch("a", 1);
     scene.loses_answers = true;
-    scene.send_acknowledgement("a", (0, 1), &[1, 2]);
+    scene.send_acknowledgement("a", 0, 1, &[1, 2]);
     scene.loses_answers = false;
     assert_eq!(acquired(&scene.fetch("b", 1)), [(1, 1, 2)]);
     scene.world.follow(TopicPartition::new(scene.topic, 0), 7, None);
@@ -45,7 +45,7 @@ fn new_records_at_the_offsets_of_lost_ones_are_delivered() {
         let mut scene = Scene::new(&[EARLIEST]);
         scene.produce(0, &["0", "1"]);
         assert_eq!(acquired(&scene.fetch("a", 100)), [(0, 1, 1)]);
-        assert_eq!(scene.acknowledge("a", (0, 1), &[1]), ErrorCode::None);
+        assert_eq!(scene.acknowledge("a", 0, 1, &[1]), ErrorCode::None);
         let before = if is_lost { Scene::new(&[EARLIEST]).world } else { scene.world };
         scene.world = before.crash(millrace_storage::CrashKind::Process);
         scene.sessions.values_mut().for_each(|session| *session = (scene.world.connect(), 0));
@@ -59,13 +59,13 @@ fn a_fetch_does_not_hold_up_the_acknowledgement_that_it_waits_for() {
     let mut scene = Scene::new(&[EARLIEST, ("share.delivery.count.limit", "2")]);
     scene.produce(0, &["0", "1"]);
     scene.fetch("a", 100);
-    scene.acknowledge("a", (0, 1), &[2]);
+    scene.acknowledge("a", 0, 1, &[2]);
     assert_eq!(acquired(&scene.fetch("a", 100)), [(0, 0, 2)]);
     scene.send("a", |_| {});
     assert_eq!(scene.received("a"), None, "the client would ask again at once");
     scene.pass(100);
     assert_eq!(acquired(&scene.received("a").unwrap()), []);
-    scene.acknowledge("a", (0, 0), &[1]);
+    scene.acknowledge("a", 0, 0, &[1]);
     assert_eq!(acquired(&scene.fetch("a", 100)), [(1, 1, 2)]);
 }
 
@@ -80,5 +80,5 @@ fn an_adopted_topic_is_shared_under_its_public_id() {
     scene.produce(0, &["x"]);
     let response = scene.received("a").expect("the record ends the wait");
     assert_eq!((response.responses[0].topic_id, acquired(&response)), (scene.topic.0, vec![(0, 0, 1)]));
-    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::None);
+    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
 }

@@ -46,7 +46,7 @@ impl Scene {
     fn envelope(&self) -> Result<Envelope, String> {
         let image = self.world.shared.directory.image();
         let result =
-            Envelope::new(&image, &self.world.shared.settings.authorizer, "g".into(), (image.topic("t").unwrap(), 1));
+            Envelope::new(&image, &self.world.shared.settings.authorizer, "g".into(), image.topic("t").unwrap(), 1);
         result.map_err(|(Obstacle::Refused(text) | Obstacle::Missing(text))| text)
     }
 }
@@ -142,7 +142,7 @@ fn the_keys_of_compressed_batches_keep_their_order() {
     scene.produce(0, &["no key", "no key"]);
     assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1), (2, 2, 1), (4, 5, 1)]);
     scene.send("b", |_| {});
-    assert_eq!(scene.acknowledge("a", (0, 0), &[1]), ErrorCode::None);
+    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
     assert_eq!(acquired(&scene.received("b").expect("the key is free")), [(1, 1, 1)]);
 }
 
@@ -171,7 +171,7 @@ fn a_batch_that_cannot_be_decompressed_runs_alone() {
     scene.schedule(Codec::None, &[("b", 0), ("c", 0)]);
     for (first, last) in [(0, 0), (1, 1), (2, 3)] {
         assert_eq!(acquired(&scene.fetch("a", 9)), [(first, last, 1)]);
-        assert_eq!(scene.acknowledge("a", (first, last), &[3]), ErrorCode::None);
+        assert_eq!(scene.acknowledge("a", first, last, &[3]), ErrorCode::None);
     }
 }
 
@@ -189,11 +189,11 @@ fn letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them()
     scene.world.topic("dlq.h", 1, &[(TAKES_LETTERS, "true")]);
     scene.configure("bob", &[(LETTER_TOPIC, "dlq.h")]);
     assert!(scene.envelope().is_ok());
-    scene.world.acl(Permission::Allow, "alice", Operation::Write, (ResourceType::Topic, "dlq.h"));
+    scene.world.acl(Permission::Allow, "alice", Operation::Write, ResourceType::Topic, "dlq.h");
     refused(&scene, "lacks the permission Write");
     scene.configure("bob", &[(LETTER_USER, "User:alice@127.0.0.1"), (LETTER_COPY, "false")]);
     refused(&scene, "'User:bob@");
-    scene.world.acl(Permission::Allow, "alice", Operation::Describe, (ResourceType::Topic, "t"));
+    scene.world.acl(Permission::Allow, "alice", Operation::Describe, ResourceType::Topic, "t");
     scene.configure("alice", &[(LETTER_TOPIC, "dlq.h")]);
     scene.configure("bob", &[("share.ordering", "key")]);
     assert!(scene.envelope().is_ok());

@@ -7,7 +7,8 @@ use super::*;
 
 impl Scene {
     /// Sends a request of version 2, which has `added` at the byte `at` of version 1.
-    fn send_version_2<R: Request>(&mut self, (connection, request): (ConnectionId, R), at: usize, added: &[u8]) {
+    fn send_version_2<R: Request>(&mut self, addressed: (ConnectionId, R), at: usize, added: &[u8]) {
+        let (connection, request) = addressed;
         let mut body = Vec::new();
         request.encode(&mut body, 1).unwrap();
         let frame = [&R::KEY.to_be_bytes(), &b"\0\x02\0\0\0\0\xff\xff\0"[..], &body[..at], added, &body[at..]];
@@ -23,7 +24,7 @@ impl Scene {
 
     /// Renews offset 0, and returns the partition's error and the lock's duration.
     fn renew(&mut self, is_renew_ack: u8) -> (ErrorCode, i32) {
-        let request = self.acknowledge_request("a", (0, 0), &[4]);
+        let request = self.acknowledge_request("a", 0, 0, &[4]);
         self.send_version_2(request, 8, &[is_renew_ack]);
         let (_, body) = self.world.receive_bytes(self.sessions["a"].0).expect("a response");
         let response = ShareAcknowledgeResponse::decode(&mut &[&body[1..8], &body[12..]].concat()[..], 1).unwrap();
