@@ -29,7 +29,7 @@ pub(crate) fn check(source: &Source) -> Vec<Violation> {
 }
 
 /// Returns the name after `fn` if the line declares a function.
-fn function_name(line: &str) -> Option<&str> {
+pub(super) fn function_name(line: &str) -> Option<&str> {
     let at = line.match_indices("fn ").map(|(at, _)| at).find(|at| {
         let before = line.get(..*at).unwrap_or_default();
         before.is_empty() || before.ends_with(|c: char| c.is_whitespace())

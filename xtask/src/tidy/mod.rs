@@ -11,6 +11,7 @@ mod function_length;
 mod head;
 mod lexer;
 mod mutation_table;
+mod parameters;
 mod rule_numbers;
 mod size;
 mod source;
@@ -94,6 +95,7 @@ fn violations(project: &Project) -> Vec<Violation> {
         found.extend(head::check(source));
         found.extend(size::check(source));
         found.extend(function_length::check(source));
+        found.extend(parameters::check(source));
         found.extend(banned::check(source));
         found.extend(unsafe_code::check(source));
     }
