@@ -11,6 +11,8 @@ mod leaders;
 mod measure;
 mod publish;
 mod schedule;
+#[cfg(test)]
+mod tests;
 
 pub use schedule::request;
 pub(crate) use schedule::run;

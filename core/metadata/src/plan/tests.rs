@@ -7,6 +7,7 @@ mod create_partitions;
 mod create_topics;
 mod delete_topics;
 mod kinds;
+mod later_release;
 mod operations;
 mod reassignments;
 mod registration;

@@ -107,13 +107,16 @@ fn decide(directory: &Directory, command: Command) {
 }
 
 /// A cluster with a link, and the mirror `t` of one partition.
+///
+/// Release 0.1.3 has finalized it, and its broker runs a release with a higher feature level than this one. So every
+/// test of mirrors also shows that its feature does not wait for the next finalization.
 pub(crate) fn mirrored(policy: &str) -> Arc<Directory> {
     mirrored_with(policy, BrokerConfig::default())
 }
 
 pub(crate) fn mirrored_with(policy: &str, config: BrokerConfig) -> Arc<Directory> {
     let (id, directory, role) = (BrokerId(1), DirectoryId::from_u128(1), BrokerRole::Data);
-    let (endpoints, feature_level) = (Vec::new(), FEATURE_LEVEL);
+    let (endpoints, feature_level) = (Vec::new(), FEATURE_LEVEL + 1);
     let broker = Broker {
         id,
         rack: None,
@@ -126,9 +129,10 @@ pub(crate) fn mirrored_with(policy: &str, config: BrokerConfig) -> Arc<Directory
         policy: [].into(),
     };
     let genesis = Change::Genesis { cluster_id: "ours".to_owned(), acceptors: Vec::new(), level: 0 };
-    let finalize = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
-    let mut image = Image::new(Local { broker: Some(id), config, ..Local::default() });
+    let finalize = Change::Membership(MembershipChange::SetFeature(3));
+    let mut image = Image::new(Local { broker: Some(id), config, release_level: feature_level });
     apply(&mut image, &Entry::new(vec![genesis, Change::RegisterBroker(broker), finalize])).unwrap();
+    assert!(image.has_upgrade_to_finalize());
     let directory = Arc::new(Directory::new(image));
     let link = Link {
         name: "k".into(),

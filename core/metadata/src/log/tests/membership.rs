@@ -308,6 +308,22 @@ fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
 }
 
 #[test]
+fn a_cluster_of_an_earlier_level_keeps_that_level_until_the_delay_has_passed() {
+    for feature_level in 1..FEATURE_LEVEL {
+        let mut fleet = Fleet::default();
+        (1..=3).for_each(|id| fleet.start(Broker { feature_level, ..broker(id) }, file(3)));
+        fleet.pass(10);
+        (1..=3).for_each(|id| fleet.start(broker(id), file(3)));
+        let delay = Some(std::time::Duration::from_secs(30));
+        fleet.logs.values_mut().for_each(|log| log.settings.finalize_after = delay);
+        fleet.pass(28);
+        assert_eq!(fleet.image(3).membership().feature_level, feature_level);
+        fleet.pass(4);
+        assert_eq!(fleet.image(3).membership().feature_level, FEATURE_LEVEL);
+    }
+}
+
+#[test]
 fn a_cluster_is_still_new_after_its_founders_have_restarted() {
     let mut fleet = Fleet::default();
     fleet.start(broker(3), file(3));

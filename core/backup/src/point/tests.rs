@@ -1,0 +1,168 @@
+//! The schedule of restore points, on one broker with virtual time and a store in memory.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::future::{poll_fn, ready};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_ask::{Brokers, Clock};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::keys::KeyRing;
+use millrace_cluster::leaders::Hint;
+use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
+use millrace_metadata::{
+    Broker, BrokerRole, Change, Command, CommandResult, CreateTopics, Entry, Image, Local, NewTopic, TopicIds, apply,
+    plan,
+};
+use millrace_tier::point::{Extent, PointAnswer};
+use millrace_tier::{Failure, MemoryStore, Outcome, PointStatus, Request, StoreError};
+use millrace_types::{BrokerId, DirectoryId, Now, TopicPartition};
+
+use crate::host::{Host, Work};
+use crate::shelf::taken_at;
+use crate::writer::{POLL, interval};
+
+const ME: BrokerId = BrokerId(1);
+
+struct World {
+    directory: Directory,
+    now: Cell<Now>,
+    store: RefCell<MemoryStore>,
+    is_store_down: Cell<bool>,
+}
+
+impl World {
+    /// A cluster with one empty tiered partition. Release 0.1.3 has finalized it, and its broker runs a release with a
+    /// higher feature level than this one.
+    fn awaiting_finalization() -> Self {
+        let release_level = FEATURE_LEVEL + 1;
+        let broker = Broker {
+            id: ME,
+            rack: None,
+            endpoints: Vec::new(),
+            directory: DirectoryId::from_u128(1),
+            incarnation: 1,
+            role: BrokerRole::Data,
+            peer: None,
+            feature_level: release_level,
+            policy: [].into(),
+        };
+        let config = BrokerConfig::new([("remote.store.url", "s3://bucket")]).unwrap();
+        let mut image = Image::new(Local { broker: Some(ME), config, release_level });
+        let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 3 };
+        let finalize = Change::Membership(MembershipChange::SetFeature(3));
+        apply(&mut image, &Entry::new(vec![genesis, Change::RegisterBroker(broker), finalize])).unwrap();
+        let configs = vec![("remote.storage.enable".to_owned(), Some("true".to_owned()))];
+        let topics = vec![NewTopic { configs, ..NewTopic::with_defaults("t") }];
+        let create = Command::CreateTopics(CreateTopics { topics, validate_only: false });
+        let entry = plan(&image, &mut TopicIds::new(1), create).entry.unwrap();
+        apply(&mut image, &entry).unwrap();
+        assert!(image.has_upgrade_to_finalize());
+
+        let partition = TopicPartition::new(image.topic("t").unwrap().id, 0);
+        let directory = Directory::new(image);
+        directory.hints().set_reachable(ME, true);
+        directory.hints().put(partition, Some(Hint { leader: ME, epoch: 1, in_sync: [ME].into() }));
+        directory.store().set(Ok(()));
+        Self { directory, now: Cell::default(), store: RefCell::default(), is_store_down: Cell::default() }
+    }
+
+    /// Polls `schedule` while `time` passes.
+    fn pass(&self, schedule: &mut LocalBoxFuture<'_, ()>, time: Duration) {
+        let end = self.now().instant.after(time);
+        while self.now().instant < end {
+            assert_eq!(schedule.now_or_never(), None);
+            let Now { instant, wall } = self.now();
+            self.now.set(Now { instant: instant.after(POLL), wall: wall + i64::try_from(POLL.as_millis()).unwrap() });
+        }
+    }
+
+    fn points(&self) -> usize {
+        self.store.borrow().objects.keys().filter_map(|path| taken_at(path)).count()
+    }
+}
+
+impl Clock for World {
+    fn now(&self) -> Now {
+        self.now.get()
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        let end = self.now().instant.after(time);
+        Box::pin(poll_fn(move |_| if self.now().instant < end { Poll::Pending } else { Poll::Ready(()) }))
+    }
+}
+
+impl Brokers for World {
+    fn ask(&self, _: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        panic!("a cluster without groups gets no {request:?}")
+    }
+}
+
+impl Host for World {
+    fn directory(&self) -> &Directory {
+        &self.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        true
+    }
+
+    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+        let planned = plan(&self.directory.image(), &mut TopicIds::new(2), command);
+        assert!(planned.entry.is_none(), "{planned:?}");
+        Box::pin(ready(planned.result))
+    }
+
+    fn call(&self, _: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        let empty = Extent { broker: ME, epoch: 1, start: 0, stable: 0, end: 0, last_epoch: None, tiered: 0 };
+        Box::pin(ready(RoutedAnswer::Data(PointAnswer::Measured(empty).encode())))
+    }
+
+    fn store(&self, request: Request) -> LocalBoxFuture<'_, Outcome> {
+        let down = StoreError { failure: Failure::Unavailable, cause: "the store is down".to_owned() };
+        Box::pin(ready(if self.is_store_down.get() { Err(down) } else { self.store.borrow_mut().call(&request) }))
+    }
+
+    fn work(&self, work: Work) -> LocalBoxFuture<'_, Option<Box<dyn Any + Send>>> {
+        Box::pin(ready(Some(work())))
+    }
+
+    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
+        None
+    }
+}
+
+#[test]
+fn points_are_taken_and_age_before_the_finalization_of_a_later_release() {
+    let world = World::awaiting_finalization();
+    let interval = interval(&world.directory.image());
+    let status = || world.directory.store().points();
+    let mut schedule = super::run(&world).boxed_local();
+    world.pass(&mut schedule, interval + interval / 2);
+    assert_eq!((world.points(), status().overdue(world.now().instant, interval)), (2, None), "{:?}", status());
+
+    world.is_store_down.set(true);
+    world.pass(&mut schedule, PointStatus::limit(interval));
+    assert!(status().age(world.now().instant) > Some(PointStatus::limit(interval)), "the alert stays silent");
+}
+
+#[test]
+fn a_point_is_taken_on_request_before_the_finalization_of_a_later_release() {
+    let world = World::awaiting_finalization();
+    let mut schedule = super::run(&world).boxed_local();
+    world.pass(&mut schedule, 3 * POLL);
+    let before = world.points();
+    super::request(&world, world.now().wall).now_or_never().unwrap().unwrap();
+    world.pass(&mut schedule, POLL);
+    assert_eq!(world.points(), before + 1);
+}
