@@ -21,7 +21,7 @@ pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRA
 pub use faults::FaultOptions;
 pub use focus::Focus;
 pub use keys::{KeysOptions, MOST_DRIFT, STORE};
-pub use membership::{Action, Ending, MembershipOptions, Origin};
+pub use membership::{Action, Ending, FIRST_SEED_OF_ALL_LEVELS, MembershipOptions, Origin};
 pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
 pub use share::{LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};

@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use millrace_sim::mutation::{self, Catcher};
-use millrace_sim::options::{Kinds, Profile};
+use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Options, Origin, Profile};
 use millrace_sim::sweep::Sweep;
 use millrace_sim::{Case, Changes, Coverage, Guarded, Reached, Report, Shared};
+use millrace_support::Dice;
 
 /// The allocator of the simulator's binary, for the same reason.
 #[global_allocator]
@@ -19,6 +20,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// The number of seeds that the tests sweep. For longer sweeps, use `cargo run --profile sim -p millrace-sim`.
 const SWEPT_MOVES: u64 = 8;
 const SWEPT_MEMBERSHIPS: u64 = 24;
+/// A fifth of these seeds upgrade a cluster. Their test stops as soon as it has upgraded from every feature level.
+const MOST_UPGRADES: u64 = 200;
 /// The runs with compaction and transactions are long. Their test stops as soon as it has reached every counted case.
 const MOST_EXACTLY_ONCE: u64 = 30;
 /// Short runs with logins, ACLs and quotas that together reach every counted case.
@@ -142,6 +145,21 @@ fn brokers_join_and_leave_in_the_first_seeds() {
         ![joins, removals, acceptors, operations, cancelled, destroyed].contains(&0),
         "a case is missing: {changes}"
     );
+}
+
+#[test]
+fn clusters_are_upgraded_from_every_feature_level() {
+    let is_upgrade = |seed: &u64| {
+        let options = Options::draw(&mut Dice::new(*seed).split(), Profile::Membership, Kinds::All);
+        options.membership.is_some_and(|own| own.origin == Origin::OldRelease)
+    };
+    let mut changes = Changes::default();
+    let is_complete =
+        (FIRST_SEED_OF_ALL_LEVELS..FIRST_SEED_OF_ALL_LEVELS + MOST_UPGRADES).filter(is_upgrade).any(|seed| {
+            changes += checked(seed, Profile::Membership).counts.changes;
+            !changes.upgrades.contains(&0)
+        });
+    assert!(is_complete, "a level is missing: {changes}");
 }
 
 #[test]

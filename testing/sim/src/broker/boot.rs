@@ -11,7 +11,7 @@ use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered as SeenPe
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::log::{Member, Members};
-use millrace_metadata::membership::{FEATURE_LEVEL, Founder};
+use millrace_metadata::membership::{Feature, Founder};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local, PeerAddress};
 use millrace_node::host::{Context, HostedMetadata, HostedSessions, Remembered};
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions, Orphans};
@@ -77,9 +77,9 @@ pub struct Start<'a> {
     pub entry: &'a Entry,
     /// The address for other brokers. Clients use the same host.
     pub peer: &'a PeerAddress,
-    /// Whether the broker runs this release. If not, it imitates the previous release, and registers without a feature
-    /// level or a peer address.
-    pub is_upgraded: bool,
+    /// The feature level of the release that the broker imitates. It registers with that level, and finalizes no higher
+    /// one.
+    pub release_level: u16,
     /// If this process has just joined the cluster: the members that it learned of from the broker that admitted it.
     pub contacts: Vec<Contact>,
     /// The disk.
@@ -102,6 +102,13 @@ pub struct Start<'a> {
     pub tiered: Option<TieredOptions>,
     /// The random source.
     pub dice: Dice,
+}
+
+impl Start<'_> {
+    /// Whether the release registers a peer address and accepts brokers that join. Release 0.1.0 does neither.
+    const fn has_dynamic_membership(&self) -> bool {
+        self.release_level >= Feature::DynamicMembership.level()
+    }
 }
 
 /// The members and shared settings of a simulated cluster.
@@ -142,8 +149,8 @@ fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) ->
         directory: key.directory,
         incarnation,
         role: if is_witness { BrokerRole::Witness } else { BrokerRole::Data },
-        peer: start.is_upgraded.then(|| start.peer.clone()),
-        feature_level: if start.is_upgraded { FEATURE_LEVEL } else { 0 },
+        peer: start.has_dynamic_membership().then(|| start.peer.clone()),
+        feature_level: start.release_level,
         policy: [].into(),
     }
 }
@@ -178,7 +185,8 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let me = ReplicaInstance { key, incarnation: wal.starts().current.incarnation };
     let mut settings = Settings::new(start.config, me.incarnation, "/data".to_owned());
     settings.remote_cache_bytes = start.tiered.map_or(settings.remote_cache_bytes, |own| own.cache_bytes);
-    let local = Local { broker: Some(settings.broker_id), config: start.config.clone(), ..Local::default() };
+    let local =
+        Local { broker: Some(settings.broker_id), config: start.config.clone(), release_level: start.release_level };
     let directory = Arc::new(Directory::new(Image::new(local)));
     directory.contacts().follow(&directory.image(), core.image());
     for contact in std::mem::take(&mut start.contacts) {
@@ -193,7 +201,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         journal: shared.clone(),
         room: Arc::new(Room::new(start.cluster.room)),
         timing: start.cluster.timing,
-        has_peers: !peers.is_alone() || start.is_upgraded,
+        has_peers: !peers.is_alone() || start.has_dynamic_membership(),
     };
     let sessions = context.has_peers.then(|| HostedSessions::new(peers, leaders));
     let storage = StorageThreads::new(Arc::clone(data_dir.disk()), wal, journal, shared, start.first_flushed);
@@ -214,7 +222,7 @@ fn sessions(
     directory: &Arc<Directory>,
 ) -> Sessions {
     let brokers = if *start.entry == Entry::File { start.cluster.brokers.clone() } else { Vec::new() };
-    let seed = if brokers.is_empty() && !start.is_upgraded { 0 } else { start.dice.number() };
+    let seed = if brokers.is_empty() && !start.has_dynamic_membership() { 0 } else { start.dice.number() };
     let boot = wal.starts();
     let starts = boot.earlier.iter().chain([&boot.current]);
     let start_of = |boot: &ProcessStart| PeerStart { incarnation: boot.incarnation, nonce: boot.nonce };

@@ -1,7 +1,7 @@
 //! An upgrade is finalized, which enables the features of this release, only when all brokers run this release
 //! (membership rule U4).
 //!
-//! Until then, the metadata log holds no membership state, because the previous release could not read it (rule U5).
+//! At level 0 the metadata log holds no membership state, because release 0.1.0 could not read it (rule U5).
 
 use millrace_metadata::Image;
 use millrace_metadata::membership::{Feature, Membership};
@@ -12,7 +12,7 @@ use crate::observed::Violation;
 /// Checks one state of the metadata.
 ///
 /// # Errors
-/// The metadata has membership state before the upgrade is finalized, or a broker is below the finalized feature level.
+/// The metadata has membership state at level 0, or a broker is below the finalized feature level.
 pub fn check(image: &Image) -> Result<(), Violation> {
     let (membership, epoch) = (image.membership(), image.epoch());
     if !membership.supports(Feature::DynamicMembership) && *membership != Membership::default() {

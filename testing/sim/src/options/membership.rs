@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
+use millrace_metadata::membership::{FEATURE_LEVEL, Feature};
 use millrace_support::Dice;
 
 use super::{FaultOptions, Kinds, Options};
+
+/// The lower seeds upgrade only from release 0.1.0. The search for mutations uses them.
+pub const FIRST_SEED_OF_ALL_LEVELS: u64 = 1_000;
 
 /// How the cluster of a run begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
     /// The first brokers have a cluster file.
     File,
-    /// The first brokers have a cluster file and run the previous release.
+    /// The first brokers have a cluster file and run an earlier release.
     OldRelease,
     /// One broker founds the cluster alone, and the others join it.
     Alone,
@@ -66,6 +70,8 @@ pub enum Action {
 pub struct MembershipOptions {
     /// How the cluster begins.
     pub origin: Origin,
+    /// With [`Origin::OldRelease`], the feature level of that release. It may equal this release's level.
+    pub old_level: u16,
     /// The number of brokers that start at the beginning. The other machines are spare.
     pub first: usize,
     /// Whether disks of brokers are destroyed, one at a time.
@@ -85,7 +91,41 @@ pub struct MembershipOptions {
     pub loss_percent: u64,
 }
 
+impl MembershipOptions {
+    /// Whether the operator also returns brokers to the old release.
+    ///
+    /// That is safe while another broker, which has never run this release, prevents the finalization. From level 1 on
+    /// the cluster can lose that broker, so only runs without healing and without destroyed disks have downgrades.
+    #[must_use]
+    pub const fn has_downgrades(&self) -> bool {
+        self.old_level < Feature::Operations.level() || (!self.destroys && self.lost_timeout.is_none())
+    }
+
+    /// Whether `action` waits for the finalization, because it could remove the broker that makes downgrades safe.
+    /// Without operations, the cluster refuses it anyway.
+    #[must_use]
+    pub const fn postpones(&self, action: Action) -> bool {
+        let removes = matches!(action, Action::Decommission | Action::Replace | Action::Forget);
+        removes && self.old_level >= Feature::Operations.level() && self.has_downgrades()
+    }
+}
+
 impl Options {
+    /// Chooses the level from which the cluster is upgraded. It follows from the seed, since a draw would change the
+    /// runs of all stored seeds.
+    pub(crate) fn choose_old_level(&mut self, seed: u64) {
+        let upgrade = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease);
+        if let Some(own) = upgrade.filter(|_| seed >= FIRST_SEED_OF_ALL_LEVELS) {
+            own.old_level = u16::try_from(seed % (u64::from(FEATURE_LEVEL) + 1)).unwrap_or(0);
+        }
+    }
+
+    /// The feature level of the brokers that do not run this release.
+    #[must_use]
+    pub fn old_level(&self) -> u16 {
+        self.membership.as_ref().map_or(0, |own| own.old_level)
+    }
+
     /// Turns the options of a fixed cluster into those of a changing one.
     pub(super) fn draw_membership(&mut self, dice: &mut Dice, kinds: Kinds) {
         let first = self.cluster.brokers;
@@ -97,6 +137,7 @@ impl Options {
         let lost_timeout = Duration::from_millis(dice.pick(&[500, 2_000]));
         let mut membership = MembershipOptions {
             origin,
+            old_level: 0,
             first,
             destroys,
             ending: match dice.below(100) {

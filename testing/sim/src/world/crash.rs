@@ -101,7 +101,7 @@ impl World {
             broker: machine.broker,
             entry: &machine.entry,
             peer: &machine.peer,
-            is_upgraded: machine.is_upgraded,
+            release_level: machine.release_level(&self.options),
             contacts,
             disk: &machine.disk,
             boot_id: format!("boot-{}", machine.boot),

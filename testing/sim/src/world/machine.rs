@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_metadata::membership::FEATURE_LEVEL;
 use millrace_metadata::{Image, PeerAddress};
 use millrace_node::host::Address;
 use millrace_raft::ReplicaKey;
@@ -16,6 +17,7 @@ use crate::broker::{self, Clock, Entry, Happening, Notice, Process};
 use crate::ghost::Mirror;
 use crate::invariant::linearizable::Asked;
 use crate::invariant::watermark::Watermarks;
+use crate::options::Options;
 use crate::queue::Micros;
 
 /// The maximum number of times that a broker may restart without contact with a peer.
@@ -47,7 +49,7 @@ pub(super) struct Machine {
     pub(super) peer: PeerAddress,
     /// How the broker finds its cluster: by a cluster file, by `--join`, or by founding one.
     pub(super) entry: Entry,
-    /// Whether the next start runs this release, and not the previous one.
+    /// Whether the next start runs this release, and not the old one of the run.
     pub(super) is_upgraded: bool,
     /// Whether the operator has ever switched this machine to another release.
     pub(super) was_upgraded: bool,
@@ -143,6 +145,11 @@ impl Machine {
             reopened: BTreeMap::new(),
             missed_starts: BTreeMap::new(),
         }
+    }
+
+    /// The feature level of the release that the next start runs.
+    pub(super) fn release_level(&self, options: &Options) -> u16 {
+        if self.is_upgraded { FEATURE_LEVEL } else { options.old_level() }
     }
 
     /// Whether a fault may restart this broker.

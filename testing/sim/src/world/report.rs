@@ -1,5 +1,6 @@
 //! The result of a run.
 
+use millrace_metadata::membership::FEATURE_LEVEL;
 use std::fmt;
 use std::ops::AddAssign;
 
@@ -59,6 +60,8 @@ pub struct Changes {
     pub destroyed: u64,
     /// Brokers that the cluster had to refuse: those on a copied disk, and new ones that asked for a member's id.
     pub intruders: u64,
+    /// Restarts of old brokers with this release, by the feature level that the old release had finalized.
+    pub upgrades: [u64; FEATURE_LEVEL as usize + 1],
 }
 
 impl AddAssign for Changes {
@@ -71,17 +74,18 @@ impl AddAssign for Changes {
         self.healed += other.healed;
         self.destroyed += other.destroyed;
         self.intruders += other.intruders;
+        self.upgrades.iter_mut().zip(other.upgrades).for_each(|(own, other)| *own += other);
     }
 }
 
 impl fmt::Display for Changes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { joins, removals, acceptors, operations, cancelled, healed, destroyed, intruders } = self;
+        let Self { joins, removals, acceptors, operations, cancelled, healed, destroyed, intruders, upgrades } = self;
         write!(
             f,
             "{joins} brokers joined, {removals} removed, {acceptors} changes of acceptors, \
              {operations} operations done, {cancelled} cancelled, {healed} brokers healed, \
-             {destroyed} disks destroyed, {intruders} intruders"
+             {destroyed} disks destroyed, {intruders} intruders, {upgrades:?} brokers upgraded by level"
         )
     }
 }

@@ -33,7 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[must_use]
 pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
     let mut dice = Dice::new(seed);
-    let options = Options::draw(&mut dice.split(), profile, kinds);
+    let mut options = Options::draw(&mut dice.split(), profile, kinds);
+    options.choose_old_level(seed);
     let mut world = World::new(seed, dice, options, Trace::new(print));
     world.prepare();
     world.prepare_restore();

@@ -5,7 +5,7 @@ use millrace_metadata::{CONSUMER_OFFSETS, Image, TRANSACTION_STATE};
 use millrace_types::BrokerId;
 
 use crate::broker::{Entry, Happening};
-use crate::options::{Action, Origin};
+use crate::options::{Action, MembershipOptions, Origin};
 use crate::world::machine::Duty;
 use crate::world::{BEGIN, Phase, World};
 
@@ -102,7 +102,8 @@ impl World {
         if self.fault_dice.chance(50) {
             self.retire_removed();
         }
-        if image.membership().feature_level < FEATURE_LEVEL && self.fault_dice.chance(80) {
+        let is_postponed = self.options.membership.as_ref().is_some_and(|own| own.postpones(action));
+        if self.is_upgrading(&image) && (is_postponed || self.fault_dice.chance(80)) {
             return self.roll_upgrade();
         }
         self.trace.line(self.micros(), format_args!("action {action:?}"));
@@ -208,6 +209,11 @@ impl World {
         }
     }
 
+    /// Whether a member runs the old release, or the upgrade is not finalized.
+    pub(super) fn is_upgrading(&self, image: &Image) -> bool {
+        image.membership().feature_level < FEATURE_LEVEL || self.members().any(|machine| !machine.is_upgraded)
+    }
+
     /// Restarts one broker with the other release, or tries to finalize the upgrade.
     fn roll_upgrade(&mut self) {
         let old = self.members_where(|machine| !machine.is_upgraded);
@@ -218,7 +224,8 @@ impl World {
         // broker has never run this release.
         let is_certain = !self.members_where(|machine| !machine.is_upgraded && !machine.was_upgraded).is_empty();
         let upgraded = self.members_where(|machine| machine.is_upgraded && machine.entry == Entry::File);
-        let goes_back = is_certain && self.fault_dice.chance(15);
+        let has_downgrades = self.options.membership.as_ref().is_some_and(MembershipOptions::has_downgrades);
+        let goes_back = has_downgrades && is_certain && self.fault_dice.chance(15);
         // Upgrade the last broker that never ran this release only after all downgraded brokers are upgraded again.
         // Otherwise the upgrade could be finalized while a broker is downgraded. A real broker of the previous release
         // would then stop (membership U6), but the simulated one would keep running.
@@ -235,6 +242,10 @@ impl World {
             return;
         }
         (machine.is_upgraded, machine.was_upgraded) = (is_upgraded, true);
+        let level = self.options.old_level();
+        if is_upgraded && self.newest.as_ref().is_some_and(|image| image.membership().feature_level == level) {
+            self.operator.changes.upgrades[usize::from(level)] += 1;
+        }
         self.trace.line(self.micros(), format_args!("machine {} upgraded={is_upgraded}", at + 1));
         self.stop(at);
     }

@@ -1,6 +1,6 @@
 //! After the faults, the simulated operator repairs the cluster as the manual describes, until it has fully recovered.
 
-use millrace_metadata::membership::{FEATURE_LEVEL, MembershipCommand, Operation, OperationKind};
+use millrace_metadata::membership::{Feature, MembershipCommand, Operation, OperationKind};
 use millrace_metadata::{CONSUMER_OFFSETS, Image, acceptor_count};
 use millrace_types::BrokerId;
 
@@ -39,10 +39,11 @@ impl World {
         if self.awaits_answer() || self.members().any(|machine| !machine.is_upgraded) {
             return;
         }
-        if image.membership().feature_level < FEATURE_LEVEL {
+        // A lost broker of the old release prevents the finalization, so the operator removes it first if it can.
+        let lost = self.lost(&image);
+        if self.is_upgrading(&image) && (lost.is_empty() || !image.membership().supports(Feature::Operations)) {
             return self.submit(MembershipCommand::Finalize);
         }
-        let lost = self.lost(&image);
         let operations = &image.membership().operations;
         if let Some(operation) = operations.values().find(|operation| self.is_over(&image, operation, &lost)) {
             return self.submit(MembershipCommand::Cancel(operation.number));
@@ -213,7 +214,7 @@ impl World {
         let is_short = image.brokers().len() >= factor && offsets.any(|known| known.replicas.len() < factor);
         let mut processes = self.members().filter_map(|machine| machine.process.as_deref());
         let causes = [
-            (membership.feature_level < FEATURE_LEVEL, "the upgrade is not finalized"),
+            (self.is_upgrading(image), "the upgrade is not finalized"),
             (!self.lost(image).is_empty(), "a lost broker is registered"),
             (!membership.admitted.is_empty(), "an admitted broker has neither registered nor been forgotten"),
             (!has_acceptors, "the acceptors do not suit the brokers"),

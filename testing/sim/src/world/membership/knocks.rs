@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use millrace_cluster::join::{Answer, Answers, Greeter, JoinEvent, Knock, Member, Reply};
 use millrace_cluster::sessions::SessionsEvent;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CommandResult, PeerAddress};
 use millrace_node::host::{GossipInput, Message};
 use millrace_types::BrokerId;
@@ -49,7 +50,7 @@ impl World {
     /// Lets the broker that starts on machine `at`, and already belongs to a cluster, send and answer knocks.
     pub(in crate::world) fn open_door(&mut self, at: usize, process: &Process) {
         let machine = &mut self.brokers[at];
-        if !machine.is_upgraded {
+        if machine.release_level(&self.options) < Feature::DynamicMembership.level() {
             return;
         }
         let seeds = if let Entry::Join { seeds, .. } = &machine.entry { seeds.clone() } else { Vec::new() };
