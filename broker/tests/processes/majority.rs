@@ -42,7 +42,7 @@ fn a_broker_without_a_majority_is_not_ready_and_gives_the_reason() {
     until("ready again", || (ready(&cluster, 1).0 == 200).then_some(()));
 }
 
-/// The arbiter has more partitions than places for elections, so a place or a replica that is forgotten leaves some
+/// A broker has more partitions than permits for elections, so a permit or a replica that is forgotten leaves some
 /// without a leader.
 #[test]
 fn many_partitions_are_led_again_when_the_majority_returns() {

@@ -1,6 +1,7 @@
 //! The metadata image and the partitions' read views. Client connections read both directly, without sending a message
 //! to an actor.
 
+mod campaigns;
 mod contacts;
 mod hints;
 mod leaderless;
@@ -15,8 +16,10 @@ use millrace_metadata::Image;
 use millrace_replica::{DiskSpace, Generation, PartitionView, ReplyTo};
 use millrace_tier::StoreHealth;
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 
+pub(crate) use self::campaigns::ELECTIONS;
+pub use self::campaigns::{Campaigns, Granted};
 pub use self::contacts::{Contact, Contacts};
 pub use self::hints::{Hint, Hints};
 pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, Leaderless};
@@ -41,6 +44,7 @@ pub struct Directory {
     partitions: RwLock<HashMap<TopicPartition, Arc<PartitionView>>>,
     hints: Hints,
     leaderless: Leaderless,
+    campaigns: Mutex<Campaigns>,
     contacts: Contacts,
     observed: Observed,
     space: Arc<DiskSpace>,
@@ -58,6 +62,7 @@ impl Directory {
             partitions: RwLock::default(),
             hints: Hints::new(generation.clone()),
             leaderless: Leaderless::default(),
+            campaigns: Mutex::new(Campaigns::new(ELECTIONS)),
             contacts: Contacts::default(),
             observed: Observed::default(),
             space: Arc::default(),
@@ -107,6 +112,11 @@ impl Directory {
     #[must_use]
     pub const fn leaderless(&self) -> &Leaderless {
         &self.leaderless
+    }
+
+    /// Locks the permits for elections, which the sessions and the replicas of all threads share.
+    pub fn campaigns(&self) -> MutexGuard<'_, Campaigns> {
+        self.campaigns.lock()
     }
 
     /// Marks new partitions as leaderless, so that requests wait for their first election. Skips a partition whose

@@ -17,5 +17,8 @@ pub mod operations;
 pub mod sessions;
 pub mod trust;
 
-pub use directory::{Contact, Contacts, Directory, Gossiped, GossipedLoad, Leader, Liveness, Observed, Progress, size};
+pub use directory::{
+    Campaigns, Contact, Contacts, Directory, Gossiped, GossipedLoad, Granted, Leader, Liveness, Observed, Progress,
+    size,
+};
 pub use frame::Frame;

@@ -265,7 +265,7 @@ mod table {
         (Peer::IgnorePartialFrames, SESSIONS),
         (Peer::KeepSilent, Simulator),
         (Peer::IgnoreLag, SESSIONS),
-        (Peer::CampaignAtOnce, Test("core/cluster/src/sessions/campaigns.rs: an_election_begins_when_another_ends")),
+        (Peer::CampaignAtOnce, Test("core/cluster/src/directory/campaigns.rs: an_election_begins_when_another_ends")),
         (Peer::QueueWithoutBound, SESSIONS),
         (Peer::BoundByNumber, SESSIONS),
         (Peer::IgnoreQuota, SESSIONS),

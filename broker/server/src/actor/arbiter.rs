@@ -20,7 +20,6 @@ use tokio::sync::Notify;
 
 use super::connections::Connections;
 use super::crowd::Crowd;
-use super::elections::Elections;
 use super::forcing::Forcing;
 use super::journal_thread::JournalThread;
 use super::mail::Mail;
@@ -52,7 +51,6 @@ pub(super) struct Local {
     pub(super) pace: Rc<Pace>,
     /// Keeps thousands of partitions from doing the same.
     pub(super) crowd: Rc<Crowd>,
-    pub(super) elections: RefCell<Elections>,
     pub(super) storage: Rc<StorageQueue>,
     pub(super) connections: Connections,
     /// The event queues of this arbiter's replicas and witnesses (voters that store no records).
@@ -98,7 +96,6 @@ impl Local {
             replica_timers: Timers::new(),
             pace: Rc::default(),
             crowd: Rc::default(),
-            elections: RefCell::default(),
             storage: StorageQueue::new(shared.storage.threads.clone(), inbox, parked),
             connections: Connections::new(shared.node.settings.connections_max_idle),
             replicas: RefCell::default(),

@@ -19,7 +19,6 @@ mod connections;
 mod coordinator;
 mod counted;
 mod crowd;
-mod elections;
 mod forcing;
 mod host;
 pub(crate) mod journal_thread;

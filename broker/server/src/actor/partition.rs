@@ -2,11 +2,10 @@
 
 use std::rc::Rc;
 
-use millrace_metadata::is_internal;
 use millrace_node::host::{HostedPartition, Message, Undeliverable};
-use millrace_raft::{Counters, RoleKind};
+use millrace_raft::Counters;
 use millrace_replica::ReplicaEvent;
-use millrace_types::{Instant, Now};
+use millrace_types::Now;
 
 use super::arbiter::{ArbiterHost, Local};
 use super::mail::Mail;
@@ -20,16 +19,7 @@ pub(super) fn start(local: &Rc<Local>, hosted: HostedPartition) {
         local.shared.meters.witnesses.increment(1);
     }
     let (counters, disk) = (Counters::default(), (false, false));
-    turn::start(PartitionActor { hosted, counters, disk, has_place: false, awaits_place: false }, mail, local);
-}
-
-/// Gives a place for an election to the next replica that waits for one.
-fn pass_place_on(local: &Local) {
-    while let Some(next) = local.elections.borrow_mut().pass_on() {
-        if let Some(mail) = local.replicas.borrow().get(&next) {
-            return mail.push(ReplicaEvent::HoldCampaign(false));
-        }
-    }
+    turn::start(PartitionActor { hosted, counters, disk }, mail, local);
 }
 
 struct PartitionActor {
@@ -38,42 +28,9 @@ struct PartitionActor {
     counters: Counters,
     /// The last reported state of the replica's disk: whether it hangs, and whether it is full.
     disk: (bool, bool),
-    /// Whether the replica has one of the arbiter's places for elections.
-    has_place: bool,
-    /// Whether the replica is in the queue for those places.
-    awaits_place: bool,
 }
 
 impl PartitionActor {
-    /// Holds back the election that the next event would begin, if too many run. Groups and transactions cannot wait.
-    fn admit_election(&mut self, now: Now, local: &Rc<Local>) {
-        if self.has_place || !self.hosted.consensus().is_campaign_due(now.instant) {
-            return;
-        }
-        let (partition, image) = (self.hosted.partition(), local.shared.node.directory.image());
-        let is_urgent = image.topic_by_id(partition.topic).is_some_and(|topic| is_internal(&topic.name));
-        if is_urgent || !local.elections.borrow().is_full() {
-            return;
-        }
-        self.hosted.step(now, ReplicaEvent::HoldCampaign(true), &mut ArbiterHost(local));
-        if !std::mem::replace(&mut self.awaits_place, true) {
-            local.elections.borrow_mut().wait(partition);
-        }
-    }
-
-    /// Takes a place when an election has begun, and gives it back when that has ended.
-    fn count_election(&mut self, local: &Local) {
-        let consensus = self.hosted.consensus();
-        let campaigns = matches!(consensus.role(), RoleKind::Prospective | RoleKind::Candidate);
-        // A replica whose disk has failed keeps its role, but its election never ends.
-        let needs_place = campaigns && consensus.deadline() != Instant::NEVER && !self.hosted.is_stopped();
-        match (std::mem::replace(&mut self.has_place, needs_place), needs_place) {
-            (false, true) => local.elections.borrow_mut().take(),
-            (true, false) => pass_place_on(local),
-            _ => {}
-        }
-    }
-
     /// Updates the metrics and writes log lines when the replica's consensus state or disk health has changed.
     fn report(&mut self, local: &Local) {
         let (shared, consensus) = (&local.shared, self.hosted.consensus());
@@ -96,15 +53,7 @@ impl Behaviour for PartitionActor {
     const IS_IN_CROWD: bool = true;
 
     fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<Local>) {
-        if matches!(event, ReplicaEvent::HoldCampaign(false)) {
-            self.awaits_place = false;
-            if std::mem::replace(&mut self.has_place, true) {
-                pass_place_on(local);
-            }
-        }
-        self.admit_election(now, local);
         self.hosted.step(now, event, &mut ArbiterHost(local));
-        self.count_election(local);
     }
 
     fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
@@ -122,9 +71,6 @@ impl Behaviour for PartitionActor {
     }
 
     fn discard(&mut self, event: ReplicaEvent, local: &Rc<Local>) {
-        if matches!(event, ReplicaEvent::HoldCampaign(false)) {
-            pass_place_on(local);
-        }
         Message::Replica(self.hosted.partition(), event).refuse(Undeliverable::Gone, &mut ArbiterHost(local));
     }
 }

@@ -330,6 +330,7 @@ impl Core for Sessions {
             SessionsEvent::Hosted(partition) => self.replicas.add(now, partition, out),
             SessionsEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
             SessionsEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
+            SessionsEvent::PermitsChanged => self.replicas.start_campaigns(now, out),
             SessionsEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),
             SessionsEvent::Timer(delivered_until) => self.timer_fired(now, delivered_until, out),
         }

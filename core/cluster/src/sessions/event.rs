@@ -75,6 +75,8 @@ pub enum SessionsEvent {
     Unhosted(TopicPartition),
     /// The leader has changed in the view of the local replica.
     Leader(TopicPartition),
+    /// A replica has begun to wait for a permit to campaign, or has freed one that another waits for.
+    PermitsChanged,
     /// How far the host's event loop is running behind. The host reports this about once per keepalive interval, and
     /// before it delivers an overdue `Timer` event.
     Lag(Duration),
@@ -153,7 +155,7 @@ pub struct Remembered {
     pub beats: u32,
 }
 
-/// A notification about a session, for local replicas.
+/// A notification from the sessions to local replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum News {
     /// A session with this peer has begun.
@@ -167,6 +169,8 @@ pub enum News {
     },
     /// Messages from or to the leader were lost, so the replica must fetch again.
     Refetch,
+    /// The replica has got a permit for the election that it holds back.
+    Permit,
 }
 
 impl From<News> for ReplicaEvent {
@@ -175,6 +179,7 @@ impl From<News> for ReplicaEvent {
             News::Up(peer) => Self::SessionUp(peer),
             News::Down { broker, last_received } => Self::SessionDown { broker, last_frame: last_received },
             News::Refetch => Self::Refetch,
+            News::Permit => Self::HoldCampaign(false),
         }
     }
 }

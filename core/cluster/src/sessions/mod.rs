@@ -3,7 +3,7 @@
 //!
 //! [`Sessions`] is the core. For each peer, it dials or accepts connections, checks the peer's identity, and batches
 //! the messages of all partitions into frames (`peer/`). It also notifies local replicas when a session begins or ends,
-//! and limits how many of them campaign at once (`campaigns.rs`).
+//! and grants them the permits for elections ([`Campaigns`](crate::Campaigns)).
 //!
 //! The frames and the rules N1 to N11 are in `docs/peer_protocol.md`. The reason for not using Kafka's Fetch is in
 //! `docs/adr/0025-sessions-of-our-own-between-brokers.md`.
@@ -39,7 +39,6 @@
 //!    the messages of [`Plane::Beats`] to [`Sessions::hear_beat`].
 
 mod beats;
-mod campaigns;
 mod codec;
 mod core;
 mod event;

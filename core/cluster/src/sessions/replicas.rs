@@ -1,7 +1,7 @@
 //! Decides which local replicas are notified of a change in a session, and when.
 //!
-//! News that starts an election waits for its turn in [`Campaigns`]: the first news of a new replica, and the news that
-//! a replica's leader is unreachable.
+//! News that starts an election waits for its turn in [`Campaigns`](crate::Campaigns): the first news of a
+//! new replica, and the news that a replica's leader is unreachable.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,6 @@ use std::sync::Arc;
 use millrace_raft::ReplicaInstance;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use super::campaigns::Campaigns;
 use super::event::{News, SessionsEffect};
 use super::settings::PeerSettings;
 use crate::directory::Directory;
@@ -31,13 +30,12 @@ pub(super) struct LocalReplicas {
     hosted: BTreeSet<TopicPartition>,
     sessions: BTreeMap<BrokerId, ReplicaInstance>,
     held: BTreeMap<TopicPartition, Held>,
-    campaigns: Campaigns,
 }
 
 impl LocalReplicas {
-    pub(super) const fn new(directory: Arc<Directory>, settings: &PeerSettings) -> Self {
-        let campaigns = Campaigns::new(settings.elections);
-        Self { directory, hosted: BTreeSet::new(), sessions: BTreeMap::new(), held: BTreeMap::new(), campaigns }
+    pub(super) fn new(directory: Arc<Directory>, settings: &PeerSettings) -> Self {
+        directory.campaigns().set_limit(settings.elections);
+        Self { directory, hosted: BTreeSet::new(), sessions: BTreeMap::new(), held: BTreeMap::new() }
     }
 
     pub(super) fn contains(&self, partition: TopicPartition) -> bool {
@@ -46,12 +44,12 @@ impl LocalReplicas {
 
     /// The number of replicas that wait for their turn to campaign.
     pub(super) fn waiting(&self) -> usize {
-        self.campaigns.waiting()
+        self.directory.campaigns().waiting()
     }
 
     /// The time at which [`Self::start_campaigns`] must be called next.
     pub(super) fn deadline(&self) -> Instant {
-        if self.sessions.is_empty() { Instant::NEVER } else { self.campaigns.deadline() }
+        self.directory.campaigns().deadline(!self.sessions.is_empty())
     }
 
     /// Adds a replica. It learns of the sessions in its turn, or at once if it will not campaign or must not wait.
@@ -60,7 +58,7 @@ impl LocalReplicas {
         self.held.insert(partition, Held::Sessions);
         let is_leaderless = self.directory.partition(&partition).is_some_and(|view| view.leader().is_none());
         if is_leaderless && !self.is_internal(partition) {
-            self.campaigns.add([partition]);
+            self.directory.campaigns().add([partition]);
             self.start_campaigns(now, out);
         } else {
             self.release([partition], out);
@@ -71,7 +69,7 @@ impl LocalReplicas {
     pub(super) fn remove(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
         self.hosted.remove(&partition);
         self.held.remove(&partition);
-        self.campaigns.done(partition);
+        self.directory.campaigns().done(partition);
         self.start_campaigns(now, out);
     }
 
@@ -126,7 +124,7 @@ impl LocalReplicas {
         self.release(led.iter().copied(), out);
         self.held.extend(led.iter().map(|partition| (*partition, Held::LostLeader(broker, last_received))));
         out.push(SessionsEffect::Unreachable(broker));
-        self.campaigns.add(led);
+        self.directory.campaigns().add(led);
         if self.sessions.is_empty() {
             // Without a session they cannot campaign.
             self.release_lost(|_| true, out);
@@ -134,12 +132,11 @@ impl LocalReplicas {
         self.start_campaigns(now, out);
     }
 
-    /// Gives their news to the replicas whose turn to campaign has come.
+    /// Notifies the replicas whose turn to campaign has come.
     pub(super) fn start_campaigns(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
-        if !self.sessions.is_empty() {
-            let due = self.campaigns.next(now);
-            self.release(due, out);
-        }
+        let granted = self.directory.campaigns().next(now, !self.sessions.is_empty());
+        self.release(granted.first_attempts, out);
+        notify(granted.retries, News::Permit, out);
     }
 
     /// Tells the local replicas that follow `broker` to fetch again, in the partitions that `is_affected` selects.
@@ -161,14 +158,14 @@ impl LocalReplicas {
 
     /// Tells the replicas at once whose lost leader `is_meant`.
     fn release_lost(&mut self, is_meant: impl Fn(BrokerId) -> bool, out: &mut Vec<SessionsEffect>) {
-        let order = self.campaigns.order();
-        let lost =
-            order.filter(|one| matches!(self.held.get(one), Some(Held::LostLeader(leader, _)) if is_meant(*leader)));
-        self.release_early(lost.collect(), out);
+        let is_lost =
+            |one: &TopicPartition| matches!(self.held.get(one), Some(Held::LostLeader(leader, _)) if is_meant(*leader));
+        let lost = self.directory.campaigns().order().filter(is_lost).collect();
+        self.release_early(lost, out);
     }
 
     fn release_early(&mut self, partitions: Vec<TopicPartition>, out: &mut Vec<SessionsEffect>) {
-        partitions.iter().for_each(|partition| self.campaigns.done(*partition));
+        partitions.iter().for_each(|partition| self.directory.campaigns().done(*partition));
         self.release(partitions, out);
     }
 

@@ -6,10 +6,7 @@ use std::time::Duration;
 use millrace_types::{BrokerId, DirectoryId};
 
 use super::codec::Start;
-
-/// The default number of elections that a broker runs at once. They end well within the election timeout on a small
-/// machine, and one flush still stores many votes.
-const ELECTIONS: usize = 512;
+use crate::directory::ELECTIONS;
 
 /// The identity of this broker process.
 #[derive(Debug, Clone, PartialEq, Eq)]

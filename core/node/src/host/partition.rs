@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use millrace_cluster::sessions::SessionsEvent;
-use millrace_metadata::Image;
-use millrace_raft::Raft;
+use millrace_metadata::{Image, is_internal};
+use millrace_raft::{Raft, RoleKind};
 use millrace_replica::{Core, HardState, Part, PartitionView, Replica, ReplicaEffect, ReplicaEvent, Witness};
 use millrace_tier::Call;
-use millrace_types::{ErrorCode, Now, TopicPartition};
+use millrace_types::{ErrorCode, Instant, Now, TopicPartition};
 
 use super::announcer::{Announcement, Announcer};
 use super::message::reply;
@@ -23,6 +23,17 @@ enum Member {
     Witness(Box<Witness>),
 }
 
+/// A replica's standing in [`Campaigns`](millrace_cluster::Campaigns). It spares most steps the lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Permit {
+    /// The replica neither campaigns nor waits.
+    Unneeded,
+    /// The replica has held an election back.
+    Awaited,
+    /// The replica campaigns, or may begin to in this step.
+    Granted,
+}
+
 /// Runs a partition's replica or witness and carries out its effects.
 #[derive(Debug)]
 pub struct HostedPartition {
@@ -30,6 +41,7 @@ pub struct HostedPartition {
     member: Member,
     /// Whether a leadership handover was requested and not yet reported as done with [`SupervisorEvent::HandedOver`].
     handing_over: bool,
+    permit: Permit,
     stopped: bool,
 }
 
@@ -44,11 +56,61 @@ impl HostedPartition {
     }
 
     const fn new(partition: TopicPartition, member: Member) -> Self {
-        Self { partition, member, handing_over: false, stopped: false }
+        Self { partition, member, handing_over: false, permit: Permit::Unneeded, stopped: false }
     }
 
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
+        if matches!(event, ReplicaEvent::HoldCampaign(false)) {
+            // The permit may be one that this replica has released on its way, so it is counted again.
+            host.context().front.directory.campaigns().begin(self.partition);
+            self.permit = Permit::Granted;
+        } else if self.consensus().is_campaign_due(now.instant) {
+            self.request_permit(now, host);
+        }
+        self.step_core(now, event, host);
+        self.update_permit(now, host);
+    }
+
+    /// Holds back the election that the next event would begin, if too many run. Groups and transactions cannot wait.
+    fn request_permit(&mut self, now: Now, host: &mut impl Host) {
+        let directory = &host.context().front.directory;
+        if directory.image().topic_by_id(self.partition.topic).is_some_and(|topic| is_internal(&topic.name)) {
+            return;
+        }
+        if directory.campaigns().request(now.instant, self.partition) {
+            self.permit = Permit::Granted;
+        } else {
+            self.permit = Permit::Awaited;
+            self.step_core(now, ReplicaEvent::HoldCampaign(true), host);
+            grant_permits(now, host);
+        }
+    }
+
+    /// Counts an election that has begun without waiting, and frees the permit of one that has ended.
+    fn update_permit(&mut self, now: Now, host: &mut impl Host) {
+        let (raft, directory) = (self.consensus(), &host.context().front.directory);
+        // A replica whose disk has failed keeps its role, but its election never ends.
+        let campaigns = matches!(raft.role(), RoleKind::Prospective | RoleKind::Candidate)
+            && raft.deadline() != Instant::NEVER
+            && !self.stopped;
+        match (self.permit, campaigns) {
+            (Permit::Unneeded, false) | (Permit::Granted, true) => {}
+            (Permit::Unneeded | Permit::Awaited, true) => {
+                directory.campaigns().begin(self.partition);
+                self.permit = Permit::Granted;
+            }
+            (Permit::Awaited, false) if raft.role() == RoleKind::Unattached && !self.stopped => {}
+            (Permit::Awaited | Permit::Granted, false) => {
+                self.permit = Permit::Unneeded;
+                if directory.campaigns().release(self.partition) {
+                    grant_permits(now, host);
+                }
+            }
+        }
+    }
+
+    fn step_core(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
         let partition = self.partition;
         match event {
             ReplicaEvent::Start => host.send(Message::Sessions(SessionsEvent::Hosted(partition))),
@@ -175,6 +237,17 @@ impl HostedPartition {
     #[must_use]
     pub const fn awaits_first_leader(&self) -> bool {
         matches!(&self.member, Member::Replica(_, announcer) if !announcer.has_been_led())
+    }
+}
+
+/// Has the free permits for elections granted. A standalone broker has no sessions to do that.
+fn grant_permits(now: Now, host: &mut impl Host) {
+    if host.context().has_peers {
+        return host.send(Message::Sessions(SessionsEvent::PermitsChanged));
+    }
+    let granted = host.context().front.directory.campaigns().next(now.instant, false);
+    for partition in granted.retries {
+        host.send(Message::Replica(partition, ReplicaEvent::HoldCampaign(false)));
     }
 }
 

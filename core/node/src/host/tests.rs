@@ -1,5 +1,6 @@
 //! Tests of the hosting code that the broker and the simulator share.
 
+mod campaigns;
 mod gossip;
 mod recorder;
 mod seeding;

@@ -37,6 +37,7 @@ impl Broker {
                 News::Up(peer) => format!("{numbers}: {} up", peer.key.broker),
                 News::Down { broker, .. } => format!("{numbers}: {broker} down"),
                 News::Refetch => format!("{numbers}: refetch"),
+                News::Permit => format!("{numbers}: permit"),
             })
         });
         shown.collect::<Vec<_>>().join(", ")
@@ -106,4 +107,16 @@ fn new_replicas_learn_of_the_sessions_in_their_turn_or_with_a_message() {
     assert_eq!(broker.lead(0, Some(1)), "2: 2 up");
     assert_eq!(broker.lead(3, Some(1)), "3: 2 up", "the only voter has elected itself");
     assert_eq!(broker.0.waiting(), 0);
+}
+
+#[test]
+fn a_retry_gets_the_permit_of_a_partition_that_has_found_a_leader() {
+    let mut broker = Broker::following();
+    broker.add(5, Some(3));
+    broker.down(2);
+    broker.publish(5, None);
+    assert!(!broker.0.directory.campaigns().request(NOW, tp(5)));
+    assert_eq!(broker.0.waiting(), 4);
+    assert_eq!(broker.lead(0, Some(1)), "5: permit");
+    assert_eq!(broker.lead(1, Some(1)), "2: 2 down");
 }

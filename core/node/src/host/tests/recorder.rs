@@ -15,7 +15,7 @@ use crate::host::*;
 use crate::testing::World;
 
 pub(super) struct Recorder {
-    context: Context,
+    pub(super) context: Context,
     messages: Arc<Mutex<Vec<Message>>>,
     pub(super) writes: Vec<WalWrite>,
     pub(super) retries: Vec<WalWrite>,
