@@ -259,7 +259,7 @@ rows! {
     REPLICAS = "millrace_replicas", Gauge, Count, "",
         "Replicas on this broker.";
     REPLICAS_FAILED = "millrace_replicas_failed_total", Counter, Count, "",
-        "Replicas that are offline because their log could not be opened.";
+        "Replicas that are offline because their log could not be opened, or an invariant was violated.";
     REPLICAS_HUNG = "millrace_replicas_hung", Gauge, Count, "",
         "Replicas that have waited for the disk for more than 3 s. They do not lead if another replica can.";
     REPLICAS_WAITING_FOR_SPACE = "millrace_replicas_waiting_for_space", Gauge, Count, "",
@@ -384,7 +384,7 @@ pub(crate) struct Meters {
     pub(crate) recovery_losses: Counter,
     /// Logs with corrupt bytes below the flushed offset ([`LOGS_DAMAGED`]).
     pub(crate) logs_damaged: Counter,
-    /// Replicas that are offline because their log could not be opened ([`REPLICAS_FAILED`]).
+    /// Replicas that are offline ([`REPLICAS_FAILED`]).
     pub(crate) replicas_failed: Counter,
     /// The metric handles of the peer sockets.
     pub(crate) peers: PeerMeters,

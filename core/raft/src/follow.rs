@@ -10,6 +10,7 @@ use crate::position::{EpochStart, Position};
 use crate::raft::Raft;
 use crate::role::Role;
 use crate::state::{Continuation, State};
+use crate::violation::Invariant;
 
 impl Raft {
     pub(crate) fn on_fetch_response(&mut self, from: ReplicaInstance, response: FetchResponse, out: &mut Vec<Effect>) {
@@ -63,7 +64,12 @@ impl Raft {
                 self.state.log.begin_skip(markers.clone());
                 out.push(Effect::Skip { tail: *tail, markers: markers.clone() });
             }
-            FetchBody::Diverging { epoch, end } => self.state.drop_diverging(*epoch, *end, out),
+            FetchBody::Diverging { epoch, end } => {
+                let to = self.state.log.common_prefix(*epoch, *end).offset;
+                if self.state.require(follower.check_truncation(to, &response, &self.state.log)) {
+                    self.state.drop_diverging(*epoch, *end, out);
+                }
+            }
             FetchBody::Reset { start, below } => {
                 self.state.copying.begin(Some((response.epoch, response.compacted)));
                 self.state.log.compare_before_reset(*start, *below);
@@ -88,10 +94,12 @@ impl Raft {
 
     /// Called after the host has appended records, either from a fetch response or, on a leader, from producers.
     pub(crate) fn appended(&mut self, end: Offset, out: &mut Vec<Effect>) {
+        if !self.state.require(Invariant::EndNeverFalls.require(self.state.log.end(), end)) {
+            return;
+        }
         if let Some(response) = self.state.log.end_append() {
             return self.take_response(end, response, out);
         }
-        debug_assert!(end >= self.state.log.end(), "an append does not shorten the log");
         self.state.log.extend(end, &[]);
     }
 

@@ -1,4 +1,4 @@
-//! The invariants that must hold after each step.
+//! The invariants that tests and debug builds check after each step, beside those of `violation.rs`.
 
 use crate::raft::Raft;
 use crate::role::{Leader, Role};
@@ -18,13 +18,13 @@ impl Raft {
     /// # Errors
     /// Returns the first invariant that is violated.
     pub fn check(&self) -> Result<(), Violation> {
+        if let Some(violation) = self.violation() {
+            return Err(Violation(violation.invariant.formula()));
+        }
         let (log, epochs) = (&self.state.log, self.state.log.epochs());
         holds(log.start() <= log.high_watermark(), "log start <= high watermark")?;
-        holds(log.high_watermark() <= log.end(), "high watermark <= log end")?;
-        holds(log.flushed_end() <= log.end(), "flushed <= log end")?;
         holds(epochs.is_ordered(), "e1 < e2 => start(e1) <= start(e2)")?;
         holds(epochs.starts().all(|known| known.start <= log.end()), "an epoch begins at or below the log end")?;
-        holds(epochs.latest() <= self.state.epoch(), "last epoch <= epoch")?;
         let held = self.state.acknowledged();
         holds(held.epoch <= epochs.latest() && held.offset <= log.end(), "acknowledged <= position")?;
         let votes_for_itself = self.state.election.voted_for() == Some(self.state.key());

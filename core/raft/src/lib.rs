@@ -3,7 +3,7 @@
 //!
 //! [`Raft`] is a deterministic state machine with one input, [`Raft::step`]: an event comes in, effects go out. It has
 //! no clock, thread, file, socket or random source, and it never sees records. It only knows where the log begins and
-//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R26, with the failure that each
+//! ends, how much of it is flushed, and where its epochs begin. The rules R1 to R27, with the failure that each
 //! prevents, are in `docs/internals/replication.md`.
 //!
 //! # The host's duties
@@ -75,7 +75,8 @@
 //! | `state/` | the state that all roles share |
 //!
 //! Each state type is modified only in the file that defines it. [`Raft::check`] lists the invariants that hold after
-//! every step; debug builds call it.
+//! every step; debug builds call it. Every build checks each [`Invariant`], and the host asks [`Raft::violation`] after
+//! each step.
 
 #![forbid(unsafe_code)]
 
@@ -103,6 +104,7 @@ mod status;
 mod tests;
 mod tiers;
 mod transitions;
+mod violation;
 mod vote_requests;
 mod voting;
 
@@ -124,3 +126,4 @@ pub use settings::{AckPolicy, FlushMode, Settings, UncleanRecovery};
 pub use state::Restored;
 pub use status::{Refusal, Status};
 pub use tiers::Tiers;
+pub use violation::{Invariant, InvariantViolation, LogState};

@@ -43,9 +43,27 @@ impl Raft {
 
     /// Takes one event at the time `now` and pushes the effects that follow onto `out`.
     ///
+    /// An event that violates an [`Invariant`](crate::Invariant) has no effect, except that a leader resigns. All later
+    /// events are ignored ([`Raft::violation`]).
+    ///
     /// # Panics
-    /// In debug builds, when the state breaks an invariant ([`Raft::check`]).
+    /// In debug builds, when the state breaks another invariant of [`Raft::check`].
     pub fn step(&mut self, now: Instant, event: Event, out: &mut Vec<Effect>) {
+        if self.violation().is_some() {
+            return;
+        }
+        let (before, first_effect) = (self.state.log_state(), out.len());
+        self.dispatch(now, event, out);
+        if self.state.require(self.state.log_state().check(&before)) {
+            self.assert_invariants();
+        } else {
+            out.truncate(first_effect);
+            self.resign(now, End::Disk, None, out);
+            self.deadline = Instant::NEVER;
+        }
+    }
+
+    fn dispatch(&mut self, now: Instant, event: Event, out: &mut Vec<Effect>) {
         match event {
             Event::Start => self.state.start(out),
             Event::Receive(envelope) => self.receive(now, envelope, out),
@@ -90,9 +108,10 @@ impl Raft {
             Event::Poisoned => self.state.poison(),
             Event::Resign => self.resign(now, End::Stopped, None, out),
         }
-        self.settle(now, out);
-        self.deadline = self.next_timeout();
-        self.assert_invariants();
+        if self.violation().is_none() {
+            self.settle(now, out);
+            self.deadline = self.next_timeout();
+        }
     }
 
     /// Runs the actions that were waiting for the WAL writes up to `token`. These writes have just become durable.

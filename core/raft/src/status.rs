@@ -11,6 +11,7 @@ use crate::position::{Acknowledged, EpochStart, Position};
 use crate::raft::Raft;
 use crate::role::{ChangeBlocked, Leader, Role, RoleKind, fetch_request};
 use crate::tiers::Tiers;
+use crate::violation::InvariantViolation;
 
 /// The reason why a replica refuses an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,6 +133,12 @@ impl Raft {
     #[must_use]
     pub const fn is_taking_part(&self) -> bool {
         self.state.takes_part()
+    }
+
+    /// The violated invariant that has stopped this state machine (rule R27).
+    #[must_use]
+    pub const fn violation(&self) -> Option<InvariantViolation> {
+        self.state.violation()
     }
 
     /// The configuration in force.

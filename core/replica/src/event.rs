@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_raft::{Change, Envelope, Message, ReplicaInstance, ReplicaKey, Voter};
+use millrace_raft::{Change, Envelope, InvariantViolation, Message, ReplicaInstance, ReplicaKey, Voter};
 use millrace_storage::wal;
 use millrace_storage::{DiskError, FlushWork, LogConfig, StorageJob};
 use millrace_tier::{Lane, Outcome, Request, Ticket};
@@ -203,6 +203,9 @@ pub enum ReplicaEffect {
     },
     /// Wake the replica at this moment; replaces the timer asked for before.
     Timer(Instant),
+    /// An invariant is violated, and the replica or witness takes no part until the process restarts. Comes at most
+    /// once.
+    Violated(InvariantViolation),
     /// The replica has stopped cleanly; the host may drop it.
     Stopped,
 }

@@ -3,7 +3,8 @@
 //! ```text
 //! Opened --Start--> Running --Stop--> Stopping --drained--> Closing --> Stopped
 //!                      |
-//!                      +--> Failed: a write or flush has failed (durable records are still served)
+//!                      +--> Failed: a write or flush has failed, or an invariant is violated (durable records are
+//!                                   still served)
 //! ```
 //!
 //! While it runs, a replica hosts `millrace_raft`, which decides which replica leads and which records are committed.
@@ -80,6 +81,7 @@ pub use event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect, ReplicaEven
 pub use hard_state::{HardState, Part};
 pub use job::{DiskJob, JobResult};
 pub use keys::{KeyMemory, Loaded};
+pub use millrace_raft::{Invariant, InvariantViolation};
 pub use replica::{Replica, ReplicaParts};
 pub use room::{ROOM_BOUND, Room};
 pub use settings::{MAX_BATCH, Replication, log_config};

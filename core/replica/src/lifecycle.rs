@@ -10,7 +10,8 @@ pub(crate) enum Phase {
     Opened,
     /// The replica takes part in the consensus.
     Running,
-    /// A write or flush has failed, or the log is corrupt: only reads are served, until the process restarts.
+    /// A write or flush has failed, the log is corrupt, or an invariant is violated: only reads are served, until the
+    /// process restarts.
     Failed,
     /// Calls are refused. The log is being flushed.
     Stopping,

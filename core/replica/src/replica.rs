@@ -164,6 +164,12 @@ impl Replica {
         &self.state.raft
     }
 
+    /// Lets a test change the consensus behind the replica's back.
+    #[cfg(test)]
+    pub(crate) const fn consensus_mut(&mut self) -> &mut Raft {
+        &mut self.state.raft
+    }
+
     /// The producers that the log knows.
     #[must_use]
     pub fn producers(&self) -> Vec<millrace_storage::ProducerSummary> {
@@ -409,9 +415,15 @@ impl Core for Replica {
     type Effect = ReplicaEffect;
 
     fn step(&mut self, now: Now, event: ReplicaEvent, out: &mut Vec<ReplicaEffect>) {
-        let before = Before::of(&self.state);
+        let (before, first_effect) = (Before::of(&self.state), out.len());
         self.route(now, event, out);
-        self.settle(now, out);
+        if self.state.reported_violation(&before).is_none() {
+            self.settle(now, out);
+        }
+        if let Some(violation) = self.state.new_violation(&before) {
+            self.stop_for(violation, first_effect, out);
+            self.settle(now, out);
+        }
         self.check(&before);
     }
 }

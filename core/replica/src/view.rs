@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use millrace_raft::InvariantViolation;
 use millrace_storage::LogView;
 use millrace_tier::TierStatus;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionFlow, VerificationToken};
@@ -80,6 +81,7 @@ pub struct PartitionView {
     cut: AtomicI64,
     has_cut: AtomicBool,
     tier_status: ArcSwapOption<TierStatus>,
+    violation: OnceLock<InvariantViolation>,
 }
 
 impl PartitionView {
@@ -110,6 +112,7 @@ impl PartitionView {
             cut: AtomicI64::new(-1),
             has_cut: AtomicBool::new(false),
             tier_status: ArcSwapOption::empty(),
+            violation: OnceLock::new(),
         }
     }
 
@@ -193,6 +196,17 @@ impl PartitionView {
     pub fn hides(&self, end: Offset) -> bool {
         let readable = self.readable_end();
         end > readable || end == readable && self.corrupt.load(Ordering::Acquire)
+    }
+
+    /// The violated invariant that has stopped the replica.
+    #[must_use]
+    pub fn violation(&self) -> Option<InvariantViolation> {
+        self.violation.get().copied()
+    }
+
+    /// Publishes the first violation of an invariant.
+    pub fn set_violation(&self, violation: InvariantViolation) {
+        self.violation.get_or_init(|| violation);
     }
 
     /// Whether a flush or write of the replica has been under way for so long that its disk counts as hanging.

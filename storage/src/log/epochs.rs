@@ -13,6 +13,12 @@ impl Log {
         self.published.epochs.read().clone()
     }
 
+    /// The last leader epoch of the log; 0 for none.
+    #[must_use]
+    pub const fn latest_epoch(&self) -> LeaderEpoch {
+        self.latest_epoch
+    }
+
     /// Starts this replica's own leader epoch `epoch` at the log end offset (rule W1). The caller must make
     /// the returned WAL record durable before relying on the epoch.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) -> wal::Record {

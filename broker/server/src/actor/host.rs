@@ -197,6 +197,10 @@ impl Observer for ArbiterHost<'_> {
         tracing::error!(%partition, "ignoring a request to start a partition that is already running");
     }
 
+    fn invariant_violated(&mut self, _: TopicPartition, _: millrace_replica::InvariantViolation) {
+        self.0.shared.meters.replicas_failed.increment(1);
+    }
+
     fn session_changed(&mut self, broker: BrokerId, process: Option<ReplicaInstance>) {
         match process {
             Some(process) => tracing::info!(%broker, incarnation = process.incarnation, "a broker is reachable"),

@@ -158,6 +158,12 @@ impl<'a> Findings<'a> {
 
     fn name_fault(&mut self, id: BrokerId, fault: DiskFault) -> String {
         let name = &self.topic.name;
+        let violation = self.partition.reports.get(&id).and_then(|report| report.violation.as_ref());
+        if let Some(violation) = violation.filter(|_| fault == DiskFault::Failed) {
+            self.say(format!("Broker {id} has stopped its replica at a violated invariant: {violation}."));
+            self.advise(super::advice_for_violation(id));
+            return format!("a restart of broker {id}");
+        }
         match fault {
             DiskFault::Hung => {
                 self.say(format!("The disk of broker {id} hangs: a write or flush does not end."));

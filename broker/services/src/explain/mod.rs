@@ -93,3 +93,11 @@ fn explain(topic: &TopicFacts, partition: &PartitionFacts) -> PartitionExplanati
     }
     findings.written
 }
+
+/// Returns the operator's steps after a violated invariant on the broker `id`.
+pub(crate) fn advice_for_violation(id: millrace_types::BrokerId) -> String {
+    format!(
+        "This is a bug of Millrace: report it with the log of broker {id}, then restart that broker. If the replica \
+         stops again, keep a copy of the data directory, and move the partition to another broker."
+    )
+}

@@ -208,6 +208,12 @@ fn slow_and_refused_writes_are_explained() {
         (|s| s.fault(1, DiskFault::Full), Health::Unwritable, "room on the disk of broker 1", &["retention.bytes"]),
         (|s| s.fault(1, DiskFault::Failed), Health::Unwritable, "a restart of broker 1", &["a flush failed"]),
         (
+            |s| s.fault(1, DiskFault::Failed).with(|s| s.report(1).violation = Some("a <= b (2 > 1)".to_owned())),
+            Health::Unwritable,
+            "a restart of broker 1",
+            &["violated invariant: a <= b (2 > 1)", "report it", "!a flush failed"],
+        ),
+        (
             |s| s.in_sync(&[1, 2]).stop(3).with(|s| s.topic.min_in_sync = 3),
             Health::Unwritable,
             "3 in-sync replicas (min.insync.replicas), and has 2",

@@ -75,6 +75,21 @@ fn the_verdict_waits_two_seconds_for_a_silent_broker_and_is_then_reused() {
 }
 
 #[test]
+fn the_verdict_names_a_violated_invariant_and_does_not_blame_the_disk() {
+    let host = Fake::new();
+    let broker = start(&host);
+    let at = TopicPartition::new(broker.node.directory.image().topic("t").unwrap().id, 0);
+    let violation = millrace_replica::Invariant::FlushedBelowEnd.require(2, 1).err();
+    broker.node.directory.observed().set_violation(at, violation);
+    let causes = host.run(verdict::judge(&broker)).0.unwrap().causes;
+    let own: Vec<_> = causes.iter().filter(|cause| cause.broker == Some(1)).collect();
+    let summary = "1 partition has a replica that broker 1 has stopped at a violated invariant: flushed <= log end";
+    let found: Vec<_> = own.iter().map(|cause| (&cause.kind, cause.status, &cause.summary, &cause.topics)).collect();
+    assert_eq!(json!(found), json!([["invariant-violated", "degraded", summary, ["t"]]]));
+    assert!(own[0].advice.contains("restart that broker"));
+}
+
+#[test]
 fn the_history_has_a_point_for_each_ten_seconds_after_a_restart() {
     let host = Fake::new();
     let live = |seconds| {

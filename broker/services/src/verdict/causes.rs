@@ -13,6 +13,7 @@ use super::survey::{Affected, Survey, Trouble, survey};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::Reply;
+use crate::explain::advice_for_violation;
 use crate::tiers::ADVICE;
 
 /// The health of a cluster, from best to worst.
@@ -46,9 +47,9 @@ pub struct Cause {
     /// How bad it is.
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
-    /// `disk-hung`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`, `uploads-stalled`, `purge-stalled`,
-    /// `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`,
-    /// `disk-nearly-full`, `not-ready`, `single-copy` or `settings-differ`.
+    /// `disk-hung`, `invariant-violated`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`,
+    /// `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`,
+    /// `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `not-ready`, `single-copy` or `settings-differ`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -118,6 +119,7 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             "Check that they reach each other's peer address, and look for refusals in their logs.".to_owned(),
         ),
         Trouble::Disk(id, fault) => disk(id, fault, count),
+        Trouble::Violated(id, ref invariant) => violated(id, invariant, count),
         Trouble::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
         Trouble::Unwritable => {
             ("unwritable", None, format!("{} writes with acks=all", they("refuses", "refuse")), explain())
@@ -128,14 +130,7 @@ fn words(trouble: &Trouble, count: u64) -> Words {
             format!("{} lost committed records, which broker {id} has set aside", they("has", "have")),
             format!("Run `millrace restore list` on broker {id}."),
         ),
-        Trouble::Behind(id) => (
-            "out-of-sync",
-            Some(id),
-            format!("Broker {id} is behind: {} a replica that is out of sync", they("has", "have")),
-            format!(
-                "After a restart it catches up by itself. Otherwise check the disk and the network of broker {id}."
-            ),
-        ),
+        Trouble::Behind(id) => behind(id, count),
         Trouble::Store(id, ref why) => {
             store("uploads-stalled", Some(id), &format!("Uploads of broker {id} are stalled, so its disk grows"), why)
         }
@@ -173,6 +168,19 @@ fn down(id: BrokerId, count: u64) -> Words {
          broker join, and give it the replicas: millrace cluster replace {id} NEW."
     );
     ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
+}
+
+fn behind(id: BrokerId, count: u64) -> Words {
+    let summary = format!("Broker {id} is behind: {} a replica that is out of sync", partitions(count, "has", "have"));
+    let advice =
+        format!("After a restart it catches up by itself. Otherwise check the disk and the network of broker {id}.");
+    ("out-of-sync", Some(id), summary, advice)
+}
+
+fn violated(id: BrokerId, invariant: &str, count: u64) -> Words {
+    let have = partitions(count, "has", "have");
+    let summary = format!("{have} a replica that broker {id} has stopped at a violated invariant: {invariant}");
+    ("invariant-violated", Some(id), summary, advice_for_violation(id))
 }
 
 fn link() -> Words {

@@ -44,6 +44,9 @@ pub(super) struct Report {
     pub(super) disk: Option<(u64, u64)>,
     /// The worst fault of each of its replicas that has one, by topic id and partition number.
     pub(super) faults: BTreeMap<uuid::Uuid, BTreeMap<i32, Fault>>,
+    /// The invariant that has stopped each of its replicas and witnesses, by topic id and partition number. They also
+    /// have [`Fault::Failed`], since an older release reads only the faults.
+    pub(super) violations: BTreeMap<uuid::Uuid, BTreeMap<i32, String>>,
     /// Whether it cannot verify the remote store or upload to it, with the cause.
     pub(super) store_trouble: Option<String>,
     /// The topic of each partition whose uploads are stalled, in order.
@@ -78,12 +81,21 @@ impl Report {
         self.faults.get(&at.topic.0)?.get(&at.partition).copied()
     }
 
+    pub(super) fn violation(&self, at: TopicPartition) -> Option<&String> {
+        self.violations.get(&at.topic.0)?.get(&at.partition)
+    }
+
     fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
         let (directory, tiers) = (&front.directory, TierTotals::of(front, now));
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for view in directory.partitions_where(|view| fault(view).is_some()) {
             let at = view.partition;
             faults.entry(at.topic.0).or_default().extend(fault(&view).map(|fault| (at.partition, fault)));
+        }
+        let mut violations: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for (at, violation) in directory.observed().violations() {
+            faults.entry(at.topic.0).or_default().insert(at.partition, Fault::Failed);
+            violations.entry(at.topic.0).or_default().insert(at.partition, violation.invariant.formula().to_owned());
         }
         Self {
             unreachable: directory
@@ -96,6 +108,7 @@ impl Report {
             halt: directory.observed().halt().map(ToString::to_string),
             disk: directory.space().free().zip(directory.space().total()),
             faults,
+            violations,
             store_trouble: tiers.trouble,
             stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
             purge_failure: tiers.purge_failure,

@@ -40,6 +40,8 @@ pub(super) enum Trouble {
     /// Two running brokers have no session with each other.
     Cut(BrokerId, BrokerId),
     Disk(BrokerId, Fault),
+    /// Replicas or witnesses of a broker have stopped, because this invariant is violated.
+    Violated(BrokerId, String),
     NoLeader,
     /// Fewer replicas are in sync than `min.insync.replicas`, or the leader's disk takes no records.
     Unwritable,
@@ -255,7 +257,10 @@ impl Survey {
             let is_in_sync = leader.as_ref().is_some_and(|leader| leader.in_sync.contains(&id));
             let trouble = match fault(id) {
                 _ if brokers.down.contains(&id) => Some(Trouble::Down(id)),
-                Some(fault) => Some(Trouble::Disk(id, fault)),
+                Some(fault) => Some(match brokers.reports.get(&id).and_then(|report| report.violation(at)) {
+                    Some(invariant) => Trouble::Violated(id, invariant.clone()),
+                    None => Trouble::Disk(id, fault),
+                }),
                 None => (leader.is_some() && !is_in_sync && assignment.has_replica(id)).then_some(Trouble::Behind(id)),
             };
             // A dead broker leaves the in-sync replicas a little later than its sessions end.

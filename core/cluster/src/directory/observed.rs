@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use millrace_metadata::log::Halt;
-use millrace_replica::SpaceReport;
+use millrace_replica::{InvariantViolation, SpaceReport};
 use millrace_types::{BrokerId, TopicPartition};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
@@ -67,6 +67,7 @@ pub struct Observed {
     progress: RwLock<BTreeMap<u64, (Progress, u64)>>,
     space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
     halt: OnceLock<Halt>,
+    violations: RwLock<BTreeMap<TopicPartition, InvariantViolation>>,
 }
 
 impl Observed {
@@ -132,6 +133,19 @@ impl Observed {
     /// Publishes that this broker's metadata log has stopped until the process restarts.
     pub fn set_halt(&self, reason: &Halt) {
         self.halt.get_or_init(|| reason.clone());
+    }
+
+    /// This broker's replicas and witnesses that a violated invariant has stopped.
+    #[must_use]
+    pub fn violations(&self) -> BTreeMap<TopicPartition, InvariantViolation> {
+        self.violations.read().clone()
+    }
+
+    /// Publishes or withdraws the violation that has stopped this broker's replica or witness of `partition`.
+    pub fn set_violation(&self, partition: TopicPartition, violation: Option<InvariantViolation>) {
+        let mut violations = self.violations.write();
+        violations.remove(&partition);
+        violations.extend(violation.map(|violation| (partition, violation)));
     }
 
     /// Drops the progress of the operations that have ended.

@@ -20,6 +20,9 @@ use millrace_types::{BrokerId, LeaderEpoch, Offset};
 /// has fewer than ten in any struct.
 pub const TAG: i32 = 10_000;
 
+/// The tag of the field with [`ReplicaReport::violation`], as text. Earlier releases ignore it, and see a failed log.
+const VIOLATION_TAG: i32 = 10_003;
+
 /// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
 
@@ -59,6 +62,8 @@ pub struct ReplicaReport {
     pub faults: BTreeSet<DiskFault>,
     /// The in-sync replicas if the replica leads, else empty.
     pub in_sync: Vec<BrokerId>,
+    /// The violated invariant that has stopped the replica. It is then the cause of [`DiskFault::Failed`].
+    pub violation: Option<String>,
 }
 
 /// A fault of a replica's disk. The discriminant is its bit on the wire.
@@ -93,6 +98,7 @@ impl ReplicaReport {
             max_lag: view.max_lag(),
             faults: faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect(),
             in_sync: view.leader_epoch().map(|_| view.in_sync_brokers().to_vec()).unwrap_or_default(),
+            violation: view.violation().map(|violation| violation.to_string()),
         }
     }
 
@@ -100,7 +106,9 @@ impl ReplicaReport {
         let (mut bytes, faults) = (Vec::new(), self.faults.iter().map(|fault| *fault as u8).sum::<u8>());
         let (mut out, leader) = (Writer::<Reports>(&mut bytes), self.leader.unwrap_or(BrokerId(-1)));
         out.put(&self.log_end).put(&self.epoch).put(&leader).put(&self.max_lag).put(&faults).put(&self.in_sync);
-        tagged(bytes)
+        let mut tags = tagged(bytes);
+        tags.extend(self.violation.clone().map(|text| (VIOLATION_TAG, Bytes::from(text))));
+        tags
     }
 
     /// Reads the report in a partition's tagged fields; `None` if it is missing or malformed.
@@ -112,7 +120,8 @@ impl ReplicaReport {
         let (max_lag, bits): (u64, u8) = from.get("state").ok()?;
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
         let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
-        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()? })
+        let violation = tags.get(&VIOLATION_TAG).map(|text| String::from_utf8_lossy(text).into_owned());
+        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()?, violation })
     }
 }
 

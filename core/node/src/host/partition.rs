@@ -155,6 +155,10 @@ impl HostedPartition {
                 }
                 ReplicaEffect::Forced { token, result } => host.forced(token, result),
                 ReplicaEffect::Timer(at) => host.set_timer(Address::Replica(partition), at),
+                ReplicaEffect::Violated(violation) => {
+                    host.context().front.directory.observed().set_violation(partition, Some(violation));
+                    host.invariant_violated(partition, violation);
+                }
                 ReplicaEffect::Stopped => self.stopped = true,
             }
         }
@@ -192,6 +196,7 @@ impl HostedPartition {
             }
             Member::Witness(core) => (Part::Witness, core.is_retired(), true),
         };
+        host.context().front.directory.observed().set_violation(self.partition, None);
         if self.awaits_first_leader() {
             host.replica_start_ended();
         }

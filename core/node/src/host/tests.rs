@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::CONSUMER_OFFSETS;
-use millrace_raft::{ReplicaInstance, ReplicaKey, Settings};
+use millrace_raft::{ReplicaInstance, ReplicaKey, Settings, Voter, VoterRole};
 use millrace_replica::{Leadership, Part, PartitionView, ReplicaEvent};
 use millrace_storage::{Disk, FaultPlan, Log, LogConfig, SimDisk, partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
@@ -65,6 +65,46 @@ fn a_restored_broker_recovers_the_empty_replicas_that_it_had_before_it_registere
     let mutation = crate::mutation::Mutation::TrustForgottenPartition;
     assert_ne!(crate::mutation::with_broken(Some(mutation), restored), restored());
     println!("noticed {mutation:?}: host/tests.rs");
+}
+
+#[test]
+fn a_violation_is_published_until_its_witness_is_removed() {
+    let (world, id) = world("t");
+    let (partition, me, mut host) = (TopicPartition::new(id, 0), world.storage.me(), recorder::Recorder::new(&world));
+    let (first, state) = (millrace_raft::Configuration::default(), millrace_replica::HardState::default());
+    let witness = millrace_replica::Witness::new(partition, me, &state, first, Duration::from_secs(1));
+    let mut hosted = HostedPartition::witness(witness);
+    let leader = ReplicaInstance { key: ReplicaKey { broker: BrokerId(2), ..me.key }, incarnation: 1 };
+    for event in
+        [ReplicaEvent::Start, ReplicaEvent::SessionUp(leader), ReplicaEvent::Hint { leader: leader.key, epoch: 1 }]
+    {
+        hosted.step(at_ms(0), event, &mut host);
+    }
+    // The leader of epoch 1 sends the start of epoch 2.
+    let markers = vec![millrace_raft::EpochStart { epoch: 2, start: 0, nonce: 0 }];
+    let response = millrace_raft::FetchResponse {
+        epoch: 1,
+        leader: Some(leader.key),
+        position: hosted.consensus().status().position,
+        incarnation: me.incarnation,
+        high_watermark: 0,
+        log_start: 0,
+        commit: None,
+        unanimous: false,
+        configuration: Some(millrace_raft::Configuration::first(vec![Voter { key: me.key, role: VoterRole::Witness }])),
+        compacted: millrace_raft::Compacted::default(),
+        keeps_tombstones: false,
+        tiered: None,
+        stream: 0,
+        body: millrace_raft::FetchBody::Records { upto: 0, markers, spans: Vec::new() },
+    };
+    let message = millrace_raft::Message::FetchResponse(response);
+    let envelope = Box::new(millrace_raft::Envelope { from: leader, to: me.key, message });
+    hosted.step(at_ms(0), ReplicaEvent::Peer { envelope, records: bytes::Bytes::new() }, &mut host);
+    let published = || Vec::from_iter(world.shared.directory.observed().violations());
+    assert_eq!((host.violations.len(), &host.violations), (1, &published()));
+    hosted.finish(&mut host);
+    assert_eq!(published(), []);
 }
 
 #[test]

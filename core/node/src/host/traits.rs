@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
-use millrace_replica::{ConnectionId, ForceRefusal, Forced, Part, Room};
+use millrace_replica::{ConnectionId, ForceRefusal, Forced, InvariantViolation, Part, Room};
 use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, SharedJournal, StorageJob};
 use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
@@ -172,6 +172,9 @@ pub trait Observer {
 
     /// A partition was started while it was running already, which is a bug of the metadata core.
     fn started_twice(&mut self, partition: TopicPartition);
+
+    /// A replica or witness has stopped because an invariant is violated, which is a bug.
+    fn invariant_violated(&mut self, partition: TopicPartition, violation: InvariantViolation);
 
     /// The removal of a partition from this broker begins. If the partition was moved away, `retired` is the role that
     /// this broker had: replica or witness. It is `None` if the topic was deleted.

@@ -9,6 +9,7 @@ use crate::identity::ReplicaKey;
 use crate::message::{Ack, FetchBody, FetchRequest, FetchResponse, Message};
 use crate::position::Acknowledged;
 use crate::state::{Log, State};
+use crate::violation::{Invariant, InvariantViolation};
 
 /// The state of a follower.
 #[derive(Debug, Clone)]
@@ -33,6 +34,8 @@ pub(crate) struct Follower {
     /// Whether the leader won an unclean recovery (a unanimous election) in which this replica voted, and this replica
     /// has not restarted since (rule R13).
     is_elector: bool,
+    /// The greatest high watermark that the leader has sent for records of this log.
+    committed: Offset,
 }
 
 impl Follower {
@@ -47,6 +50,7 @@ impl Follower {
             reported: None,
             recover_to: None,
             is_elector: false,
+            committed: 0,
         }
     }
 
@@ -131,9 +135,27 @@ impl Follower {
         self.recover_to = self.recover_to.or_else(|| recovery_target(response));
         log.learn_tiered(response);
         log.raise_high_watermark(response.high_watermark);
+        self.committed = self.committed.max(response.high_watermark.min(log.end()));
         if log.raise_start(response.log_start) {
             out.push(Effect::RaiseLogStart { start: log.start() });
         }
+    }
+
+    /// Checks the truncation to `to` that `response` orders (rule R27).
+    ///
+    /// Any new leader may lack committed records after a recovery that this follower has not seen, so only the high
+    /// watermark of this leadership binds it. A leader that has deleted beyond this log cannot compare the logs, and
+    /// may report a divergence to a witness in place of a reset.
+    pub(crate) fn check_truncation(
+        &self,
+        to: Offset,
+        response: &FetchResponse,
+        log: &Log,
+    ) -> Result<(), InvariantViolation> {
+        if response.log_start > log.end() {
+            return Ok(());
+        }
+        Invariant::LeaderKeepsCommit.require(self.committed.min(log.high_watermark()), to)
     }
 
     /// Sends the next fetch if none is pending. Otherwise acknowledges newly durable records in a separate message.

@@ -47,8 +47,7 @@ impl ElectionState {
         self.voted_for
     }
 
-    pub(crate) fn enter(&mut self, epoch: LeaderEpoch, voted_for: Option<ReplicaKey>) {
-        debug_assert!(epoch >= self.epoch, "epochs never fall");
+    pub(crate) const fn enter(&mut self, epoch: LeaderEpoch, voted_for: Option<ReplicaKey>) {
         (self.epoch, self.voted_for) = (epoch, voted_for);
     }
 

@@ -8,6 +8,7 @@ use crate::configuration::Configuration;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::position::Acknowledged;
 use crate::settings::Settings;
+use crate::violation::{InvariantViolation, LogState};
 
 impl State {
     pub(crate) const fn me(&self) -> ReplicaInstance {
@@ -40,6 +41,22 @@ impl State {
 
     pub(crate) const fn is_unfit(&self) -> bool {
         self.is_unfit
+    }
+
+    pub(crate) const fn violation(&self) -> Option<InvariantViolation> {
+        self.violation
+    }
+
+    pub(crate) fn log_state(&self) -> LogState {
+        LogState {
+            start: self.log.start(),
+            high_watermark: self.log.high_watermark(),
+            flushed: self.log.flushed_end(),
+            end: self.log.end(),
+            log_epoch: self.log.epochs().latest(),
+            epoch: self.epoch(),
+            is_truncating: self.log.is_truncating(),
+        }
     }
 
     /// Whether this replica may lead: no write or flush has failed, and the host has not marked it as unfit.

@@ -59,7 +59,8 @@ impl Log {
             durable_start: start,
             end,
             flushed: found.flushed.min(end),
-            high_watermark: found.high_watermark.clamp(start, end),
+            // `clamp` would panic at every start if the log start were above the end. The first step reports that.
+            high_watermark: found.high_watermark.min(end).max(start),
             epochs: EpochCache::restored(&found.epochs),
             pending: None,
             diverged_at: None,
@@ -129,6 +130,11 @@ impl Log {
     /// Whether an append, truncation or reset is in progress.
     pub(crate) const fn is_changing(&self) -> bool {
         self.pending.is_some()
+    }
+
+    /// Whether a truncation, reset or skip is in progress.
+    pub(crate) const fn is_truncating(&self) -> bool {
+        !matches!(self.pending, None | Some(Pending::Append(_)))
     }
 
     pub(crate) fn position(&self) -> Position {
@@ -285,11 +291,16 @@ impl Log {
     /// Drops the suffix that diverges from the leader's log, and returns the new log position. `epoch` is the leader's
     /// last epoch at or below this log's last epoch, and `end` is the end offset of `epoch` on the leader (rule R7).
     pub(crate) fn truncate_to_leader(&mut self, epoch: LeaderEpoch, end: Offset) -> Position {
-        let own = self.epochs.floor(epoch).unwrap_or(0);
-        let own_end = self.epochs.end_of(own, self.end);
-        self.truncate(common_end(end, own_end), own);
+        let common = self.common_prefix(epoch, end);
+        self.truncate(common.offset, common.epoch);
         self.diverged_at = Some(self.end);
         self.position()
+    }
+
+    /// The position to which [`Log::truncate_to_leader`] truncates.
+    pub(crate) fn common_prefix(&self, epoch: LeaderEpoch, end: Offset) -> Position {
+        let own = self.epochs.floor(epoch).unwrap_or(0);
+        Position { epoch: own, offset: common_end(end, self.epochs.end_of(own, self.end)) }
     }
 
     /// Notes whether the log diverges from that of a leader who orders a reset to `start`. It does if the leader takes

@@ -27,6 +27,7 @@ use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::Message;
 use crate::settings::Settings;
+use crate::violation::InvariantViolation;
 use copying::Copying;
 use election::ElectionState;
 use members::Members;
@@ -44,8 +45,9 @@ pub(crate) struct State {
     /// The WAL records that must be durable before the replica joins the consensus.
     start_records: Vec<Record>,
     is_started: bool,
-    /// Whether a write or flush has failed.
+    /// Whether a write or flush has failed, or an invariant is violated.
     is_poisoned: bool,
+    violation: Option<InvariantViolation>,
     /// Whether the host has marked this replica as unfit to lead, for example because its disk hangs or is full.
     is_unfit: bool,
     /// The number of the last stream that this process has asked for.
@@ -72,6 +74,7 @@ impl State {
             start_records: found.start_records(),
             is_started: false,
             is_poisoned: false,
+            violation: None,
             is_unfit: false,
             streams: 0,
             election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
@@ -104,6 +107,15 @@ impl State {
 
     pub(crate) const fn poison(&mut self) {
         self.is_poisoned = true;
+    }
+
+    /// Keeps the first violation of an invariant, which poisons the replica. Returns whether there is none so far.
+    pub(crate) fn require(&mut self, checked: Result<(), InvariantViolation>) -> bool {
+        if let Err(violation) = checked {
+            self.violation.get_or_insert(violation);
+            self.poison();
+        }
+        self.violation.is_none()
     }
 
     pub(crate) const fn set_unfit(&mut self, is_unfit: bool) {

@@ -19,6 +19,7 @@ pub(super) fn instance(id: i32) -> ReplicaInstance {
 pub(super) fn step(raft: &mut Raft, event: Event) -> Vec<Message> {
     let (mut effects, mut sent) = (Vec::new(), Vec::new());
     raft.step(NOW, event, &mut effects);
+    assert_eq!(raft.violation(), None);
     for effect in effects {
         sent.extend(match effect {
             Effect::Write { token, .. } => step(raft, Event::WriteDone { token }),
@@ -217,7 +218,7 @@ fn a_compacted_log_that_may_lose_a_committed_marker_is_emptied() {
     let none = Compacted::default();
     for (compared, left) in [(0, 55), (20, 0)] {
         // A fetch tells the follower that its records are committed. Without one, only the epoch tells.
-        for (end, fetches, epoch) in [(50, 1, 2), (60, 0, millrace_types::restore_epoch(1) + 1)] {
+        for (end, fetches, epoch) in [(50, 1, 3), (60, 0, millrace_types::restore_epoch(1) + 1)] {
             let mut pair = Pair::new(none, 0, end, Compacted { compared, ..none });
             pair.ends(fetches);
             let response = pair.fetch().expect("an answer");

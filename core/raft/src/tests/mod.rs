@@ -6,3 +6,4 @@ mod probes;
 mod restraint;
 mod small_appends;
 mod streams;
+mod violations;

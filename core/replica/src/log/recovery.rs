@@ -43,7 +43,7 @@ pub(super) struct Findings {
     /// Whether the log contains epochs that are missing from the write-ahead log.
     lacks_epochs: bool,
     /// The records found corrupt when the log was opened. Cleared once they have been refetched.
-    lost: Option<Lost>,
+    lost: Option<Box<Lost>>,
     /// Whether a storage thread works on the gap.
     pub(super) has_job: bool,
 }
@@ -158,8 +158,8 @@ impl LogWriter {
             debug_assert!(false, "recovery has found corruption");
             return;
         };
-        self.findings.lost =
-            Some(Lost { range: corruption.offset..corruption.flushed, epoch, kept: self.log.size_bytes(), aside });
+        let lost = Lost { range: corruption.offset..corruption.flushed, epoch, kept: self.log.size_bytes(), aside };
+        self.findings.lost = Some(Box::new(lost));
         let records = self.records_before(&truncation);
         self.truncating.begin(truncation);
         self.write(records, Purpose::TruncateToCorruption, out);
@@ -197,7 +197,7 @@ impl LogWriter {
     /// The records may have been lost before the latest restart; only a log line is written then.
     pub(crate) fn recovered(&mut self, out: &mut Vec<ReplicaEffect>) {
         let (partition, end) = (self.log.partition(), self.log.log_end());
-        let Some(Lost { range, epoch, kept, aside }) = self.findings.lost.take() else {
+        let Some(Lost { range, epoch, kept, aside }) = self.findings.lost.take().map(|lost| *lost) else {
             tracing::info!(%partition, end, "lost records have been fetched again");
             return;
         };

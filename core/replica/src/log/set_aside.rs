@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use millrace_mutation::mutation;
+use millrace_raft::{Invariant, Record};
 use millrace_storage::{DiskError, SET_ASIDE_DIR, SetAside, SetAsideJob};
 use millrace_types::{Instant, Now, Offset};
 
@@ -41,10 +42,29 @@ impl LogWriter {
     #[mutation(DestroyCommitted)]
     pub(super) fn set_committed_aside(&mut self, from: Offset, out: &mut Vec<ReplicaEffect>) {
         let from = from.max(self.log.local_start());
-        if from < self.log.known_committed().max(self.high_watermark()) {
+        if from < self.committed() {
             let job = self.log.set_aside(from);
             out.push(ReplicaEffect::Job(DiskJob::set_aside(job.clone())));
             self.setting_aside = Some(Box::new(SettingAside { job, retry_at: Instant::NEVER }));
+        }
+    }
+
+    /// The end of the records that this process or an earlier one knows as committed.
+    fn committed(&self) -> Offset {
+        self.log.known_committed().max(self.high_watermark())
+    }
+
+    /// Refuses a truncation that would destroy committed records, before its WAL record is written (rule R27). A reset
+    /// is not checked, since it also drops committed records that the leader has, or has deleted.
+    pub(super) fn check_committed_are_kept(&self, record: &Record) -> Result<(), LogFailed> {
+        match record {
+            Record::Truncated { to, .. } if !self.is_setting_aside() => {
+                Invariant::TruncationKeepsCommit.require(self.committed(), *to).map_err(|violation| {
+                    self.view.set_violation(violation);
+                    LogFailed
+                })
+            }
+            _ => Ok(()),
         }
     }
 

@@ -155,6 +155,7 @@ impl LogWriter {
                     if let Some(from) = diverged_at {
                         self.set_committed_aside(from, out);
                     }
+                    self.check_committed_are_kept(record)?;
                 }
                 Record::Epoch(marker) => {
                     self.log.push_epoch(marker.epoch, marker.start);

@@ -17,7 +17,8 @@ use crate::view::Leadership;
 impl Replica {
     /// Whether the log has a gap, and the replica has neither failed nor begun to stop.
     pub(super) fn repairs_gap(&self) -> bool {
-        self.gap.is_some() && !self.state.lifecycle.is_stopping() && !self.state.log.stored().is_poisoned()
+        let has_failed = || self.state.log.stored().is_poisoned() || self.state.view.violation().is_some();
+        self.gap.is_some() && !self.state.lifecycle.is_stopping() && !has_failed()
     }
 
     /// Begins the work that is due. The only voter serves the records below its gap until an operator gives it up.

@@ -28,6 +28,9 @@ impl Replica {
         while let Some(event) = first.take().or_else(|| events.pop_front()) {
             self.state.raft.step(now.instant, event, &mut effects);
             for effect in effects.drain(..) {
+                if self.state.view.violation().is_some() {
+                    return;
+                }
                 // Events that result from an effect are queued until the remaining effects have been carried out.
                 events.extend(self.carry_out(now, effect, out));
             }

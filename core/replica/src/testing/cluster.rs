@@ -25,7 +25,7 @@ use crate::core::Core;
 use crate::settings::Replication;
 use crate::view::PartitionView;
 use crate::witness::Witness;
-use crate::{ForceRefusal, Forced, Replica, ReplicaEffect, ReplicaEvent, Room, TargetVoters};
+use crate::{ForceRefusal, Forced, InvariantViolation, Replica, ReplicaEffect, ReplicaEvent, Room, TargetVoters};
 
 /// How long a peer may be silent before its session ends.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(400);
@@ -107,6 +107,8 @@ pub struct Cluster {
     /// If set, a second response with the same records is dropped outside a stream, as a broker's sessions do. Holds
     /// the receiver and the position of each such response so far.
     pub answered: Option<BTreeSet<(usize, Position)>>,
+    /// If set, collects each violated invariant with its broker. Otherwise a violation fails the test.
+    pub violations: Option<Vec<(usize, InvariantViolation)>>,
     config: LogConfig,
     membership: Membership,
     /// Blocked links, each in one direction.
@@ -176,6 +178,7 @@ impl Cluster {
             reached: Vec::new(),
             forced: Vec::new(),
             answered: None,
+            violations: None,
             config,
             membership,
             blocked: BTreeSet::new(),
@@ -335,6 +338,10 @@ impl Cluster {
                 ReplicaEffect::Forced { result, .. } => self.forced.push(result),
                 ReplicaEffect::Store { ticket, request, .. } => self.nodes[at].storage.calls.push((ticket, request)),
                 ReplicaEffect::Timer(due) => self.nodes[at].timer = due,
+                ReplicaEffect::Violated(violation) => match &mut self.violations {
+                    Some(violations) => violations.push((at, violation)),
+                    None => panic!("broker {at} violates an invariant: {violation}"),
+                },
                 ReplicaEffect::Stopped => self.nodes[at].stopped = true,
                 effect => panic!("storage work: {effect:?}"),
             }

@@ -27,6 +27,7 @@ mod stall;
 mod streams;
 mod tiering;
 mod transactions;
+mod violations;
 
 use std::collections::BTreeMap;
 

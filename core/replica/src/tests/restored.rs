@@ -16,7 +16,7 @@ const LOST: [&str; 3] = ["acknowledged 0", "acknowledged 1", "acknowledged 2"];
 
 /// Lets the records `LOST` be acknowledged while one replica is away, and then stops all. The other follower forgets
 /// them unnoticed, and the two go on. Returns the former leader, which is still down.
-fn lose_records() -> (Cluster, usize) {
+pub(super) fn lose_records() -> (Cluster, usize) {
     let (mut cluster, keeper) = split(false);
     cluster.write("late");
     (cluster, keeper)

@@ -37,7 +37,8 @@ pub struct Witness {
 enum Phase {
     Opened,
     Running,
-    /// A write has failed: the witness drops out of the consensus until the process restarts.
+    /// A write has failed, or an invariant is violated: the witness drops out of the consensus until the process
+    /// restarts.
     Failed,
     Stopping,
     Stopped,
@@ -157,14 +158,18 @@ impl Witness {
         if let Some(error) = failure(result) {
             tracing::error!(partition = %self.partition, %error, "cannot write the hard state of a witness; the witness stops voting and acknowledging until the process restarts");
             self.deliver(now, Event::Poisoned, out);
-            if self.phase == Phase::Running {
-                self.phase = Phase::Failed;
-            }
-            return;
+            return self.fail();
         }
         match purpose {
             Purpose::Consensus(token) => self.deliver(now, Event::WriteDone { token }, out),
             Purpose::LogStart(start) => self.deliver(now, Event::LogStart { start }, out),
+        }
+    }
+
+    /// Marks the witness as failed. A stopping witness continues to stop.
+    fn fail(&mut self) {
+        if self.phase == Phase::Running {
+            self.phase = Phase::Failed;
         }
     }
 
@@ -198,6 +203,7 @@ impl Core for Witness {
     type Effect = ReplicaEffect;
 
     fn step(&mut self, now: Now, event: ReplicaEvent, out: &mut Vec<ReplicaEffect>) {
+        let has_violation = self.raft.violation().is_some();
         match event {
             ReplicaEvent::Start if self.phase == Phase::Opened => {
                 self.phase = Phase::Running;
@@ -241,6 +247,11 @@ impl Core for Witness {
             | ReplicaEvent::Stop => {}
         }
         self.settle(now, out);
+        if let Some(violation) = self.raft.violation().filter(|_| !has_violation) {
+            tracing::error!(partition = %self.partition, %violation, "an invariant is violated; the witness stops until the process restarts");
+            self.fail();
+            out.push(ReplicaEffect::Violated(violation));
+        }
     }
 }
 

@@ -342,6 +342,10 @@ impl Observer for SimHost<'_, '_> {
         self.port.notices.push(Notice::Stray { what });
     }
 
+    fn invariant_violated(&mut self, partition: TopicPartition, violation: millrace_replica::InvariantViolation) {
+        self.port.notices.push(Notice::Violated { what: format!("{partition} violates {violation}") });
+    }
+
     fn removing(&mut self, partition: TopicPartition, retired: Option<Part>) {
         self.port.note(format_args!("{partition} is removed, retired {retired:?}"));
         self.port.notices.push(Notice::Removed { partition, retired });

@@ -64,6 +64,11 @@ pub enum Notice {
         /// The partition.
         partition: TopicPartition,
     },
+    /// A replica or witness has stopped at a violated invariant.
+    Violated {
+        /// The partition, the invariant and its values.
+        what: String,
+    },
     /// A flush of a log has failed.
     FlushFailed {
         /// The partition.

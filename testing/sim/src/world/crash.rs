@@ -199,6 +199,7 @@ impl World {
             Notice::Asked { call } => self.command_asked(at, *call),
             Notice::Answered { call, result } => self.command_answered(at, *call, result),
             Notice::Stray { what } => self.history.violated("fence", what.clone()),
+            Notice::Violated { what } => self.history.violated("state", what.clone()),
             Notice::Tapped(Ok(counts)) => self.count_guarded(at, *counts),
             Notice::Tapped(Err(violation)) => self.history.check(Err(violation.clone())),
             Notice::Offline { partition } => {

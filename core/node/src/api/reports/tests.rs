@@ -47,6 +47,7 @@ fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
     admin.world.follow(followed, 5, Some(2));
     admin.world.view(followed).set_disk(false, true);
     admin.world.view(followed).limit_reads(0);
+    admin.world.view(followed).set_violation(millrace_replica::Invariant::FlushedBelowEnd.require(2, 1).unwrap_err());
 
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let plain = admin.request(4, &request);
@@ -59,7 +60,8 @@ fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
     let (leader, in_sync) = (Some(BrokerId(1)), vec![BrokerId(1), BrokerId(2)]);
     assert_eq!(report(0), Some(ReplicaReport { epoch: 4, leader, max_lag: 9, in_sync, ..ReplicaReport::default() }));
     let (leader, faults) = (Some(BrokerId(2)), BTreeSet::from([DiskFault::Full, DiskFault::Failed]));
-    assert_eq!(report(1), Some(ReplicaReport { epoch: 5, leader, faults, ..ReplicaReport::default() }));
+    let violation = Some("flushed <= log end (2 > 1)".to_owned());
+    assert_eq!(report(1), Some(ReplicaReport { epoch: 5, leader, faults, violation, ..ReplicaReport::default() }));
 }
 
 #[test]
@@ -86,7 +88,7 @@ fn the_cluster_reports_operations_only_on_request() {
 #[test]
 fn the_format_is_that_of_earlier_releases() {
     let (leader, faults, in_sync) = (Some(BrokerId(3)), [DiskFault::Full].into(), vec![BrokerId(5)]);
-    let replica = ReplicaReport { log_end: 1, epoch: 2, leader, max_lag: 4, faults, in_sync }.write();
+    let replica = ReplicaReport { log_end: 1, epoch: 2, leader, max_lag: 4, faults, in_sync, violation: None }.write();
     let report = |ended, progress| OperationReport { number: 1, ended, moved: 2, progress };
     let operations = OperationReport::write_all(&[report(None, Some(progress())), report(Some(Ended::Done), None)]);
     let samples = [replica, operations].map(|tags| tags[&TAG].clone());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
-use millrace_replica::ConnectionId;
+use millrace_replica::{ConnectionId, InvariantViolation};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 use parking_lot::Mutex;
@@ -23,6 +23,7 @@ pub(super) struct Recorder {
     /// The number of partitions and coordinators that were started.
     pub(super) started: usize,
     pub(super) is_unflushed: bool,
+    pub(super) violations: Vec<(TopicPartition, InvariantViolation)>,
 }
 
 impl Recorder {
@@ -36,8 +37,8 @@ impl Recorder {
             timing: Settings::default(),
             has_peers: true,
         };
-        let (writes, retries, jobs) = Default::default();
-        Self { context, messages: Arc::default(), writes, retries, jobs, started: 0, is_unflushed: false }
+        let (writes, retries, jobs, violations) = Default::default();
+        Self { context, messages: Arc::default(), writes, retries, jobs, started: 0, is_unflushed: false, violations }
     }
 
     /// Takes the messages since the last call.
@@ -109,6 +110,9 @@ impl Observer for Recorder {
     }
     fn started_twice(&mut self, partition: TopicPartition) {
         panic!("{partition} runs already");
+    }
+    fn invariant_violated(&mut self, partition: TopicPartition, violation: InvariantViolation) {
+        self.violations.push((partition, violation));
     }
     fn session_changed(&mut self, _: BrokerId, _: Option<ReplicaInstance>) {}
     fn session_refused(&mut self, _: BrokerId, _: bool, _: Refusal) {}
