@@ -5,11 +5,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails where an expectation fails")]
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+const BENCH: &str = env!("CARGO_BIN_EXE_millrace-bench");
+
 fn bench(arguments: &[&str]) -> Output {
-    Command::new(binary("millrace-bench")).arg("history").args(arguments).output().unwrap()
+    Command::new(BENCH).arg("history").args(arguments).output().unwrap()
 }
 
 fn text(output: &Output) -> String {
@@ -18,7 +20,7 @@ fn text(output: &Output) -> String {
 
 /// Returns the path of the `millrace` binary, which must be next to `millrace-bench`.
 fn millrace() -> PathBuf {
-    let program = binary("millrace");
+    let program = Path::new(BENCH).with_file_name("millrace");
     assert!(program.exists(), "build it first: cargo build -p millrace-broker");
     program
 }
@@ -44,9 +46,4 @@ fn clients_see_no_anomaly_while_brokers_and_networks_fail() {
     let moved = bench(&["check", file]);
     std::fs::remove_file(&history).unwrap();
     assert!(!moved.status.success() && text(&moved).contains("Duplicate"), "{}", text(&moved));
-}
-
-/// Cargo's variable for a binary with a hyphen in its name does not pass the shell of `.cargo/rustc.sh`.
-fn binary(name: &str) -> PathBuf {
-    std::env::current_exe().unwrap().parent().unwrap().with_file_name(name)
 }
