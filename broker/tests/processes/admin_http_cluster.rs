@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::proxy::Proxy;
-use crate::common::{Broker, DEADLINE, commit, program, signal, text, until, wait, with_signals};
+use crate::common::{Broker, DEADLINE, commit, program, signal, text, until, wait};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::{
     BrokerId, CreateTopicsRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,
@@ -153,7 +153,7 @@ struct Background(Child, mpsc::Receiver<String>);
 
 impl Background {
     fn start(broker: &Broker, line: &str) -> Self {
-        let mut command = with_signals("--default-signal=INT", &command(broker, line));
+        let mut command = command(broker, line);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary runs");
         let errors = BufReader::new(child.stderr.take().expect("piped"));
         let (sender, lines) = mpsc::channel();

@@ -5,6 +5,7 @@ use millrace_node::command::COMMAND_TAG;
 use serde_json::{Value, json};
 
 use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::launch::isolated;
 use crate::common::{Broker, Starting, program, until};
 
 fn get(broker: &Broker, path: &str) -> Value {
@@ -112,7 +113,8 @@ fn records_pass_between_open_brokers_and_no_call_gets_around_acls() {
 
     // A broker without an HTTP interface still answers the others, with a batch of many pieces.
     cluster.kill(2);
-    let (mut hidden, usual) = (program(), cluster.command(2));
+    let usual = cluster.command(2);
+    let mut hidden = isolated(usual.get_program());
     hidden.args(usual.get_args().map(|word| if word == "127.0.0.1:0" { "".as_ref() } else { word }));
     let hidden = Starting::run(hidden);
     until("the last record", || read_from(&cluster, 1, 2).to_string().contains(r#""value":"last""#).then_some(()));

@@ -9,14 +9,14 @@ use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
 use crate::common::site::{PROMPT, TIERED};
-use crate::common::{Broker, Starting, program, text, until};
+use crate::common::{Broker, Starting, binary, program, text, until};
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
 
 /// Runs `script` beside `directory`, with the broker's binary as `$0`.
 fn shell(directory: &Path, script: &str) {
     let mut command = Command::new("sh");
-    command.args(["-ec", script]).arg(program().get_program()).current_dir(directory.parent().expect("a parent"));
+    command.args(["-ec", script]).arg(binary()).current_dir(directory.parent().expect("a parent"));
     assert!(command.status().expect("sh runs").success(), "{script}");
 }
 

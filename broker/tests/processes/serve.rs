@@ -344,8 +344,7 @@ fn a_failing_standard_error_only_loses_log_lines() {
 fn repeated_signals_of_supervisors_still_cause_a_clean_stop() {
     for ending in [Signal::TERM, Signal::HUP, Signal::QUIT] {
         let directory = tempdir().expect("a directory");
-        let command = crate::common::with_signals("--default-signal=HUP", &command(directory.path(), &[]));
-        let mut broker = Starting::run(command).ready();
+        let mut broker = Starting::run(command(directory.path(), &[])).ready();
         while broker.is_running() {
             broker.send(ending);
         }

@@ -4,9 +4,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use rustix::process::Signal;
+
 use crate::launch;
 
-pub(crate) fn binary() -> PathBuf {
+/// The option of `env` that unblocks all signals, and restores their default actions.
+const DEFAULT_SIGNALS: &str = "--default-signal";
+
+/// Returns the path of the binary that [`program`] runs.
+pub fn binary() -> PathBuf {
     let named = ["MILLRACE_BINARY", "CARGO_BIN_EXE_millrace"].into_iter().find_map(std::env::var_os);
     let own = std::env::current_exe().expect("this program");
     let near = || own.ancestors().skip(1).take(2).map(|folder| folder.join("millrace")).find(|path| path.is_file());
@@ -18,7 +24,7 @@ pub(crate) fn binary() -> PathBuf {
 /// The variable `MILLRACE_BINARY` names the binary. Without it, this is the one that cargo has built for the test: in
 /// the folder of the test program, or the one above.
 pub fn program() -> Command {
-    launch::isolated(binary())
+    with_default_signals(launch::isolated(binary()))
 }
 
 /// Returns the command that runs a broker on `directory` with free ports.
@@ -28,13 +34,32 @@ pub fn command(directory: &Path, settings: &[&str]) -> Command {
 
 /// Like [`command`], listening on `address`.
 pub fn command_at(address: &str, directory: &Path, settings: &[&str]) -> Command {
-    launch::serve(&binary(), directory, address, "127.0.0.1:0", &[&["log.level=warn"], settings].concat())
+    let settings = [&["log.level=warn"], settings].concat();
+    with_default_signals(launch::serve(&binary(), directory, address, "127.0.0.1:0", &settings))
 }
 
-/// Runs `command` under `env` with the option `change`, such as `--default-signal=INT`. Otherwise the command would
-/// inherit the test's signal dispositions, and the test may run under `nohup`.
+/// Undoes the signals that the test has inherited as ignored or blocked. Every command of a test passes through here.
+///
+/// `nohup` ignores SIGHUP, and a shell ignores SIGINT and SIGQUIT in its background jobs. A broker would inherit that.
+pub(crate) fn with_default_signals(command: Command) -> Command {
+    // Rust ignores SIGPIPE and restores it for children, and the C library keeps the signals from 32 on for itself.
+    const RELEVANT: u64 = ((1 << 31) - 1) & !(1 << (Signal::PIPE.as_raw() - 1));
+    let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
+    let mut masks =
+        status.lines().filter_map(|line| line.strip_prefix("SigIgn:").or_else(|| line.strip_prefix("SigBlk:")));
+    let has_inherited = masks.any(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & RELEVANT != 0));
+    // Only GNU's `env` has the option, so other machines do without it while they can.
+    if has_inherited { launch::through("env", &[DEFAULT_SIGNALS], &command) } else { command }
+}
+
+/// Runs `command` with default signals, but for the option `change` of `env`, such as `--ignore-signal=HUP`.
 pub fn with_signals(change: &str, command: &Command) -> Command {
-    launch::through("env", &[change], command)
+    // A second `env` behind this one would undo the change.
+    let is_wrapped = command.get_args().next().is_some_and(|first| first == DEFAULT_SIGNALS);
+    let words = std::iter::once(command.get_program()).chain(command.get_args()).skip(if is_wrapped { 2 } else { 0 });
+    let mut changed = launch::in_environment_of("env", command);
+    changed.args([DEFAULT_SIGNALS, change]).args(words);
+    changed
 }
 
 /// Returns a local address that a broker keeps across restarts. Its port is not an ephemeral one: while the broker is
@@ -47,4 +72,32 @@ pub fn lasting_address() -> String {
     });
     let port = next.by_ref().take(1_000).find(free).expect("a free port");
     format!("127.0.0.1:{port}")
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    /// The test runs itself again, since it cannot change its own signals.
+    #[test]
+    fn a_program_gets_no_ignored_or_blocked_signal() {
+        if std::env::var_os("KIT_AGAIN").is_none() {
+            for inherited in ["--ignore-signal=HUP,INT,QUIT", "--block-signal=TERM"] {
+                let mut again = Command::new("env");
+                again.args([DEFAULT_SIGNALS, inherited]).arg(std::env::current_exe().unwrap());
+                again.arg("gets_no_ignored").env("KIT_AGAIN", "1").env("MILLRACE_BINARY", "cat");
+                let output = again.output().unwrap();
+                assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{inherited}: {output:?}");
+            }
+            return;
+        }
+        let masks = |mut command: Command| {
+            let status = String::from_utf8(command.arg("/proc/self/status").output().unwrap().stdout).unwrap();
+            let mask = |name| status.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim();
+            ["SigIgn:", "SigBlk:"].map(|name| u64::from_str_radix(mask(name), 16).unwrap() & 0xffff)
+        };
+        assert_ne!(masks(Command::new("cat")), [0, 0]);
+        assert_eq!(masks(program()), [0, 0]);
+        assert_eq!(masks(with_signals("--ignore-signal=HUP", &program())), [1, 0]);
+    }
 }

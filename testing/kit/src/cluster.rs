@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::binary::with_default_signals;
 use crate::broker::{Broker, Starting};
 use crate::joined::Joined;
 pub use crate::launch::cluster_file;
@@ -94,7 +95,7 @@ impl Cluster {
 
     /// Returns the command that runs a broker.
     pub fn command(&self, id: usize) -> Command {
-        self.places.launcher.listed(id)
+        with_default_signals(self.places.launcher.listed(id))
     }
 
     /// Returns the data directory of a broker.

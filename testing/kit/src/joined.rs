@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::binary::{binary, lasting_address};
+use crate::binary::{binary, lasting_address, with_default_signals};
 use crate::broker::{Broker, Starting};
 use crate::launcher::{Launcher, Place};
 use crate::waiting::until;
@@ -59,7 +59,7 @@ impl Joined {
 
     /// Returns the command that runs the broker of `place`, with the brokers of the places `seeds` as its seeds.
     pub fn command(&self, place: usize, seeds: &[usize], arguments: &[&str]) -> Command {
-        self.launcher.joining(place, seeds, arguments)
+        with_default_signals(self.launcher.joining(place, seeds, arguments))
     }
 
     /// Starts a broker, and does not wait for it. Pass the result to [`Joined::ready`] to wait for it.

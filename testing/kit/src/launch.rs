@@ -35,8 +35,15 @@ pub fn cluster_file(cluster: &str, brokers: impl IntoIterator<Item = (usize, Str
 
 /// Returns `command` with the program and arguments of `wrapper` in front of it, and with the same environment.
 pub fn through(wrapper: &str, arguments: &[&str], command: &Command) -> Command {
-    let mut wrapped = Command::new(wrapper);
-    wrapped.args(arguments).arg(command.get_program()).args(command.get_args()).stdin(Stdio::null());
+    let mut wrapped = in_environment_of(wrapper, command);
+    wrapped.args(arguments).arg(command.get_program()).args(command.get_args());
+    wrapped
+}
+
+/// Returns a command that runs `program` without input, and with the variables of `command`.
+pub(crate) fn in_environment_of(program: &str, command: &Command) -> Command {
+    let mut wrapped = Command::new(program);
+    wrapped.stdin(Stdio::null());
     for (name, value) in command.get_envs() {
         match value {
             Some(value) => wrapped.env(name, value),

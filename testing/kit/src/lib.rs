@@ -21,7 +21,7 @@ mod requests;
 mod waiting;
 pub mod wire;
 
-pub use binary::{command, command_at, lasting_address, program, with_signals};
+pub use binary::{binary, command, command_at, lasting_address, program, with_signals};
 pub use broker::{Broker, Starting};
 pub use client::{Client, commit};
 pub use launcher::{Launcher, Place};
