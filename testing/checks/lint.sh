@@ -26,6 +26,8 @@ shell_files() {
       -exec shellcheck -x {} +
   else
     echo "shell scripts are not checked, since shellcheck is missing: apt-get install shellcheck" >&2
+    # As for the tests, MILLRACE_SKIP lists the skips that are expected.
+    [[ " ${MILLRACE_SKIP-shellcheck} " == *" shellcheck "* ]]
   fi
 }
 

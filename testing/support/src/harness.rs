@@ -11,10 +11,15 @@ pub fn test_name() -> String {
     std::thread::current().name().unwrap_or_default().to_owned()
 }
 
-/// Reports that the running test is about to return without its checks. With `MILLRACE_SKIP=never` it fails instead.
+/// Reports that the running test is about to return without its checks.
+///
+/// If `MILLRACE_SKIP` is set, it lists the tests that may skip, separated by spaces, and any other test fails instead.
+/// So `MILLRACE_SKIP=never` allows no skip.
 #[track_caller]
 pub fn skip(reason: &str) {
-    assert!(std::env::var_os("MILLRACE_SKIP").is_none_or(|value| value != "never"), "MILLRACE_SKIP=never: {reason}");
+    if let Ok(expected) = std::env::var("MILLRACE_SKIP") {
+        assert!(expected.split_whitespace().any(|name| name == test_name()), "MILLRACE_SKIP={expected}: {reason}");
+    }
     // The harness hides the `eprintln!` of a test that passes, and may have left its own line unfinished.
     let line = format!("\nskipped: {}: {}\n", test_name(), reason.trim().replace('\n', " "));
     let _closed = io::stderr().write_all(line.as_bytes());
@@ -61,7 +66,10 @@ mod tests {
         let skipped = run_again("unset MILLRACE_SKIP TOOL; export RUST_TEST_THREADS=1").unwrap();
         assert_passed(&skipped);
         assert_eq!(skipped.stderr, b"\nskipped: harness::tests::a_skip_is_visible_and_can_be_forbidden: no tool\n");
-        for setup in ["export MILLRACE_SKIP=never", "export MILLRACE_SKIP= TOOL=required"] {
+        assert_passed(&run_again(&format!("unset TOOL; export MILLRACE_SKIP='other {}'", test_name())).unwrap());
+        for setup in
+            ["export MILLRACE_SKIP=never", "export MILLRACE_SKIP=", "unset MILLRACE_SKIP; export TOOL=required"]
+        {
             assert!(!run_again(setup).unwrap().status.success(), "{setup}");
         }
     }
