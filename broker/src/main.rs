@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use millrace_cli::Cli;
 
 /// Use mimalloc. The system allocator maps new memory for each 1 MB request, which doubles the CPU cost of such a
@@ -11,5 +11,8 @@ use millrace_cli::Cli;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    millrace_cli::run(Cli::parse(), millrace_broker::process::run, millrace_http::routes_table)
+    // `build.rs` adds the commit to the version.
+    let matches = Cli::command().version(env!("BUILD_VERSION")).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    millrace_cli::run(cli, millrace_broker::process::run, millrace_http::routes_table)
 }

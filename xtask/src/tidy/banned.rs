@@ -25,6 +25,7 @@ const CLOCKS: &[&str] = &[
 /// Paths whose code may print to the terminal.
 const TERMINALS: &[&str] = &[
     "protocol/types/src/mutation.rs",
+    "broker/build.rs",
     "broker/src/main.rs",
     "broker/src/process.rs",
     "broker/cli/src/",
