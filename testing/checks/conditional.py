@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import random
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -18,6 +17,7 @@ from confluent_kafka import KafkaError, Producer
 
 from brokers import DEADLINE_SECONDS, Cluster, anonymous_mib
 from conditional_clients import Client, FranzGo, Java, Kcat, Librdkafka, Write
+from machine import need
 from tiered import run
 from tiered_clients import LATEST, PATIENCE, ask_leader
 
@@ -236,8 +236,7 @@ def main() -> None:
     options = parser.parse_args()
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"unknown parts: {', '.join(sorted(unknown))}")
-    if not shutil.which("kcat"):
-        sys.exit("kcat is missing: apt-get install kcat")
+    need("apt-get install kcat", "kcat")
     sys.exit(not all([run(name, options, PARTS) for name in options.parts]))
 
 

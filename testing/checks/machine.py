@@ -8,6 +8,7 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
+from typing import NoReturn
 
 from brokers import clean_environment
 
@@ -18,10 +19,16 @@ RELEASES: list[str] = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspac
 _ISOLATED = "CHECK_IS_ISOLATED"
 
 
+def cannot_run(reason: str) -> NoReturn:
+    """Ends a check that this machine cannot run. By the exit code, `cargo xtask` knows that it has found no fault."""
+    print(reason, file=sys.stderr)
+    sys.exit(77)
+
+
 def need(remedy: str, *tools: str) -> None:
     """Fails unless all `tools` are installed."""
     if missing := [tool for tool in tools if not shutil.which(tool)]:
-        sys.exit(f"{', '.join(missing)} not found: {remedy}")
+        cannot_run(f"{', '.join(missing)} not found: {remedy}")
 
 
 def attempt(*command: str | Path, text: str = "") -> tuple[int, str]:
@@ -46,7 +53,7 @@ def passed(what: str) -> None:
 
 def need_root() -> None:
     if os.geteuid():
-        sys.exit("this check needs root, for chroot and namespaces")
+        cannot_run("this check needs root, for chroot and namespaces")
 
 
 def debian() -> Path:

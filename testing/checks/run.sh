@@ -1,7 +1,10 @@
 #!/usr/bin/env bash
 # Usage: run.sh CHECK [BINARY [ARGUMENT...]]
-# Installs the packages that a check with outside tools needs, and runs it. `cargo xtask release-check` calls this.
+# Installs the packages that a check with outside tools needs, and runs it. The exit code 77 means that it
+# cannot run here. `cargo xtask candidate` and `cargo xtask acceptance` call this.
 set -euo pipefail
+# The script ends by itself only if the preparation fails. Otherwise the check replaces it.
+trap 'exit 77' EXIT
 check=$1 binary=${2:+$(realpath "$2")}
 cd "$(dirname "$0")/../.."
 # shellcheck source=testing/checks/environments.sh
@@ -13,6 +16,10 @@ if [[ $check == console ]]; then
   node_environment console
   exec node testing/checks/console/main.js "$binary" "${@:3}"
 fi
+# These checks would notice a missing tool only on their way, where it looks like a fault.
+[[ ! $check =~ ^(queues|conditional|adoption|tiered)$ ]] || need mvn "apt-get install maven default-jdk-headless"
+[[ ! $check =~ ^(queues|conditional|adoption)$ ]] || need go "see https://go.dev/doc/install"
+[[ ! $check =~ ^(tiered|soak)$ ]] || need micromamba "see https://mamba.readthedocs.io"
 python_environment
 if [[ $check == schemas ]]; then
   node_environment serializers

@@ -33,8 +33,7 @@ struct Release {
 /// Fails if the client's public API has a breaking change since any release, or if it does not build with fewer
 /// features.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
-    let manifest = std::fs::read_to_string(root.join("Cargo.toml")).map_err(|error| format!("Cargo.toml: {error}"))?;
-    let commits = released(&manifest)?;
+    let commits = releases(root)?;
     if cargo::output(root, &["semver-checks", "--version"]).is_err() {
         return Err("cargo-semver-checks is not installed: `cargo install --locked cargo-semver-checks`".to_owned());
     }
@@ -54,7 +53,11 @@ pub(crate) fn run(root: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the commits of the releases.
+/// Returns the commits of the releases, oldest first.
+pub(crate) fn releases(root: &Path) -> Result<Vec<String>, String> {
+    released(&std::fs::read_to_string(root.join("Cargo.toml")).map_err(|error| format!("Cargo.toml: {error}"))?)
+}
+
 fn released(manifest: &str) -> Result<Vec<String>, String> {
     let manifest: Manifest =
         toml::from_str(manifest).map_err(|error| format!("Cargo.toml, [workspace.metadata.release]: {error}"))?;

@@ -1,7 +1,13 @@
 //! Asks git about the checkout.
 
-use std::path::Path;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The committed list of open failures.
+pub(crate) const FAILURES: &str = "testing/failures.toml";
+/// All files but documents, figures and [`FAILURES`], as Git's paths.
+pub(crate) const CODE: &[&str] = &[".", ":!*.md", ":!docs", ":!bench/results", ":!testing/failures.toml"];
 
 /// Runs git in `root`, and returns its output without the last line end.
 pub(crate) fn output(root: &Path, arguments: &[&str]) -> Result<String, String> {
@@ -16,4 +22,27 @@ pub(crate) fn changed(root: &Path, revision: &str) -> Result<Vec<String>, String
     let tracked = output(root, &["diff", "-z", "--name-only", "--no-renames", "--end-of-options", revision, "--"])?;
     let new = output(root, &["ls-files", "-z", "--others", "--exclude-standard"])?;
     Ok(tracked.split_terminator('\0').chain(new.split_terminator('\0')).map(str::to_owned).collect())
+}
+
+/// Returns the hash of the checked out commit.
+pub(crate) fn head(root: &Path) -> Result<String, String> {
+    output(root, &["rev-parse", "HEAD"])
+}
+
+/// Whether `paths` have no uncommitted changes.
+pub(crate) fn is_clean(root: &Path, paths: &[&str]) -> Result<bool, String> {
+    let status = ["--no-optional-locks", "status", "--porcelain", "--untracked-files=normal", "--"];
+    Ok(output(root, &[&status, paths].concat())?.is_empty())
+}
+
+/// Returns a hash of the contents of `paths`, which a rebase does not change. None if they have uncommitted changes.
+pub(crate) fn fingerprint(root: &Path, paths: &[&str]) -> Result<Option<String>, String> {
+    let mut hasher = DefaultHasher::new();
+    output(root, &[&["ls-files", "--stage", "--"], paths].concat())?.hash(&mut hasher);
+    Ok(is_clean(root, paths)?.then(|| format!("{:016x}", hasher.finish())))
+}
+
+/// Returns the path of an untracked file that all worktrees share, and that outlasts `cargo clean` and `git clean`.
+pub(crate) fn local_file(root: &Path, name: &str) -> Result<PathBuf, String> {
+    Ok(root.join(output(root, &["rev-parse", "--git-common-dir"])?).join("xtask").join(name))
 }

@@ -1,4 +1,4 @@
-//! Checks licences, banned crates and sources of all dependencies by the rules in `deny.toml`.
+//! Checks licences, banned crates, sources and advisories of all dependencies by the rules in `deny.toml`.
 //!
 //! The checks use `cargo deny` if it is installed. That tool takes minutes to build, so this module has a fallback,
 //! which applies the same rules to the output of `cargo metadata`. The fallback does not check advisories or scan
@@ -6,10 +6,21 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use crate::{cargo, spdx};
+use crate::{cargo, limit, spdx};
+
+/// The longest wait for the database of advisories. A closed network may drop the packets without an answer.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The result of a check of advisories that has found none.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Advisories {
+    Passed,
+    NotRun,
+}
 
 #[derive(Deserialize)]
 struct Rules {
@@ -66,7 +77,34 @@ struct Package {
 
 /// Checks all dependencies of the project in `root`.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
-    if cargo::output(root, &["deny", "--version"]).is_ok() {
+    check_rules(root)?;
+    advisories(root).map(drop)
+}
+
+/// Checks the advisories if a current database can be fetched, and prints the result.
+pub(crate) fn advisories(root: &Path) -> Result<Advisories, String> {
+    let fetch = || limit::until(Some(Instant::now() + FETCH_TIMEOUT), || cargo::output(root, &["deny", "fetch", "db"]));
+    let obstacle = if !has_cargo_deny(root) {
+        "cargo-deny is not installed"
+    } else if std::env::var_os("CARGO_NET_OFFLINE").is_some_and(|value| value == "true") {
+        "CARGO_NET_OFFLINE is set"
+    } else if fetch().is_err() {
+        "`cargo deny fetch db` has failed"
+    } else {
+        cargo::run(root, &["deny", "check", "advisories"], &[])?;
+        println!("passed   advisories");
+        return Ok(Advisories::Passed);
+    };
+    println!("not run  advisories: {obstacle}");
+    Ok(Advisories::NotRun)
+}
+
+fn has_cargo_deny(root: &Path) -> bool {
+    cargo::output(root, &["deny", "--version"]).is_ok()
+}
+
+fn check_rules(root: &Path) -> Result<(), String> {
+    if has_cargo_deny(root) {
         return cargo::run(root, &["deny", "check", "licenses", "bans", "sources"], &[]);
     }
     let text = fs::read_to_string(root.join("deny.toml")).map_err(|error| format!("cannot read deny.toml: {error}"))?;
@@ -77,7 +115,7 @@ pub(crate) fn run(root: &Path) -> Result<(), String> {
         println!("{fault}");
     }
     println!(
-        "cargo-deny is not installed: {} packages checked by xtask for licences, bans and sources, without advisories",
+        "cargo-deny is not installed: {} packages checked by xtask for licences, bans and sources",
         packages.len()
     );
     if faults.is_empty() { Ok(()) } else { Err(format!("{} faults", faults.len())) }

@@ -7,9 +7,10 @@ mod change;
 mod ci;
 mod crates;
 mod docs;
-mod fuzz;
+mod failures;
 mod git;
 mod licences;
+mod limit;
 mod mutations;
 mod package;
 mod programs;
@@ -28,6 +29,8 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use crate::release::{search, stages};
+
 /// Gate, form checks and generated documents of Millrace.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
@@ -38,7 +41,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run all checks that a commit must pass, and stop at the first fault. Writes only build output.
+    /// Run all checks that a commit must pass, and stop at the first fault.
     Ci {
         /// Skip `cargo test --workspace` and the fresh seeds, for a caller that runs them separately.
         #[arg(long)]
@@ -46,7 +49,13 @@ enum Command {
     },
     /// Lint a change, and run the tests of its crates, some seeds and some tests of real processes.
     Test(change::Options),
-    /// Run the long checks that `ci` leaves out. Skips the parts that have passed on this commit.
+    /// Search for faults with new seeds, fuzzing, mutations and the ignored tests. The results accumulate.
+    Search(search::Options),
+    /// Run the long checks of a release candidate, unless they have passed since their subject last changed.
+    Candidate(stages::Options<stages::Candidate>),
+    /// Check the packaged binary of this commit with outside tools. Skips the parts that it has passed.
+    Acceptance(stages::Options<stages::Acceptance>),
+    /// Say whether this commit can be released, or what is missing. Runs only the pins of failures, and cargo-deny.
     ReleaseCheck(release::Options),
     /// Simulate a few hundred seeds that depend on the commit. `ci` includes this.
     FreshSeeds,
@@ -54,7 +63,7 @@ enum Command {
     Tidy,
     /// Check the Python, JavaScript and shell files. Installs the pinned linters into target/checks.
     Lint,
-    /// Check licences, banned crates and sources of all dependencies against deny.toml.
+    /// Check licences, banned crates, sources and advisories of all dependencies against deny.toml.
     Licences,
     /// Write the generated parts of the documents.
     Docs {
@@ -80,6 +89,9 @@ fn main() -> ExitCode {
     let result = match arguments.command {
         Command::Ci { skip_tests } => ci::run(&root, skip_tests),
         Command::Test(options) => ci::step("the change", || change::run(&root, &options)),
+        Command::Search(options) => search::run(&root, &options),
+        Command::Candidate(options) => stages::run(&root, &options),
+        Command::Acceptance(options) => stages::run(&root, &options),
         Command::ReleaseCheck(options) => release::run(&root, &options),
         Command::FreshSeeds => seeds::few(&root),
         Command::Tidy => tidy::run(&root),

@@ -7,10 +7,10 @@ use std::time::Instant;
 
 use crate::programs::{Job, Programs, run_all};
 
-/// The components with mutations: a label for the output, and the file with the component's `enum Mutation`.
+/// The components with mutations: the folder of its crate, and the file with the crate's `enum Mutation`.
 const RULES: &[(&str, &str)] = &[
     ("raft", "core/raft/src/mutation.rs"),
-    ("sessions", "core/cluster/src/mutation.rs"),
+    ("cluster", "core/cluster/src/mutation.rs"),
     ("replica", "core/replica/src/mutation.rs"),
     ("node", "core/node/src/mutation.rs"),
     ("metadata", "core/metadata/src/mutation.rs"),
@@ -45,31 +45,42 @@ const NOTICED: &str = "noticed ";
 
 /// Runs the mutation tests and prints a row for each mutation. Fails if a mutation is not caught by any test.
 pub(crate) fn run(root: &Path) -> Result<(), String> {
+    run_with(root, &Programs::build(root)?)
+}
+
+/// Like [`run`], with programs that are built.
+pub(crate) fn run_with(root: &Path, programs: &Programs) -> Result<(), String> {
     let begin = Instant::now();
-    let mut noticed: BTreeMap<String, String> = BTreeMap::new();
-    let programs = Programs::build(root)?;
+    let mut rules = Vec::new();
+    for (owner, file) in RULES {
+        rules.extend(listed(root, file)?.into_iter().map(|name| (*owner, name)));
+    }
     let job = |(folder, name, filter): &(&str, &str, &[&str])| {
         Ok(programs.test(folder, name)?.job(&[filter, &["--nocapture"][..]].concat()))
     };
     let jobs = FINDERS.iter().map(job).collect::<Result<Vec<Job>, String>>()?;
+    let mut noticed = BTreeMap::new();
     for (printed, (folder, ..)) in run_all(jobs)?.iter().zip(FINDERS) {
-        for (rule, by) in printed.lines().filter_map(row) {
-            noticed.entry(rule.to_owned()).or_insert_with(|| format!("{folder}: {by}"));
+        for (name, by) in printed.lines().filter_map(row) {
+            noticed.entry(qualified(&rules, folder, name)).or_insert_with(|| format!("{folder}: {by}"));
         }
     }
     let mut missed = Vec::new();
-    let mut rules = 0_usize;
-    for (part, file) in RULES {
-        for rule in listed(root, file)? {
-            rules += 1;
-            match noticed.get(&rule) {
-                Some(by) => println!("{part:<11} {rule:<28} {by}"),
-                None => missed.push(format!("{part} {rule}")),
-            }
+    for rule in rules.iter().map(|(owner, name)| format!("{owner}::{name}")) {
+        match noticed.get(&rule) {
+            Some(by) => println!("{rule:<42} {by}"),
+            None => missed.push(rule),
         }
     }
-    println!("{rules} rules, {} s", begin.elapsed().as_secs());
+    println!("{} rules, {} s", rules.len(), begin.elapsed().as_secs());
     if missed.is_empty() { Ok(()) } else { Err(format!("no test notices: {}", missed.join(", "))) }
+}
+
+/// Returns `CRATE::NAME` for the mutation that a test of the crate `finder` has noticed. If several crates have a
+/// mutation of that name, only the tests of its own crate count for each.
+fn qualified(rules: &[(&str, String)], finder: &str, name: &str) -> String {
+    let owners: Vec<&str> = rules.iter().filter(|(_, other)| other == name).map(|(owner, _)| *owner).collect();
+    format!("{}::{name}", if let [only] = owners[..] { only } else { finder })
 }
 
 /// Parses a line of test output into the mutation and the test that caught it. The test runner may have written other
@@ -87,4 +98,19 @@ fn listed(root: &Path, file: &str) -> Result<Vec<String>, String> {
     let (variants, _) = rest.split_once("\n}").ok_or_else(|| format!("{file}: the list has no end"))?;
     let variant = |line: &str| line.trim().strip_suffix(',').filter(|name| !name.contains(' ')).map(str::to_owned);
     Ok(variants.lines().filter(|line| !line.trim().starts_with("//")).filter_map(variant).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_shared_name_counts_only_for_the_crate_of_the_test() {
+        let rules = [("raft", "KeepSilent"), ("cluster", "KeepSilent"), ("raft", "VoteTwice")];
+        let rules = rules.map(|(owner, name)| (owner, name.to_owned()));
+        assert_eq!(qualified(&rules, "raft", "KeepSilent"), "raft::KeepSilent");
+        assert_eq!(qualified(&rules, "cluster", "KeepSilent"), "cluster::KeepSilent");
+        assert_eq!(qualified(&rules, "replica", "KeepSilent"), "replica::KeepSilent");
+        assert_eq!(qualified(&rules, "replica", "VoteTwice"), "raft::VoteTwice");
+    }
 }

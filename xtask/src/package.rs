@@ -14,7 +14,7 @@ use crate::programs::all_passed;
 use crate::{cargo, script};
 
 /// The target folder, relative to the project's folder.
-const FOLDER: &str = "target/package";
+pub(crate) const FOLDER: &str = "target/package";
 const SUMS: &str = "SHA256SUMS";
 
 /// A package.

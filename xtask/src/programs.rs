@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use serde_json::Value;
@@ -60,18 +60,6 @@ impl Programs {
         }
         command.extend(others.iter().flat_map(|(one, name)| ["-p", &one.name, "--test", name]));
         Self::built_by(root, &command, &[])
-    }
-
-    /// Builds the unit tests of `packages` at the level of their libraries, which `.cargo/rustc.sh` otherwise lowers.
-    pub(crate) fn optimized(root: &Path, packages: &BTreeSet<String>) -> Result<Self, String> {
-        let mut command = [&["test", "--no-run", "--lib"], ALL_FEATURES].concat();
-        command.extend(packages.iter().flat_map(|package| ["-p", package]));
-        // Cargo does not see the variable, but it builds a missing program again.
-        let built = Self::built_by(root, &command, &[])?;
-        for Program { path, .. } in built.tests().filter(|program| packages.contains(&program.name.replace('_', "-"))) {
-            std::fs::remove_file(path).map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
-        }
-        Self::built_by(root, &command, &[("OPTIMIZE_TESTS", "1")])
     }
 
     /// Builds only the binary `millrace` and one test program, with the same features. Returns its path.
@@ -169,12 +157,18 @@ impl Job {
     }
 
     /// Like [`Job::output`], but prints a line with the result, and the output of a failure. The error is the name.
-    pub(crate) fn run(mut self) -> Result<String, String> {
+    pub(crate) fn run(self) -> Result<String, String> {
+        let name = self.name.clone();
+        self.run_for_output().map_err(|_| name)
+    }
+
+    /// Like [`Job::run`], but the error is the output.
+    pub(crate) fn run_for_output(mut self) -> Result<String, String> {
         let start = Instant::now();
         let result = self.output();
         let (verdict, output) = result.as_ref().map_or_else(|output| ("FAILED", output.as_str()), |_| ("ok", ""));
         println!("{output}{:>5.0} s  {verdict:<6}  {}", start.elapsed().as_secs_f64(), self.name);
-        result.map_err(|_| self.name)
+        result
     }
 }
 
@@ -185,17 +179,25 @@ pub(crate) fn processors() -> usize {
 
 /// Runs all jobs, one for each processor at a time, and returns their outputs in the same order.
 pub(crate) fn run_all(jobs: Vec<Job>) -> Result<Vec<String>, String> {
-    let waiting = Mutex::new(jobs.into_iter().enumerate());
-    let next = || waiting.lock().ok()?.next();
-    let work = || std::iter::from_fn(next).map(|(at, job)| (at, job.run())).collect::<Vec<_>>();
-    let mut results = std::thread::scope(|scope| {
-        let threads: Vec<_> = (0..processors()).map(|_| scope.spawn(work)).collect();
-        threads.into_iter().map(|thread| thread.join()).collect::<Result<Vec<_>, _>>()
-    })
-    .map_err(|_| "a thread has panicked".to_owned())?
-    .concat();
+    all_passed(side_by_side(processors(), jobs.into_iter(), Job::run).into_iter())
+}
+
+/// Does `work` for all `items` on several threads, and returns the results in the same order.
+pub(crate) fn side_by_side<I: Send, T: Send>(
+    threads: usize,
+    items: impl Iterator<Item = I> + Send,
+    work: impl Fn(I) -> T + Sync,
+) -> Vec<T> {
+    let waiting = Mutex::new(items.enumerate());
+    let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let work = || std::iter::from_fn(next).map(|(at, item)| (at, work(item))).collect::<Vec<_>>();
+    let mut results: Vec<_> = std::thread::scope(|scope| {
+        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
+        let joined = threads.into_iter().map(|thread| thread.join());
+        joined.flat_map(|results| results.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    });
     results.sort_by_key(|(at, _)| *at);
-    all_passed(results.into_iter().map(|(_, result)| result))
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Consumes all `results`, and fails with the list of their errors.

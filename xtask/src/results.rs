@@ -1,137 +1,123 @@
-//! The recorded results of `release-check`, by which it resumes.
+//! The results of all stages of the release check. They accumulate from one release to the next.
 
 use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// One line for each finished step. Several runs can append to it at once.
-const FILE: &str = "target/release-check.jsonl";
+use crate::{api, git};
 
-/// One step on one state of the code. A result counts only for an equal check.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Check {
+/// How a step has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    Passed,
+    Failed,
+    /// The time limit has ended the step.
+    Interrupted,
+}
+
+/// One run of one step.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Record {
     pub(crate) step: String,
-    /// None if the checkout has uncommitted changes.
-    pub(crate) commit: Option<String>,
-    /// The options that affect the step.
-    pub(crate) options: String,
+    /// Names the code that was checked, and that of the check. Without it, a pass counts for nothing.
+    pub(crate) subject: Option<String>,
+    pub(crate) outcome: Outcome,
+    /// The number of seeds, the seconds of fuzzing, or 1.
+    pub(crate) amount: u64,
+    pub(crate) time: Duration,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-struct Finished {
-    check: Check,
-    passed: bool,
-    seconds: u64,
-    #[serde(skip)]
-    is_of_this_run: bool,
-}
-
-/// All results, oldest first.
+/// The results since the last release, oldest first. Several runs can append to their file at once.
 #[derive(Debug)]
-pub(crate) struct Results(Vec<Finished>);
+pub(crate) struct Results {
+    file: PathBuf,
+    records: Vec<Record>,
+}
 
 impl Results {
-    /// Reads the results. The step of a torn line counts as not run.
     pub(crate) fn read(root: &Path) -> Result<Self, String> {
-        let bytes = match fs::read(root.join(FILE)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
-            read => read.map_err(|error| format!("cannot read {FILE}: {error}"))?,
-        };
-        Ok(Self(bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()))
+        let release = api::releases(root)?.pop().unwrap_or_default();
+        Self::of_file(git::local_file(root, &format!("results-since-{release:.12}.jsonl"))?)
     }
 
-    pub(crate) fn record(&mut self, root: &Path, check: Check, passed: bool, seconds: u64) -> Result<(), String> {
-        let finished = Finished { check, passed, seconds, is_of_this_run: true };
-        let append = || {
-            fs::create_dir_all(root.join("target"))?;
-            // The line end comes first, to end a torn line.
-            let line = format!("\n{}", serde_json::to_string(&finished)?);
-            OpenOptions::new().create(true).append(true).open(root.join(FILE))?.write_all(line.as_bytes())
-        };
-        append().map_err(|error| format!("cannot write {FILE}: {error}"))?;
-        self.0.push(finished);
-        Ok(())
+    /// The step of a torn line counts as not run.
+    fn of_file(file: PathBuf) -> Result<Self, String> {
+        let records = read(&file)?.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        Ok(Self { file, records })
     }
 
-    /// Whether the last run of `check` has passed.
-    pub(crate) fn has_passed(&self, check: &Check) -> bool {
-        self.last(check).is_some_and(|last| last.passed)
+    pub(crate) fn record(&mut self, record: Record) -> Result<(), String> {
+        let line = serde_json::to_string(&record).map_err(|error| error.to_string())?;
+        self.records.push(record);
+        append(&self.file, &line)
     }
 
-    fn last(&self, check: &Check) -> Option<&Finished> {
-        // The uncommitted changes of an earlier run may have been others.
-        self.0.iter().rfind(|one| one.check == *check && (check.commit.is_some() || one.is_of_this_run))
+    pub(crate) fn of<'a>(&'a self, step: &'a str) -> impl DoubleEndedIterator<Item = &'a Record> {
+        self.records.iter().filter(move |record| record.step == step)
     }
 
-    /// Returns a row for each check, and the totals. A check that has not run shows the last result of its step.
-    pub(crate) fn table(&self, checks: &[Check]) -> String {
-        let describe = |Finished { check, passed, seconds, .. }: &Finished| {
-            let (verdict, commit) = (if *passed { "passed" } else { "FAILED" }, check.commit.as_deref());
-            format!("{verdict}  {seconds:>5} s  {:<12.12}  {}", commit.unwrap_or("uncommitted"), check.options)
-        };
-        let row = |check: &Check| {
-            let result = match (self.last(check), self.0.iter().rfind(|one| one.check.step == check.step)) {
-                (Some(last), _) => describe(last),
-                (None, Some(other)) => format!("not run  (earlier: {})", describe(other).trim_end()),
-                (None, None) => "not run".to_owned(),
-            };
-            format!("{:<23} {}\n", check.step, result.trim_end())
-        };
-        let count = |result| checks.iter().filter(|check| self.last(check).map(|last| last.passed) == result).count();
-        let [passed, failed, not_run] = [Some(true), Some(false), None].map(count);
-        format!("{}{passed} passed, {failed} failed, {not_run} not run", checks.iter().map(row).collect::<String>())
+    /// Returns the last outcome of `step` on `subject`.
+    pub(crate) fn last(&self, step: &str, subject: Option<&str>) -> Option<Outcome> {
+        let is_meant = |record: &&Record| subject.is_some() && record.subject.as_deref() == subject;
+        self.of(step).rfind(is_meant).map(|record| record.outcome)
     }
+}
+
+/// Returns the text of a file, which is empty if the file is missing.
+pub(crate) fn read(file: &Path) -> Result<String, String> {
+    match fs::read(file) {
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).into_owned()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        Err(error) => Err(format!("cannot read {}: {error}", file.display())),
+    }
+}
+
+/// Appends `text` with one write. A line end comes first, to end a torn line.
+pub(crate) fn append(file: &Path, text: &str) -> Result<(), String> {
+    let write = || {
+        file.parent().map(fs::create_dir_all).transpose()?;
+        OpenOptions::new().create(true).append(true).open(file)?.write_all(format!("\n{text}").as_bytes())
+    };
+    write().map_err(|error| format!("cannot write {}: {error}", file.display()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn check(step: &str, commit: Option<&str>, options: &str) -> Check {
-        Check { step: step.into(), commit: commit.map(Into::into), options: options.into() }
-    }
-
-    fn record(root: &Path, check: &Check, passed: bool) -> Results {
-        let mut results = Results::read(root).unwrap();
-        results.record(root, check.clone(), passed, 7).unwrap();
-        results
+    fn record(file: &Path, step: &str, subject: Option<&str>, outcome: Outcome) -> Results {
+        let record =
+            Record { step: step.into(), subject: subject.map(Into::into), outcome, amount: 1, time: Duration::ZERO };
+        Results::of_file(file.into()).unwrap().record(record).unwrap();
+        Results::of_file(file.into()).unwrap()
     }
 
     #[test]
-    fn only_the_last_result_of_the_same_commit_and_options_counts() {
-        let root = tempfile::tempdir().unwrap();
-        let (root, short) = (root.path(), check("seeds", Some("a1"), "--seeds 5"));
-        record(root, &short, true);
-        let results = Results::read(root).unwrap();
-        assert!(results.has_passed(&short));
-        assert!(!results.has_passed(&check("seeds", Some("a1"), "--seeds 2000")));
-        assert!(!results.has_passed(&check("seeds", Some("b2"), "--seeds 5")));
-        assert!(!record(root, &short, false).has_passed(&short));
+    fn only_the_last_result_on_the_same_subject_counts() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("results");
+        let results = record(&file, "deb", Some("a1"), Outcome::Passed);
+        assert_eq!(results.last("deb", Some("a1")), Some(Outcome::Passed));
+        assert_eq!((results.last("deb", Some("b2")), results.last("image", Some("a1"))), (None, None));
+        assert_eq!(record(&file, "deb", Some("a1"), Outcome::Failed).last("deb", Some("a1")), Some(Outcome::Failed));
     }
 
     #[test]
-    fn a_result_with_uncommitted_changes_counts_only_in_its_own_run() {
-        let (root, changed) = (tempfile::tempdir().unwrap(), check("api", None, ""));
-        assert!(record(root.path(), &changed, true).has_passed(&changed));
-        assert!(!Results::read(root.path()).unwrap().has_passed(&changed));
+    fn a_result_with_uncommitted_changes_does_not_count() {
+        let folder = tempfile::tempdir().unwrap();
+        assert_eq!(record(&folder.path().join("results"), "api", None, Outcome::Passed).last("api", None), None);
     }
 
     #[test]
-    fn the_table_has_every_step_and_a_torn_line_costs_only_its_own() {
-        let root = tempfile::tempdir().unwrap();
-        let (root, checks) = (root.path(), ["api", "fuzz", "deb", "image"].map(|step| check(step, Some("a1"), "")));
-        record(root, &checks[0], true);
-        fs::write(root.join(FILE), &fs::read(root.join(FILE)).unwrap()[..20]).unwrap();
-        record(root, &checks[1], true);
-        record(root, &checks[2], false);
-        record(root, &check("image", Some("b2"), ""), true);
-        let table = Results::read(root).unwrap().table(&checks);
-        assert_eq!(
-            table.split_whitespace().collect::<Vec<_>>().join(" "),
-            "api not run fuzz passed 7 s a1 deb FAILED 7 s a1 image not run (earlier: passed 7 s b2) \
-             1 passed, 1 failed, 2 not run"
-        );
+    fn a_torn_line_costs_only_its_own_result() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("results");
+        record(&file, "api", Some("a1"), Outcome::Passed);
+        fs::write(&file, &fs::read(&file).unwrap()[..20]).unwrap();
+        let results = record(&file, "deb", Some("a1"), Outcome::Passed);
+        assert_eq!((results.last("api", Some("a1")), results.last("deb", Some("a1"))), (None, Some(Outcome::Passed)));
     }
 }

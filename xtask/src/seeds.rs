@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::failures::{Failed, Finding};
 use crate::git;
 use crate::programs::{Job, Programs, all_passed, processors};
 
@@ -42,24 +43,55 @@ impl Kind {
         self.option != "--everything"
     }
 
-    /// Runs `seeds` fresh seeds.
-    pub(crate) fn sweep(&self, root: &Path, simulator: &Path, seeds: u64) -> Result<(), String> {
-        let options = format!("--from {} --seeds {seeds} --go-on", first_seed(root)?);
-        job(simulator, self.option, &options).run().map(|totals| print!("{totals}"))
+    /// Runs `seeds` seeds from `first` on, and stops at a violation.
+    pub(crate) fn sweep(&self, simulator: &Path, first: u64, seeds: u64) -> Result<(), Failed> {
+        simulate(simulator, self.option, &format!("--from {first} --seeds {seeds}"))
     }
 
     /// Breaks the rules in turn. Fails if the simulator misses one that it is expected to notice.
-    pub(crate) fn mutate(&self, simulator: &Path) -> Result<(), String> {
+    pub(crate) fn mutate(&self, simulator: &Path) -> Result<(), Failed> {
         // The expectations are those for three brokers.
         let kind = self.option.replace("--cluster", "--cluster 3");
-        job(simulator, &kind, "--all-mutations --expected-only --seeds 400").run().map(|rows| print!("{rows}"))
+        simulate(simulator, &kind, "--all-mutations --expected-only --seeds 400")
     }
 }
 
-/// Runs the gate's seeds.
+fn simulate(simulator: &Path, kind: &str, options: &str) -> Result<(), Failed> {
+    let printed = job(simulator, kind, options).run_for_output().map_err(|output| findings(kind, options, &output))?;
+    print!("{printed}");
+    Ok(())
+}
+
+/// Reads the output of a simulator that has failed.
+fn findings(kind: &str, options: &str, output: &str) -> Failed {
+    let violation = |line: &str| {
+        let (seed, _) =
+            line.trim_start_matches("without a mutation, ").strip_prefix("seed ")?.split_once(" violates ")?;
+        Some(Finding::new(line, repeat(format!("{kind} --seed {seed}").trim_start())))
+    };
+    let inputs: Vec<Finding> = output.lines().filter_map(violation).collect();
+    let survivor = output.lines().find(|line| line.contains(" SURVIVES "));
+    let what = survivor.or_else(|| inputs.is_empty().then(|| output.lines().last().unwrap_or("it has not ended")));
+    let whole = format!("cargo run --profile sim -p millrace-sim --features mutations -- {kind} {options}");
+    Failed { inputs, whole: what.map(|what| Finding::new(what, whole)) }
+}
+
+/// Returns the command that traces the seed in `arguments`.
+pub(crate) fn repeat(arguments: &str) -> String {
+    format!("cargo run --profile sim -p millrace-sim -- {arguments} --trace")
+}
+
+/// Runs the gate's seeds. The next commit has others, so a failure goes to the list of open failures.
 pub(crate) fn few(root: &Path) -> Result<(), String> {
     let simulator = Programs::build(root)?.binary("millrace-sim")?;
-    all_passed(KINDS.iter().map(|kind| kind.sweep(root, &simulator, kind.in_gate))).map(drop)
+    let (commit, first) = (git::head(root)?, first_seed(root)?);
+    let sweep = |kind: &Kind| {
+        let Err(failed) = kind.sweep(&simulator, first, kind.in_gate) else { return Ok(()) };
+        let step = format!("seeds {}", kind.name());
+        all_passed(failed.failures(&step, &commit, false).iter().map(|failure| failure.record(root)))?;
+        Err(step)
+    };
+    all_passed(KINDS.iter().map(sweep)).map(drop)
 }
 
 /// Returns the job that runs one kind of simulation on all processors.
@@ -80,6 +112,22 @@ fn seed_of(hash: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_fault_in_the_output_gets_its_command() {
+        let repeats = |kind, output, was_killed| -> Vec<String> {
+            let failures = findings(kind, "--seeds 9", output).failures("", "", was_killed);
+            failures.iter().map(|failure| failure.repeat.split_once(" -- ").unwrap().1.to_owned()).collect()
+        };
+        assert_eq!(
+            repeats("", "seed 3 has a forgotten producer\nseed 7 violates order: x\n", true),
+            ["--seed 7 --trace"]
+        );
+        assert_eq!(repeats("--keys", "the sweep has no grant\n", false), ["--keys --seeds 9"]);
+        assert_eq!(repeats("--keys", "", true), [""; 0]);
+        let mutated = "A  seed 1: order\nB  SURVIVES 9 seeds\nwithout a mutation, seed 2 violates order\n";
+        assert_eq!(repeats("--cluster 3", mutated, false), ["--cluster 3 --seed 2 --trace", "--cluster 3 --seeds 9"]);
+    }
 
     #[test]
     fn only_a_hash_gives_a_seed() {

@@ -1,0 +1,90 @@
+//! Checks that the pin of a failure exists and passes.
+
+use std::path::Path;
+
+use super::stages::Checkout;
+use crate::crates::Crates;
+use crate::failures::Failure;
+use crate::programs::{Job, Programs};
+use crate::results::{self, Outcome, Results};
+use crate::{git, seeds};
+
+const STORED_SEEDS: &str = "testing/sim/seeds";
+
+/// Fails with the reason why `failure` is still open.
+pub(super) fn check(checkout: &Checkout, results: &Results, failure: &Failure) -> Result<(), String> {
+    let root = checkout.root;
+    let words: Vec<&str> = failure.pin.split_whitespace().collect();
+    if words.is_empty() {
+        return Err("it has no pin".to_owned());
+    }
+    // The command also fails if a rebase has removed the commit. Then only the pin itself is checked.
+    let compare = ["diff", "--quiet", "--end-of-options", &failure.commit, "HEAD", "--"];
+    if git::output(root, &[&compare, git::CODE].concat()).is_ok() {
+        return Err("no change of the code is committed since the failure".to_owned());
+    }
+    match words[..] {
+        ["seed", ref line @ ..] => seed(root, line, failure),
+        ["test", package, name] => test(root, package, name, failure),
+        ["check", part] if part == failure.step && checkout.outcome(part, results)? == Some(Outcome::Passed) => Ok(()),
+        ["check", part] => Err(format!("`{part}` is not the failed part, or has not passed since the fix")),
+        _ => Err("a pin is `seed LINE`, `test CRATE NAME` or `check PART`".to_owned()),
+    }
+}
+
+fn seed(root: &Path, line: &[&str], failure: &Failure) -> Result<(), String> {
+    let arguments = arguments(line).filter(|arguments| seeds::repeat(arguments) == failure.repeat);
+    let arguments = arguments.ok_or("the pin is not the seed that has failed")?;
+    let is_meant =
+        |stored: &str| stored.split('#').next().unwrap_or_default().split_whitespace().eq(line.iter().copied());
+    for file in git::output(root, &["ls-files", "--", STORED_SEEDS])?.lines() {
+        if results::read(&root.join(file))?.lines().any(is_meant) {
+            let job = Job::new(&Programs::simulator(root, &[])?, &arguments);
+            return job.run().map(drop).map_err(|_| "the seed still fails".to_owned());
+        }
+    }
+    Err(format!("the seed is not stored in {STORED_SEEDS}"))
+}
+
+/// Returns the simulator's arguments for a line of stored seeds.
+fn arguments(line: &[&str]) -> Option<String> {
+    match line {
+        [seed] => Some(format!("--seed {seed}")),
+        ["0", seed] => Some(format!("--cluster --seed {seed}")),
+        [brokers, seed] if brokers.parse::<u8>().is_ok() => Some(format!("--cluster {brokers} --seed {seed}")),
+        [kind, seed] => Some(format!("--{kind} --seed {seed}")),
+        _ => None,
+    }
+}
+
+fn test(root: &Path, package: &str, name: &str, failure: &Failure) -> Result<(), String> {
+    if failure.repeat.contains("_SEED") && failure.repeat.ends_with(&format!(" {name}")) {
+        return Err("the search that has failed draws other inputs each time, so it pins nothing".to_owned());
+    }
+    let crates = Crates::read(root)?;
+    let tested = [crates.named(package)?].into();
+    let arguments = ["--include-ignored", "--exact", name];
+    for program in Programs::of(root, &tested, &[])?.tests_of(&tested) {
+        if !program.list(&arguments)?.is_empty() {
+            let mut job = program.job(&arguments);
+            job.command.env("MILLRACE_SKIP", "never");
+            return job.run().map(drop).map_err(|_| format!("the test `{name}` fails"));
+        }
+    }
+    Err(format!("{package} has no test `{name}`"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stored_line_gives_the_arguments_of_its_run() {
+        let of = |line: &str| arguments(&line.split(' ').collect::<Vec<_>>());
+        assert_eq!(of("7").unwrap(), "--seed 7");
+        assert_eq!(of("0 7").unwrap(), "--cluster --seed 7");
+        assert_eq!(of("3 7").unwrap(), "--cluster 3 --seed 7");
+        assert_eq!(of("exactly-once 7").unwrap(), "--exactly-once --seed 7");
+        assert_eq!(of("keys 7 8"), None);
+    }
+}
