@@ -4,6 +4,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use actix_rt::System;
+use millrace_metadata::config::{ADMIN_LISTENER, LISTENERS, LOG_DIR, PEER_LISTENER};
 use millrace_server::config::{Config, Flags};
 use millrace_server::error::StartError;
 use millrace_server::metrics::Recorder;
@@ -13,7 +14,7 @@ use tokio::sync::oneshot;
 use crate::start::{Addresses, Started, start};
 
 /// The keys that differ from those of the binary unless they are set, so that brokers of parallel tests do not collide.
-const FREE_PORTS: [&str; 3] = ["listeners", "admin.listener", "peer.listener"];
+const FREE_PORTS: [&str; 3] = [LISTENERS.name, ADMIN_LISTENER.name, PEER_LISTENER.name];
 
 /// A broker that runs on threads of this process, and stops cleanly when it is dropped.
 ///
@@ -44,10 +45,10 @@ impl Broker {
     /// When a key or value is invalid, or an address or the data directory cannot be used.
     pub fn start(config: &[(&str, &str)]) -> Result<Self, StartError> {
         let is_set = |wanted: &str| config.iter().any(|(key, _)| key.eq_ignore_ascii_case(wanted));
-        let has_directory = is_set("log.dir") || is_set("log.dirs");
+        let has_directory = is_set(LOG_DIR.name) || is_set("log.dirs");
         let temporary = (!has_directory).then(|| TempDir::with_prefix("millrace-")).transpose();
         let temporary = temporary.map_err(StartError::TemporaryDirectory)?;
-        let directory = temporary.iter().map(|folder| ("log.dir", folder.path().display().to_string()));
+        let directory = temporary.iter().map(|folder| (LOG_DIR.name, folder.path().display().to_string()));
         let ports = FREE_PORTS.into_iter().filter(|key| !is_set(key)).map(|key| (key, "127.0.0.1:0".to_owned()));
         let given = config.iter().map(|(key, value)| (*key, (*value).to_owned()));
         let values = directory.chain(ports).chain(given).map(|(key, value)| ("--set", key.to_owned(), value));

@@ -1,6 +1,10 @@
 //! `millrace serve`: runs a broker.
 
 use clap::Args;
+use millrace_metadata::config::{
+    ADMIN_LISTENER, ADMIN_OPEN, ADVERTISED_LISTENERS, CLUSTER_FILE, CLUSTER_JOIN, LISTENERS, LOG_DIR, NODE_ID,
+    PEER_LISTENER, SECURITY_DIR,
+};
 use millrace_server::config::{self, Config, Flags};
 use millrace_server::error::StartError;
 
@@ -60,9 +64,9 @@ impl ServeArgs {
     pub(super) fn flags(&self) -> Result<Flags, String> {
         let mut values = Vec::new();
         let lists = [
-            ("--listen", "listeners", &self.listen),
-            ("--advertise", "advertised.listeners", &self.advertise),
-            ("--join", "cluster.join", &self.join),
+            ("--listen", LISTENERS.name, &self.listen),
+            ("--advertise", ADVERTISED_LISTENERS.name, &self.advertise),
+            ("--join", CLUSTER_JOIN.name, &self.join),
         ];
         for (flag, key, list) in lists {
             if !list.is_empty() {
@@ -70,12 +74,12 @@ impl ServeArgs {
             }
         }
         let single = [
-            ("--admin", "admin.listener", &self.admin),
-            ("--data-dir", "log.dir", &self.data_dir),
-            ("--broker-id", "node.id", &self.broker_id),
-            ("--cluster-file", "cluster.file", &self.cluster_file),
-            ("--peer", "peer.listener", &self.peer),
-            ("--secure", "security.dir", &self.secure),
+            ("--admin", ADMIN_LISTENER.name, &self.admin),
+            ("--data-dir", LOG_DIR.name, &self.data_dir),
+            ("--broker-id", NODE_ID.name, &self.broker_id),
+            ("--cluster-file", CLUSTER_FILE.name, &self.cluster_file),
+            ("--peer", PEER_LISTENER.name, &self.peer),
+            ("--secure", SECURITY_DIR.name, &self.secure),
         ];
         for (flag, key, value) in single {
             if let Some(value) = value {
@@ -83,7 +87,7 @@ impl ServeArgs {
             }
         }
         if self.dev {
-            values.push(("--dev", "admin.open".to_owned(), "true".to_owned()));
+            values.push(("--dev", ADMIN_OPEN.name.to_owned(), "true".to_owned()));
         }
         for pair in &self.set {
             // The text after a mistyped separator may be a password, so the error quotes only the key.

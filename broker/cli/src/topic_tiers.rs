@@ -3,6 +3,7 @@
 use indicatif::DecimalBytes;
 use millrace_client::Admin;
 use millrace_client::admin::ConfigEntry;
+use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_services::command::Command;
 use millrace_services::tiers::PartitionTiers;
 
@@ -18,7 +19,10 @@ pub(super) async fn fetch(
     topic: &str,
     configs: &[ConfigEntry],
 ) -> Result<Vec<Option<PartitionTiers>>, CliError> {
-    if !configs.iter().any(|config| config.name == "remote.storage.enable" && config.value.as_deref() == Some("true")) {
+    if !configs
+        .iter()
+        .any(|config| config.name == REMOTE_STORAGE_ENABLE.name && config.value.as_deref() == Some("true"))
+    {
         return Ok(Vec::new());
     }
     let path = format!("/api/v1/topics/{}/partitions", segment(topic));

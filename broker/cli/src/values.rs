@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_metadata::config::broker_key;
+use millrace_metadata::config::REPLICA_CATCH_UP_BYTES_PER_SECOND;
 use millrace_protocol::conditional::{Fence, LEASE_RANGE_MS};
 use millrace_server::config::duration;
 
@@ -11,7 +11,7 @@ pub(super) fn bytes_per_second(text: &str) -> Result<u64, &'static str> {
     let size = text.trim().strip_suffix("/s").unwrap_or(text);
     // `Mb/s` usually means bits, and would be read as eight times as much.
     let is_bits = size.ends_with('b') && size.contains(char::is_uppercase);
-    let plain = broker_key("replica.catch.up.bytes.per.second").and_then(|key| key.plain(size).ok());
+    let plain = REPLICA_CATCH_UP_BYTES_PER_SECOND.key.plain(size).ok();
     let rate = plain.and_then(|plain| plain.parse().ok()).filter(|rate| *rate > 0 && !is_bits);
     rate.ok_or("write at least one byte per second, such as 500kB/s, 50MB/s (1000 x 1000) or 1GiB/s; bits are no unit")
 }

@@ -5,6 +5,7 @@ use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::middleware::{Next, from_fn};
 use actix_web::web::{self, ServiceConfig};
 use actix_web::{Error, HttpMessage};
+use millrace_metadata::config::MONITORING_SHOW_NAMES;
 use millrace_types::acl::{Acl, CLUSTER, Operation, ResourceType};
 
 use crate::caller::Caller;
@@ -39,7 +40,7 @@ async fn hide_names(
 ) -> Result<ServiceResponse, Error> {
     let (request, response) = next.call(request).await?.into_parts();
     let may_describe = |caller: &Caller| caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER);
-    let is_wanted = |caller: &Caller| caller.node.directory.image().local().config.flag("monitoring.show.names");
+    let is_wanted = |caller: &Caller| caller.node.directory.image().local().config.get(MONITORING_SHOW_NAMES);
     let shows_names = request
         .extensions()
         .get::<Caller>()

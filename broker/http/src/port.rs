@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
+use millrace_metadata::config::ADMIN_OPEN;
 use millrace_metadata::security::Authorizer;
 use millrace_server::config::{Config, demands_login};
 use millrace_server::error::StartError;
@@ -101,7 +102,7 @@ fn warn_of_risks(config: &Config, site: &Site, address: SocketAddr) {
              interface; set admin.security.protocol=SASL_SSL, or switch ACLs on"
         );
     }
-    if config.broker.flag("admin.open") {
+    if config.broker.get(ADMIN_OPEN) {
         tracing::warn!(
             %address,
             "the console needs no login (--dev, `admin.open`): everybody who reaches it can read, change and delete \

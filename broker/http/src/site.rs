@@ -8,7 +8,8 @@
 
 use std::net::IpAddr;
 
-use millrace_server::config::{ADMIN_LISTENER, Config, demands_login};
+use millrace_metadata::config::{ADMIN_HOST_NAMES, ADMIN_LISTENER, ADMIN_OPEN};
+use millrace_server::config::{ADMIN_LISTENER_NAME, Config, demands_login};
 use millrace_server::net::address::is_loopback;
 use millrace_types::SecurityProtocol;
 
@@ -43,14 +44,13 @@ impl Site {
 
     pub(super) fn new(config: &Config, host_name: &str) -> Self {
         let (broker, protocol) = (&config.broker, config.admin_protocol);
-        let demands_login = demands_login(broker, ADMIN_LISTENER, protocol);
-        let listed = broker.value("admin.host.names").unwrap_or_default();
-        let mut names: Vec<String> = listed.split(',').map(|host| name(host.trim()).to_owned()).collect();
-        let hosts = if demands_login || broker.flag("admin.open") { Hosts::Addresses } else { Hosts::Loopback };
+        let demands_login = demands_login(broker, ADMIN_LISTENER_NAME, protocol);
+        let mut names: Vec<String> = broker.get(ADMIN_HOST_NAMES).iter().map(|host| name(host).to_owned()).collect();
+        let hosts = if demands_login || broker.get(ADMIN_OPEN) { Hosts::Addresses } else { Hosts::Loopback };
         if hosts == Hosts::Addresses {
             let endpoints = config.advertised.endpoints(&config.listeners, host_name);
             names.extend(endpoints.into_iter().map(|endpoint| endpoint.host));
-            let own = broker.value("admin.listener").unwrap_or_default();
+            let own = broker.get(ADMIN_LISTENER);
             names.extend([name(own.rsplit("://").next().unwrap_or_default()).to_owned(), host_name.to_owned()]);
         }
         names.retain(|name| !name.is_empty());

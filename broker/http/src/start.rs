@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
-use millrace_server::config::{ADMIN_LISTENER, Config};
+use millrace_server::config::{ADMIN_LISTENER_NAME, Config};
 use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
 use millrace_server::own_client::remote::RemoteClient;
@@ -47,7 +47,7 @@ pub fn start(
         record_threads: pools.threads,
         has_registry,
         is_way_around_logins: config.is_http_a_way_around_logins(),
-        audit_listener: ADMIN_LISTENER.into(),
+        audit_listener: ADMIN_LISTENER_NAME.into(),
         internal_listener: Arc::clone(&shared.internal_listener),
     };
     let host = Arc::new(RealHost { shared: Arc::clone(shared), client, others, keys: config.keys.clone(), pools });

@@ -28,6 +28,7 @@ mod transactions;
 use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Gauge, Histogram};
 use millrace_cluster::sessions::Refusal;
+use millrace_metadata::config::{MAX_CONNECTIONS, MAX_CONNECTIONS_PER_IP};
 
 pub(crate) use latencies::Latencies;
 pub use recorder::{Recorder, spawn};
@@ -444,8 +445,8 @@ impl Meters {
         Self {
             connections_accepted: metrics::counter!(CONNECTIONS_ACCEPTED),
             connections_idle: metrics::counter!(CONNECTIONS_IDLE),
-            refused_in_all: refused("max.connections"),
-            refused_per_ip: refused("max.connections.per.ip"),
+            refused_in_all: refused(MAX_CONNECTIONS.name),
+            refused_per_ip: refused(MAX_CONNECTIONS_PER_IP.name),
             frames_invalid: metrics::counter!(FRAMES_INVALID),
             requests_refused: metrics::counter!(REQUESTS_REFUSED),
             bytes_in: metrics::counter!(NETWORK_RECEIVED),

@@ -15,6 +15,7 @@ use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_cluster::keys::KeyRing;
+use millrace_metadata::config::{LOG_DIR, REMOTE_STORE_URL};
 use millrace_metadata::{Command, CommandResult, Topic};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use millrace_types::acl::{Operation, ResourceType};
@@ -194,7 +195,7 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
         let untiered = names(|topic| topic.tiering.folder.is_none() && !topic.internal);
         let without_uploads = names(|topic| topic.settings.tier.as_ref().is_some_and(|tier| !tier.copies));
         let [store, data] =
-            ["remote.store.url", "log.dir"].map(|key| image.local().config.value(key).unwrap_or_default());
+            [REMOTE_STORE_URL.key, LOG_DIR.key].map(|key| image.local().config.value(key).unwrap_or_default());
         let here = std::path::Path::new(".");
         let is_store_local = !store.contains("://") && here.join(store).starts_with(here.join(data));
         Ok(RestorePoints { now, points, trouble, untiered, without_uploads, is_store_local })

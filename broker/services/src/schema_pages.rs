@@ -1,6 +1,7 @@
 //! Reads a topic `_schemas`: this cluster's, or that of an adoption's source.
 
 use bytes::{Buf, Bytes};
+use millrace_metadata::config::SCHEMA_REGISTRY_MAX_BYTES;
 use millrace_protocol::{BatchHeader, RecordError, RecordIter};
 use millrace_schemas::registry::{Page, Position, Record};
 use millrace_types::Offset;
@@ -15,8 +16,7 @@ const UNPACKED_BYTES: usize = 8 << 20;
 
 /// The memory for the schemas of one topic.
 pub(crate) fn max_bytes(caller: &Caller) -> usize {
-    usize::try_from(caller.node.directory.image().local().config.number("schema.registry.max.bytes"))
-        .unwrap_or(usize::MAX)
+    usize::try_from(caller.node.directory.image().local().config.get(SCHEMA_REGISTRY_MAX_BYTES)).unwrap_or(usize::MAX)
 }
 
 /// Unpacks the batches that were fetched at `from`. The last one may be incomplete.

@@ -5,7 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use millrace_client::ClientError;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    BrokerConfig, BrokerKey, REMOTE_CREDENTIALS, REMOTE_CREDENTIALS_FILE, REMOTE_CREDENTIALS_PROFILE,
+    REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND, REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND,
+    REMOTE_STORE_ADDRESSING, REMOTE_STORE_CHECKSUM, REMOTE_STORE_ENCRYPTION, REMOTE_STORE_ENCRYPTION_KEY_ID,
+    REMOTE_STORE_ENDPOINT, REMOTE_STORE_PROXY, REMOTE_STORE_REGION, REMOTE_STORE_TIMEOUT_MS,
+    REMOTE_STORE_TRUSTSTORE_LOCATION, REMOTE_STORE_URL,
+};
 use millrace_types::Secret;
 use thiserror::Error;
 
@@ -114,34 +120,34 @@ impl StoreOptions {
     /// The store that `config` names, if it names one.
     #[must_use]
     pub fn of(config: &BrokerConfig) -> Option<Self> {
-        config.value("remote.store.url").filter(|url| !url.is_empty()).map(|url| Self::with(url, config))
+        config.get(REMOTE_STORE_URL).filter(|url| !url.is_empty()).map(|url| Self::with(url, config))
     }
 
     /// The store at `url`, with the other keys of `config`.
     #[must_use]
     pub fn with(url: String, config: &BrokerConfig) -> Self {
-        let text = |key| config.value(key).filter(|value| !value.is_empty());
-        let file = text("remote.credentials.file").map(PathBuf::from);
-        let credentials = text("remote.credentials").and_then(|name| Credentials::named(&name, file));
+        let text = |key: BrokerKey<Option<String>>| config.get(key).filter(|value| !value.is_empty());
+        let file = text(REMOTE_CREDENTIALS_FILE).map(PathBuf::from);
+        let credentials = Credentials::named(&config.get(REMOTE_CREDENTIALS), file);
         Self {
             url,
             credentials: credentials.unwrap_or(Credentials::Static(None)),
-            endpoint: text("remote.store.endpoint"),
-            region: text("remote.store.region"),
-            truststore: text("remote.store.truststore.location").map(PathBuf::from),
-            timeout: Duration::from_millis(config.number("remote.store.timeout.ms").unsigned_abs()),
+            endpoint: text(REMOTE_STORE_ENDPOINT),
+            region: text(REMOTE_STORE_REGION),
+            truststore: text(REMOTE_STORE_TRUSTSTORE_LOCATION).map(PathBuf::from),
+            timeout: Duration::from_millis(config.get(REMOTE_STORE_TIMEOUT_MS).unsigned_abs()),
             patience: Duration::from_secs(1),
-            profile: text("remote.credentials.profile"),
-            proxy: text("remote.store.proxy").map(Secret::new),
-            upload_rate: text("remote.log.manager.copy.max.bytes.per.second").and_then(|rate| rate.parse().ok()),
-            download_rate: text("remote.log.manager.fetch.max.bytes.per.second").and_then(|rate| rate.parse().ok()),
+            profile: text(REMOTE_CREDENTIALS_PROFILE),
+            proxy: text(REMOTE_STORE_PROXY).map(Secret::new),
+            upload_rate: config.get(REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND).map(i64::unsigned_abs),
+            download_rate: config.get(REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND).map(i64::unsigned_abs),
             s3: S3Options {
-                is_host: text("remote.store.addressing")
+                is_host: Some(config.get(REMOTE_STORE_ADDRESSING))
                     .filter(|style| style != "auto")
                     .map(|style| style == "virtual"),
-                has_checksum: text("remote.store.checksum").is_none_or(|kind| kind != "none"),
-                encryption: text("remote.store.encryption").filter(|kind| kind != "none"),
-                key_id: text("remote.store.encryption.key.id"),
+                has_checksum: config.get(REMOTE_STORE_CHECKSUM) != "none",
+                encryption: Some(config.get(REMOTE_STORE_ENCRYPTION)).filter(|kind| kind != "none"),
+                key_id: text(REMOTE_STORE_ENCRYPTION_KEY_ID),
             },
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millrace_cluster::keys::KeyRing;
-use millrace_metadata::config::TopicSettings;
+use millrace_metadata::config::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, TopicSettings};
 use millrace_metadata::security::{Quota, UserCredential};
 use millrace_metadata::{ConfigResource, Image, Topic, is_internal};
 use millrace_protocol::crc32c;
@@ -109,9 +109,9 @@ struct Envelope<'a> {
 pub(crate) fn retention(settings: &TopicSettings) -> BTreeMap<String, String> {
     let policies = [settings.compact.then_some("compact"), settings.delete.then_some("delete")];
     BTreeMap::from([
-        ("cleanup.policy".to_owned(), policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
-        ("retention.bytes".to_owned(), settings.retention_bytes.to_string()),
-        ("retention.ms".to_owned(), settings.retention_ms.to_string()),
+        (CLEANUP_POLICY.name.to_owned(), policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
+        (RETENTION_BYTES.name.to_owned(), settings.retention_bytes.to_string()),
+        (RETENTION_MS.name.to_owned(), settings.retention_ms.to_string()),
     ])
 }
 

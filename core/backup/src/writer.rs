@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::keys::KeyRing;
+use millrace_metadata::config::REMOTE_BACKUP_INTERVAL_MS;
 use millrace_metadata::security::UserCredential;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_types::{BrokerId, Instant, TopicPartition};
@@ -28,7 +29,7 @@ pub(crate) const QUIET: Duration = Duration::from_mins(1);
 type Written = (String, (Backup, Vec<UserCredential>, Option<Arc<KeyRing>>));
 
 pub(crate) fn interval(image: &Image) -> Duration {
-    Duration::from_millis(image.local().config.number("remote.backup.interval.ms").unsigned_abs())
+    Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs())
 }
 
 /// Takes the backups while this broker is the executor.

@@ -10,7 +10,7 @@ use millrace_types::{BrokerId, DirectoryId, TopicId};
 use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
-use crate::config::{BrokerConfig, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
+use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::{FEATURE_LEVEL, Feature, Membership, returned_directory};
 use crate::named::{Colliding, Identified, Named};
@@ -362,10 +362,10 @@ impl Image {
 
     /// The value of `key`, a replication factor. In a new cluster, an unset one follows the size of the cluster.
     #[must_use]
-    pub fn replication_factor(&self, key: &str) -> i16 {
+    pub fn replication_factor(&self, key: BrokerKey<i64>) -> i16 {
         let layers = self.layers();
         let sized = layers.factor.filter(|_| !layers.is_set(key));
-        let factor = sized.map_or_else(|| layers.broker_number(key), |factor| factor as i64);
+        let factor = sized.map_or_else(|| layers.get(key), |factor| factor as i64);
         i16::try_from(factor).unwrap_or(i16::MAX)
     }
 

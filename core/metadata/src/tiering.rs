@@ -115,8 +115,3 @@ pub fn is_cluster_folder(name: &str) -> bool {
 const fn is_plain(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_')
 }
-
-/// Whether a topic with these overrides is tiered. The key has no default on brokers, so all of them agree.
-pub(crate) fn is_enabled(overrides: &BTreeMap<String, String>) -> bool {
-    overrides.get("remote.storage.enable").is_some_and(|value| value == "true")
-}

@@ -4,6 +4,7 @@ use futures_util::future::LocalBoxFuture;
 use millrace_ask::Brokers;
 use millrace_client::ClientConfig;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Link, MirrorTopic};
+use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, CLEANUP_POLICY, DELETE_RETENTION_MS};
 use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Carrier, check_link};
 use millrace_types::acl::{Acl, Operation};
@@ -211,8 +212,8 @@ fn looks_like_glob(pattern: &str) -> Option<String> {
 
 fn may_become_stale(topics: &[MirrorTopic]) -> Option<String> {
     let at_risk = |topic: &MirrorTopic| {
-        let retention: i64 = topic.configs.get("delete.retention.ms")?.parse().ok()?;
-        let is_compacted = topic.configs.get("cleanup.policy")?.contains("compact");
+        let retention = DELETE_RETENTION_MS.set_in(&topic.configs)?;
+        let is_compacted = topic.configs.get(CLEANUP_POLICY.name)?.contains("compact");
         (is_compacted && retention < SHORT_DELETE_RETENTION_MS).then(|| topic.name.clone())
     };
     let names: Vec<String> = topics.iter().filter_map(at_risk).collect();
@@ -283,7 +284,7 @@ impl Plan {
         }
         self.obstacles
             .extend(security::would_lock_out(&scope.image, acls.iter()).then(|| security::LOCK_OUT.to_owned()));
-        let warning = match (Authorizer::of(config).is_enabled(), config.flag("allow.everyone.if.no.acl.found")) {
+        let warning = match (Authorizer::of(config).is_enabled(), config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND)) {
             (false, _) if has_authorizer => {
                 "the source's ACLs are not enforced here, so anyone can read the mirrors: set authorizer.class.name"
             }

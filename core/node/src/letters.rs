@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_coordinator::{Cause, DeadJob, Letters};
 use millrace_metadata::config::{
-    LETTER_AUTO_CREATE, LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS,
+    GroupKey, LETTER_AUTO_CREATE, LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS,
 };
 use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Image, Topic};
@@ -70,11 +70,13 @@ impl Envelope {
         source: &Topic,
         partition: i32,
     ) -> Result<Self, Obstacle> {
-        let value =
-            |key: &str| image.group_configs().get(&*group).and_then(|own| own.get(key)).map_or("", String::as_str);
-        let (name, user, copies) = (value(LETTER_TOPIC), value(LETTER_USER), value(LETTER_COPY) == "true");
+        let own = image.group_configs().get(&*group);
+        let value = |key: GroupKey<String>| own.and_then(|own| own.get(key.name)).map_or("", String::as_str);
+        let name = value(LETTER_TOPIC);
+        let user = value(LETTER_USER);
+        let copies = own.is_some_and(|own| LETTER_COPY.is_true_in(own));
         let (refused, layers) = (|text: String| Err(Obstacle::Refused(text)), image.layers());
-        let prefix = layers.broker_value(LETTER_PREFIX).unwrap_or_default();
+        let prefix = layers.get(LETTER_PREFIX);
         if name.is_empty() {
             return refused(format!(
                 "The leader of {}-{partition} does not know the group's {LETTER_TOPIC} yet.",
@@ -99,7 +101,7 @@ impl Envelope {
             let may_create = [(ResourceType::Cluster, CLUSTER), (ResourceType::Topic, name)]
                 .into_iter()
                 .any(|(kind, name)| may(authorizer, image, user, Operation::Create, kind, name));
-            if may_create && layers.broker_flag(LETTER_AUTO_CREATE) {
+            if may_create && layers.get(LETTER_AUTO_CREATE) {
                 return Err(Obstacle::Missing(name.to_owned()));
             }
             return refused(format!("Topic '{name}' does not exist. Create it with {TAKES_LETTERS}=true."));

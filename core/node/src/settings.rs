@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
 use millrace_metadata::Image;
-use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR, Share};
+use millrace_metadata::config::*;
 use millrace_metadata::security::Authorizer;
 use millrace_types::{BrokerId, Incarnation};
 
@@ -136,39 +136,34 @@ impl Limits {
 }
 
 fn consumer_config(config: &BrokerConfig) -> ConsumerConfig {
-    let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+    let millis = |key: BrokerKey<i64>| Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0));
     let assignor = |name: &str| [Assignor::Uniform, Assignor::Range].into_iter().find(|known| known.name() == name);
     ConsumerConfig {
         timing: ConsumerTiming {
-            session_timeout: millis("group.consumer.session.timeout.ms"),
-            heartbeat_interval: millis("group.consumer.heartbeat.interval.ms"),
-            assignment_interval: millis("group.consumer.assignment.interval.ms"),
+            session_timeout: millis(GROUP_CONSUMER_SESSION_TIMEOUT_MS),
+            heartbeat_interval: millis(GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS),
+            assignment_interval: millis(GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS),
         },
-        max_size: usize::try_from(config.number("group.consumer.max.size")).unwrap_or(0),
-        assignors: config
-            .value("group.consumer.assignors")
-            .unwrap_or_default()
-            .split(',')
-            .filter_map(assignor)
-            .collect(),
-        migration: match config.value("group.consumer.migration.policy").as_deref() {
-            Some("upgrade") => Migration::Upgrade,
-            Some("downgrade") => Migration::Downgrade,
-            Some("disabled") => Migration::Disabled,
+        max_size: usize::try_from(config.get(GROUP_CONSUMER_MAX_SIZE)).unwrap_or(0),
+        assignors: config.get(GROUP_CONSUMER_ASSIGNORS).iter().filter_map(|name| assignor(name)).collect(),
+        migration: match config.get(GROUP_CONSUMER_MIGRATION_POLICY).as_str() {
+            "upgrade" => Migration::Upgrade,
+            "downgrade" => Migration::Downgrade,
+            "disabled" => Migration::Disabled,
             _ => Migration::Bidirectional,
         },
     }
 }
 
 fn share_settings(config: &BrokerConfig) -> ShareSettings {
-    let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+    let millis = |key: BrokerKey<i64>| Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0));
     ShareSettings {
-        session_timeout: millis("group.share.session.timeout.ms"),
-        heartbeat_interval: millis("group.share.heartbeat.interval.ms"),
-        lock_duration: millis("group.share.record.lock.duration.ms"),
-        delivery_limit: i16::try_from(config.number("group.share.delivery.count.limit")).unwrap_or(i16::MAX),
-        max_locks: config.number("group.share.partition.max.record.locks"),
-        max_size: usize::try_from(config.number("group.share.max.size")).unwrap_or(0),
+        session_timeout: millis(GROUP_SHARE_SESSION_TIMEOUT_MS),
+        heartbeat_interval: millis(GROUP_SHARE_HEARTBEAT_INTERVAL_MS),
+        lock_duration: millis(GROUP_SHARE_RECORD_LOCK_DURATION_MS),
+        delivery_limit: i16::try_from(config.get(GROUP_SHARE_DELIVERY_COUNT_LIMIT)).unwrap_or(i16::MAX),
+        max_locks: config.get(GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS),
+        max_size: usize::try_from(config.get(GROUP_SHARE_MAX_SIZE)).unwrap_or(0),
         may_renew: true,
         ..GroupConfig::default().share
     }
@@ -183,62 +178,58 @@ impl Settings {
     /// The settings of a broker whose process started with `config`.
     #[must_use]
     pub fn new(config: &BrokerConfig, incarnation: Incarnation, log_dir: String) -> Self {
-        let size = |key: &str| usize::try_from(config.number(key)).unwrap_or(0);
-        let millis = |key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
-        let limit = |key: &str| AtomicI32::new(int(config.number(key)));
+        let size = |key: BrokerKey<i64>| usize::try_from(config.get(key)).unwrap_or(0);
+        let millis = |key: BrokerKey<i64>| Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0));
+        let limit = |key: BrokerKey<i64>| AtomicI32::new(int(config.get(key)));
         Self {
-            broker_id: BrokerId(int(config.number("node.id"))),
+            broker_id: BrokerId(int(config.get(NODE_ID))),
             incarnation,
             log_dir,
-            catch_up_bytes_per_second: u64::try_from(config.number("replica.catch.up.bytes.per.second"))
-                .unwrap_or(1)
-                .max(1),
-            replica_fetchers: u8::try_from(config.number("num.replica.fetchers")).unwrap_or(u8::MAX),
-            replica_fetch_max_bytes: size("replica.fetch.max.bytes"),
-            peer_session_timeout: millis("peer.session.timeout.ms"),
+            catch_up_bytes_per_second: u64::try_from(config.get(REPLICA_CATCH_UP_BYTES_PER_SECOND)).unwrap_or(1).max(1),
+            replica_fetchers: u8::try_from(config.get(NUM_REPLICA_FETCHERS)).unwrap_or(u8::MAX),
+            replica_fetch_max_bytes: size(REPLICA_FETCH_MAX_BYTES),
+            peer_session_timeout: millis(PEER_SESSION_TIMEOUT_MS),
             leader_patience: config
-                .flag("auto.leader.rebalance.enable")
-                .then(|| millis("leader.imbalance.check.interval.seconds") * 1_000),
-            socket_request_max_bytes: size("socket.request.max.bytes"),
+                .get(AUTO_LEADER_REBALANCE_ENABLE)
+                .then(|| millis(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS) * 1_000),
+            socket_request_max_bytes: size(SOCKET_REQUEST_MAX_BYTES),
             // A negative value means no bound, as in Kafka.
-            queued_max_request_bytes: usize::try_from(config.number("queued.max.request.bytes")).unwrap_or(usize::MAX),
+            queued_max_request_bytes: usize::try_from(config.get(QUEUED_MAX_REQUEST_BYTES)).unwrap_or(usize::MAX),
             budget: config.clone(),
-            max_in_flight_requests: size("connection.max.in.flight.requests"),
-            principal_max_in_flight_bytes: int(config.number("principal.max.in.flight.bytes")).unsigned_abs(),
-            quota_samples: int(config.number("quota.window.num")).unsigned_abs(),
-            quota_sample: millis("quota.window.size.seconds") * 1_000,
-            connections_max_idle: u64::try_from(config.number("connections.max.idle.ms"))
-                .ok()
-                .map(Duration::from_millis),
-            fetch_max_bytes: size("fetch.max.bytes"),
-            remote_cache_bytes: cache_share(size("remote.cache.bytes")),
-            rack_aware_reads: config.value("replica.selector.class").as_deref() == Some(RACK_AWARE_SELECTOR),
-            max_incremental_fetch_session_cache_slots: size("max.incremental.fetch.session.cache.slots"),
-            max_request_partition_size_limit: size("max.request.partition.size.limit"),
-            retention_check_interval: millis("log.retention.check.interval.ms"),
-            scrub_bytes_per_second: u64::try_from(config.number("log.scrub.bytes.per.second")).unwrap_or(0),
+            max_in_flight_requests: size(CONNECTION_MAX_IN_FLIGHT_REQUESTS),
+            principal_max_in_flight_bytes: int(config.get(PRINCIPAL_MAX_IN_FLIGHT_BYTES)).unsigned_abs(),
+            quota_samples: int(config.get(QUOTA_WINDOW_NUM)).unsigned_abs(),
+            quota_sample: millis(QUOTA_WINDOW_SIZE_SECONDS) * 1_000,
+            connections_max_idle: u64::try_from(config.get(CONNECTIONS_MAX_IDLE_MS)).ok().map(Duration::from_millis),
+            fetch_max_bytes: size(FETCH_MAX_BYTES),
+            remote_cache_bytes: cache_share(size(REMOTE_CACHE_BYTES)),
+            rack_aware_reads: config.get(REPLICA_SELECTOR_CLASS).as_deref() == Some(RACK_AWARE_SELECTOR),
+            max_incremental_fetch_session_cache_slots: size(MAX_INCREMENTAL_FETCH_SESSION_CACHE_SLOTS),
+            max_request_partition_size_limit: size(MAX_REQUEST_PARTITION_SIZE_LIMIT),
+            retention_check_interval: millis(LOG_RETENTION_CHECK_INTERVAL_MS),
+            scrub_bytes_per_second: u64::try_from(config.get(LOG_SCRUB_BYTES_PER_SECOND)).unwrap_or(0),
             group: GroupSettings {
-                min_session_timeout: millis("group.min.session.timeout.ms"),
-                max_session_timeout: millis("group.max.session.timeout.ms"),
-                initial_rebalance_delay: millis("group.initial.rebalance.delay.ms"),
-                max_size: size("group.max.size"),
+                min_session_timeout: millis(GROUP_MIN_SESSION_TIMEOUT_MS),
+                max_session_timeout: millis(GROUP_MAX_SESSION_TIMEOUT_MS),
+                initial_rebalance_delay: millis(GROUP_INITIAL_REBALANCE_DELAY_MS),
+                max_size: size(GROUP_MAX_SIZE),
             },
             consumer_group: consumer_config(config),
             share_group: share_settings(config),
-            max_share_sessions: size("group.share.max.share.sessions"),
+            max_share_sessions: size(GROUP_SHARE_MAX_SHARE_SESSIONS),
             offsets: OffsetsSettings {
-                retention: millis("offsets.retention.minutes") * 60_000,
-                retention_check_interval: millis("offsets.retention.check.interval.ms"),
-                metadata_max_bytes: size("offset.metadata.max.bytes"),
-                commit_timeout: millis("offsets.commit.timeout.ms"),
+                retention: millis(OFFSETS_RETENTION_MINUTES) * 60_000,
+                retention_check_interval: millis(OFFSETS_RETENTION_CHECK_INTERVAL_MS),
+                metadata_max_bytes: size(OFFSET_METADATA_MAX_BYTES),
+                commit_timeout: millis(OFFSETS_COMMIT_TIMEOUT_MS),
             },
-            transaction_max_timeout: millis("transaction.max.timeout.ms"),
-            transactional_id_expiration: millis("transactional.id.expiration.ms"),
+            transaction_max_timeout: millis(TRANSACTION_MAX_TIMEOUT_MS),
+            transactional_id_expiration: millis(TRANSACTIONAL_ID_EXPIRATION_MS),
             authorizer: Authorizer::of(config),
             logins: Logins::new(config),
             limits: Limits {
-                max_connections: limit("max.connections"),
-                max_connections_per_ip: limit("max.connections.per.ip"),
+                max_connections: limit(MAX_CONNECTIONS),
+                max_connections_per_ip: limit(MAX_CONNECTIONS_PER_IP),
             },
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_metadata::config::REMOTE_BACKUP_INTERVAL_MS;
 use millrace_metadata::{Broker, Image};
 use millrace_replica::PartitionView;
 use millrace_tier::{PointStatus, Trouble};
@@ -110,7 +111,7 @@ impl TierTotals {
             return all;
         }
         (all.trouble, all.purge_failure) = (directory.store().doubt(), directory.store().purge_failure());
-        let interval = Duration::from_millis(image.local().config.number("remote.backup.interval.ms").unsigned_abs());
+        let interval = Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs());
         all.points = (directory.store().points(), PointStatus::limit(interval));
         all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());
         all.read_failure = read_failure(&front.remote, now);

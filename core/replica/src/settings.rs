@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use millrace_metadata::Image;
-use millrace_metadata::config::{self, Origin, TimestampType as TopicTimestamps, TopicSettings};
+use millrace_metadata::config::{
+    self, BrokerKey, LOG_CLEANER_BACKOFF_MS, LOG_CLEANER_DEDUPE_BUFFER_SIZE, LOG_CLEANER_ENABLE,
+    LOG_CLEANER_IO_MAX_BYTES_PER_SECOND, LOG_SEGMENT_INITIAL_BYTES, Origin, PRODUCER_IDS_MAX_PER_PARTITION,
+    TimestampType as TopicTimestamps, TopicSettings,
+};
 use millrace_metadata::membership::Feature;
 use millrace_protocol::TimestampType;
 use millrace_raft::{AckPolicy, UncleanRecovery};
@@ -47,7 +51,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
             TopicTimestamps::CreateTime => TimestampType::CreateTime,
             TopicTimestamps::LogAppendTime => TimestampType::LogAppendTime,
         },
-        initial_segment_bytes: u64::try_from(config.number("log.segment.initial.bytes"))
+        initial_segment_bytes: u64::try_from(config.get(LOG_SEGMENT_INITIAL_BYTES))
             .ok()
             .filter(|_| !topic.preallocate)
             .map_or(segment_bytes, |first| first.min(segment_bytes)),
@@ -58,7 +62,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         } else {
             image.defaults().producer_expiration_ms
         },
-        max_producers: usize::try_from(config.number("producer.ids.max.per.partition")).unwrap_or(1),
+        max_producers: usize::try_from(config.get(PRODUCER_IDS_MAX_PER_PARTITION)).unwrap_or(1),
         is_journaled: image.membership().supports(Feature::SharedJournal),
         ..LogConfig::default()
     }
@@ -68,17 +72,17 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
 /// because the previous release can neither open nor copy a compacted log.
 fn compaction(topic: &TopicSettings, image: &Image) -> Option<CompactionConfig> {
     let config = &image.local().config;
-    let number = |key| u64::try_from(config.number(key)).unwrap_or(0);
-    let is_on = topic.compact && image.membership().supports(Feature::Compaction) && config.flag("log.cleaner.enable");
+    let number = |key: BrokerKey<i64>| u64::try_from(config.get(key)).unwrap_or(0);
+    let is_on = topic.compact && image.membership().supports(Feature::Compaction) && config.get(LOG_CLEANER_ENABLE);
     is_on.then(|| CompactionConfig {
         delete_retention_ms: topic.delete_retention_ms,
         min_lag_ms: topic.min_compaction_lag_ms,
         max_lag_ms: topic.max_compaction_lag_ms,
         min_dirty_ratio: f64::from(topic.min_dirty_millionths) / 1e6,
-        map_bytes: number("log.cleaner.dedupe.buffer.size"),
-        bytes_per_second: config.rate("log.cleaner.io.max.bytes.per.second"),
+        map_bytes: number(LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+        bytes_per_second: config.rate(LOG_CLEANER_IO_MAX_BYTES_PER_SECOND),
         // An idle log checks at this interval, so 0 would keep a thread busy.
-        backoff: Duration::from_millis(number("log.cleaner.backoff.ms").max(10)),
+        backoff: Duration::from_millis(number(LOG_CLEANER_BACKOFF_MS).max(10)),
     })
 }
 

@@ -6,6 +6,7 @@ mod report;
 use std::path::PathBuf;
 
 use clap::Args;
+use millrace_metadata::config::LOG_DIR;
 use millrace_server::config::{self, Config, Flags};
 use millrace_storage::{DataDir, DataDirError, Finding, Severity};
 
@@ -36,7 +37,7 @@ pub struct CheckArgs {
 /// # Errors
 /// The check found a problem, or could not run. The exit code gives the kind of problem.
 pub(super) fn run(args: &CheckArgs) -> CliResult {
-    let root = args.directory.iter().map(|dir| ("DIRECTORY", "log.dir".to_owned(), dir.display().to_string()));
+    let root = args.directory.iter().map(|dir| ("DIRECTORY", LOG_DIR.name.to_owned(), dir.display().to_string()));
     let flags = Flags { config: None, values: root.collect() };
     let config = Config::load(&flags, config::variables())?;
     let mut report = Report::new(&config.data_dir);

@@ -11,6 +11,7 @@ pub(super) use args::KvArgs;
 use args::{Create, KvCommand, Place, Target};
 use bytes::Bytes;
 use millrace_client::kv::{ABSENT, Store, Write};
+use millrace_metadata::config::{CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE};
 use millrace_protocol::conditional::KeyedBatch;
 use millrace_types::ErrorCode;
 use serde_json::json;
@@ -46,7 +47,7 @@ pub(super) fn run(KvArgs { connect, command }: &KvArgs) -> CliResult {
 async fn create(connect: &Connect, args: &Create) -> Result<(), CliError> {
     let (admin, name) = (connect.admin().await?, &args.topic);
     let configs = topic::plain(&args.configs)?;
-    for (key, needed) in [("cleanup.policy", "compact"), ("conditional.append.enable", "true")] {
+    for (key, needed) in [(CLEANUP_POLICY.name, "compact"), (CONDITIONAL_APPEND_ENABLE.name, "true")] {
         if configs.iter().any(|(given, value)| given == key && !value.to_lowercase().contains(needed)) {
             return Err(CliError::new(format!("a store needs {key}={needed}")));
         }

@@ -13,6 +13,7 @@ use clap::{Args, ValueEnum};
 use line::Form;
 use millrace_client::Codec;
 use millrace_client::admin::{ConfigEntry, Resource};
+use millrace_metadata::config::DELIVERY_MODE;
 use millrace_server::signals::{Ending, Signals};
 use millrace_types::ErrorCode;
 use producer::connect;
@@ -98,7 +99,7 @@ async fn check_scheduled(args: &ProduceArgs) -> Result<(), CliError> {
     let described = admin.describe_configs(&[Resource::Topic(topic.as_str().into())]).await;
     admin.close().await;
     let is_scheduled =
-        |entry: &ConfigEntry| entry.name == "delivery.mode" && entry.value.as_deref() == Some("scheduled");
+        |entry: &ConfigEntry| entry.name == DELIVERY_MODE.name && entry.value.as_deref() == Some("scheduled");
     match described?.into_iter().next().map(|(_, configs)| configs) {
         Some(Ok(configs)) if configs.iter().any(is_scheduled) => Ok(()),
         Some(Err(error)) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {

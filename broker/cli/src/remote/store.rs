@@ -5,7 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use millrace_metadata::config::{BrokerConfig, STORE_KEYS};
+use millrace_metadata::config::{
+    BrokerConfig, REMOTE_CREDENTIALS, REMOTE_CREDENTIALS_FILE, REMOTE_STORE_ENDPOINT, REMOTE_STORE_REGION,
+    REMOTE_STORE_TRUSTSTORE_LOCATION, STORE_KEYS,
+};
 use millrace_stores::{Store, StoreOptions};
 use millrace_tier::Failure;
 use millrace_tier::restore::RestoreError;
@@ -47,11 +50,11 @@ impl StoreFlags {
         }
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let flags = [
-            ("remote.credentials", Some(self.credentials.clone())),
-            ("remote.credentials.file", path(&self.credentials_file)),
-            ("remote.store.endpoint", self.endpoint.clone()),
-            ("remote.store.region", self.region.clone()),
-            ("remote.store.truststore.location", path(&self.truststore)),
+            (REMOTE_CREDENTIALS.name, Some(self.credentials.clone())),
+            (REMOTE_CREDENTIALS_FILE.name, path(&self.credentials_file)),
+            (REMOTE_STORE_ENDPOINT.name, self.endpoint.clone()),
+            (REMOTE_STORE_REGION.name, self.region.clone()),
+            (REMOTE_STORE_TRUSTSTORE_LOCATION.name, path(&self.truststore)),
         ];
         let flags = flags.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
         let values: BTreeMap<String, String> = flags.chain(self.set.clone()).collect();

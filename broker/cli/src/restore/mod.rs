@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
+use millrace_metadata::config::LOG_DIR;
 use millrace_server::config::{self, Config, Flags};
 use millrace_server::life::entering::preview;
 use millrace_storage::restored::{self, Evidence};
@@ -72,7 +73,7 @@ pub(super) fn run(args: &RestoreArgs) -> CliResult {
 }
 
 fn data_dir(given: Option<&PathBuf>) -> Result<PathBuf, millrace_server::error::StartError> {
-    let root = given.map(|dir| ("DIRECTORY", "log.dir".to_owned(), dir.display().to_string()));
+    let root = given.map(|dir| ("DIRECTORY", LOG_DIR.name.to_owned(), dir.display().to_string()));
     Ok(Config::load(&Flags { config: None, values: root.into_iter().collect() }, config::variables())?.data_dir)
 }
 

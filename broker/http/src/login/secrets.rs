@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millrace_metadata::Image;
 use millrace_node::login::{self, LoginSettings, PasswordCheck, TokenError};
-use millrace_server::config::ADMIN_LISTENER;
+use millrace_server::config::ADMIN_LISTENER_NAME;
 use millrace_types::{Principal, SaslMechanism, Secret};
 
 use crate::caller::Caller;
@@ -59,7 +59,7 @@ async fn check_token(caller: &Caller, token: Secret) -> Result<Principal, ApiErr
         return Err(refuse(caller, None, "OAUTHBEARER is not enabled").await);
     };
     let (rules, clock) = (settings.tokens.clone(), caller.state.shared.clock);
-    let check = move || login::user_of_token(verifier, ADMIN_LISTENER, rules, clock.now().wall, &token);
+    let check = move || login::user_of_token(verifier, ADMIN_LISTENER_NAME, rules, clock.now().wall, &token);
     match on_worker(caller, check).await? {
         Ok(user) => Ok(Principal::user(&user)),
         Err(TokenError::Invalid(reason)) => Err(refuse(caller, None, reason).await),
@@ -91,7 +91,7 @@ async fn refuse(caller: &Caller, user: Option<&str>, reason: &str) -> ApiError {
 }
 
 fn settings(caller: &Caller) -> &LoginSettings {
-    caller.node.settings.logins.of(ADMIN_LISTENER)
+    caller.node.settings.logins.of(ADMIN_LISTENER_NAME)
 }
 
 #[cfg(test)]

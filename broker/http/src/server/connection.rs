@@ -9,7 +9,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
-use millrace_server::config::ADMIN_LISTENER;
+use millrace_server::config::ADMIN_LISTENER_NAME;
 use millrace_server::tls::Failure;
 use millrace_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -67,7 +67,7 @@ impl Connection {
 /// Logs `error` if it is one of TLS, such as a refused certificate or a fatal alert. Returns its cause in words.
 pub(super) fn report(error: &io::Error, connection: &Connection) -> Option<String> {
     let Failure { reason, detail } = error.get_ref()?.downcast_ref::<rustls::Error>()?.clone().into();
-    tracing::warn!(client = %connection.ip, listener = ADMIN_LISTENER, reason, detail, "a TLS connection has failed");
+    tracing::warn!(client = %connection.ip, listener = ADMIN_LISTENER_NAME, reason, detail, "a TLS connection has failed");
     Some(detail)
 }
 

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use millrace_node::audit::{AuditEvent, Decision};
-use millrace_server::config::ADMIN_LISTENER;
+use millrace_server::config::ADMIN_LISTENER_NAME;
 use millrace_server::tls::ServerTls;
 use millrace_types::Principal;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,7 +37,7 @@ pub(super) async fn open(socket: TcpStream, connection: &Connection, options: &O
     options.shared.as_ref().filter(|_| error.kind() == ErrorKind::InvalidData)?.audit.record(AuditEvent {
         principal: Principal::anonymous(),
         host: connection.ip.to_string().into(),
-        listener: ADMIN_LISTENER.into(),
+        listener: ADMIN_LISTENER_NAME.into(),
         client_id: String::new(),
         request: String::new(),
         decision: Decision::LoginFailed { mechanism: "TLS", user: None, reason },

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{AUDIT_LOG_FILE, AUDIT_LOG_MAX_BYTES, BrokerConfig};
 use millrace_node::audit::{AuditEvent, Decision};
 use millrace_types::BrokerId;
 use parking_lot::{Condvar, Mutex};
@@ -63,10 +63,10 @@ impl AuditLog {
     /// When the file cannot be written. An operator who asks for an audit log must not get a broker without one.
     pub(crate) fn start(config: &BrokerConfig, broker: BrokerId, clock: Clock) -> Result<Self, StartError> {
         let meters = AuditMeters::new();
-        let Some(path) = config.value("audit.log.file").filter(|path| !path.is_empty()) else {
+        let Some(path) = config.get(AUDIT_LOG_FILE).filter(|path| !path.is_empty()) else {
             return Ok(Self { meters, writer: None });
         };
-        let file = AuditFile::new(Path::new(&path), config.number("audit.log.max.bytes").unsigned_abs())
+        let file = AuditFile::new(Path::new(&path), config.get(AUDIT_LOG_MAX_BYTES).unsigned_abs())
             .map_err(|error| StartError::Contradiction(format!("`audit.log.file`: cannot write {path}: {error}")))?;
         let (queue, phase) = (Mutex::default(), Mutex::new(Phase::Open));
         let writer = Arc::new(Writer { clock, queue, phase, phase_changed: Condvar::new() });

@@ -2,7 +2,10 @@
 
 use std::path::Path;
 
-use millrace_metadata::config::listener_key;
+use millrace_metadata::config::{
+    ADMIN_SECURITY_PROTOCOL, ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, INITIAL_USERS_FILE,
+    SSL_CLIENT_AUTH, SUPER_USERS, listener_key,
+};
 use millrace_metadata::security::{AuthorizerClass, InitialUsers, super_users};
 use millrace_types::{Secret, SecurityProtocol};
 
@@ -10,15 +13,16 @@ use super::layers::Values;
 use super::{Config, text};
 use crate::error::StartError;
 
-const AUTHORIZER: &str = "authorizer.class.name";
-const USERS: &str = "initial.users.file";
-
 impl Config {
     /// Reads `initial.users.file`, if that key is set.
     pub(crate) fn initial_users(&self) -> Result<Option<InitialUsers>, StartError> {
-        let Some(path) = self.broker.get(USERS).filter(|path| !path.is_empty()) else { return Ok(None) };
+        let Some(path) = self.broker.configured(INITIAL_USERS_FILE).filter(|path| !path.is_empty()) else {
+            return Ok(None);
+        };
         let users = read_users(Path::new(path));
-        users.map(Some).map_err(|reason| StartError::ConfigSyntax { place: format!("`{USERS}` {path}"), reason })
+        users
+            .map(Some)
+            .map_err(|reason| StartError::ConfigSyntax { place: format!("`{INITIAL_USERS_FILE}` {path}"), reason })
     }
 
     /// Whether any client listener has TLS or a login.
@@ -35,17 +39,21 @@ pub(super) fn read_users(path: &Path) -> Result<InitialUsers, String> {
 
 /// Records the errors and warnings about these keys in `values`, and the warnings also in `config`.
 pub(super) fn check(values: &mut Values, config: &mut Config) {
-    values.noted(USERS, config.initial_users());
+    values.noted(INITIAL_USERS_FILE, config.initial_users());
     let class = AuthorizerClass::of(&config.broker);
     if class == AuthorizerClass::Unknown {
         unknown_authorizer(values, config);
     }
     let super_users = super_users(&config.broker);
     if class != AuthorizerClass::Standard && !super_users.is_empty() {
-        warn(values, "super.users", "ACLs are off, so everybody may do everything: set authorizer.class.name=standard");
+        warn(
+            values,
+            SUPER_USERS.name,
+            "ACLs are off, so everybody may do everything: set authorizer.class.name=standard",
+        );
     }
     for principal in super_users.iter().filter(|principal| !principal.starts_with("User:") || *principal == "User:*") {
-        warn(values, "super.users", &format!("`{principal}` matches no client: name each one, as in User:admin"));
+        warn(values, SUPER_USERS.name, &format!("`{principal}` matches no client: name each one, as in User:admin"));
     }
     for (key, _) in config.broker.iter() {
         let is_known =
@@ -65,11 +73,15 @@ pub(super) fn check(values: &mut Values, config: &mut Config) {
 
 /// Warns if `ssl.client.auth` seems to demand certificates, but no listener obeys it.
 fn check_client_certificates(values: &mut Values, config: &Config) {
-    const KEY: &str = "ssl.client.auth";
-    let is_set = config.broker.get(KEY).is_some_and(|value| !value.trim().eq_ignore_ascii_case("none"));
+    let is_set =
+        config.broker.configured(SSL_CLIENT_AUTH).is_some_and(|value| !value.trim().eq_ignore_ascii_case("none"));
     let protocols = config.listeners.iter().map(|listener| config.protocol(&listener.name));
     if is_set && protocols.chain([config.admin_protocol]).all(|protocol| protocol != SecurityProtocol::Ssl) {
-        warn(values, KEY, "it applies only to SSL listeners; for SASL_SSL, set listener.name.NAME.ssl.client.auth");
+        warn(
+            values,
+            SSL_CLIENT_AUTH.name,
+            "it applies only to SSL listeners; for SASL_SSL, set listener.name.NAME.ssl.client.auth",
+        );
     }
 }
 
@@ -78,17 +90,17 @@ fn check_client_certificates(values: &mut Values, config: &Config) {
 /// The exception is a broker that authenticates nobody and also has `allow.everyone.if.no.acl.found=true`. It is open
 /// to everybody by its operator's choice, so it starts with a warning.
 fn unknown_authorizer(values: &mut Values, config: &Config) {
-    let admin = config.broker.value("admin.security.protocol").unwrap_or_default().parse();
+    let admin = config.broker.get(ADMIN_SECURITY_PROTOCOL).parse();
     let is_plain = admin == Ok(SecurityProtocol::Plaintext) && !config.has_secured_listener();
-    let class = config.broker.get(AUTHORIZER).unwrap_or_default();
-    if is_plain && config.broker.flag("allow.everyone.if.no.acl.found") {
-        warn(values, AUTHORIZER, &format!("there is no Java here to load {class}, so ACLs are off"));
+    let class = config.broker.configured(AUTHORIZER_CLASS_NAME).unwrap_or_default();
+    if is_plain && config.broker.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND) {
+        warn(values, AUTHORIZER_CLASS_NAME.name, &format!("there is no Java here to load {class}, so ACLs are off"));
     } else {
         let reason = format!(
-            "`{AUTHORIZER}` is {class}, and there is no Java here to load it: write `standard` for Kafka's ACLs, or \
-             remove the key if every client may do everything"
+            "`{AUTHORIZER_CLASS_NAME}` is {class}, and there is no Java here to load it: write `standard` for \
+             Kafka's ACLs, or remove the key if every client may do everything"
         );
-        values.noted::<()>(AUTHORIZER, Err(StartError::Contradiction(reason)));
+        values.noted::<()>(AUTHORIZER_CLASS_NAME, Err(StartError::Contradiction(reason)));
     }
 }
 

@@ -2,71 +2,74 @@
 
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    ADMIN_LISTENER, ADMIN_OPEN, ADMIN_SECURITY_PROTOCOL, BrokerConfig, BrokerKey, MONITORING_LISTENER,
+};
 use millrace_types::SecurityProtocol;
 
 use super::layers::{Origin, Values};
-use super::logins::{ADMIN_LISTENER, demands_login};
+use super::logins::{ADMIN_LISTENER_NAME, demands_login};
 use crate::error::StartError;
-
-const KEY: &str = "admin.security.protocol";
-
-const OPEN: &str = "admin.open";
 
 /// Moves the default of `admin.listener` to every interface, if `admin.open` is set.
 pub(super) fn imply_open(values: &mut Values) {
-    let Some(open) = values.known.get(OPEN).filter(|_| values.place("admin.listener").is_none()).cloned() else {
+    let Some(open) = values.known.get(ADMIN_OPEN.name).filter(|_| values.place(ADMIN_LISTENER.name).is_none()).cloned()
+    else {
         return;
     };
-    if BrokerConfig::check_value(OPEN, &open.value).is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
-        values.set("admin.listener", "0.0.0.0:9644", open.place, Origin::Flag);
+    if BrokerConfig::check_value(ADMIN_OPEN.name, &open.value).is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
+        values.set(ADMIN_LISTENER.name, "0.0.0.0:9644", open.place, Origin::Flag);
     }
 }
 
 /// Returns the protocol of the HTTP interface. If none is set, an address with `https://` selects SASL_SSL.
 pub(super) fn protocol(broker: &BrokerConfig) -> Result<SecurityProtocol, StartError> {
-    let address = broker.value("admin.listener").unwrap_or_default();
+    let address = broker.get(ADMIN_LISTENER);
     let wants_tls = split(&address).0;
-    let Some(name) = broker.get(KEY) else {
+    let Some(name) = broker.configured(ADMIN_SECURITY_PROTOCOL) else {
         return Ok(if wants_tls == Some(true) { SecurityProtocol::SaslSsl } else { SecurityProtocol::Plaintext });
     };
-    name.parse().map_err(|error| StartError::Contradiction(format!("`{KEY}`: {error}")))
+    name.parse().map_err(|error| StartError::Contradiction(format!("`{ADMIN_SECURITY_PROTOCOL}`: {error}")))
 }
 
 /// Resolves the address under `key`. Returns `None` if it is empty. Without a login or `admin.open`, only a loopback
 /// address is accepted.
 pub(super) fn address(
     broker: &BrokerConfig,
-    key: &'static str,
+    key: BrokerKey<String>,
     protocol: SecurityProtocol,
 ) -> Result<Option<SocketAddr>, StartError> {
-    let text = broker.value(key).unwrap_or_default();
+    let text = broker.get(key);
     if text.is_empty() {
         return Ok(None);
     }
     if split(&text).0.is_some_and(|wants_tls| wants_tls != protocol.has_tls()) {
-        let text = format!("`{key}` is {text}, but `{KEY}` is {protocol}: write the address as HOST:PORT");
+        let text =
+            format!("`{key}` is {text}, but `{ADMIN_SECURITY_PROTOCOL}` is {protocol}: write the address as HOST:PORT");
         return Err(StartError::Contradiction(text));
     }
     if protocol.has_sasl() {
-        super::logins::check(broker, ADMIN_LISTENER)?;
+        super::logins::check(broker, ADMIN_LISTENER_NAME)?;
     }
-    let (is_open, demands_login) = (broker.flag(OPEN), demands_login(broker, ADMIN_LISTENER, protocol));
+    let (is_open, demands_login) = (broker.get(ADMIN_OPEN), demands_login(broker, ADMIN_LISTENER_NAME, protocol));
     if is_open && demands_login {
-        let text = format!("`{OPEN}` (--dev) asks for an interface without a login, but `{KEY}` is {protocol}");
+        let text = format!(
+            "`{ADMIN_OPEN}` (--dev) asks for an interface without a login, but `{ADMIN_SECURITY_PROTOCOL}` is \
+             {protocol}"
+        );
         return Err(StartError::Contradiction(text));
     }
     // A port without a host means loopback also with a login. So switching that on does not also open the interface.
     let addresses = resolve(split(&text).1, if is_open { "0.0.0.0" } else { "127.0.0.1" })?;
     match addresses.iter().find(|address| !address.ip().to_canonical().is_loopback()) {
-        Some(outside) if !is_open && !demands_login => Err(StartError::AdminNotLoopback(key, *outside)),
+        Some(outside) if !is_open && !demands_login => Err(StartError::AdminNotLoopback(key.name, *outside)),
         _ => Ok(addresses.first().copied()),
     }
 }
 
 /// Resolves `monitoring.listener`. Returns `None` if it is empty or `off`.
 pub(super) fn monitoring(broker: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
-    match split(broker.value("monitoring.listener").unwrap_or_default().trim()) {
+    match split(broker.get(MONITORING_LISTENER).trim()) {
         (Some(true), _) => Err(StartError::Contradiction("`monitoring.listener` has no TLS: write HOST:PORT".into())),
         (_, text) if text.is_empty() || text.eq_ignore_ascii_case("off") => Ok(None),
         (_, text) => {
@@ -100,19 +103,25 @@ mod tests {
     fn load(listener: &str, others: &[(&str, &str)]) -> Result<String, String> {
         let broker = BrokerConfig::new([&[("admin.listener", listener)], others].concat()).unwrap();
         let protocol = protocol(&broker).map_err(|error| error.to_string())?;
-        let address = address(&broker, "admin.listener", protocol).map_err(|error| error.to_string())?;
+        let address = address(&broker, ADMIN_LISTENER, protocol).map_err(|error| error.to_string())?;
         Ok(format!("{protocol} {}", address.unwrap()))
     }
 
     #[test]
     fn only_a_login_allows_an_address_that_others_reach() {
         assert_eq!(load("https://0.0.0.0:1/", &[]).unwrap(), "SASL_SSL 0.0.0.0:1");
-        assert_eq!(load("0.0.0.0:1", &[(KEY, "sasl_plaintext")]).unwrap(), "SASL_PLAINTEXT 0.0.0.0:1");
-        assert_eq!(load(":1", &[(KEY, "Sasl_Ssl")]).unwrap(), "SASL_SSL 127.0.0.1:1");
-        assert_eq!(load(":1", &[(OPEN, "true")]).unwrap(), "PLAINTEXT 0.0.0.0:1");
-        assert!(load("https://:1", &[(OPEN, "true")]).unwrap_err().contains("without a login"));
+        assert_eq!(
+            load("0.0.0.0:1", &[("admin.security.protocol", "sasl_plaintext")]).unwrap(),
+            "SASL_PLAINTEXT 0.0.0.0:1"
+        );
+        assert_eq!(load(":1", &[("admin.security.protocol", "Sasl_Ssl")]).unwrap(), "SASL_SSL 127.0.0.1:1");
+        assert_eq!(load(":1", &[("admin.open", "true")]).unwrap(), "PLAINTEXT 0.0.0.0:1");
+        assert!(load("https://:1", &[("admin.open", "true")]).unwrap_err().contains("without a login"));
         let with = |protocol, certificates| {
-            load("0.0.0.0:1", &[(KEY, protocol), ("listener.name.admin.ssl.client.auth", certificates)])
+            load(
+                "0.0.0.0:1",
+                &[("admin.security.protocol", protocol), ("listener.name.admin.ssl.client.auth", certificates)],
+            )
         };
         assert_eq!(with("ssl", "required").unwrap(), "SSL 0.0.0.0:1");
         for refused in [with("ssl", "requested"), with("ssl", "none"), with("plaintext", "required")] {
@@ -122,8 +131,10 @@ mod tests {
 
     #[test]
     fn a_scheme_must_fit_the_protocol() {
-        assert!(load("https://:1", &[(KEY, "SASL_PLAINTEXT")]).unwrap_err().contains("as HOST:PORT"));
-        assert!(load("http://:1", &[(KEY, "SSL")]).unwrap_err().contains("as HOST:PORT"));
-        assert!(load(":1", &[(KEY, "tls")]).unwrap_err().contains("use one of PLAINTEXT"));
+        assert!(
+            load("https://:1", &[("admin.security.protocol", "SASL_PLAINTEXT")]).unwrap_err().contains("as HOST:PORT")
+        );
+        assert!(load("http://:1", &[("admin.security.protocol", "SSL")]).unwrap_err().contains("as HOST:PORT"));
+        assert!(load(":1", &[("admin.security.protocol", "tls")]).unwrap_err().contains("use one of PLAINTEXT"));
     }
 }

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BROKER_RACK, BrokerConfig, CLUSTER_FILE};
 use millrace_node::ProducerIds;
 use millrace_types::BrokerId;
 use toml::Spanned;
@@ -31,13 +31,13 @@ const MAX_ID: i32 = ProducerIds::MAX_BROKER;
 
 /// Loads the cluster members from `cluster.file`; `None` if that key is not set.
 pub(super) fn members(config: &BrokerConfig) -> Result<Option<Members>, StartError> {
-    let Some(file) = config.value("cluster.file") else { return Ok(None) };
+    let Some(file) = config.get(CLUSTER_FILE) else { return Ok(None) };
     let bind = match PeerListener::of(config)? {
         PeerListener::At(address) => Some(address),
         PeerListener::Default | PeerListener::Off => None,
     };
     let file = read(Path::new(&file))?;
-    file.members(own_id(config), bind, config.value("broker.rack").as_deref()).map(Some)
+    file.members(own_id(config), bind, config.get(BROKER_RACK).as_deref()).map(Some)
 }
 
 /// The parsed cluster file, with the file location of each broker's entry for error messages.

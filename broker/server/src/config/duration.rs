@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use jiff::{Span, SpanRelativeTo};
-use millrace_metadata::config::topic_key;
+use millrace_metadata::config::RETENTION_MS;
 
 /// Reads a time within `range_ms`, with the units of the configuration file, or in a form such as `PT30S` or
 /// `00:00:30`.
@@ -18,7 +18,7 @@ pub fn duration(text: &str, range_ms: &RangeInclusive<i64>) -> Option<Duration> 
 
 fn as_setting(text: &str) -> Option<i64> {
     let is_clear = text == "0" || text.ends_with(char::is_alphabetic);
-    topic_key("retention.ms")?.plain(text).ok().filter(|_| is_clear)?.parse().ok()
+    RETENTION_MS.key.plain(text).ok().filter(|_| is_clear)?.parse().ok()
 }
 
 fn as_span(text: &str) -> Option<i64> {

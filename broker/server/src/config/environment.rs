@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use millrace_metadata::config::{broker_keys, listener_key, why_no_effect};
+use millrace_metadata::config::{
+    ADMIN_LISTENER, ADVERTISED_LISTENERS, CLUSTER_JOIN, LISTENERS, LOG_DIR, broker_keys, listener_key, why_no_effect,
+};
 
 use super::Flags;
 use super::layers::{Origin, Values, similar};
@@ -30,11 +32,11 @@ const OTHERS: [&str; 7] = [
 /// Variables named after the flags of `serve`, with the keys that they set. A variable named after the key takes
 /// precedence: `MILLRACE_LOG_DIR` overrides `MILLRACE_DATA_DIR`.
 const FLAGS: [(&str, &str); 5] = [
-    ("MILLRACE_ADMIN", "admin.listener"),
-    ("MILLRACE_ADVERTISE", "advertised.listeners"),
-    ("MILLRACE_DATA_DIR", "log.dir"),
-    ("MILLRACE_JOIN", "cluster.join"),
-    ("MILLRACE_LISTEN", "listeners"),
+    ("MILLRACE_ADMIN", ADMIN_LISTENER.name),
+    ("MILLRACE_ADVERTISE", ADVERTISED_LISTENERS.name),
+    ("MILLRACE_DATA_DIR", LOG_DIR.name),
+    ("MILLRACE_JOIN", CLUSTER_JOIN.name),
+    ("MILLRACE_LISTEN", LISTENERS.name),
 ];
 
 /// The environment of this process. Variables that are not valid UTF-8 are skipped, since they belong to other
@@ -65,8 +67,8 @@ pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values
         .filter_map(|name| mine.get(*name))
         .map(String::as_str)
         .collect();
-    listeners.extend(values.known.get("listeners").map(|setting| setting.value.as_str()));
-    listeners.extend(flags.values.iter().filter(|(_, key, _)| key == "listeners").map(|(.., value)| value.as_str()));
+    listeners.extend(values.known.get(LISTENERS.name).map(|setting| setting.value.as_str()));
+    listeners.extend(flags.values.iter().filter(|(_, key, _)| key == LISTENERS.name).map(|(.., value)| value.as_str()));
     let listeners = listener_names(&listeners.join(","));
     for (name, value) in mine {
         let place = format!("environment variable {name}");

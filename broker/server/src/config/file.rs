@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use millrace_client::properties;
+use millrace_metadata::config::SUPER_USERS;
 use toml::de::{DeTable, DeValue};
 
 use super::layers::{Origin, Values};
@@ -99,7 +100,7 @@ fn read_toml(name: &str, text: &str, values: &mut Values) {
     for (key, start, value) in found {
         let place = file.place(&(start..start));
         // The subject of a certificate contains commas, so semicolons separate the super users.
-        match plain(value, if key == "super.users" { ";" } else { "," }) {
+        match plain(value, if key == SUPER_USERS.name { ";" } else { "," }) {
             Some(value) => values.set(&key, &value, place, Origin::Toml),
             None => {
                 let reason = format!("`{key}` is a {}, which no key takes", value.type_str());

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BROKER_ID, BROKER_RACK, BrokerConfig, CLUSTER_ID, NODE_ID};
 use millrace_types::BrokerId;
 
 use super::{Config, Members};
@@ -20,25 +20,25 @@ impl Config {
 
     /// The id that the operator has set; `None` if it is the default.
     pub(crate) fn configured_id(&self) -> Option<BrokerId> {
-        self.broker.get("node.id").or_else(|| self.broker.get("broker.id")).map(|_| own_id(&self.broker))
+        self.broker.configured(NODE_ID).or_else(|| self.broker.configured(BROKER_ID)).map(|_| own_id(&self.broker))
     }
 
     /// Sets `node.id` to `id`, the broker id that belongs to the data directory, so that all cores and tools see it.
     pub(crate) fn set_id(&mut self, id: BrokerId) -> Result<(), StartError> {
         let id = id.to_string();
-        self.broker = BrokerConfig::new(self.broker.iter().chain([("node.id", id.as_str())]))
+        self.broker = BrokerConfig::new(self.broker.iter().chain([(NODE_ID.name, id.as_str())]))
             .map_err(|source| StartError::InvalidValue { place: "data directory".to_owned(), source })?;
         Ok(())
     }
 }
 
 pub(crate) fn own_id(broker: &BrokerConfig) -> BrokerId {
-    BrokerId(i32::try_from(broker.number("node.id")).unwrap_or(i32::MAX))
+    BrokerId(i32::try_from(broker.get(NODE_ID)).unwrap_or(i32::MAX))
 }
 
 /// Refuses a `cluster.id` that the messages between brokers could not hold.
 pub(super) fn check_cluster_id(broker: &BrokerConfig) -> Result<(), StartError> {
-    if broker.get("cluster.id").is_some_and(|id| id.len() > MAX_CLUSTER_ID) {
+    if broker.configured(CLUSTER_ID).is_some_and(|id| id.len() > MAX_CLUSTER_ID) {
         return Err(StartError::Contradiction(format!("`cluster.id` has 1 to {MAX_CLUSTER_ID} bytes")));
     }
     Ok(())
@@ -47,9 +47,10 @@ pub(super) fn check_cluster_id(broker: &BrokerConfig) -> Result<(), StartError> 
 /// Copies this broker's rack from the cluster file to `broker.rack`, unless that key is set, so that tools which read
 /// the broker's configuration see the rack.
 pub(super) fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Result<BrokerConfig, StartError> {
-    const KEY: &str = "broker.rack";
     let told = members.and_then(|members| members.brokers.get(&own_id(&broker))?.rack.as_deref());
-    let Some(rack) = told.filter(|_| broker.value(KEY).is_none_or(|rack| rack.is_empty())) else { return Ok(broker) };
-    BrokerConfig::new(broker.iter().chain([(KEY, rack)]))
+    let Some(rack) = told.filter(|_| broker.get(BROKER_RACK).is_none_or(|rack| rack.is_empty())) else {
+        return Ok(broker);
+    };
+    BrokerConfig::new(broker.iter().chain([(BROKER_RACK.name, rack)]))
         .map_err(|source| StartError::InvalidValue { place: "cluster file".to_owned(), source })
 }

@@ -1,6 +1,8 @@
 //! Reports Kafka's broker keys that have no effect here, and refuses the few that are unsafe to ignore.
 
-use millrace_metadata::config::{list, why_no_effect};
+use millrace_metadata::config::{
+    ADVERTISED_LISTENERS, CLUSTER_FILE, CLUSTER_JOIN, CLUSTER_KEY_FILE, LISTENERS, SECURITY_DIR, list, why_no_effect,
+};
 
 use super::kafka_variables::name_in;
 use super::layers::{Setting, Values};
@@ -13,14 +15,14 @@ use crate::net::address::ListenerAddress;
 /// A key is an error if ignoring it would disable security that the user asked for, or would start the broker
 /// standalone instead of in a cluster.
 pub(super) fn settle(values: &mut Values) {
-    let all = values.known.get("listeners").map(|setting| setting.value.clone());
+    let all = values.known.get(LISTENERS.name).map(|setting| setting.value.clone());
     leave_out_controller(values);
     let nothing_left_out =
-        all.is_some() && all.as_deref() == values.known.get("listeners").map(|one| one.value.as_str());
+        all.is_some() && all.as_deref() == values.known.get(LISTENERS.name).map(|one| one.value.as_str());
     // Roles in a variable say nothing about listeners from another source.
     let is_variable = |setting: Option<&Setting>| setting.is_some_and(|setting| name_in(&setting.place).is_some());
     let is_same_source =
-        !is_variable(values.foreign.get("process.roles")) || is_variable(values.known.get("listeners"));
+        !is_variable(values.foreign.get("process.roles")) || is_variable(values.known.get(LISTENERS.name));
     let nothing_left_out = nothing_left_out && is_same_source;
     let foreign = std::mem::take(&mut values.foreign);
     let value = |key: &str| foreign.get(key).map_or("", |setting| setting.value.trim());
@@ -37,7 +39,7 @@ pub(super) fn settle(values: &mut Values) {
             ),
             "security.inter.broker.protocol"
                 if !matches!(value(key).to_ascii_uppercase().as_str(), "" | "PLAINTEXT")
-                    && ["cluster.key.file", "security.dir"].iter().all(|key| values.place(key).is_none()) =>
+                    && [CLUSTER_KEY_FILE.name, SECURITY_DIR.name].iter().all(|key| values.place(key).is_none()) =>
             {
                 Some(
                     "traffic between brokers is not encrypted without `cluster.key.file`: set that, or remove this key \
@@ -58,12 +60,12 @@ pub(super) fn settle(values: &mut Values) {
         }
     }
     if let Some(file) = values.kafkas.clone()
-        && values.place("listeners").is_none()
-        && !values.defaults.contains_key("listeners")
+        && values.place(LISTENERS.name).is_none()
+        && !values.defaults.contains_key(LISTENERS.name)
     {
         let reason =
             "it is not set: only this machine reaches the broker, at 127.0.0.1:9092; Kafka listens on every interface";
-        values.notice(file, "listeners", reason);
+        values.notice(file, LISTENERS.name, reason);
     }
 }
 
@@ -74,7 +76,8 @@ pub(super) fn settle(values: &mut Values) {
 /// would start standalone, and clients would spread their records over unconnected brokers.
 fn others(values: &Values, controllers: &str) -> Option<String> {
     let controllers = list(controllers);
-    if controllers.len() < 2 || ["cluster.file", "cluster.join"].iter().any(|key| values.known.contains_key(*key)) {
+    if controllers.len() < 2 || [CLUSTER_FILE.name, CLUSTER_JOIN.name].iter().any(|key| values.known.contains_key(*key))
+    {
         return None;
     }
     let broker = |(number, one): (usize, &&str)| match one.split_once('@') {
@@ -93,7 +96,7 @@ fn others(values: &Values, controllers: &str) -> Option<String> {
 fn leave_out_controller(values: &mut Values) {
     let Some(names) = values.foreign.get("controller.listener.names") else { return };
     let names: Vec<String> = names.value.split(',').map(|name| name.trim().to_ascii_uppercase()).collect();
-    for key in ["listeners", "advertised.listeners"] {
+    for key in [LISTENERS.name, ADVERTISED_LISTENERS.name] {
         let Some(setting) = values.known.get_mut(key) else { continue };
         let is_controllers =
             |address: &&str| address.parse::<ListenerAddress>().is_ok_and(|address| names.contains(&address.name));

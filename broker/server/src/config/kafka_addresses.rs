@@ -1,21 +1,22 @@
 //! Derives the addresses that Kafka's variables leave open, so that a Compose file for Kafka starts unchanged: the
 //! quorum's voters become seeds, and the listeners follow from the advertised ones.
 
-use millrace_metadata::config::list;
+use millrace_metadata::config::{
+    ADVERTISED_LISTENERS, ADVERTISED_PEER_LISTENER, BROKER_ID, CLUSTER_FILE, CLUSTER_JOIN, LISTENERS, NODE_ID,
+    PEER_LISTENER, list,
+};
 
 use super::kafka_variables::name_in;
 use super::layers::{Origin, Setting, Values};
 use crate::net::address::{ListenerAddress, host_name};
-
-const ADVERTISED: &str = "advertised.listeners";
 
 /// Lets the brokers find each other as Kafka's would. Call it while the controller's listener is still listed.
 ///
 /// Several voters use their controller's port as the peer port. A single voter is usually alone, so that port stays
 /// closed, and other brokers join it at the default peer port.
 pub(super) fn find_peers(values: &mut Values) {
-    let is_off = text(values, "peer.listener").eq_ignore_ascii_case("off");
-    if is_off || ["cluster.file", "cluster.join"].iter().any(|key| values.place(key).is_some()) {
+    let is_off = text(values, PEER_LISTENER.name).eq_ignore_ascii_case("off");
+    if is_off || [CLUSTER_FILE.name, CLUSTER_JOIN.name].iter().any(|key| values.place(key).is_some()) {
         return;
     }
     if let Some(Setting { place, .. }) = variable(values, "zookeeper.connect") {
@@ -29,14 +30,15 @@ pub(super) fn find_peers(values: &mut Values) {
     };
     let voters: Vec<(&str, &str)> = list(&value).iter().map(|one| one.split_once('@').unwrap_or(("", one))).collect();
     let is_broker_only = text(values, "process.roles").eq_ignore_ascii_case("broker");
-    let host_of = |names: &str| Some(host(&named(values, ADVERTISED, names)?)).filter(|host| !host.is_empty());
+    let host_of =
+        |names: &str| Some(host(&named(values, ADVERTISED_LISTENERS.name, names)?)).filter(|host| !host.is_empty());
     let own_host = host_of("inter.broker.listener.name");
     let (mut listener, mut advertised) = (None, own_host);
     let seeds = if let [(_, only)] = voters[..] {
         only.rsplit_once(':').filter(|_| is_broker_only).map(|(host, _)| host.to_owned())
     } else {
-        if let Some(own) = named(values, "listeners", "controller.listener.names").filter(|_| !is_broker_only) {
-            let id = [text(values, "node.id"), text(values, "broker.id")].into_iter().find(|id| !id.is_empty());
+        if let Some(own) = named(values, LISTENERS.name, "controller.listener.names").filter(|_| !is_broker_only) {
+            let id = [text(values, NODE_ID.name), text(values, BROKER_ID.name)].into_iter().find(|id| !id.is_empty());
             let listed = voters.iter().find(|(voter, _)| Some(*voter) == id).map(|(_, own)| (*own).to_owned());
             advertised = listed.or_else(|| host_of("controller.listener.names")).or(advertised);
             listener = Some(format!("{}:{}", host(&own), own.port));
@@ -46,7 +48,8 @@ pub(super) fn find_peers(values: &mut Values) {
     if seeds.is_some() {
         values.foreign.remove(key);
     }
-    for (key, value) in [("cluster.join", seeds), ("peer.listener", listener), ("advertised.peer.listener", advertised)]
+    for (key, value) in
+        [(CLUSTER_JOIN.name, seeds), (PEER_LISTENER.name, listener), (ADVERTISED_PEER_LISTENER.name, advertised)]
     {
         if let Some(value) = value.filter(|_| values.place(key).is_none()) {
             values.set(key, &value, place.clone(), Origin::Flag);
@@ -59,18 +62,18 @@ pub(super) fn find_peers(values: &mut Values) {
 /// An advertised address without a host gets the machine's name. Without `listeners`, each advertised address gets a
 /// listener with its port, on the host of the default listener. Bitnami's image does not do that, and keeps port 9092.
 pub(super) fn complete_listeners(values: &mut Values) {
-    let Some(Setting { value, place, .. }) = variable(values, ADVERTISED) else { return };
+    let Some(Setting { value, place, .. }) = variable(values, ADVERTISED_LISTENERS.name) else { return };
     let value = value.replace("://:", &format!("://{}:", host_name()));
-    values.set(ADVERTISED, &value, place.clone(), Origin::Flag);
-    if values.place("listeners").is_some() || place.contains("KAFKA_CFG_") {
+    values.set(ADVERTISED_LISTENERS.name, &value, place.clone(), Origin::Flag);
+    if values.place(LISTENERS.name).is_some() || place.contains("KAFKA_CFG_") {
         return;
     }
-    let default = values.defaults.get("listeners").and_then(|all| addresses(all).next());
+    let default = values.defaults.get(LISTENERS.name).and_then(|all| addresses(all).next());
     let host = default.map_or_else(|| "127.0.0.1".to_owned(), |address| address.host);
     let bound = addresses(&value).map(|one| ListenerAddress { host: host.clone(), ..one }.to_string());
     let bound = bound.collect::<Vec<_>>().join(",");
     if !bound.is_empty() {
-        values.set("listeners", &bound, place, Origin::Flag);
+        values.set(LISTENERS.name, &bound, place, Origin::Flag);
     }
 }
 

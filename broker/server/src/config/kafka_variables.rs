@@ -3,7 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_metadata::config::{TOPIC_KEYS, broker_keys, startup_key, why_no_effect};
+use millrace_metadata::config::{
+    ADVERTISED_LISTENERS, CLUSTER_ID, LISTENERS, LOG_DIR, NODE_ID, TOPIC_KEYS, broker_keys, startup_key, why_no_effect,
+};
 
 use super::environment::{KAFKA_VARIABLES, is_of_service, key_of_listener, listener_names, variable};
 use super::layers::{Origin, Values, similar};
@@ -11,7 +13,7 @@ use crate::error::{StartError, chain};
 
 /// Keys that only a broker has. One of them shows that the variables describe a broker.
 const OF_A_BROKER: [&str; 5] =
-    ["advertised.listeners", "controller.quorum.voters", "listeners", "node.id", "process.roles"];
+    [ADVERTISED_LISTENERS.name, "controller.quorum.voters", LISTENERS.name, NODE_ID.name, "process.roles"];
 
 /// The beginnings of keys that clients have too, that say which broker this is, or that locate, delete or protect data.
 /// A shell may have their variables for other programs, so they apply only if the variables describe this broker.
@@ -37,7 +39,7 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
     }
     let keys = by_key(environment, values);
     // A broker with listeners of its own is another one than that of `KAFKA_LISTENERS`.
-    let is_another = keys.contains_key("listeners") && values.place("listeners").is_some();
+    let is_another = keys.contains_key(LISTENERS.name) && values.place(LISTENERS.name).is_some();
     let is_for_broker = mode == "all" || !is_another && OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
     let may_delete = mode == "all" || keys.contains_key("log.dirs") && set_elsewhere(values, "log.dirs").is_none();
     let is_uncertain = |key: &str| {
@@ -117,7 +119,7 @@ fn key(name: &str, value: &str, listeners: &[String]) -> Result<String, String> 
     } else if name == "KAFKA_LOG_DIR" {
         Err("it often names the folder of log files; KAFKA_LOG_DIRS names the data directory".to_owned())
     } else if key == "kraft.cluster.id" {
-        Ok("cluster.id".to_owned())
+        Ok(CLUSTER_ID.name.to_owned())
     } else if key == "log.dirs" || startup_key(&key).is_some() || why_no_effect(&key).is_some() {
         Ok(key)
     } else {
@@ -128,9 +130,9 @@ fn key(name: &str, value: &str, listeners: &[String]) -> Result<String, String> 
 
 /// Returns the place that sets `key` already, also under another name such as `log.retention.hours`.
 fn set_elsewhere(values: &Values, key: &str) -> Option<String> {
-    let key = if key == "log.dirs" { "log.dir" } else { key };
+    let key = if key == "log.dirs" { LOG_DIR.name } else { key };
     let names = broker_keys().chain(TOPIC_KEYS).map(|one| {
-        let synonyms = one.synonyms.iter().map(|synonym| synonym.key);
+        let synonyms = one.synonyms.iter().map(|synonym| synonym.name);
         synonyms.chain([one.name]).collect::<Vec<_>>()
     });
     let mut synonyms = names.filter(|names| names.contains(&key)).flatten();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use millrace_cluster::keys::KeyRing;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, CLUSTER_KEY_FILE};
 
 use crate::error::StartError;
 use crate::follower::{Followed, Follower};
@@ -25,7 +25,7 @@ struct KeyFile {
 impl Keys {
     /// Reads the key file, if `cluster.key.file` is configured.
     pub(super) fn of(config: &BrokerConfig) -> Result<Self, StartError> {
-        let Some(path) = config.value("cluster.key.file").map(PathBuf::from) else { return Ok(Self(None)) };
+        let Some(path) = config.get(CLUSTER_KEY_FILE).map(PathBuf::from) else { return Ok(Self(None)) };
         let refused =
             |reason| StartError::ConfigSyntax { place: format!("`cluster.key.file` {}", path.display()), reason };
         let ring = ArcSwap::from_pointee(read(&path).map_err(refused)?);

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{
-    BrokerConfig, BrokerConfigErrors, ConfigError, broker_keys, list, listener_key, mechanism_prefix, startup_key,
-    why_no_effect,
+    ADMIN_LISTENER, AUDIT_LOG_FILE, BROKER_ID, BrokerConfig, BrokerConfigErrors, BrokerKey, CLUSTER_FILE,
+    CLUSTER_KEY_FILE, ConfigError, INITIAL_USERS_FILE, LOG_DIR, NODE_ID, SASL_OAUTHBEARER_JWKS_ENDPOINT_URL,
+    SECURITY_DIR, SSL_PRINCIPAL_MAPPING_RULES, SUPER_USERS, broker_keys, list, listener_key, mechanism_prefix,
+    startup_key, why_no_effect,
 };
 
 use super::path;
@@ -46,13 +48,13 @@ pub(super) struct Values {
 
 /// The keys whose value is a path, besides those whose name ends in `.location`.
 const PATHS: [&str; 7] = [
-    "audit.log.file",
-    "cluster.file",
-    "cluster.key.file",
-    "initial.users.file",
-    "log.dir",
-    "sasl.oauthbearer.jwks.endpoint.url",
-    "security.dir",
+    AUDIT_LOG_FILE.name,
+    CLUSTER_FILE.name,
+    CLUSTER_KEY_FILE.name,
+    INITIAL_USERS_FILE.name,
+    LOG_DIR.name,
+    SASL_OAUTHBEARER_JWKS_ENDPOINT_URL.name,
+    SECURITY_DIR.name,
 ];
 
 impl Values {
@@ -68,9 +70,10 @@ impl Values {
             const REASON: &str = "${...} is not expanded; write the value itself";
             match known.map(|known| known.name).or_else(|| (key == "log.dirs").then_some(key)) {
                 // A rule for principals refers to a named group of its pattern in this way.
-                None | Some("ssl.principal.mapping.rules") => {}
+                None => {}
+                Some(name) if name == SSL_PRINCIPAL_MAPPING_RULES.name => {}
                 // A Kafka configuration may have these keys although no listener uses them. Their values can be secret.
-                Some(name) if name.starts_with("ssl.") || name.starts_with("sasl.") || name == "super.users" => {
+                Some(name) if name.starts_with("ssl.") || name.starts_with("sasl.") || name == SUPER_USERS.name => {
                     self.notice(place.clone(), key, REASON);
                 }
                 Some(_) => {
@@ -86,7 +89,7 @@ impl Values {
         if value.is_empty() && is_left_out(known.name, origin) {
             return;
         }
-        if origin == Origin::Properties && matches!(known.name, "broker.id" | "node.id") && value == "-1" {
+        if origin == Origin::Properties && [BROKER_ID.name, NODE_ID.name].contains(&known.name) && value == "-1" {
             return self.notice(place, key, "the id is 1 unless something else sets it");
         }
         let value = match spelled(known.name, value) {
@@ -123,7 +126,7 @@ impl Values {
         let directories = list(value);
         match directories[..] {
             [] => {}
-            [one] => self.set("log.dir", one, place, origin),
+            [one] => self.set(LOG_DIR.name, one, place, origin),
             _ => {
                 let reason = format!(
                     "`log.dirs` names {} directories, and a broker has one: join the disks into one filesystem and name a \
@@ -165,12 +168,12 @@ impl Values {
     }
 
     /// Returns the `Ok` value. Otherwise records the error, with the place where `key` was set, and returns `None`.
-    pub(super) fn noted<T>(&mut self, key: &str, result: Result<T, StartError>) -> Option<T> {
+    pub(super) fn noted<T>(&mut self, key: BrokerKey<impl Sized>, result: Result<T, StartError>) -> Option<T> {
         let error = match result {
             Ok(value) => return Some(value),
             Err(error) => error,
         };
-        let fault = match self.place(key) {
+        let fault = match self.place(key.name) {
             Some(place) => StartError::ConfigSyntax { place: place.to_owned(), reason: chain(&error) },
             None => error,
         };
@@ -223,7 +226,7 @@ fn spelled(key: &str, value: &str) -> Result<String, String> {
 fn is_left_out(key: &str, origin: Origin) -> bool {
     match origin {
         Origin::Toml | Origin::Flag => false,
-        Origin::Environment => key != "admin.listener",
+        Origin::Environment => key != ADMIN_LISTENER.name,
         Origin::Properties => BrokerConfig::check_value(key, "").is_err(),
     }
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::Endpoint;
-use millrace_metadata::config::{BrokerConfig, list};
+use millrace_metadata::config::{
+    ADVERTISED_LISTENERS, BrokerConfig, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS, SASL_SERVER_MAX_RECEIVE_SIZE, list,
+};
 use millrace_types::SecurityProtocol;
 
 use crate::error::StartError;
@@ -12,8 +14,8 @@ use crate::tls::{ListenerSecurity, ServerTls};
 
 /// Returns the addresses to bind, from `listeners`. Addresses that share a name appear to clients as one listener.
 pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, StartError> {
-    let text = broker.value("listeners").unwrap_or_default();
-    let listeners = parse("listeners", &text)?;
+    let text = broker.joined(LISTENERS);
+    let listeners = parse(LISTENERS.name, &text)?;
     if listeners.is_empty() {
         return Err(StartError::Contradiction("`listeners` names no address to listen on".to_owned()));
     }
@@ -28,11 +30,12 @@ pub(super) fn security(
     broker: &BrokerConfig,
     listeners: &[ListenerAddress],
 ) -> Result<BTreeMap<String, ListenerSecurity>, StartError> {
-    const KEY: &str = "listener.security.protocol.map";
     let mut protocols: BTreeMap<String, SecurityProtocol> =
         SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect();
-    for entry in broker.list(KEY) {
-        let refused = |reason: String| StartError::Contradiction(format!("`{KEY}` holds `{entry}`: {reason}"));
+    for entry in broker.get(LISTENER_SECURITY_PROTOCOL_MAP) {
+        let refused = |reason: String| {
+            StartError::Contradiction(format!("`{LISTENER_SECURITY_PROTOCOL_MAP}` holds `{entry}`: {reason}"))
+        };
         let (name, protocol) = entry.split_once(':').ok_or_else(|| refused("write NAME:PROTOCOL".to_owned()))?;
         let protocol = protocol.parse::<SecurityProtocol>().map_err(|error| refused(error.to_string()))?;
         protocols.insert(name.trim().to_ascii_uppercase(), protocol);
@@ -42,7 +45,7 @@ pub(super) fn security(
         if !security.contains_key(name) {
             let protocol = protocols.get(name).copied().unwrap_or(SecurityProtocol::Plaintext);
             let tls = protocol.has_tls().then(|| ServerTls::load(broker, name, protocol)).transpose()?;
-            let max_login_frame = broker.of_listener(name).number("sasl.server.max.receive.size");
+            let max_login_frame = broker.of_listener(name).get(SASL_SERVER_MAX_RECEIVE_SIZE);
             let max_login_frame = usize::try_from(max_login_frame).unwrap_or(0);
             security.insert(name.clone(), ListenerSecurity { protocol, tls, max_login_frame });
         }
@@ -72,9 +75,8 @@ pub struct Advertised(Vec<ListenerAddress>);
 impl Advertised {
     /// Reads the advertised addresses and checks that each belongs to one of `listeners`.
     pub(super) fn new(broker: &BrokerConfig, listeners: &[ListenerAddress]) -> Result<Self, StartError> {
-        const KEY: &str = "advertised.listeners";
-        let text = broker.value(KEY).unwrap_or_default();
-        let mut advertised = parse(KEY, &text)?;
+        let text = broker.joined(ADVERTISED_LISTENERS);
+        let mut advertised = parse(ADVERTISED_LISTENERS.name, &text)?;
         // If there is only one listener name, a single advertised address without `NAME://` takes that name.
         let one_name = listeners.windows(2).all(|pair| matches!(pair, [a, b] if a.name == b.name));
         if let ([only], Some(listener)) = (advertised.as_mut_slice(), listeners.first())
@@ -86,14 +88,14 @@ impl Advertised {
         for address in &advertised {
             if address.host.is_empty() {
                 let source = crate::net::address::AddressError::NoHost(address.to_string());
-                return Err(StartError::Address { key: KEY, source });
+                return Err(StartError::Address { key: ADVERTISED_LISTENERS.name, source });
             }
             if address.is_wildcard() {
                 let source = crate::net::address::AddressError::Wildcard(address.to_string());
-                return Err(StartError::Address { key: KEY, source });
+                return Err(StartError::Address { key: ADVERTISED_LISTENERS.name, source });
             }
             if !listeners.iter().any(|listener| listener.name == address.name) {
-                let text = format!("`{KEY}` names {}, which `listeners` does not", address.name);
+                let text = format!("`{ADVERTISED_LISTENERS}` names {}, which `listeners` does not", address.name);
                 return Err(StartError::Contradiction(text));
             }
         }

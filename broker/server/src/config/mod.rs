@@ -33,7 +33,7 @@ pub use environment::variables;
 pub(crate) use id::own_id;
 pub use keys::Keys;
 pub use listeners::Advertised;
-pub use logins::{ADMIN_LISTENER, demands_login};
+pub use logins::{ADMIN_LISTENER_NAME, demands_login};
 pub use members::{Member, MemberRole, Members, PeerAddress};
 pub use path::expand;
 pub use peering::{DEFAULT_PEER_PORT, PeerListener, Peering};

@@ -3,7 +3,9 @@
 
 use millrace_cluster::join::MAX_SEEDS;
 use millrace_cluster::trust::PeerTlsMode;
-use millrace_metadata::config::{BrokerConfig, list};
+use millrace_metadata::config::{
+    ADVERTISED_PEER_LISTENER, BROKER_ROLE, BrokerConfig, CLUSTER_FILE, CLUSTER_JOIN, Key, PEER_LISTENER, PEER_TLS, list,
+};
 
 use super::layers::Values;
 use super::members::{Member, MemberRole, Members, PeerAddress};
@@ -12,8 +14,6 @@ use crate::error::StartError;
 
 /// The default port for connections from other brokers. If it is in use, a free port is chosen instead.
 pub const DEFAULT_PEER_PORT: u16 = 9792;
-
-const ADVERTISED: &str = "advertised.peer.listener";
 
 /// The value of `peer.listener` that opens no port.
 const OFF: &str = "off";
@@ -49,11 +49,12 @@ pub struct Peering {
 
 impl PeerListener {
     pub(super) fn of(config: &BrokerConfig) -> Result<Self, StartError> {
-        const KEY: &str = "peer.listener";
-        match config.value(KEY) {
+        match config.get(PEER_LISTENER) {
             None => Ok(Self::Default),
             Some(text) if text.eq_ignore_ascii_case(OFF) => Ok(Self::Off),
-            Some(text) => text.parse().map(Self::At).map_err(|source| StartError::Address { key: KEY, source }),
+            Some(text) => {
+                text.parse().map(Self::At).map_err(|source| StartError::Address { key: PEER_LISTENER.name, source })
+            }
         }
     }
 }
@@ -63,18 +64,19 @@ impl Peering {
     /// `values` and returns `None`.
     pub(super) fn new(values: &mut Values, config: &BrokerConfig, members: Option<&Members>) -> Option<Self> {
         let own = members.and_then(|members| members.brokers.get(&own_id(config)));
-        let listener = values.noted("peer.listener", listener(config, members));
-        let advertised = values.noted(ADVERTISED, advertised(config, own));
-        let seeds = values.noted("cluster.join", seeds(&config.value("cluster.join").unwrap_or_default()));
-        let role = values.noted("broker.role", role(config, own));
-        let tls = values.noted("peer.tls", peer_tls::mode(config));
+        let listener = values.noted(PEER_LISTENER, listener(config, members));
+        let advertised = values.noted(ADVERTISED_PEER_LISTENER, advertised(config, own));
+        let seeds = values.noted(CLUSTER_JOIN, seeds(&config.joined(CLUSTER_JOIN)));
+        let role = values.noted(BROKER_ROLE, role(config, own));
+        let tls = values.noted(PEER_TLS, peer_tls::mode(config));
         Some(Self { listener: listener?, advertised: advertised?, seeds: seeds?, role: role?, tls: tls? })
     }
 }
 
 fn listener(config: &BrokerConfig, members: Option<&Members>) -> Result<PeerListener, StartError> {
-    let is_set = |key: &&str| config.value(key).is_some_and(|value| !value.is_empty());
-    match (PeerListener::of(config)?, ["cluster.join", "cluster.file", ADVERTISED].into_iter().find(is_set)) {
+    let is_set = |key: &&Key| config.value(key).is_some_and(|value| !value.is_empty());
+    let needing = [CLUSTER_JOIN.key, CLUSTER_FILE.key, ADVERTISED_PEER_LISTENER.key].into_iter().find(is_set);
+    match (PeerListener::of(config)?, needing.map(|key| key.name)) {
         (PeerListener::Off, Some(key)) => Err(StartError::Contradiction(format!(
             "`peer.listener` is off, but `{key}` needs a port for other brokers"
         ))),
@@ -83,17 +85,22 @@ fn listener(config: &BrokerConfig, members: Option<&Members>) -> Result<PeerList
 }
 
 fn advertised(config: &BrokerConfig, own: Option<&Member>) -> Result<Option<PeerAddress>, StartError> {
-    let set = config.value(ADVERTISED).map(|text| reachable(ADVERTISED, &text, 0)).transpose()?;
+    let set = config
+        .get(ADVERTISED_PEER_LISTENER)
+        .map(|text| reachable(ADVERTISED_PEER_LISTENER.name, &text, 0))
+        .transpose()?;
     let Some(Member { peer, .. }) = own else { return Ok(set) };
     if set.is_some_and(|set| set.host() != peer.host() || ![0, peer.port()].contains(&set.port())) {
-        return Err(StartError::Contradiction(format!("`{ADVERTISED}` differs from {peer} in `cluster.file`")));
+        return Err(StartError::Contradiction(format!(
+            "`{ADVERTISED_PEER_LISTENER}` differs from {peer} in `cluster.file`"
+        )));
     }
     Ok(Some(peer.clone()))
 }
 
 fn role(config: &BrokerConfig, own: Option<&Member>) -> Result<Option<MemberRole>, StartError> {
     let parse = |role: String| if role == "witness" { MemberRole::Witness } else { MemberRole::Broker };
-    match (config.value("broker.role").map(parse), own.map(|own| own.role)) {
+    match (config.get(BROKER_ROLE).map(parse), own.map(|own| own.role)) {
         (Some(set), Some(listed)) if set != listed => {
             Err(StartError::Contradiction("`broker.role` differs from this broker's role in `cluster.file`".to_owned()))
         }
@@ -102,19 +109,20 @@ fn role(config: &BrokerConfig, own: Option<&Member>) -> Result<Option<MemberRole
 }
 
 fn seeds(text: &str) -> Result<Vec<millrace_metadata::PeerAddress>, StartError> {
-    const KEY: &str = "cluster.join";
     let mut seeds = Vec::new();
     for text in list(text) {
-        let seed = reachable(KEY, text, DEFAULT_PEER_PORT)?;
+        let seed = reachable(CLUSTER_JOIN.name, text, DEFAULT_PEER_PORT)?;
         if seed.port() == 0 {
-            return Err(StartError::Contradiction(format!("`{KEY}` holds `{text}`, but no broker listens on port 0")));
+            return Err(StartError::Contradiction(format!(
+                "`{CLUSTER_JOIN}` holds `{text}`, but no broker listens on port 0"
+            )));
         }
         seeds.push(seed.of_log());
     }
     seeds.sort();
     seeds.dedup();
     if seeds.len() > MAX_SEEDS {
-        let text = format!("`{KEY}` holds {} addresses, and at most {MAX_SEEDS} are allowed", seeds.len());
+        let text = format!("`{CLUSTER_JOIN}` holds {} addresses, and at most {MAX_SEEDS} are allowed", seeds.len());
         return Err(StartError::Contradiction(text));
     }
     Ok(seeds)

@@ -1,6 +1,6 @@
 //! A configuration with its errors, the settings without effect, and the source of each value.
 
-use millrace_metadata::config::{Key, broker_keys, listener_key};
+use millrace_metadata::config::{ADMIN_OPEN, Key, broker_keys, listener_key};
 
 use super::layers::{Origin, Values};
 use super::{Config, Flags, access, admin, environment, file, kafka, kafka_addresses, kafka_variables};
@@ -64,7 +64,7 @@ impl Report {
         let mut config = Config::new(&mut values);
         if let Some(config) = &mut config {
             access::check(&mut values, config);
-            values.noted("admin.open", config.check_open_interface());
+            values.noted(ADMIN_OPEN, config.check_open_interface());
         }
         let config = config.filter(|_| values.faults.is_empty());
         let in_force = config.as_ref().map(|config| in_force(config, &values)).unwrap_or_default();
@@ -75,9 +75,9 @@ impl Report {
 fn in_force(config: &Config, values: &Values) -> Vec<InForce> {
     let shown = |key: &Key, value: String| if key.sensitive { "[hidden]".to_owned() } else { value };
     let row = |key: &'static Key| {
-        let synonyms = key.synonyms.iter().map(|synonym| synonym.key);
+        let synonyms = key.synonyms.iter().map(|synonym| synonym.name);
         let place = std::iter::once(key.name).chain(synonyms).find_map(|name| values.place(name));
-        let value = config.broker.value(key.name).map(|value| shown(key, value));
+        let value = config.broker.value(key).map(|value| shown(key, value));
         InForce { key: key.name.to_owned(), value, place: place.map(str::to_owned) }
     };
     let of_listener = |(name, value): (&str, &str)| {

@@ -4,15 +4,17 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use millrace_metadata::config::list;
+use millrace_metadata::config::{
+    ADMIN_SECURITY_PROTOCOL, ADVERTISED_LISTENERS, AUDIT_LOG_FILE, AUTHORIZER_CLASS_NAME, BrokerKey, CLUSTER_KEY_FILE,
+    INITIAL_USERS_FILE, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS, LOG_DIR, SECURITY_DIR, SSL_KEYSTORE_LOCATION,
+    SSL_TRUSTSTORE_LOCATION, SUPER_USERS, list,
+};
 use millrace_types::{Principal, SecurityProtocol};
 
 use super::access::read_users;
 use super::layers::{Origin, Values};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
-
-const KEY: &str = "security.dir";
 
 /// The file with the broker's certificate and key.
 pub const CERTIFICATE: &str = "broker.pem";
@@ -25,27 +27,27 @@ pub const USERS: &str = "users.json";
 
 /// Sets the keys that `security.dir` implies, if it is set.
 pub(super) fn imply(values: &mut Values) {
-    let Some(setting) = values.known.get(KEY).cloned() else { return };
+    let Some(setting) = values.known.get(SECURITY_DIR.name).cloned() else { return };
     let (folder, place) = (Path::new(&setting.value), setting.place);
     let users = match check(folder) {
         Ok(users) => users,
         Err(reason) => {
-            let reason = format!("`{KEY}` {}: {reason}", folder.display());
+            let reason = format!("`{SECURITY_DIR}` {}: {reason}", folder.display());
             return values.fault(StartError::ConfigSyntax { place, reason });
         }
     };
     let file = |name: &str| folder.join(name).display().to_string();
-    let data = value(values, "log.dir");
+    let data = value(values, LOG_DIR);
     let principals: Vec<String> = users.iter().map(|name| Principal::user(name).to_string()).collect();
     let defaults = [
-        ("ssl.keystore.location", file(CERTIFICATE)),
-        ("ssl.truststore.location", file(CA)),
-        ("cluster.key.file", file(CLUSTER_KEY)),
-        ("initial.users.file", file(USERS)),
-        ("super.users", principals.join(";")),
-        ("authorizer.class.name", "standard".to_owned()),
-        ("admin.security.protocol", SecurityProtocol::SaslSsl.to_string()),
-        ("audit.log.file", Path::new(&data).join("audit.log").display().to_string()),
+        (SSL_KEYSTORE_LOCATION.name, file(CERTIFICATE)),
+        (SSL_TRUSTSTORE_LOCATION.name, file(CA)),
+        (CLUSTER_KEY_FILE.name, file(CLUSTER_KEY)),
+        (INITIAL_USERS_FILE.name, file(USERS)),
+        (SUPER_USERS.name, principals.join(";")),
+        (AUTHORIZER_CLASS_NAME.name, "standard".to_owned()),
+        (ADMIN_SECURITY_PROTOCOL.name, SecurityProtocol::SaslSsl.to_string()),
+        (AUDIT_LOG_FILE.name, Path::new(&data).join("audit.log").display().to_string()),
     ];
     for (key, value) in defaults {
         if values.place(key).is_none() {
@@ -75,14 +77,14 @@ pub fn user_names(path: &Path) -> Result<Vec<String>, String> {
 
 /// Gives the protocol SASL_SSL to each listener that has no protocol, neither by its name nor by the protocol map.
 fn secure_listeners(values: &mut Values, place: &str) {
-    const MAP: &str = "listener.security.protocol.map";
     let secure = SecurityProtocol::SaslSsl;
-    for key in ["listeners", "advertised.listeners"] {
-        let before = value(values, key);
+    for typed in [LISTENERS, ADVERTISED_LISTENERS] {
+        let key = typed.name;
+        let before = value(values, typed);
         let named =
             |address: &str| if address.contains("://") { address.to_owned() } else { format!("{secure}://{address}") };
         let named = match values.place(key) {
-            _ if key != "listeners" && list(&before).len() < 2 => {
+            _ if key != LISTENERS.name && list(&before).len() < 2 => {
                 check_only_advertised(values, &before);
                 continue;
             }
@@ -92,7 +94,7 @@ fn secure_listeners(values: &mut Values, place: &str) {
         let place = values.place(key).unwrap_or(place).to_owned();
         values.set(key, &named, place, Origin::Flag);
     }
-    let (listeners, mut map) = (value(values, "listeners"), value(values, MAP));
+    let (listeners, mut map) = (value(values, LISTENERS), value(values, LISTENER_SECURITY_PROTOCOL_MAP));
     for listener in list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok()) {
         let is_mapped = list(&map)
             .into_iter()
@@ -100,8 +102,8 @@ fn secure_listeners(values: &mut Values, place: &str) {
         let is_protocol = SecurityProtocol::EVERY.iter().any(|protocol| protocol.name() == listener.name);
         if !is_mapped && !is_protocol {
             map = format!("{}:{secure},{map}", listener.name);
-            let place = values.place(MAP).unwrap_or(place).to_owned();
-            values.set(MAP, map.trim_end_matches(','), place, Origin::Flag);
+            let place = values.place(LISTENER_SECURITY_PROTOCOL_MAP.name).unwrap_or(place).to_owned();
+            values.set(LISTENER_SECURITY_PROTOCOL_MAP.name, map.trim_end_matches(','), place, Origin::Flag);
         }
     }
 }
@@ -109,21 +111,25 @@ fn secure_listeners(values: &mut Values, place: &str) {
 /// The only advertised address takes the name of the listeners. If they have several names, it may be meant for the
 /// secured one or for an open one, and a wrong guess would send clients to the other protocol.
 fn check_only_advertised(values: &mut Values, address: &str) {
-    const ADVERTISED: &str = "advertised.listeners";
-    let listeners = value(values, "listeners");
+    let listeners = value(values, LISTENERS);
     let addresses = list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok());
     let names: BTreeSet<String> = addresses.map(|address| address.name).collect();
     if names.len() > 1 && !list(address).is_empty() && !address.contains("://") {
-        let (place, names) = (values.place(ADVERTISED).unwrap_or_default().to_owned(), Vec::from_iter(names));
-        let reason = format!("`{ADVERTISED}`: write NAME://{address}, where NAME is {}", names.join(" or "));
+        let (place, names) =
+            (values.place(ADVERTISED_LISTENERS.name).unwrap_or_default().to_owned(), Vec::from_iter(names));
+        let reason = format!("`{ADVERTISED_LISTENERS}`: write NAME://{address}, where NAME is {}", names.join(" or "));
         values.fault(StartError::ConfigSyntax { place, reason });
     }
 }
 
 /// Returns the value of `key` so far, or else its default.
-fn value(values: &Values, key: &str) -> String {
-    let default = || millrace_metadata::config::broker_key(key)?.default_text();
-    values.known.get(key).map(|setting| setting.value.clone()).or_else(default).unwrap_or_default()
+fn value<T>(values: &Values, key: BrokerKey<T>) -> String {
+    values
+        .known
+        .get(key.name)
+        .map(|setting| setting.value.clone())
+        .or_else(|| key.key.default_text())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -137,7 +143,7 @@ mod tests {
         }
         secure_listeners(&mut values, "the switch");
         assert!(values.faults.is_empty(), "{:?}", values.faults);
-        ["listeners", "advertised.listeners", "listener.security.protocol.map"].map(|key| value(&values, key))
+        [LISTENERS, ADVERTISED_LISTENERS, LISTENER_SECURITY_PROTOCOL_MAP].map(|key| value(&values, key))
     }
 
     #[test]

@@ -2,27 +2,23 @@
 
 use std::path::Path;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, LOG_DIR, REMOTE_STORE_URL};
 use millrace_stores::StoreOptions;
 
 use crate::error::StartError;
-
-/// The key that names the store.
-pub(super) const URL: &str = "remote.store.url";
 
 /// Checks the settings of the store, without calling it. A lone broker that names none gets a folder in its data
 /// directory. A member of a cluster does not, since the other brokers could not read that folder, unless it has
 /// records there from its time alone.
 pub(super) fn with_store(broker: BrokerConfig, is_alone: bool) -> Result<BrokerConfig, StartError> {
     // After "./", no relative path looks like a URL.
-    let folder: std::path::PathBuf =
-        Path::new(".").join(broker.value("log.dir").unwrap_or_default()).join("remote").components().collect();
-    if broker.get(URL).is_some() || !(is_alone || folder.is_dir()) {
+    let folder: std::path::PathBuf = Path::new(".").join(broker.get(LOG_DIR)).join("remote").components().collect();
+    if broker.configured(REMOTE_STORE_URL).is_some() || !(is_alone || folder.is_dir()) {
         StoreOptions::of(&broker).as_ref().map(millrace_stores::open).transpose()?;
         return Ok(broker);
     }
-    BrokerConfig::new(broker.iter().chain([(URL, &*folder.to_string_lossy())]))
-        .map_err(|source| StartError::InvalidValue { place: "log.dir".to_owned(), source })
+    BrokerConfig::new(broker.iter().chain([(REMOTE_STORE_URL.name, &*folder.to_string_lossy())]))
+        .map_err(|source| StartError::InvalidValue { place: LOG_DIR.name.to_owned(), source })
 }
 
 #[cfg(test)]
@@ -33,7 +29,8 @@ mod tests {
     fn a_member_has_the_default_store_only_if_it_exists() {
         let data = tempfile::tempdir().unwrap();
         let config = BrokerConfig::new([("log.dir", data.path().to_str().unwrap())]).unwrap();
-        let (folder, url) = (data.path().join("remote"), || with_store(config.clone(), false).unwrap().value(URL));
+        let (folder, url) =
+            (data.path().join("remote"), || with_store(config.clone(), false).unwrap().get(REMOTE_STORE_URL));
         assert_eq!(url(), None);
         std::fs::create_dir(&folder).unwrap();
         assert_eq!(url().as_deref(), folder.to_str());

@@ -2,6 +2,11 @@
 
 use std::path::Path;
 
+use millrace_metadata::config::{
+    AUTO_CREATE_TOPICS_ENABLE, CONNECTIONS_MAX_IDLE_MS, FETCH_MAX_BYTES, LOG_RETENTION_HOURS, LOG_RETENTION_MS,
+    LOG_SEGMENT_BYTES, NUM_PARTITIONS,
+};
+
 use super::validated::default_arbiters;
 use super::*;
 use crate::error::StartError;
@@ -36,14 +41,14 @@ fn a_broker_that_is_told_nothing_listens_on_this_machine_only() {
 fn each_layer_stands_over_the_one_before() {
     let file = "num.partitions = 2\n[log.retention]\nms = 5_000\n[auto.create.topics]\nenable = false\n";
     let number = |environment: &[(&str, &str)], flags: &[(&str, &str)]| {
-        load(Some(file), environment, flags).expect("valid").broker.number("num.partitions")
+        load(Some(file), environment, flags).expect("valid").broker.get(NUM_PARTITIONS)
     };
     assert_eq!(number(&[], &[]), 2);
     assert_eq!(number(&[("MILLRACE_NUM_PARTITIONS", "3")], &[]), 3);
     assert_eq!(number(&[("MILLRACE_NUM_PARTITIONS", "3")], &[("num.partitions", "4")]), 4);
     let config = load(Some(file), &[("PATH", "/bin"), ("MILLRACE_CONFIG", "x")], &[]).expect("valid");
-    assert_eq!(config.broker.get("log.retention.ms"), Some("5000"));
-    assert!(!config.broker.flag("auto.create.topics.enable"));
+    assert_eq!(config.broker.configured(LOG_RETENTION_MS), Some("5000"));
+    assert!(!config.broker.get(AUTO_CREATE_TOPICS_ENABLE));
 }
 
 #[test]
@@ -192,7 +197,7 @@ fn a_kafka_brokers_own_file_starts_a_broker() {
     let config = report.config.as_ref().unwrap_or_else(|| panic!("{:?}", faults(&report)));
     assert_eq!(config.listeners, ["PLAINTEXT://:9092".parse().expect("valid")], "the controller has none");
     assert_eq!(config.data_dir, Path::new("/tmp/kraft-combined-logs"));
-    assert_eq!(config.broker.number("log.retention.hours"), 168);
+    assert_eq!(config.broker.get(LOG_RETENTION_HOURS), 168);
     let told = |key: &str| config.notices.iter().filter(|notice| notice.contains(&format!(": {key}: "))).count();
     for key in [
         "process.roles",
@@ -218,7 +223,7 @@ fn a_kafka_brokers_own_file_starts_a_broker() {
 fn a_properties_file_is_known_by_its_name_or_its_look() {
     let data = |name: &str, text: &[u8]| {
         let report = report(name, text);
-        report.config.as_ref().unwrap_or_else(|| panic!("{:?}", faults(&report))).broker.number("num.partitions")
+        report.config.as_ref().unwrap_or_else(|| panic!("{:?}", faults(&report))).broker.get(NUM_PARTITIONS)
     };
     for name in ["server.properties", "server.conf", "config"] {
         assert_eq!(
@@ -278,10 +283,10 @@ fn values_are_taken_as_people_write_them() {
     let file = "\"log.retention.ms\" = \"7d\"\nlog.segment.bytes = \"512 MiB\"\nlog.dir = \"~/log\"\n";
     let config = load(Some(file), &[("MILLRACE_CONNECTIONS_MAX_IDLE_MS", "'5 min'")], &[("fetch.max.bytes", "1_000k")]);
     let config = config.expect("valid");
-    assert_eq!(config.broker.get("log.retention.ms"), Some("604800000"));
-    assert_eq!(config.broker.get("log.segment.bytes"), Some("536870912"));
-    assert_eq!(config.broker.get("connections.max.idle.ms"), Some("300000"));
-    assert_eq!(config.broker.get("fetch.max.bytes"), Some("1000000"));
+    assert_eq!(config.broker.configured(LOG_RETENTION_MS), Some("604800000"));
+    assert_eq!(config.broker.configured(LOG_SEGMENT_BYTES), Some("536870912"));
+    assert_eq!(config.broker.configured(CONNECTIONS_MAX_IDLE_MS), Some("300000"));
+    assert_eq!(config.broker.configured(FETCH_MAX_BYTES), Some("1000000"));
     assert_eq!(config.data_dir, std::env::home_dir().expect("a home directory").join("log"));
 }
 

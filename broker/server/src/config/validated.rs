@@ -3,7 +3,11 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    ADMIN_LISTENER, ADMIN_SECURITY_PROTOCOL, ADVERTISED_LISTENERS, BROKER_RACK, BrokerConfig, CLUSTER_FILE, CLUSTER_ID,
+    CLUSTER_KEY_FILE, LISTENERS, LOG_DIR, LOG_LEVEL, MONITORING_LISTENER, NUM_NETWORK_THREADS,
+    PEER_SSL_KEYSTORE_LOCATION, REMOTE_STORE_URL, SCHEMA_REGISTRY_LISTENER,
+};
 
 use super::keys::Keys;
 use super::layers::Values;
@@ -76,30 +80,29 @@ impl Config {
     /// Validates the values together. On errors, records them in `values` and returns `None`.
     pub(super) fn new(values: &mut Values) -> Option<Self> {
         let broker = values.together();
-        let members = values.noted("cluster.file", cluster_file::members(&broker));
-        let listeners = values.noted("listeners", listeners::bound(&broker));
-        let security =
-            listeners.as_deref().and_then(|all| values.noted("listeners", listeners::security(&broker, all)));
+        let members = values.noted(CLUSTER_FILE, cluster_file::members(&broker));
+        let listeners = values.noted(LISTENERS, listeners::bound(&broker));
+        let security = listeners.as_deref().and_then(|all| values.noted(LISTENERS, listeners::security(&broker, all)));
         let advertised = listeners.as_deref().map(|listeners| Advertised::new(&broker, listeners));
-        let advertised = advertised.and_then(|advertised| values.noted("advertised.listeners", advertised));
-        let admin_protocol = values.noted("admin.security.protocol", admin::protocol(&broker));
+        let advertised = advertised.and_then(|advertised| values.noted(ADVERTISED_LISTENERS, advertised));
+        let admin_protocol = values.noted(ADMIN_SECURITY_PROTOCOL, admin::protocol(&broker));
         logins::check_all(values, &broker, security.iter().flatten().map(|(name, one)| (name.as_str(), one.protocol)));
-        let [admin, registry] = ["admin.listener", "schema.registry.listener"]
+        let [admin, registry] = [ADMIN_LISTENER, SCHEMA_REGISTRY_LISTENER]
             .map(|key| admin_protocol.and_then(|one| values.noted(key, admin::address(&broker, key, one))));
-        let monitoring = values.noted("monitoring.listener", admin::monitoring(&broker));
-        values.noted("cluster.id", id::check_cluster_id(&broker));
-        let keys = values.noted("cluster.key.file", Keys::of(&broker));
-        let peer_certificates = values.noted("peer.ssl.keystore.location", PeerCertificates::load(&broker));
-        let level = logging::check(&broker.value("log.level").unwrap_or_default());
-        values.noted("log.level", level);
+        let monitoring = values.noted(MONITORING_LISTENER, admin::monitoring(&broker));
+        values.noted(CLUSTER_ID, id::check_cluster_id(&broker));
+        let keys = values.noted(CLUSTER_KEY_FILE, Keys::of(&broker));
+        let peer_certificates = values.noted(PEER_SSL_KEYSTORE_LOCATION, PeerCertificates::load(&broker));
+        let level = logging::check(&broker.get(LOG_LEVEL));
+        values.noted(LOG_LEVEL, level);
         let members = members?;
         let peering = Peering::new(values, &broker, members.as_ref());
-        let broker = values.noted("broker.rack", id::with_rack(broker, members.as_ref()))?;
+        let broker = values.noted(BROKER_RACK, id::with_rack(broker, members.as_ref()))?;
         let is_alone = members.is_none() && peering.as_ref().is_some_and(|peering| peering.seeds.is_empty());
-        let broker = values.noted(store::URL, store::with_store(broker, is_alone))?;
+        let broker = values.noted(REMOTE_STORE_URL, store::with_store(broker, is_alone))?;
         let broker = broker.with_memory(super::memory::available(Path::new("/")));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let arbiters = match usize::try_from(broker.number("num.network.threads")) {
+        let arbiters = match usize::try_from(broker.get(NUM_NETWORK_THREADS)) {
             Ok(0) | Err(_) => default_arbiters(cores).max(1),
             Ok(threads) => threads,
         };
@@ -108,7 +111,7 @@ impl Config {
             admin_protocol: admin_protocol?,
             registry: registry?,
             monitoring: monitoring?,
-            data_dir: Path::new(&broker.value("log.dir").unwrap_or_default()).to_owned(),
+            data_dir: Path::new(&broker.get(LOG_DIR)).to_owned(),
             arbiters,
             members,
             peering: peering?,

@@ -5,6 +5,10 @@ use std::path::Path;
 
 use millrace_client::pem::shell_word;
 use millrace_metadata::PeerAddress;
+use millrace_metadata::config::{
+    BrokerKey, CLUSTER_KEY_FILE, NODE_ID, PEER_SSL_KEY_LOCATION, PEER_SSL_KEYSTORE_LOCATION,
+    PEER_SSL_TRUSTSTORE_LOCATION, PEER_TLS, SASL_ENABLED_MECHANISMS, SECURITY_DIR,
+};
 use millrace_metadata::security::Authorizer;
 use millrace_storage::Identity;
 use millrace_types::SecurityProtocol;
@@ -23,7 +27,7 @@ pub(crate) fn text(
     peer: Option<&PeerAddress>,
 ) -> String {
     let version = env!("CARGO_PKG_VERSION");
-    let broker = config.broker.number("node.id");
+    let broker = config.broker.get(NODE_ID);
     let mut text = format!("Millrace {version}, broker {broker} of cluster {}\n", identity.cluster_id);
     // Writing to a string does not fail.
     for address in bound {
@@ -64,8 +68,7 @@ fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> Str
         settings.push("ssl.ca.location=CA_FILE".to_owned());
     }
     if protocol.has_sasl() {
-        let mechanism =
-            keys.list("sasl.enabled.mechanisms").into_iter().next().unwrap_or_default().to_ascii_uppercase();
+        let mechanism = keys.get(SASL_ENABLED_MECHANISMS).into_iter().next().unwrap_or_default().to_ascii_uppercase();
         let login = if mechanism == "OAUTHBEARER" { "" } else { "\n  sasl.username=USER\n  sasl.password=PASSWORD" };
         settings.push(format!("sasl.mechanism={mechanism}{login}"));
     }
@@ -89,18 +92,16 @@ fn client_commands(config: &Config, listener: &ListenerAddress, at: &str) -> Str
 
 /// Returns a heading and an example command line that adds another broker to this cluster.
 fn join_command(config: &Config, broker: i64, peer: &PeerAddress) -> String {
-    let keys = [
-        "cluster.key.file",
-        "peer.tls",
-        "peer.ssl.keystore.location",
-        "peer.ssl.key.location",
-        "peer.ssl.truststore.location",
-    ];
-    let (folder, is_local) = (config.broker.get("security.dir"), is_loopback(&peer.host));
+    let keys =
+        [CLUSTER_KEY_FILE, PEER_TLS, PEER_SSL_KEYSTORE_LOCATION, PEER_SSL_KEY_LOCATION, PEER_SSL_TRUSTSTORE_LOCATION];
+    let (folder, is_local) = (config.broker.configured(SECURITY_DIR), is_loopback(&peer.host));
     let implied_key = folder.map(|folder| Path::new(folder).join(security_dir::CLUSTER_KEY));
-    let is_implied =
-        |key: &str| key == "cluster.key.file" && config.broker.get(key).map(Path::new) == implied_key.as_deref();
-    let set = |key: &str| Some(format!(" --set {}", shell_word(&format!("{key}={}", config.broker.value(key)?))));
+    let is_implied = |key: &BrokerKey<Option<String>>| {
+        key.name == CLUSTER_KEY_FILE.name && config.broker.configured(*key).map(Path::new) == implied_key.as_deref()
+    };
+    let set = |key: BrokerKey<Option<String>>| {
+        Some(format!(" --set {}", shell_word(&format!("{key}={}", config.broker.get(key)?))))
+    };
     let mut join = format!("millrace serve --join {peer}");
     join.extend(keys.into_iter().filter(|key| !is_implied(key)).filter_map(set));
     // Each broker protects only its own listeners, so a new one without these settings would open the whole cluster.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use millrace_cluster::Contact;
 use millrace_cluster::join::{Binding, JoinOptions, Loner, LonerDecision};
+use millrace_metadata::config::CLUSTER_ID;
 use millrace_metadata::membership::Founder;
 use millrace_metadata::{Broker, BrokerRole, Image, Local, Replay};
 use millrace_storage::joining::{self, Affiliation, Blank, CoFounder, Joined};
@@ -185,7 +186,7 @@ fn open(config: &Config, locked: LockedDir) -> Result<DataDir, StartError> {
     if let Some(expected) = named.filter(|named| named != found) {
         return Err(StartError::WrongCluster { path: config.absolute_data_dir(), found: found.clone(), expected });
     }
-    if let Some(configured) = config.broker.get("cluster.id").filter(|configured| configured != found) {
+    if let Some(configured) = config.broker.configured(CLUSTER_ID).filter(|configured| configured != found) {
         tracing::warn!(configured, found, "`cluster.id` has no effect, since the cluster has an id already");
     }
     Ok(data_dir)
@@ -193,7 +194,7 @@ fn open(config: &Config, locked: LockedDir) -> Result<DataDir, StartError> {
 
 /// Returns the id for a cluster that this broker founds.
 fn new_cluster_id(config: &Config) -> String {
-    config.broker.value("cluster.id").unwrap_or_else(|| banner::cluster_id(random::uuid()))
+    config.broker.get(CLUSTER_ID).unwrap_or_else(|| banner::cluster_id(random::uuid()))
 }
 
 /// Takes the broker id from the directory, unless the configuration has one.

@@ -4,6 +4,8 @@
 use millrace_metadata::membership::Feature;
 use std::time::Duration;
 
+use millrace_metadata::config::INITIAL_USERS_FILE;
+
 use crate::config::Config;
 use crate::state::ServerState;
 
@@ -30,7 +32,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
             tokio::time::sleep(INTERVAL).await;
         }
     };
-    let has_file = config.broker.get("initial.users.file").is_some_and(|path| !path.is_empty());
+    let has_file = config.broker.configured(INITIAL_USERS_FILE).is_some_and(|path| !path.is_empty());
     if has_file && tokio::time::timeout(PATIENCE, wait).await.is_err() {
         tracing::warn!("the users of `initial.users.file` do not exist yet; clients are served without them");
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_metadata::config::{BROKER_RACK, CLUSTER_FINALIZE_DELAY_MS, INITIAL_USERS_FILE};
 use millrace_metadata::log::{Members, Settings};
 use millrace_metadata::membership::{FEATURE_LEVEL, Feature, Founder};
 use millrace_metadata::{Broker, Image, PeerAddress};
@@ -41,7 +42,7 @@ pub(super) fn open(
     tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
     let broker = Broker {
         id: own_id(&config.broker),
-        rack: config.broker.value("broker.rack").filter(|rack| !rack.is_empty()),
+        rack: config.broker.get(BROKER_RACK).filter(|rack| !rack.is_empty()),
         endpoints: config.advertised.endpoints(bound, &crate::net::address::host_name()),
         directory: data_dir.identity().directory_id,
         incarnation: wal.starts().current.incarnation,
@@ -50,7 +51,7 @@ pub(super) fn open(
         feature_level: FEATURE_LEVEL,
         policy: config.broker.policy(),
     };
-    let delay = u64::try_from(config.broker.number("cluster.finalize.delay.ms")).ok();
+    let delay = u64::try_from(config.broker.get(CLUSTER_FINALIZE_DELAY_MS)).ok();
     let options = MetadataOptions {
         cluster_id: data_dir.identity().cluster_id.clone(),
         members: founders(config, data_dir.identity()),
@@ -68,7 +69,7 @@ pub(super) fn open(
 /// salted credentials, with which a reader could guess passwords offline.
 fn hide_credentials(config: &Config) {
     let has_sasl = config.listeners.iter().any(|listener| config.protocol(&listener.name).has_sasl());
-    if !has_sasl && config.broker.get("initial.users.file").is_none() {
+    if !has_sasl && config.broker.configured(INITIAL_USERS_FILE).is_none() {
         return;
     }
     let path = config.data_dir.join(METADATA_DIR);
@@ -115,8 +116,8 @@ fn check_reach(config: &Config, entered: &Entered, core: &MetadataCore) -> Resul
 /// Returns the acceptors (the voters of the metadata log) if this broker needs a cluster file to reach them, and `None`
 /// otherwise.
 ///
-/// Once the upgrade from release 0.1.0 is finalized, the metadata journal holds all brokers' addresses. No cluster file is
-/// needed from then on (membership J13).
+/// Once the upgrade from release 0.1.0 is finalized, the metadata journal holds all brokers' addresses. No cluster file
+/// is needed from then on (membership J13).
 fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>> {
     let mut deciders: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
     deciders.sort();

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 
 use millrace_cluster::trust::PeerTlsMode;
 use millrace_metadata::PeerAddress;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, BrokerConfig, PEER_TLS};
 use millrace_metadata::security::Authorizer;
 
 use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
@@ -94,14 +94,14 @@ fn exposure(
     const BYPASS: &str = "clients are restricted, but any machine that reaches the peer port can bypass that and read \
         all records: set `cluster.key.file`, or `peer.listener=off` for a broker that stays alone";
     let has_acls = Authorizer::of(config).is_enabled();
-    let restricts_clients = has_secured_clients || has_acls && !config.flag("allow.everyone.if.no.acl.found");
+    let restricts_clients = has_secured_clients || has_acls && !config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND);
     Ok(Some(match mode {
         PeerTlsMode::Require => return Ok(None),
         PeerTlsMode::Accept | PeerTlsMode::Prefer => {
             "the peer port still accepts any machine without TLS: take `peer.tls` on all brokers to prefer, and then to \
              require"
         }
-        PeerTlsMode::Off if restricts_clients && config.get("peer.tls").is_none() => {
+        PeerTlsMode::Off if restricts_clients && config.configured(PEER_TLS).is_none() => {
             return Err(StartError::Contradiction(format!("{BYPASS}, or `peer.tls=off` behind a firewall")));
         }
         PeerTlsMode::Off if restricts_clients || has_acls => BYPASS,

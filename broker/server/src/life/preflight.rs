@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::path::{self, Path};
 use std::sync::Arc;
 
+use millrace_metadata::config::AUDIT_LOG_FILE;
+
 use super::peer_port;
-use crate::config::{ADMIN_LISTENER, Config, PeerListener};
+use crate::config::{ADMIN_LISTENER_NAME, Config, PeerListener};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 use crate::oauth;
@@ -26,7 +28,7 @@ pub fn faults(config: &Config) -> Vec<StartError> {
 pub fn admin_tls(config: &Config) -> Result<Option<Arc<ServerTls>>, StartError> {
     let (broker, protocol) = (&config.broker, config.admin_protocol);
     let has_tls = config.admin.or(config.registry).is_some() && protocol.has_tls();
-    has_tls.then(|| ServerTls::load(broker, ADMIN_LISTENER, protocol)).transpose()
+    has_tls.then(|| ServerTls::load(broker, ADMIN_LISTENER_NAME, protocol)).transpose()
 }
 
 /// Fails if two ports have the same address.
@@ -54,7 +56,7 @@ fn addresses(config: &Config) -> Result<(), StartError> {
 
 /// Fails if the audit log has no folder. The start creates the data directory, but no other one.
 fn audit_log(config: &Config) -> Result<(), StartError> {
-    let Some(file) = config.broker.get("audit.log.file").filter(|file| !file.is_empty()) else { return Ok(()) };
+    let Some(file) = config.broker.configured(AUDIT_LOG_FILE).filter(|file| !file.is_empty()) else { return Ok(()) };
     let path = path::absolute(file).unwrap_or_else(|_| file.into());
     let will_exist = |folder: &Path| folder.is_dir() || config.absolute_data_dir().starts_with(folder);
     if path.is_dir() || !path.parent().is_some_and(will_exist) {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::{Contact, Directory};
+use millrace_metadata::config::{STORAGE_FLUSH_THREADS, STORAGE_JOURNAL_MAX_BYTES};
 use millrace_metadata::{Image, Local, PeerAddress};
 use millrace_node::host::{HostedMetadata, Remembered};
 use millrace_node::login::TokenVerifier;
@@ -253,13 +254,13 @@ async fn led(
 
 /// Replays the shared journal, and returns it with the other options of the storage threads.
 fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<StorageOptions, StartError> {
-    let max_bytes = u64::try_from(config.broker.number("storage.journal.max.bytes")).unwrap_or(0);
+    let max_bytes = u64::try_from(config.broker.get(STORAGE_JOURNAL_MAX_BYTES)).unwrap_or(0);
     let opened = data_dir.open_journal(SharedJournalOptions { max_bytes, ..SharedJournalOptions::default() }, wal);
     let (journal, replayed) = opened.map_err(StartError::SharedJournal)?;
     if replayed.bytes > 0 {
         tracing::info!(bytes = replayed.bytes, "replayed the shared journal");
     }
-    let flush_threads = usize::try_from(config.broker.number("storage.flush.threads")).unwrap_or(1).max(1);
+    let flush_threads = usize::try_from(config.broker.get(STORAGE_FLUSH_THREADS)).unwrap_or(1).max(1);
     Ok(StorageOptions { flush_threads, journal, ..StorageOptions::default() })
 }
 

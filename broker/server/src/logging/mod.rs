@@ -15,7 +15,7 @@ use std::time::Duration;
 use filter::filter;
 use levels::Set;
 use lines::Lines;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, LOG_FORMAT, LOG_LEVEL};
 use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::fmt;
 use tracing_subscriber::fmt::format::debug_fn;
@@ -39,7 +39,7 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 /// # Errors
 /// `log.level` is invalid, or the thread cannot be started.
 pub fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter, StartError> {
-    let level = broker.value("log.level").unwrap_or_default();
+    let level = broker.get(LOG_LEVEL);
     let filter = filter(&level).map_err(StartError::LogFilter)?;
     let out =
         |line: &[u8], taken: &mut usize| crate::output::write(std::io::stderr().as_fd(), line, |count| *taken += count);
@@ -48,7 +48,7 @@ pub fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter, StartE
     // `log_internal_errors(false)` silently drops a line that cannot be formatted. Otherwise the subscriber would
     // report it on standard error, and panic if that write failed.
     let format = fmt().with_env_filter(filter).with_writer(Arc::clone(&lines)).log_internal_errors(false);
-    let (set, started): (Set, _) = if broker.value("log.format").as_deref() == Some("json") {
+    let (set, started): (Set, _) = if broker.get(LOG_FORMAT) == "json" {
         let format = format.json().with_filter_reloading();
         let handle = format.reload_handle();
         (Box::new(move |filter| handle.reload(filter).is_ok()), format.finish().with(JoinRepeated).try_init())

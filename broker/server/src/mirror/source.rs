@@ -11,6 +11,7 @@ use millrace_client::core::raw::Target;
 use millrace_client::properties::Properties;
 use millrace_client::raw::RawClient;
 use millrace_client::{ClientConfig, ClientError, Security};
+use millrace_metadata::config::ADOPT_CLIENT_PROPERTIES;
 use millrace_types::Instant;
 
 use crate::clock::Clock;
@@ -52,7 +53,7 @@ pub fn connect(shared: &ServerState, addresses: &[String], cluster_id: Option<&s
 impl Source {
     pub(super) fn new(shared: &ServerState, addresses: &[String], cluster_id: Option<&str>) -> Self {
         let image = shared.node.directory.image();
-        let named = image.local().config.get("adopt.client.properties").filter(|path| !path.is_empty());
+        let named = image.local().config.configured(ADOPT_CLIENT_PROPERTIES).filter(|path| !path.is_empty());
         let config = ClientConfig {
             client_id: format!("millrace-mirror-{}", shared.node.settings.broker_id),
             request_timeout: Duration::from_secs(15),

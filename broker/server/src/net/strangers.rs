@@ -8,7 +8,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::config::{BrokerConfig, Share};
+use millrace_metadata::config::{
+    BrokerConfig, BrokerKey, CONNECTION_AUTHENTICATION_TIMEOUT_MS, MAX_UNAUTHENTICATED_CONNECTIONS,
+    MAX_UNAUTHENTICATED_CONNECTIONS_PER_IP, Share,
+};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -35,9 +38,9 @@ impl Limit {
     /// Returns the limit's configuration key, or a word if it has none.
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            Self::Time => "connection.authentication.timeout.ms",
-            Self::Total => "max.unauthenticated.connections",
-            Self::PerAddress => "max.unauthenticated.connections.per.ip",
+            Self::Time => CONNECTION_AUTHENTICATION_TIMEOUT_MS.name,
+            Self::Total => MAX_UNAUTHENTICATED_CONNECTIONS.name,
+            Self::PerAddress => MAX_UNAUTHENTICATED_CONNECTIONS_PER_IP.name,
             Self::Memory => "memory",
         }
     }
@@ -102,9 +105,10 @@ impl Table {
 
 impl Strangers {
     pub(crate) fn of(config: &BrokerConfig) -> Arc<Self> {
-        let count = |limit: Limit| usize::try_from(config.number(limit.name())).unwrap_or(1);
-        let timeout = Duration::from_millis(config.number(Limit::Time.name()).unsigned_abs());
-        let (total, per_address) = (count(Limit::Total), count(Limit::PerAddress));
+        let count = |key: BrokerKey<i64>| usize::try_from(config.get(key)).unwrap_or(1);
+        let timeout = Duration::from_millis(config.get(CONNECTION_AUTHENTICATION_TIMEOUT_MS).unsigned_abs());
+        let total = count(MAX_UNAUTHENTICATED_CONNECTIONS);
+        let per_address = count(MAX_UNAUTHENTICATED_CONNECTIONS_PER_IP);
         let max_bytes = MAX_BYTES.min(config.memory(Share::Connections) / 2);
         Arc::new(Self { timeout, total, per_address, max_bytes, table: Mutex::default() })
     }

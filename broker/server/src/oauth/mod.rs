@@ -13,11 +13,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    BrokerConfig, SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS, SASL_OAUTHBEARER_SUB_CLAIM_NAME,
+};
 use millrace_node::login::{Claims, LoginSettings, TokenError, TokenVerifier};
 use millrace_types::SaslMechanism;
 
-use crate::config::{ADMIN_LISTENER, Config};
+use crate::config::{ADMIN_LISTENER_NAME, Config};
 use crate::error::StartError;
 use key_ring::KeyRing;
 use source::{JwksError, Source};
@@ -42,10 +44,10 @@ struct Issuer {
 pub(crate) fn start(config: &Config) -> Result<Arc<dyn TokenVerifier>, StartError> {
     let mut issuers = BTreeMap::new();
     for (name, own) in listeners_with_tokens(config) {
-        let refresh = own.number("sasl.oauthbearer.jwks.endpoint.refresh.ms").unsigned_abs();
+        let refresh = own.get(SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS).unsigned_abs();
         let keys = Source::of(&own).and_then(|source| KeyRing::start(name, source, Duration::from_millis(refresh)));
         let keys = keys.map_err(|error| unusable(name, &error))?;
-        let subject_claim = own.value("sasl.oauthbearer.sub.claim.name").unwrap_or_default();
+        let subject_claim = own.get(SASL_OAUTHBEARER_SUB_CLAIM_NAME);
         issuers.insert(name.to_owned(), Issuer { keys, subject_claim });
     }
     Ok(Arc::new(Verifier(issuers)))
@@ -63,7 +65,7 @@ pub(crate) fn check(config: &Config) -> Result<(), StartError> {
 fn listeners_with_tokens(config: &Config) -> BTreeMap<&str, BrokerConfig> {
     let listeners = config.listeners.iter().map(|listener| (listener.name.as_str(), config.protocol(&listener.name)));
     listeners
-        .chain(config.admin.map(|_| (ADMIN_LISTENER, config.admin_protocol)))
+        .chain(config.admin.map(|_| (ADMIN_LISTENER_NAME, config.admin_protocol)))
         .filter(|(_, protocol)| protocol.has_sasl())
         .map(|(name, _)| (name, config.broker.of_listener(name)))
         .filter(|(_, own)| LoginSettings::new(own).mechanisms.contains(&SaslMechanism::OAuthBearer))

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use millrace_client::{ClientError, Tls};
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    BrokerConfig, SASL_OAUTHBEARER_JWKS_ENDPOINT_URL, SASL_OAUTHBEARER_JWKS_TRUSTSTORE_LOCATION,
+};
 use millrace_stores::http_client::{self, Protection};
 use thiserror::Error;
 use ureq::Agent;
@@ -57,7 +59,7 @@ pub(super) enum Source {
 impl Source {
     /// Returns the place that a listener's configuration names.
     pub(super) fn of(config: &BrokerConfig) -> Result<Self, JwksError> {
-        let place = config.value("sasl.oauthbearer.jwks.endpoint.url").unwrap_or_default();
+        let place = config.get(SASL_OAUTHBEARER_JWKS_ENDPOINT_URL).unwrap_or_default();
         if let Some(path) = place.strip_prefix("file://").or_else(|| place.strip_prefix("file:")) {
             return Ok(Self::File(path.into()));
         }
@@ -68,7 +70,7 @@ impl Source {
         let protection = match url.scheme_str() {
             Some("https") => {
                 let truststore =
-                    config.get("sasl.oauthbearer.jwks.truststore.location").filter(|path| !path.is_empty());
+                    config.configured(SASL_OAUTHBEARER_JWKS_TRUSTSTORE_LOCATION).filter(|path| !path.is_empty());
                 Protection::Tls(truststore.map_or_else(Tls::new, |path| Tls::new().ca_file(path)).rustls_config()?)
             }
             Some("http") => {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use millrace_client::certificates::{self, Role, Trust};
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    BrokerConfig, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_TYPE,
+};
 use millrace_types::Principal;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
@@ -19,8 +21,8 @@ const HINT_BYTES: usize = 16 * 1024;
 
 /// Loads the truststore. The CAs of the system are no fallback, since everybody can get a certificate from them.
 pub(super) fn load_trust(config: &BrokerConfig) -> Result<Reloaded<Trust>, String> {
-    options::require_pem(config, "truststore")?;
-    let source = Source::of(config, "ssl.truststore.location", "ssl.truststore.certificates")?;
+    options::require_pem(config, "truststore", SSL_TRUSTSTORE_TYPE, SSL_TRUSTSTORE_LOCATION)?;
+    let source = Source::of(config, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES)?;
     let missing = "`ssl.client.auth` needs the CAs of the clients: set `ssl.truststore.location` to a PEM file";
     Reloaded::load(vec![source.ok_or(missing)?], trusted)
 }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use millrace_client::certificates::{self, PairError};
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    BrokerConfig, SSL_KEY_LOCATION, SSL_KEYSTORE_CERTIFICATE_CHAIN, SSL_KEYSTORE_KEY, SSL_KEYSTORE_LOCATION,
+    SSL_KEYSTORE_TYPE, SSL_SNI_KEYSTORE_LOCATIONS,
+};
 use rustls::client::verify_server_name;
 use rustls::pki_types::ServerName;
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
@@ -18,16 +21,15 @@ pub(super) struct Keystores(pub(super) Vec<Reloaded<CertifiedKey>>);
 
 impl Keystores {
     pub(super) fn load(config: &BrokerConfig) -> Result<Self, String> {
-        const FURTHER: &str = "ssl.sni.keystore.locations";
-        options::require_pem(config, "keystore")?;
-        let chain = Source::of(config, "ssl.keystore.location", "ssl.keystore.certificate.chain")?.ok_or(
+        options::require_pem(config, "keystore", SSL_KEYSTORE_TYPE, SSL_KEYSTORE_LOCATION)?;
+        let chain = Source::of(config, SSL_KEYSTORE_LOCATION, SSL_KEYSTORE_CERTIFICATE_CHAIN)?.ok_or(
             "TLS needs a certificate: set `ssl.keystore.location` to a PEM file with the certificate and its private \
              key. `millrace secure` creates one",
         )?;
-        let key = Source::of(config, "ssl.key.location", "ssl.keystore.key")?;
+        let key = Source::of(config, SSL_KEY_LOCATION, SSL_KEYSTORE_KEY)?;
         let mut keystores = vec![Reloaded::load(std::iter::once(chain).chain(key).collect(), pair)?];
-        for path in config.list(FURTHER) {
-            keystores.push(Reloaded::load(vec![Source::file(FURTHER, &path)], pair)?);
+        for path in config.get(SSL_SNI_KEYSTORE_LOCATIONS) {
+            keystores.push(Reloaded::load(vec![Source::file(SSL_SNI_KEYSTORE_LOCATIONS.name, &path)], pair)?);
         }
         Ok(Self(keystores))
     }

@@ -4,7 +4,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use millrace_client::pem;
-use millrace_metadata::config::{BrokerConfig, listener_key};
+use millrace_metadata::config::{
+    BrokerConfig, BrokerKey, SSL_CIPHER_SUITES, SSL_CLIENT_AUTH, SSL_ENABLED_PROTOCOLS, listener_key,
+};
 use millrace_types::SecurityProtocol;
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
@@ -25,38 +27,43 @@ impl ClientAuth {
     /// A SASL_SSL listener ignores the key unless it has the listener's prefix, as in Kafka (KIP-684). Many Kafka
     /// configurations set it for an SSL listener, and their SASL clients have no certificate.
     pub(super) fn of(broker: &BrokerConfig, listener: &str, protocol: SecurityProtocol) -> Result<Self, String> {
-        const KEY: &str = "ssl.client.auth";
-        let is_own =
-            |name| listener_key(name).is_some_and(|(of, key)| key.name == KEY && of.eq_ignore_ascii_case(listener));
+        let is_own = |name| {
+            listener_key(name)
+                .is_some_and(|(of, key)| key.name == SSL_CLIENT_AUTH.name && of.eq_ignore_ascii_case(listener))
+        };
         if protocol.has_sasl() && !broker.iter().any(|(name, _)| is_own(name)) {
             return Ok(Self::None);
         }
-        let value = broker.of_listener(listener).value(KEY).unwrap_or_default();
+        let value = broker.of_listener(listener).get(SSL_CLIENT_AUTH);
         match value.trim().to_ascii_lowercase().as_str() {
             "none" => Ok(Self::None),
             "requested" => Ok(Self::Requested),
             "required" => Ok(Self::Required),
-            _ => Err(format!("`{KEY}` is `{value}`: write required, requested or none")),
+            _ => Err(format!("`{SSL_CLIENT_AUTH}` is `{value}`: write required, requested or none")),
         }
     }
 }
 
 /// Fails unless the type of `store`, which is `keystore` or `truststore`, is PEM. The error says how to convert it.
-pub(super) fn require_pem(config: &BrokerConfig, store: &str) -> Result<(), String> {
-    let kind = config.value(&format!("ssl.{store}.type")).unwrap_or_default();
-    let kind = kind.trim().to_ascii_uppercase();
+pub(super) fn require_pem(
+    config: &BrokerConfig,
+    store: &str,
+    type_key: BrokerKey<String>,
+    file_key: BrokerKey<Option<String>>,
+) -> Result<(), String> {
+    let kind = config.get(type_key).trim().to_ascii_uppercase();
     if kind == "PEM" || kind.is_empty() {
         return Ok(());
     }
-    let file = config.get(&format!("ssl.{store}.location")).map(|path| Path::new(path.trim()));
+    let file = config.configured(file_key).map(|path| Path::new(path.trim()));
     let remedy = match file.filter(|file| !pem::read(file).is_ok_and(|text| pem::certificates(text.expose()).is_ok())) {
         None => "set it to PEM".to_owned(),
         Some(file) => format!(
-            "convert the file with {}, name the result in `ssl.{store}.location`, and set the type to PEM",
+            "convert the file with {}, name the result in `{file_key}`, and set the type to PEM",
             pem::store_conversion(file, store, kind == "PKCS12")
         ),
     };
-    Err(format!("`ssl.{store}.type` is {kind}, but only PEM is read: {remedy}"))
+    Err(format!("`{type_key}` is {kind}, but only PEM is read: {remedy}"))
 }
 
 /// Starts a server configuration with the versions of `ssl.enabled.protocols` and the suites of `ssl.cipher.suites`.
@@ -67,7 +74,7 @@ pub(super) fn builder(
     ignored: &mut Vec<String>,
 ) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, String> {
     let mut versions = Vec::new();
-    for name in config.list("ssl.enabled.protocols") {
+    for name in config.get(SSL_ENABLED_PROTOCOLS) {
         match name.to_ascii_lowercase().as_str() {
             "tlsv1.2" => versions.push(&TLS12),
             "tlsv1.3" => versions.push(&TLS13),
@@ -77,7 +84,7 @@ pub(super) fn builder(
     if versions.is_empty() {
         return Err("`ssl.enabled.protocols` must contain TLSv1.2 or TLSv1.3".to_owned());
     }
-    let (all, wanted) = (super::provider().cipher_suites, config.list("ssl.cipher.suites"));
+    let (all, wanted) = (super::provider().cipher_suites, config.get(SSL_CIPHER_SUITES));
     let mut cipher_suites = if wanted.is_empty() { all.clone() } else { Vec::new() };
     for name in wanted {
         match all.iter().find(|suite| iana_name(suite).eq_ignore_ascii_case(&name)) {

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use millrace_client::certificates::Trust;
 use millrace_cluster::trust::CertifiedName;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    BrokerConfig, BrokerKey, PEER_SSL_KEY_LOCATION, PEER_SSL_KEYSTORE_LOCATION, PEER_SSL_TRUSTSTORE_LOCATION,
+    SSL_CERTIFICATE_EXPIRY_WARNING_MS,
+};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
@@ -37,16 +40,17 @@ impl PeerCertificates {
     /// # Errors
     /// Names the file that cannot be used.
     pub(crate) fn load(config: &BrokerConfig) -> Result<Option<Arc<Self>>, StartError> {
-        let source = |key| config.get(key).filter(|path| !path.trim().is_empty()).map(|path| Source::file(key, path));
-        let Some(chain) = source("peer.ssl.keystore.location") else { return Ok(None) };
+        let source = |key: BrokerKey<Option<String>>| {
+            config.configured(key).filter(|path| !path.trim().is_empty()).map(|path| Source::file(key.name, path))
+        };
+        let Some(chain) = source(PEER_SSL_KEYSTORE_LOCATION) else { return Ok(None) };
         let refused = |reason| StartError::ConfigSyntax { place: "TLS between brokers".to_owned(), reason };
-        let keystore =
-            Reloaded::load(std::iter::once(chain).chain(source("peer.ssl.key.location")).collect(), own_pair);
-        let truststore = source("peer.ssl.truststore.location").map(|file| Reloaded::load(vec![file], trusted));
+        let keystore = Reloaded::load(std::iter::once(chain).chain(source(PEER_SSL_KEY_LOCATION)).collect(), own_pair);
+        let truststore = source(PEER_SSL_TRUSTSTORE_LOCATION).map(|file| Reloaded::load(vec![file], trusted));
         Ok(Some(Arc::new(Self {
             keystore: keystore.map_err(refused)?,
             truststore: truststore.transpose().map_err(refused)?,
-            expiry: Mutex::new(Expiry::new(config.number("ssl.certificate.expiry.warning.ms"))),
+            expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS))),
             follower: Follower::default(),
         })))
     }

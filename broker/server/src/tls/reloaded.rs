@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use millrace_client::certificates::Trust;
 use millrace_client::pem::{self, CertificateDer, PemError, PrivateKeyDer};
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, BrokerKey};
 use millrace_types::Secret;
 use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};
@@ -33,14 +33,14 @@ impl Source {
     /// Returns the file that `file_key` names or the text that `inline_key` holds, or `None` if neither is set.
     pub(super) fn of(
         config: &BrokerConfig,
-        file_key: &'static str,
-        inline_key: &'static str,
+        file_key: BrokerKey<Option<String>>,
+        inline_key: BrokerKey<Option<String>>,
     ) -> Result<Option<Self>, String> {
-        let set = |key| config.get(key).filter(|value| !value.trim().is_empty());
+        let set = |key| config.configured(key).filter(|value| !value.trim().is_empty());
         match (set(file_key), set(inline_key)) {
             (Some(_), Some(_)) => Err(format!("`{file_key}` and `{inline_key}` are both set: remove one of them")),
-            (Some(path), None) => Ok(Some(Self::file(file_key, path))),
-            (None, text) => Ok(text.map(|text| Self { key: inline_key, place: Place::Inline(text.into()) })),
+            (Some(path), None) => Ok(Some(Self::file(file_key.name, path))),
+            (None, text) => Ok(text.map(|text| Self { key: inline_key.name, place: Place::Inline(text.into()) })),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BrokerConfig, SSL_CERTIFICATE_EXPIRY_WARNING_MS, SSL_PRINCIPAL_MAPPING_RULES};
 use millrace_types::{Principal, SecurityProtocol};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
@@ -52,7 +52,6 @@ impl ServerTls {
     }
 
     fn new(broker: &BrokerConfig, listener: &str, protocol: SecurityProtocol) -> Result<Self, String> {
-        const RULES: &str = "ssl.principal.mapping.rules";
         let config = broker.of_listener(listener);
         let mut ignored = Vec::new();
         let builder = options::builder(&config, &mut ignored)?;
@@ -60,9 +59,11 @@ impl ServerTls {
         let check = match ClientAuth::of(broker, listener, protocol)? {
             ClientAuth::None => None,
             auth => {
-                let rules = || Rules::parse(&config.value(RULES).unwrap_or_default()).map(Arc::new);
-                let rules =
-                    (!protocol.has_sasl()).then(rules).transpose().map_err(|why| format!("`{RULES}`: {why}"))?;
+                let rules = || Rules::parse(&config.get(SSL_PRINCIPAL_MAPPING_RULES)).map(Arc::new);
+                let rules = (!protocol.has_sasl())
+                    .then(rules)
+                    .transpose()
+                    .map_err(|why| format!("`{SSL_PRINCIPAL_MAPPING_RULES}`: {why}"))?;
                 let trust = Arc::new(load_trust(&config)?);
                 Some(ClientCheck { trust, is_required: auth == ClientAuth::Required, rules, hints: Vec::new() })
             }
@@ -74,7 +75,7 @@ impl ServerTls {
             keystores,
             check,
             ignored,
-            expiry: Mutex::new(Expiry::new(config.number("ssl.certificate.expiry.warning.ms"))),
+            expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS))),
             follower: Follower::default(),
         })
     }

@@ -82,7 +82,7 @@ pub(super) fn redrive_group(id: &str) -> String {
 }
 
 pub(super) fn letter_topic(image: &Image, id: &str) -> Option<String> {
-    image.group_configs().get(id)?.get(LETTER_TOPIC).filter(|name| !name.is_empty()).cloned()
+    image.group_configs().get(id)?.get(LETTER_TOPIC.name).filter(|name| !name.is_empty()).cloned()
 }
 
 /// Asks the coordinator of `id`. Returns `None` if there is no such share group.

@@ -7,7 +7,11 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use millrace_ask::{Patience, text};
 use millrace_metadata::Image;
-use millrace_metadata::config::{LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, TAKES_LETTERS};
+use millrace_metadata::config::{
+    DELIVERY_MODE, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT, LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, MAX_MESSAGE_BYTES,
+    RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT, SHARE_ISOLATION_LEVEL, SHARE_ORDERING,
+    SHARE_RETRY_BACKOFF_MS, TAKES_LETTERS,
+};
 use millrace_node::group::JobCounts;
 use millrace_protocol::crc32c;
 use millrace_types::ErrorCode;
@@ -27,7 +31,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// A letter is not compressed, so it can be much larger than its record's batch.
 const LETTER_TOPIC_CONFIGS: [(&str, &str); 3] =
-    [(TAKES_LETTERS, "true"), ("max.message.bytes", "16777216"), ("retention.ms", "2592000000")];
+    [(TAKES_LETTERS.name, "true"), (MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
 
 /// A queue to create or to change. A setting that the group has already stays, unless it is named here.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -85,25 +89,22 @@ fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Op
     let image = caller.node.directory.image();
     let (layers, own) = (image.layers(), image.group_configs().get(id));
     let legal = |letter: char| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' };
-    let prefix = layers.broker_value(LETTER_PREFIX).filter(|prefix| !prefix.is_empty());
+    let prefix = Some(layers.get(LETTER_PREFIX)).filter(|prefix| !prefix.is_empty());
     let mut name: String = id.chars().map(legal).collect();
     if name != id {
         // Other ids could have the same legal form.
         name += &format!("-{:08x}", crc32c(id.as_bytes()));
     }
     let defaults = [
-        (LETTER_COPY, "true".to_owned()),
-        (LETTER_TOPIC, format!("{}{name}", prefix.as_deref().unwrap_or("dlq."))),
-        ("share.auto.offset.reset", "earliest".to_owned()),
-        (
-            "share.delivery.count.limit",
-            layers.broker_number("group.share.max.delivery.count.limit").min(10).to_string(),
-        ),
-        ("share.isolation.level", "read_committed".to_owned()),
-        ("share.retry.backoff.ms", "1000".to_owned()),
+        (LETTER_COPY.name, "true".to_owned()),
+        (LETTER_TOPIC.name, format!("{}{name}", prefix.as_deref().unwrap_or("dlq."))),
+        (SHARE_AUTO_OFFSET_RESET.name, "earliest".to_owned()),
+        (SHARE_DELIVERY_COUNT_LIMIT.name, layers.get(GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT).min(10).to_string()),
+        (SHARE_ISOLATION_LEVEL.name, "read_committed".to_owned()),
+        (SHARE_RETRY_BACKOFF_MS.name, "1000".to_owned()),
     ];
     let defaults = defaults.into_iter().filter(|(key, _)| own.is_none_or(|own| !own.contains_key(*key)));
-    let ordered = wanted.ordered.then(|| ("share.ordering", "key".to_owned()));
+    let ordered = wanted.ordered.then(|| (SHARE_ORDERING.name, "key".to_owned()));
     defaults.chain(ordered).map(|(key, value)| (key.to_owned(), Some(value))).chain(wanted.configs.clone()).collect()
 }
 
@@ -120,15 +121,18 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         let (name, changes) = (topic_of(&image, &id, &wanted, &read)?, settings(&caller, &id, &wanted));
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
         alter_group(&caller, &id, changes.clone(), true).await?;
-        let target =
-            changes.get(LETTER_TOPIC).cloned().unwrap_or_else(|| letter_topic(&image, &id)).filter(|it| !it.is_empty());
-        let prefix = image.layers().broker_value(LETTER_PREFIX).unwrap_or_default();
+        let target = changes
+            .get(LETTER_TOPIC.name)
+            .cloned()
+            .unwrap_or_else(|| letter_topic(&image, &id))
+            .filter(|it| !it.is_empty());
+        let prefix = image.layers().get(LETTER_PREFIX);
         if let Some(target) = target.as_ref().filter(|target| !target.starts_with(&prefix) || **target == name) {
             let text =
                 format!("the dead-letter topic {target} must begin with '{prefix}', and must not be that of the jobs");
             return Err(ServiceError::bad(&text));
         }
-        let scheduled = [("delivery.mode", "scheduled")];
+        let scheduled = [(DELIVERY_MODE.name, "scheduled")];
         ensure_topic(&caller, &name, wanted.partitions.unwrap_or(-1), if wanted.delayed { &scheduled } else { &[] })
             .await?;
         if let Some(target) = target {
@@ -164,7 +168,7 @@ fn topic_of(image: &Image, id: &str, wanted: &NewQueue, read: &[JobCounts]) -> R
 /// Gives the group start offsets in a topic that is new to it, so that its jobs are counted before a worker comes.
 async fn begin(caller: &Caller, id: &str, name: &str, read: &[JobCounts]) -> Result<(), ServiceError> {
     let image = caller.node.directory.image();
-    let reset = image.group_configs().get(id).and_then(|own| own.get("share.auto.offset.reset"));
+    let reset = image.group_configs().get(id).and_then(|own| own.get(SHARE_AUTO_OFFSET_RESET.name));
     let may_read =
         caller.may(Operation::Read, ResourceType::Group, id) && caller.may(Operation::Read, ResourceType::Topic, name);
     let new = image.topic(name).filter(|topic| read.iter().all(|it| it.partition.topic != topic.id));

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_ask::{Ask, Failure, FetchLimits, Leader, Patience, Read};
+use millrace_metadata::config::FLUSH_MESSAGES;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_schemas::registry::{Code, Position, Record};
@@ -73,7 +74,7 @@ impl Log {
         }
         let flushes = |value: &String| value == "1";
         let fit = known.as_ref().filter(|topic| topic.settings.compact && !topic.settings.delete);
-        let fit = fit.filter(|topic| topic.overrides.get("flush.messages").is_some_and(flushes));
+        let fit = fit.filter(|topic| topic.overrides.get(FLUSH_MESSAGES.name).is_some_and(flushes));
         // The settings of a mirror follow the source.
         let topic = match mirror.or(fit) {
             Some(topic) => topic.id,

@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use millrace_metadata::config::{
+    DEFAULT_MIN_INSYNC_REPLICAS, Key, LOG_CLEANUP_POLICY, LOG_FLUSH_INTERVAL_MESSAGES, LOG_RETENTION_BYTES,
+    LOG_RETENTION_MS, MESSAGE_MAX_BYTES,
+};
 use millrace_node::FrontState;
 use millrace_node::tiers::TierTotals;
 use millrace_replica::PartitionView;
@@ -67,13 +71,13 @@ pub(super) struct Report {
 }
 
 /// The keys that topics inherit, and whose effect would otherwise depend on the broker that leads a partition.
-const COMPARED: [&str; 6] = [
-    "log.cleanup.policy",
-    "log.flush.interval.messages",
-    "log.retention.bytes",
-    "log.retention.ms",
-    "message.max.bytes",
-    "min.insync.replicas",
+const COMPARED: [&Key; 6] = [
+    LOG_CLEANUP_POLICY.key,
+    LOG_FLUSH_INTERVAL_MESSAGES.key,
+    LOG_RETENTION_BYTES.key,
+    LOG_RETENTION_MS.key,
+    MESSAGE_MAX_BYTES.key,
+    DEFAULT_MIN_INSYNC_REPLICAS.key,
 ];
 
 impl Report {
@@ -119,7 +123,7 @@ impl Report {
             not_ready: None,
             defaults: COMPARED
                 .iter()
-                .map(|key| ((*key).to_owned(), directory.image().layers().broker_value(key).unwrap_or_default()))
+                .map(|key| (key.name.to_owned(), directory.image().layers().broker_value(key).unwrap_or_default()))
                 .collect(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_metadata::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{
     Broker, Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs,
@@ -33,15 +34,18 @@ fn scope(image: &Image) -> Scope {
 #[mutation(LeaveOutNumbers => false)]
 pub(super) fn lacks_folder(topic: &Topic) -> bool {
     let is_meant = &*topic.name == SCHEMAS || topic.settings.conditional_bytes.is_some_and(|bytes| bytes > 0);
-    is_meant && topic.settings.compact && !topic.is_mirror() && !topic.overrides.contains_key("remote.storage.enable")
+    is_meant
+        && topic.settings.compact
+        && !topic.is_mirror()
+        && !topic.overrides.contains_key(REMOTE_STORAGE_ENABLE.name)
 }
 
 /// Tiers the stores and the schemas. They are compacted, so their records stay on the disks.
 async fn add_folders(host: &dyn Host) -> Result<()> {
     let change = |topic: &Topic| {
         let policy = if topic.settings.delete { "compact,delete" } else { "compact" };
-        let policy = (!topic.overrides.contains_key("cleanup.policy")).then_some(("cleanup.policy", policy));
-        let values = policy.into_iter().chain([("remote.storage.enable", "true")]);
+        let policy = (!topic.overrides.contains_key(CLEANUP_POLICY.name)).then_some((CLEANUP_POLICY.name, policy));
+        let values = policy.into_iter().chain([(REMOTE_STORAGE_ENABLE.name, "true")]);
         let values = values.map(|(key, value)| (key.to_owned(), ConfigOperationKind::Set, Some(value.to_owned())));
         let resource = ConfigResource::Topic(topic.name.to_string());
         ResourceChange { resource, operation: ConfigOperation::Incremental(values.collect()) }

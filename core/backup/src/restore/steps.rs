@@ -1,5 +1,6 @@
 //! The steps of `millrace restore --from` that only a broker can take. Each step can be repeated.
 
+use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::security::UserCredential;
 use millrace_metadata::tiering::{StoreReport, cluster_folder};
 use millrace_metadata::{Command, CreateTopics, Image, NewTopic, RestoreTopic};
@@ -155,7 +156,7 @@ fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
     // A shorter default of this cluster would delete the restored records at once.
     configs.retain(|key, value| defaults.get(key) != Some(value));
     configs.extend(saved.overrides.clone());
-    configs.remove("remote.storage.enable");
+    configs.remove(REMOTE_STORAGE_ENABLE.name);
     NewTopic {
         partitions: saved.partitions,
         replication_factor: saved.replication_factor,

@@ -7,7 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::Image;
-use millrace_metadata::config::{Layers, list};
+use millrace_metadata::config::{
+    BrokerKey, FOLLOWER_REPLICATION_THROTTLED_RATE, FOLLOWER_REPLICATION_THROTTLED_REPLICAS,
+    LEADER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_REPLICAS, Layers, TopicKey,
+};
 use millrace_types::BrokerId;
 
 use super::scene::Scene;
@@ -42,15 +45,15 @@ pub(super) fn limits(scene: Scene<'_>) -> BTreeMap<BrokerId, u64> {
 }
 
 /// The keys of the rate and of the replicas, for senders and for receivers.
-const THROTTLES: [(&str, &str); 2] = [
-    ("leader.replication.throttled.rate", "leader.replication.throttled.replicas"),
-    ("follower.replication.throttled.rate", "follower.replication.throttled.replicas"),
+const THROTTLES: [(BrokerKey<i64>, TopicKey<Vec<String>>); 2] = [
+    (LEADER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_REPLICAS),
+    (FOLLOWER_REPLICATION_THROTTLED_RATE, FOLLOWER_REPLICATION_THROTTLED_REPLICAS),
 ];
 
 /// Whether any broker has a throttled rate.
 pub(super) fn has_throttle(image: &Image) -> bool {
     let of_any = |key: &str| image.broker_configs().brokers.values().any(|own| own.contains_key(key));
-    THROTTLES.iter().any(|(key, _)| of_any(key) || image.layers().is_set(key))
+    THROTTLES.iter().any(|(key, _)| of_any(key.name) || image.layers().is_set(*key))
 }
 
 /// Returns the receivers of this broker, each with its share of a throttled rate. A receiver can have two shares.
@@ -63,7 +66,7 @@ fn throttled(scene: Scene<'_>) -> Vec<(BrokerId, u64)> {
         {
             for (side, owner) in [leader.broker, receiver].into_iter().enumerate() {
                 let own = format!("{}:{owner}", partition.partition);
-                let named = topic.overrides.get(THROTTLES[side].1).map(|named| list(named)).unwrap_or_default();
+                let named = THROTTLES[side].1.set_in(&topic.overrides).unwrap_or_default();
                 if named.iter().any(|one| *one == "*" || *one == own) {
                     sharing.entry((side, owner)).or_default().insert((leader.broker, receiver));
                 }
@@ -72,7 +75,7 @@ fn throttled(scene: Scene<'_>) -> Vec<(BrokerId, u64)> {
     }
     let shares = sharing.iter().flat_map(|(&(side, owner), pairs)| {
         let layers = Layers::of(scene.image.broker_configs(), owner, &scene.image.local().config);
-        let share = (layers.broker_number(THROTTLES[side].0).unsigned_abs() / pairs.len() as u64).max(MIN_RATE);
+        let share = (layers.get(THROTTLES[side].0).unsigned_abs() / pairs.len() as u64).max(MIN_RATE);
         pairs.iter().filter(move |(sender, _)| *sender == scene.me).map(move |(_, receiver)| (*receiver, share))
     });
     shares.collect()

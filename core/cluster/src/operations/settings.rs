@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{
+    AUTO_LEADER_REBALANCE_ENABLE, BROKER_LOST_TIMEOUT_MS, BrokerConfig, BrokerKey, REPLICA_CATCH_UP_BYTES_PER_SECOND,
+};
 
 /// The value of `receiver_timeout` if `broker.lost.timeout.ms` turns the replacement of lost brokers off.
 const RECEIVER_TIMEOUT: Duration = Duration::from_secs(600);
@@ -32,8 +34,8 @@ impl OperationSettings {
     /// The settings of a broker that was started with `config`.
     #[must_use]
     pub fn of(config: &BrokerConfig) -> Self {
-        let number = |key: &str| u64::try_from(config.number(key)).ok();
-        let lost_timeout = number("broker.lost.timeout.ms").filter(|millis| *millis > 0).map(Duration::from_millis);
+        let number = |key: BrokerKey<i64>| u64::try_from(config.get(key)).ok();
+        let lost_timeout = number(BROKER_LOST_TIMEOUT_MS).filter(|millis| *millis > 0).map(Duration::from_millis);
         let receiver_timeout = lost_timeout.unwrap_or(RECEIVER_TIMEOUT);
         Self {
             lost_timeout,
@@ -41,8 +43,8 @@ impl OperationSettings {
             avoid_timeout: receiver_timeout.min(Duration::from_secs(30)),
             interval: Duration::from_millis(500),
             rate_window: Duration::from_secs(1),
-            bytes_per_second: number("replica.catch.up.bytes.per.second").unwrap_or(1).max(1),
-            prefers_leaders: config.flag("auto.leader.rebalance.enable"),
+            bytes_per_second: number(REPLICA_CATCH_UP_BYTES_PER_SECOND).unwrap_or(1).max(1),
+            prefers_leaders: config.get(AUTO_LEADER_REBALANCE_ENABLE),
         }
     }
 }

@@ -6,9 +6,9 @@ use millrace_mutation::mutation;
 use millrace_types::{FolderId, TopicId};
 
 use super::{ApplyError, find};
-use crate::config::TopicSettings;
+use crate::config::{TopicSettings, is_tiered};
 use crate::image::Image;
-use crate::tiering::{Folder, TieringChange, TopicTiering, cluster_folder, is_enabled};
+use crate::tiering::{Folder, TieringChange, TopicTiering, cluster_folder};
 use crate::topic::Topic;
 
 pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), ApplyError> {
@@ -43,7 +43,7 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
 /// Creates or gives up the folder of a topic as its overrides require, and completes its settings.
 pub(super) fn follow_overrides(image: &mut Image, topic: &mut Topic) {
     let own = &mut topic.tiering;
-    if !is_enabled(&topic.overrides) {
+    if !is_tiered(&topic.overrides) {
         if let Some(folder) = own.folder.take() {
             own.gone_folder = folder.id;
             purge(image, &folder);

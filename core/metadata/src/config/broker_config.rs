@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::key::{ConfigError, list};
+use super::key::{ConfigError, Key};
 use super::layers::Layers;
 use super::startup_values::BrokerConfig;
-use super::{listener_key, mechanism_prefix, startup_key};
+use super::typed::{BrokerKey, KeyValue};
+use super::{GROUP_MAX_SESSION_TIMEOUT_MS, GROUP_MIN_SESSION_TIMEOUT_MS, listener_key, mechanism_prefix, startup_key};
 
 /// All errors in a startup configuration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +59,7 @@ impl BrokerConfig {
         }
         let config = Self { values: checked };
         errors.extend(config.contradictions());
-        errors.extend(super::check_group_limits(&BTreeMap::new(), |name| config.number(name)).err());
+        errors.extend(super::check_group_limits(&BTreeMap::new(), &config.layers()).err());
         (config, errors)
     }
 
@@ -73,43 +74,39 @@ impl BrokerConfig {
     /// The value of a key that holds a rate, rounded down.
     #[must_use]
     #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
-    pub fn rate(&self, name: &str) -> u64 {
-        self.value(name).and_then(|value| value.parse::<f64>().ok()).unwrap_or(f64::MAX) as u64
+    pub fn rate(&self, key: BrokerKey<f64>) -> u64 {
+        self.get(key) as u64
     }
 
     /// Returns an error if settings that are valid on their own conflict with each other.
     fn contradictions(&self) -> Option<ConfigError> {
-        const SHORTEST: &str = "group.min.session.timeout.ms";
-        const LONGEST: &str = "group.max.session.timeout.ms";
-        let (shortest, longest) = (self.number(SHORTEST), self.number(LONGEST));
-        let text =
-            || format!("{SHORTEST} ({shortest}) is greater than {LONGEST} ({longest}): no member could join a group");
+        let shortest = self.get(GROUP_MIN_SESSION_TIMEOUT_MS);
+        let longest = self.get(GROUP_MAX_SESSION_TIMEOUT_MS);
+        let text = || {
+            format!(
+                "{GROUP_MIN_SESSION_TIMEOUT_MS} ({shortest}) is greater than {GROUP_MAX_SESSION_TIMEOUT_MS} ({longest}): \
+                 no member could join a group"
+            )
+        };
         (shortest > longest).then(|| ConfigError::Conflict(text()))
     }
 
-    /// Returns the startup value of the key `name`: the configured value, or else the default. Returns `None` if the
-    /// key has neither.
+    /// Returns the startup value of `key`: the configured value, or else the default.
     #[must_use]
-    pub fn value(&self, name: &str) -> Option<String> {
-        self.layers().broker_value(name)
+    pub fn get<T: KeyValue>(&self, key: BrokerKey<T>) -> T {
+        self.layers().get(key)
     }
 
-    /// Returns the startup value of a numeric key, or 0 if the key is unset and has no default.
+    /// Returns the startup value of a list with its commas.
     #[must_use]
-    pub fn number(&self, name: &str) -> i64 {
-        self.layers().broker_number(name)
+    pub fn joined(&self, key: BrokerKey<Vec<String>>) -> String {
+        self.value(key.key).unwrap_or_default()
     }
 
-    /// Returns the startup value of a boolean key.
+    /// Returns the startup value of a key of any type as text, or `None` if the key is unset and has no default.
     #[must_use]
-    pub fn flag(&self, name: &str) -> bool {
-        self.layers().broker_flag(name)
-    }
-
-    /// Returns the elements of a key whose value is a list.
-    #[must_use]
-    pub fn list(&self, name: &str) -> Vec<String> {
-        list(&self.value(name).unwrap_or_default()).into_iter().map(str::to_owned).collect()
+    pub fn value(&self, key: &Key) -> Option<String> {
+        self.layers().broker_value(key)
     }
 
     /// Returns the configuration as the listener `listener` sees it: a key with the prefix `listener.name.NAME.`

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use super::key::Key;
 use super::layers::{Candidate, DynamicConfigs, Layers, Source};
-use super::tiering::TIERED_SEGMENT_BYTES;
-use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, TOPIC_KEYS, broker_keys};
-use crate::tiering::is_enabled;
+use super::tiering::{TIERED_SEGMENT_BYTES, is_tiered};
+use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, SEGMENT_BYTES, TOPIC_KEYS, broker_keys};
 
 /// A key of a resource, as DescribeConfigs shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +39,7 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
     let describe = |key: &'static Key| {
         let mut candidates = layers.topic_candidates(key);
         let is_larger = |first: &Candidate| first.value.parse().is_ok_and(|bytes: i32| bytes > TIERED_SEGMENT_BYTES);
-        if key.name == "segment.bytes" && is_enabled(overrides) && candidates.first().is_some_and(is_larger) {
+        if key.name == SEGMENT_BYTES.name && is_tiered(overrides) && candidates.first().is_some_and(is_larger) {
             let value = TIERED_SEGMENT_BYTES.to_string();
             candidates.insert(0, Candidate { name: key.name, value, factor: 1, source: Source::Default });
         }
@@ -89,7 +88,7 @@ pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
     let candidate = |name, value: String, source| Candidate { name, value, factor: 1, source };
     let describe = |key: &'static Key| {
         let set = overrides.get(key.name).map(|value| candidate(key.name, value.clone(), Source::Group));
-        let name = key.synonyms.first().map_or(key.name, |synonym| synonym.key);
+        let name = key.synonyms.first().map_or(key.name, |synonym| synonym.name);
         let mut inherited = layers.topic_candidates(key);
         if inherited.is_empty() {
             inherited.extend(key.default_text().map(|value| candidate(name, value, Source::Default)));

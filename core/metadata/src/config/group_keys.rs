@@ -6,8 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use super::broker_keys::*;
 use super::key::{ConfigError, Key, Kind, Scope, Synonym, Unit, Valid, range};
-use super::queue_keys::{LETTER_COPY, LETTER_TOPIC, LETTER_USER};
+use super::layers::Layers;
+use super::typed::{BrokerKey, GroupKey, keys, of};
 
 const STREAMS: &str = "Only stored, since Millrace has no streams groups.";
 
@@ -25,8 +27,9 @@ const fn count(name: &'static str, bounds: [i64; 3], synonym: &'static [Synonym]
     key(name, Kind::Int(range(bounds[0], bounds[1], bounds[2])), doc).synonyms(synonym)
 }
 
-const fn of(key: &'static str) -> Synonym {
-    Synonym { key, factor: 1 }
+/// A broker key that only Kafka has. DescribeConfigs lists the default under its name.
+const fn of_kafka(name: &'static str) -> Synonym {
+    Synonym { name, key: None, factor: 1 }
 }
 
 const INT: i64 = i32::MAX as i64;
@@ -34,121 +37,74 @@ const ASSIGNMENT: [i64; 3] = [1_000, 0, 15_000];
 const HEARTBEAT: [i64; 3] = [5_000, 5_000, 15_000];
 const SESSION: [i64; 3] = [45_000, 45_000, 60_000];
 
-/// Every key of a group, sorted by name.
-pub const GROUP_KEYS: &[Key] = &[
-    millis(
-        "consumer.assignment.interval.ms",
-        [1_000, 0, INT],
-        &[of("group.consumer.assignment.interval.ms")],
-        "Shortest time between two assignments of a consumer group.",
-    ),
-    millis(
-        "consumer.heartbeat.interval.ms",
-        [5_000, 1, INT],
-        &[of("group.consumer.heartbeat.interval.ms")],
-        "Interval at which members of a consumer group send heartbeats.",
-    ),
-    millis(
-        "consumer.session.timeout.ms",
-        [45_000, 1, INT],
-        &[of("group.consumer.session.timeout.ms")],
-        "Time without a heartbeat after which a member is removed from a consumer group.",
-    ),
-    key(
-        LETTER_USER,
-        Kind::Text(Some(""), Valid::Any),
+keys! {
+    /// Every key of a group, sorted by name.
+    GROUP_KEYS: GroupKey;
+
+    CONSUMER_ASSIGNMENT_INTERVAL_MS: i64 = millis("consumer.assignment.interval.ms",
+        [1_000, 0, INT], &[of(GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS)],
+        "Shortest time between two assignments of a consumer group.");
+    CONSUMER_HEARTBEAT_INTERVAL_MS: i64 = millis("consumer.heartbeat.interval.ms",
+        [5_000, 1, INT], &[of(GROUP_CONSUMER_HEARTBEAT_INTERVAL_MS)],
+        "Interval at which members of a consumer group send heartbeats.");
+    CONSUMER_SESSION_TIMEOUT_MS: i64 = millis("consumer.session.timeout.ms",
+        [45_000, 1, INT], &[of(GROUP_CONSUMER_SESSION_TIMEOUT_MS)],
+        "Time without a heartbeat after which a member is removed from a consumer group.");
+    LETTER_USER: String = key("errors.deadletterqueue.configured.by", Kind::Text(Some(""), Valid::Any),
         "The user and the address whose ACLs apply to the group's dead letters. The broker sets it with each change of \
-         their keys, and only a super user can name somebody else.",
-    ),
-    key(
-        LETTER_COPY,
-        Kind::Boolean(false),
-        "Whether a dead letter has the key, the value and the headers of its record.",
-    ),
-    key(
-        LETTER_TOPIC,
-        Kind::Text(Some(""), Valid::Any),
-        "The topic that gets a letter for each record that a share group rejects or gives up; empty for none.",
-    ),
-    millis(
-        "share.assignment.interval.ms",
-        ASSIGNMENT,
-        &[of("group.share.assignment.interval.ms")],
-        "Has no effect: a share group is assigned as soon as it changes.",
-    ),
-    key(
-        "share.auto.offset.reset",
+         their keys, and only a super user can name somebody else.");
+    LETTER_COPY: bool = key("errors.deadletterqueue.copy.record.enable", Kind::Boolean(false),
+        "Whether a dead letter has the key, the value and the headers of its record.");
+    LETTER_TOPIC: String = key("errors.deadletterqueue.topic.name", Kind::Text(Some(""), Valid::Any),
+        "The topic that gets a letter for each record that a share group rejects or gives up; empty for none.");
+    SHARE_ASSIGNMENT_INTERVAL_MS: i64 = millis("share.assignment.interval.ms",
+        ASSIGNMENT, &[of_kafka("group.share.assignment.interval.ms")],
+        "Has no effect: a share group is assigned as soon as it changes.");
+    SHARE_AUTO_OFFSET_RESET: String = key("share.auto.offset.reset",
         Kind::Text(Some("latest"), Valid::OneOfOrDuration(&["earliest", "latest"])),
-        "Where a share group begins to read a partition.",
-    ),
-    count(
-        "share.delivery.count.limit",
-        [5, 2, 25],
-        &[of("group.share.delivery.count.limit")],
-        "How many times a record may be delivered to a share group.",
-    ),
-    millis(
-        "share.heartbeat.interval.ms",
-        [5_000, 1, INT],
-        &[of("group.share.heartbeat.interval.ms")],
-        "Interval at which members of a share group send heartbeats.",
-    ),
-    key(
-        "share.isolation.level",
+        "Where a share group begins to read a partition.");
+    SHARE_DELIVERY_COUNT_LIMIT: i64 = count("share.delivery.count.limit",
+        [5, 2, 25], &[of(GROUP_SHARE_DELIVERY_COUNT_LIMIT)],
+        "How many times a record may be delivered to a share group.");
+    SHARE_HEARTBEAT_INTERVAL_MS: i64 = millis("share.heartbeat.interval.ms",
+        [5_000, 1, INT], &[of(GROUP_SHARE_HEARTBEAT_INTERVAL_MS)],
+        "Interval at which members of a share group send heartbeats.");
+    SHARE_ISOLATION_LEVEL: String = key("share.isolation.level",
         Kind::Text(Some("read_uncommitted"), Valid::OneOf(&["read_committed", "read_uncommitted"])),
-        "Which records a share group reads.",
-    ),
-    key(
-        "share.ordering",
-        Kind::Text(Some("none"), Valid::OneOf(&["none", "key"])),
-        "With key, a share group gets a record only when all earlier ones of its key in the partition are finished.",
-    ),
-    count(
-        "share.partition.max.record.locks",
-        [2_000, 100, 10_000],
-        &[of("group.share.partition.max.record.locks")],
-        "The most records of a partition that a share group may lock.",
-    ),
-    millis(
-        "share.record.lock.duration.ms",
-        [30_000, 1_000, 3_600_000],
-        &[of("group.share.record.lock.duration.ms")],
-        "How long a member of a share group may lock a record.",
-    ),
-    key(
-        "share.renew.acknowledge.enable",
-        Kind::Boolean(true),
-        "Whether a member of a share group may renew the lock of a record.",
-    ),
-    millis(
-        "share.retry.backoff.max.ms",
-        [300_000, 0, INT],
-        &[],
-        "The pause between two deliveries of a record stops doubling here.",
-    ),
-    millis(
-        "share.retry.backoff.ms",
-        [0, 0, INT],
-        &[],
-        "The pause after a record's first failed delivery to a share group. It doubles with each further one.",
-    ),
-    millis(
-        "share.session.timeout.ms",
-        [45_000, 1, INT],
-        &[of("group.share.session.timeout.ms")],
-        "Time without a heartbeat after which a member is removed from a share group.",
-    ),
-    millis("streams.assignment.interval.ms", ASSIGNMENT, &[of("group.streams.assignment.interval.ms")], STREAMS),
-    millis("streams.heartbeat.interval.ms", HEARTBEAT, &[of("group.streams.heartbeat.interval.ms")], STREAMS),
-    millis(
-        "streams.initial.rebalance.delay.ms",
-        [3_000, 0, INT],
-        &[of("group.streams.initial.rebalance.delay.ms")],
-        STREAMS,
-    ),
-    count("streams.num.standby.replicas", [0, 0, 2], &[of("group.streams.num.standby.replicas")], STREAMS),
-    millis("streams.session.timeout.ms", SESSION, &[of("group.streams.session.timeout.ms")], STREAMS),
-];
+        "Which records a share group reads.");
+    SHARE_ORDERING: String = key("share.ordering", Kind::Text(Some("none"), Valid::OneOf(&["none", "key"])),
+        "With key, a share group gets a record only when all earlier ones of its key in the partition are finished.");
+    SHARE_PARTITION_MAX_RECORD_LOCKS: i64 = count("share.partition.max.record.locks",
+        [2_000, 100, 10_000], &[of(GROUP_SHARE_PARTITION_MAX_RECORD_LOCKS)],
+        "The most records of a partition that a share group may lock.");
+    SHARE_RECORD_LOCK_DURATION_MS: i64 = millis("share.record.lock.duration.ms",
+        [30_000, 1_000, 3_600_000], &[of(GROUP_SHARE_RECORD_LOCK_DURATION_MS)],
+        "How long a member of a share group may lock a record.");
+    SHARE_RENEW_ACKNOWLEDGE_ENABLE: bool = key("share.renew.acknowledge.enable", Kind::Boolean(true),
+        "Whether a member of a share group may renew the lock of a record.");
+    SHARE_RETRY_BACKOFF_MAX_MS: i64 = millis("share.retry.backoff.max.ms", [300_000, 0, INT], &[],
+        "The pause between two deliveries of a record stops doubling here.");
+    SHARE_RETRY_BACKOFF_MS: i64 = millis("share.retry.backoff.ms", [0, 0, INT], &[],
+        "The pause after a record's first failed delivery to a share group. It doubles with each further one.");
+    SHARE_SESSION_TIMEOUT_MS: i64 = millis("share.session.timeout.ms",
+        [45_000, 1, INT], &[of(GROUP_SHARE_SESSION_TIMEOUT_MS)],
+        "Time without a heartbeat after which a member is removed from a share group.");
+    STREAMS_ASSIGNMENT_INTERVAL_MS: i64 = millis("streams.assignment.interval.ms",
+        ASSIGNMENT, &[of_kafka("group.streams.assignment.interval.ms")],
+        STREAMS);
+    STREAMS_HEARTBEAT_INTERVAL_MS: i64 = millis("streams.heartbeat.interval.ms",
+        HEARTBEAT, &[of_kafka("group.streams.heartbeat.interval.ms")],
+        STREAMS);
+    STREAMS_INITIAL_REBALANCE_DELAY_MS: i64 = millis("streams.initial.rebalance.delay.ms",
+        [3_000, 0, INT], &[of_kafka("group.streams.initial.rebalance.delay.ms")],
+        STREAMS);
+    STREAMS_NUM_STANDBY_REPLICAS: i64 = count("streams.num.standby.replicas",
+        [0, 0, 2], &[of_kafka("group.streams.num.standby.replicas")],
+        STREAMS);
+    STREAMS_SESSION_TIMEOUT_MS: i64 = millis("streams.session.timeout.ms",
+        SESSION, &[of_kafka("group.streams.session.timeout.ms")],
+        STREAMS);
+}
 
 /// Looks up a group configuration key by name.
 #[must_use]
@@ -157,34 +113,59 @@ pub fn group_key(name: &str) -> Option<&'static Key> {
 }
 
 /// Checks the `consumer.*` and `share.*` keys in `overrides` against the broker's limits for them. Also checks that
-/// heartbeats are more frequent than the session timeout. `broker` returns the value of a numeric broker key.
-pub(crate) fn check_group_limits(
-    overrides: &BTreeMap<String, String>,
-    broker: impl Fn(&str) -> i64,
-) -> Result<(), ConfigError> {
-    let effective = |kind: &str, name: &str| {
-        let Some(value) = overrides.get(&format!("{kind}.{name}")).and_then(|value| value.parse().ok()) else {
-            return Ok(broker(&format!("group.{kind}.{name}")));
-        };
-        let (lowest, highest) = (format!("group.{kind}.min.{name}"), format!("group.{kind}.max.{name}"));
-        let (min, max) = (broker(&lowest), broker(&highest));
-        if (min..=max).contains(&value) {
-            return Ok(value);
+/// heartbeats are more frequent than the session timeout.
+pub(crate) fn check_group_limits(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Result<(), ConfigError> {
+    let effective = |key: GroupKey<i64>, lowest: BrokerKey<i64>, highest: BrokerKey<i64>| {
+        let value = key.parse(layers.topic_value(overrides, key.key));
+        let min = layers.get(lowest);
+        let max = layers.get(highest);
+        if !overrides.contains_key(key.name) || (min..=max).contains(&value) {
+            return Ok((key, value));
         }
-        Err(ConfigError::Conflict(format!("{kind}.{name} must be between {min} ({lowest}) and {max} ({highest})")))
+        Err(ConfigError::Conflict(format!("{key} must be between {min} ({lowest}) and {max} ({highest})")))
     };
-    effective("consumer", "assignment.interval.ms")?;
-    for name in ["delivery.count.limit", "partition.max.record.locks", "record.lock.duration.ms"] {
-        effective("share", name)?;
-    }
-    for kind in ["consumer", "share"] {
-        let (heartbeat, session) = (effective(kind, "heartbeat.interval.ms")?, effective(kind, "session.timeout.ms")?);
-        if heartbeat >= session {
-            return Err(ConfigError::Conflict(format!(
-                "group.{kind}.heartbeat.interval.ms ({heartbeat}) must be less than \
-                 group.{kind}.session.timeout.ms ({session})"
-            )));
+    let check_order = |(heartbeat_key, heartbeat): (GroupKey<i64>, i64),
+                       (session_key, session): (GroupKey<i64>, i64)| {
+        if heartbeat < session {
+            return Ok(());
         }
-    }
-    Ok(())
+        let text = format!("group.{heartbeat_key} ({heartbeat}) must be less than group.{session_key} ({session})");
+        Err(ConfigError::Conflict(text))
+    };
+    effective(
+        CONSUMER_ASSIGNMENT_INTERVAL_MS,
+        GROUP_CONSUMER_MIN_ASSIGNMENT_INTERVAL_MS,
+        GROUP_CONSUMER_MAX_ASSIGNMENT_INTERVAL_MS,
+    )?;
+    effective(SHARE_DELIVERY_COUNT_LIMIT, GROUP_SHARE_MIN_DELIVERY_COUNT_LIMIT, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT)?;
+    effective(
+        SHARE_PARTITION_MAX_RECORD_LOCKS,
+        GROUP_SHARE_MIN_PARTITION_MAX_RECORD_LOCKS,
+        GROUP_SHARE_MAX_PARTITION_MAX_RECORD_LOCKS,
+    )?;
+    effective(
+        SHARE_RECORD_LOCK_DURATION_MS,
+        GROUP_SHARE_MIN_RECORD_LOCK_DURATION_MS,
+        GROUP_SHARE_MAX_RECORD_LOCK_DURATION_MS,
+    )?;
+    check_order(
+        effective(
+            CONSUMER_HEARTBEAT_INTERVAL_MS,
+            GROUP_CONSUMER_MIN_HEARTBEAT_INTERVAL_MS,
+            GROUP_CONSUMER_MAX_HEARTBEAT_INTERVAL_MS,
+        )?,
+        effective(
+            CONSUMER_SESSION_TIMEOUT_MS,
+            GROUP_CONSUMER_MIN_SESSION_TIMEOUT_MS,
+            GROUP_CONSUMER_MAX_SESSION_TIMEOUT_MS,
+        )?,
+    )?;
+    check_order(
+        effective(
+            SHARE_HEARTBEAT_INTERVAL_MS,
+            GROUP_SHARE_MIN_HEARTBEAT_INTERVAL_MS,
+            GROUP_SHARE_MAX_HEARTBEAT_INTERVAL_MS,
+        )?,
+        effective(SHARE_SESSION_TIMEOUT_MS, GROUP_SHARE_MIN_SESSION_TIMEOUT_MS, GROUP_SHARE_MAX_SESSION_TIMEOUT_MS)?,
+    )
 }

@@ -37,9 +37,18 @@ pub struct Only {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Synonym {
     /// The name of the fallback key.
-    pub key: &'static str,
+    pub name: &'static str,
+    /// The fallback key, or `None` if only Kafka has it.
+    pub key: Option<&'static Key>,
     /// The factor that converts the synonym's unit into that of the key.
     pub factor: i64,
+}
+
+impl Synonym {
+    pub(super) const fn times(mut self, factor: i64) -> Self {
+        self.factor = factor;
+        self
+    }
 }
 
 /// The type of a key, with its default and its valid values. A default of `None` means unset (null in Kafka).
@@ -205,6 +214,18 @@ impl Key {
     pub(super) const fn synonyms(mut self, synonyms: &'static [Synonym]) -> Self {
         self.synonyms = synonyms;
         self
+    }
+
+    /// Whether the key has a value if nothing is set: its own default, or that of its last synonym.
+    pub(super) const fn has_default(&self) -> bool {
+        match self.kind {
+            Kind::Short(number) | Kind::Int(number) | Kind::IntOrDefault(number) | Kind::Long(number) => {
+                number.default.is_some()
+                    || matches!(self.synonyms, [.., Synonym { key: Some(last), .. }] if last.has_default())
+            }
+            Kind::Text(default, _) => default.is_some(),
+            Kind::Boolean(_) | Kind::Ratio(_) | Kind::Rate(_) | Kind::List(..) => true,
+        }
     }
 
     /// Returns the default value as text, or `None` if the key has no default (null in Kafka).
@@ -417,7 +438,7 @@ mod tests {
             }
             assert!(key.doc.ends_with('.'), "the description of {} is not a full sentence", key.name);
             for synonym in key.synonyms {
-                assert!(broker_key(synonym.key).is_some(), "{} names {}", key.name, synonym.key);
+                assert!(broker_key(synonym.name).is_some(), "{} names {}", key.name, synonym.name);
             }
         }
     }

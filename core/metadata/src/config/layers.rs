@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use millrace_types::BrokerId;
 
-use super::key::{Key, Synonym};
+use super::DEFAULT_REPLICATION_FACTOR;
+use super::key::Key;
 use super::startup_values::BrokerConfig;
-use super::{broker_key, topic_key};
+use super::typed::{BrokerKey, KeyValue, TopicKey};
 
 /// The dynamic configuration of brokers, which was set at run time. It is part of the replicated state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -82,21 +83,17 @@ impl<'a> Layers<'a> {
         }
     }
 
-    /// Returns the values of the keys `names` from all layers, highest precedence first. Within a layer, earlier names
-    /// take precedence.
-    fn candidates(&self, names: &[Synonym]) -> Vec<Candidate> {
-        let keys: Vec<(&'static Key, i64)> =
-            names.iter().filter_map(|name| Some((broker_key(name.key)?, name.factor))).collect();
+    /// Returns the values of `own` and of the synonyms of `key` from all layers, highest precedence first.
+    /// Within a layer, earlier keys take precedence.
+    fn candidates(&self, own: Option<&Key>, key: &Key) -> impl Iterator<Item = Candidate> {
+        let synonyms = key.synonyms.iter().filter_map(|synonym| Some((synonym.key?, synonym.factor)));
+        let keys = own.map(|own| (own, 1)).into_iter().chain(synonyms);
         let sources = [Source::DynamicBroker, Source::DynamicDefault, Source::Static, Source::Default];
-        let mut found = Vec::new();
-        for source in sources {
-            for (key, factor) in &keys {
-                if let Some(value) = self.value_in(source, key) {
-                    found.push(Candidate { name: key.name, value, factor: *factor, source });
-                }
-            }
-        }
-        found
+        sources.into_iter().flat_map(move |source| {
+            keys.clone().filter_map(move |(key, factor)| {
+                Some(Candidate { name: key.name, value: self.value_in(source, key)?, factor, source })
+            })
+        })
     }
 
     fn value_in(&self, source: Source, key: &Key) -> Option<String> {
@@ -104,11 +101,9 @@ impl<'a> Layers<'a> {
             Source::Topic | Source::ClientMetrics | Source::Group => None,
             Source::DynamicBroker => self.broker?.get(key.name).cloned(),
             Source::DynamicDefault => self.default.get(key.name).cloned(),
-            Source::Static => {
-                self.agreed.get(key.name).cloned().or_else(|| self.fixed.get(key.name).map(str::to_owned))
-            }
+            Source::Static => self.agreed.get(key.name).or_else(|| self.fixed.values.get(key.name)).cloned(),
             Source::Default => match self.factor {
-                Some(factor) if key.name == "default.replication.factor" => Some(factor.to_string()),
+                Some(factor) if key.name == DEFAULT_REPLICATION_FACTOR.name => Some(factor.to_string()),
                 _ => key.default_text(),
             },
         }
@@ -118,58 +113,44 @@ impl<'a> Layers<'a> {
     /// if none of them is set or has a default.
     #[must_use]
     pub fn broker_candidates(&self, key: &Key) -> Vec<Candidate> {
-        let own = Synonym { key: key.name, factor: 1 };
-        let names: Vec<Synonym> = std::iter::once(own).chain(key.synonyms.iter().copied()).collect();
-        self.candidates(&names)
+        self.candidates(Some(key), key).collect()
     }
 
     /// Returns the broker-level and default values for a topic key, highest precedence first.
     #[must_use]
     pub fn topic_candidates(&self, key: &Key) -> Vec<Candidate> {
-        self.candidates(key.synonyms)
+        self.candidates(None, key).collect()
     }
 
-    /// Returns the effective value of a topic key.
+    /// Returns the effective value of a topic key as text.
     #[must_use]
-    pub fn topic_value(&self, overrides: &BTreeMap<String, String>, name: &str) -> Option<String> {
-        if let Some(value) = overrides.get(name) {
-            return Some(value.clone());
-        }
-        let key = topic_key(name)?;
-        let first = self.topic_candidates(key).into_iter().next();
-        first.map(|candidate| candidate.scaled()).or_else(|| key.default_text())
+    pub fn topic_value(&self, overrides: &BTreeMap<String, String>, key: &Key) -> Option<String> {
+        let inherited = || self.candidates(None, key).next().map(|candidate| candidate.scaled());
+        overrides.get(key.name).cloned().or_else(inherited).or_else(|| key.default_text())
+    }
+
+    /// Returns the effective value of a broker key as text.
+    #[must_use]
+    pub fn broker_value(&self, key: &Key) -> Option<String> {
+        self.candidates(Some(key), key).next().map(|candidate| candidate.scaled())
+    }
+
+    /// Whether any layer above the default has a value for `key`.
+    #[must_use]
+    pub fn is_set<T>(&self, key: BrokerKey<T>) -> bool {
+        self.candidates(Some(key.key), key.key).any(|one| one.source != Source::Default)
     }
 
     /// Returns the effective value of a broker key.
     #[must_use]
-    pub fn broker_value(&self, name: &str) -> Option<String> {
-        let key = broker_key(name)?;
-        self.broker_candidates(key).into_iter().next().map(|candidate| candidate.scaled())
+    pub fn get<T: KeyValue>(&self, key: BrokerKey<T>) -> T {
+        key.parse(self.broker_value(key.key))
     }
 
-    /// Whether any layer above the default has the broker key `name`.
+    /// Returns the effective value of a key of a topic with these `overrides`.
     #[must_use]
-    pub fn is_set(&self, name: &str) -> bool {
-        broker_key(name).is_some_and(|key| self.broker_candidates(key).iter().any(|one| one.source != Source::Default))
-    }
-
-    /// Returns the effective value of a numeric topic key. It always parses, since values are validated when they are
-    /// set.
-    #[must_use]
-    pub fn topic_number(&self, overrides: &BTreeMap<String, String>, name: &str) -> i64 {
-        self.topic_value(overrides, name).and_then(|text| text.parse().ok()).unwrap_or(0)
-    }
-
-    /// Returns the effective value of a numeric broker key, or 0 if the key is unset and has no default.
-    #[must_use]
-    pub fn broker_number(&self, name: &str) -> i64 {
-        self.broker_value(name).and_then(|text| text.parse().ok()).unwrap_or(0)
-    }
-
-    /// The boolean value of a broker key.
-    #[must_use]
-    pub fn broker_flag(&self, name: &str) -> bool {
-        self.broker_value(name).as_deref() == Some("true")
+    pub fn of_topic<T: KeyValue>(&self, overrides: &BTreeMap<String, String>, key: TopicKey<T>) -> T {
+        key.parse(self.topic_value(overrides, key.key))
     }
 }
 

@@ -1,8 +1,10 @@
 //! The broker's memory budget, and its shares (`docs/operating/sizing.md`).
 
 use super::startup_values::BrokerConfig;
-
-const BUDGET: &str = "memory.budget.bytes";
+use super::{
+    BrokerKey, LOG_CLEANER_DEDUPE_BUFFER_SIZE, MEMORY_BUDGET_BYTES, QUEUED_MAX_REQUEST_BYTES, REMOTE_CACHE_BYTES,
+    SCHEMA_REGISTRY_MAX_BYTES,
+};
 
 /// The least budget. The least `remote.cache.bytes` is its share of it.
 pub(super) const MIN_BUDGET: i64 = 64 << 20;
@@ -40,11 +42,11 @@ pub enum Share {
 }
 
 /// The shares that have a key of their own.
-const KEYED: [(Share, &str); 4] = [
-    (Share::Requests, "queued.max.request.bytes"),
-    (Share::RemoteCache, "remote.cache.bytes"),
-    (Share::Compaction, "log.cleaner.dedupe.buffer.size"),
-    (Share::Schemas, "schema.registry.max.bytes"),
+const KEYED: [(Share, BrokerKey<i64>); 4] = [
+    (Share::Requests, QUEUED_MAX_REQUEST_BYTES),
+    (Share::RemoteCache, REMOTE_CACHE_BYTES),
+    (Share::Compaction, LOG_CLEANER_DEDUPE_BUFFER_SIZE),
+    (Share::Schemas, SCHEMA_REGISTRY_MAX_BYTES),
 ];
 
 impl Share {
@@ -65,7 +67,7 @@ impl BrokerConfig {
     /// The bytes of `share`. Without a budget, as in a simulation, there is no limit to speak of.
     #[must_use]
     pub fn memory(&self, share: Share) -> usize {
-        let budget = self.get(BUDGET).and_then(|text| text.parse().ok()).unwrap_or(i64::MAX);
+        let budget = self.get(MEMORY_BUDGET_BYTES).unwrap_or(i64::MAX);
         usize::try_from(budget / 32 * share.parts()).unwrap_or(usize::MAX)
     }
 
@@ -75,12 +77,14 @@ impl BrokerConfig {
     pub fn with_memory(mut self, available: Option<u64>) -> Self {
         if let Some(available) = available.and_then(|bytes| i64::try_from(bytes).ok()) {
             // The kernel charges sockets and the page cache to the same limit.
-            self.values.entry(BUDGET.to_owned()).or_insert_with(|| (available / 4 * 3).max(MIN_BUDGET).to_string());
+            self.values
+                .entry(MEMORY_BUDGET_BYTES.name.to_owned())
+                .or_insert_with(|| (available / 4 * 3).max(MIN_BUDGET).to_string());
         }
         for (share, key) in KEYED {
             let bytes = self.memory(share);
-            if usize::try_from(self.number(key)).is_ok_and(|default| bytes < default) {
-                self.values.entry(key.to_owned()).or_insert_with(|| bytes.to_string());
+            if usize::try_from(self.get(key)).is_ok_and(|default| bytes < default) {
+                self.values.entry(key.name.to_owned()).or_insert_with(|| bytes.to_string());
             }
         }
         self
@@ -94,7 +98,13 @@ mod tests {
     fn mib(pairs: &[(&str, &str)], available: u64) -> [i64; 4] {
         let config = BrokerConfig::new(pairs.iter().copied()).unwrap().with_memory(Some(available << 20));
         assert_eq!(BrokerConfig::new(config.iter()).as_ref(), Ok(&config), "the decided values are valid");
-        [BUDGET, KEYED[0].1, KEYED[1].1, KEYED[2].1].map(|key| config.number(key) >> 20)
+        [
+            config.get(MEMORY_BUDGET_BYTES).unwrap(),
+            config.get(KEYED[0].1),
+            config.get(KEYED[1].1),
+            config.get(KEYED[2].1),
+        ]
+        .map(|bytes| bytes >> 20)
     }
 
     #[test]
@@ -102,7 +112,7 @@ mod tests {
         assert_eq!(mib(&[], 16_384), [12_288, 256, 256, 128]);
         assert_eq!(mib(&[], 1_024), [768, 144, 48, 24]);
         assert_eq!(mib(&[], 1), [64, 12, 4, 2]);
-        assert_eq!(mib(&[(BUDGET, "512 MiB")], 16_384), [512, 96, 32, 16]);
-        assert_eq!(mib(&[(KEYED[0].1, "-1"), (KEYED[1].1, "1GiB")], 1_024), [768, -1, 1_024, 24]);
+        assert_eq!(mib(&[(MEMORY_BUDGET_BYTES.name, "512 MiB")], 16_384), [512, 96, 32, 16]);
+        assert_eq!(mib(&[(KEYED[0].1.name, "-1"), (KEYED[1].1.name, "1GiB")], 1_024), [768, -1, 1_024, 24]);
     }
 }

@@ -3,6 +3,8 @@
 //! The keys have Kafka's names, units and defaults, unless the description of a key differs. The tables [`TOPIC_KEYS`],
 //! [`BROKER_KEYS`], [`REPLICA_KEYS`], [`SECURITY_KEYS`], [`REGISTRY_KEYS`], [`LOG_KEYS`], [`CLIENT_METRICS_KEYS`] and
 //! [`GROUP_KEYS`] are the only source for DescribeConfigs, for configuration files and for the documentation.
+//!
+//! Each row declares a [`TypedKey`], by which code names the key. Lookups by name are for the names that users give.
 
 mod adoption_keys;
 mod broker_config;
@@ -27,39 +29,36 @@ mod startup_values;
 mod store_keys;
 mod tiering;
 mod topic_keys;
+mod typed;
 
-pub use adoption_keys::ADOPTION_KEYS;
+pub use adoption_keys::*;
 pub use broker_config::BrokerConfigErrors;
-pub use broker_keys::BROKER_KEYS;
-pub use client_metrics::{CLIENT_METRICS_KEYS, client_metrics_key};
+pub use broker_keys::*;
+pub use client_metrics::*;
 pub use describe::{
     Described, DescribedSynonym, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
     describe_topic,
 };
-pub(crate) use group_keys::check_group_limits;
-pub use group_keys::{GROUP_KEYS, group_key};
+pub use group_keys::*;
 pub use kafka_keys::why_no_effect;
 pub use key::{ConfigError, Key, Kind, Number, Only, Scope, Synonym, Unit, Update, Valid, by_duration, list};
 pub use layers::{Candidate, DynamicConfigs, Layers, Source};
-pub use log_keys::LOG_KEYS;
+pub use log_keys::*;
 pub use markdown::markdown;
 pub use memory::{DEFAULT_KEY_BYTES, Share};
 pub use policy::POLICY_KEYS;
-pub use queue_keys::{
-    LETTER_AUTO_CREATE, LETTER_COPY, LETTER_KEYS, LETTER_PREFIX, LETTER_TOPIC, LETTER_USER, QUEUE_KEYS, TAKES_LETTERS,
-    is_queue_key,
-};
-pub use registry_keys::REGISTRY_KEYS;
-pub use replica_keys::{RACK_AWARE_SELECTOR, REPLICA_KEYS};
-pub use security_keys::{SECURITY_KEYS, listener_key, mechanism_prefix};
+pub use queue_keys::*;
+pub use registry_keys::*;
+pub use replica_keys::*;
+pub use security_keys::*;
 pub use settings::{
     AckPolicy, Compression, Defaults, Origin, TimestampType, TopicSettings, UncleanRecovery, WitnessPlacement,
 };
 pub use startup_values::BrokerConfig;
-pub use store_keys::STORE_KEYS;
-pub(crate) use tiering::AS_TOTAL;
-pub use tiering::TIERING_KEYS;
-pub use topic_keys::TOPIC_KEYS;
+pub use store_keys::*;
+pub use tiering::*;
+pub use topic_keys::*;
+pub use typed::{BrokerKey, ClientMetricsKey, GroupKey, KeyValue, TopicKey, TypedKey, ValueType, owner};
 
 /// Looks up a topic configuration key by name.
 #[must_use]

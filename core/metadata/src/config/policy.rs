@@ -5,25 +5,30 @@
 use std::collections::BTreeMap;
 
 use super::startup_values::BrokerConfig;
+use super::{
+    AUTO_CREATE_TOPICS_ENABLE, DEFAULT_REPLICATION_FACTOR, DELETE_TOPIC_ENABLE, NUM_PARTITIONS,
+    OFFSETS_TOPIC_NUM_PARTITIONS, OFFSETS_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_NUM_PARTITIONS,
+    TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+};
 use crate::broker::Broker;
 
 /// The keys. None deletes records, so a stray value on a new broker can do no lasting harm.
 pub const POLICY_KEYS: [&str; 8] = [
-    "auto.create.topics.enable",
-    "default.replication.factor",
-    "delete.topic.enable",
-    "num.partitions",
-    "offsets.topic.num.partitions",
-    "offsets.topic.replication.factor",
-    "transaction.state.log.num.partitions",
-    "transaction.state.log.replication.factor",
+    AUTO_CREATE_TOPICS_ENABLE.name,
+    DEFAULT_REPLICATION_FACTOR.name,
+    DELETE_TOPIC_ENABLE.name,
+    NUM_PARTITIONS.name,
+    OFFSETS_TOPIC_NUM_PARTITIONS.name,
+    OFFSETS_TOPIC_REPLICATION_FACTOR.name,
+    TRANSACTION_STATE_LOG_NUM_PARTITIONS.name,
+    TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
 ];
 
 impl BrokerConfig {
     /// The values that are set for [`POLICY_KEYS`].
     #[must_use]
     pub fn policy(&self) -> BTreeMap<String, String> {
-        POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.get(key)?.to_owned()))).collect()
+        POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.values.get(*key)?.clone()))).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Typed settings, resolved from the layers of configuration.
 
-use super::key::{after, list};
-use super::layers::Layers;
+use super::key::after;
+use super::*;
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE};
 use millrace_types::schema::Strategy;
 use millrace_types::{FolderId, TierSettings};
@@ -152,59 +152,58 @@ pub enum WitnessPlacement {
 
 /// Converts the value of a key that holds a number from 0 to 1.
 #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the value is from 0 to 1")]
-fn millionths(ratio: &str) -> u32 {
-    (ratio.parse::<f64>().unwrap_or(0.0) * 1e6).round() as u32
+fn millionths(ratio: f64) -> u32 {
+    (ratio * 1e6).round() as u32
 }
 
 impl TopicSettings {
     /// The settings of a topic without a folder, with these `overrides` on a broker with these `layers`.
     #[must_use]
     pub fn resolve(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
-        let long = |key: &str| layers.topic_number(overrides, key);
-        let int = |key: &str| i32::try_from(layers.topic_number(overrides, key)).unwrap_or(i32::MAX);
-        let text = |key: &str| layers.topic_value(overrides, key).unwrap_or_default();
-        let policy = text("cleanup.policy");
-        let is_scheduled = overrides.get("delivery.mode").is_some_and(|mode| mode == "scheduled");
-        let ahead = long(if is_scheduled { "delivery.max.delay.ms" } else { "message.timestamp.after.max.ms" });
+        let long = |key: TopicKey<i64>| layers.of_topic(overrides, key);
+        let int = |key| i32::try_from(long(key)).unwrap_or(i32::MAX);
+        let text = |key: TopicKey<String>| layers.of_topic(overrides, key);
+        let policy = layers.of_topic(overrides, CLEANUP_POLICY);
+        let is_scheduled = text(DELIVERY_MODE) == "scheduled";
+        let ahead = long(if is_scheduled { DELIVERY_MAX_DELAY_MS } else { MESSAGE_TIMESTAMP_AFTER_MAX_MS });
         Self {
-            compact: list(&policy).contains(&"compact"),
-            delete: list(&policy).contains(&"delete"),
-            delete_retention_ms: long("delete.retention.ms"),
-            min_compaction_lag_ms: long("min.compaction.lag.ms"),
-            max_compaction_lag_ms: long("max.compaction.lag.ms"),
-            min_dirty_millionths: millionths(&text("min.cleanable.dirty.ratio")),
-            compression: Compression::parse(&text("compression.type")),
-            gzip_level: int("compression.gzip.level"),
-            zstd_level: int("compression.zstd.level"),
-            file_delete_delay_ms: long("file.delete.delay.ms"),
-            flush_messages: long("flush.messages"),
-            flush_ms: long("flush.ms"),
-            index_interval_bytes: int("index.interval.bytes"),
-            max_message_bytes: int("max.message.bytes"),
+            compact: policy.iter().any(|one| one == "compact"),
+            delete: policy.iter().any(|one| one == "delete"),
+            delete_retention_ms: long(DELETE_RETENTION_MS),
+            min_compaction_lag_ms: long(MIN_COMPACTION_LAG_MS),
+            max_compaction_lag_ms: long(MAX_COMPACTION_LAG_MS),
+            min_dirty_millionths: millionths(layers.of_topic(overrides, MIN_CLEANABLE_DIRTY_RATIO)),
+            compression: Compression::parse(&text(COMPRESSION_TYPE)),
+            gzip_level: int(COMPRESSION_GZIP_LEVEL),
+            zstd_level: int(COMPRESSION_ZSTD_LEVEL),
+            file_delete_delay_ms: long(FILE_DELETE_DELAY_MS),
+            flush_messages: long(FLUSH_MESSAGES),
+            flush_ms: long(FLUSH_MS),
+            index_interval_bytes: int(INDEX_INTERVAL_BYTES),
+            max_message_bytes: int(MAX_MESSAGE_BYTES),
             timestamp_after_max_ms: if ahead < 0 { i64::MAX } else { ahead },
-            timestamp_before_max_ms: long("message.timestamp.before.max.ms"),
-            timestamp_type: TimestampType::parse(&text("message.timestamp.type")),
-            min_insync_replicas: int("min.insync.replicas"),
-            ack_policy: AckPolicy::parse(&text("ack.policy")),
-            unclean_recovery: UncleanRecovery::parse(&text("unclean.recovery.strategy")),
-            preallocate: text("preallocate") == "true",
-            retention_bytes: long("retention.bytes"),
-            retention_ms: long("retention.ms").max(-1),
-            segment_bytes: int("segment.bytes"),
-            segment_index_bytes: int("segment.index.bytes"),
-            segment_jitter_ms: long("segment.jitter.ms"),
-            segment_ms: long("segment.ms"),
-            conditional_bytes: (text("conditional.append.enable") == "true")
-                .then(|| long("conditional.append.max.bytes").unsigned_abs()),
+            timestamp_before_max_ms: long(MESSAGE_TIMESTAMP_BEFORE_MAX_MS),
+            timestamp_type: TimestampType::parse(&text(MESSAGE_TIMESTAMP_TYPE)),
+            min_insync_replicas: int(MIN_INSYNC_REPLICAS),
+            ack_policy: AckPolicy::parse(&text(ACK_POLICY)),
+            unclean_recovery: UncleanRecovery::parse(&text(UNCLEAN_RECOVERY_STRATEGY)),
+            preallocate: layers.of_topic(overrides, PREALLOCATE),
+            retention_bytes: long(RETENTION_BYTES),
+            retention_ms: long(RETENTION_MS).max(-1),
+            segment_bytes: int(SEGMENT_BYTES),
+            segment_index_bytes: int(SEGMENT_INDEX_BYTES),
+            segment_jitter_ms: long(SEGMENT_JITTER_MS),
+            segment_ms: long(SEGMENT_MS),
+            conditional_bytes: layers
+                .of_topic(overrides, CONDITIONAL_APPEND_ENABLE)
+                .then(|| long(CONDITIONAL_APPEND_MAX_BYTES).unsigned_abs()),
             validation: [
-                ("confluent.key.schema.validation", "confluent.key.subject.name.strategy"),
-                ("confluent.value.schema.validation", "confluent.value.subject.name.strategy"),
+                (CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_KEY_SUBJECT_NAME_STRATEGY),
+                (CONFLUENT_VALUE_SCHEMA_VALIDATION, CONFLUENT_VALUE_SUBJECT_NAME_STRATEGY),
             ]
-            .map(|(switch, strategy)| {
-                overrides.get(switch).filter(|on| *on == "true").and_then(|_| Strategy::from_name(&text(strategy)))
-            }),
+            .map(|(switch, strategy)| switch.is_true_in(overrides).then(|| Strategy::from_name(&text(strategy)))?),
             is_scheduled,
-            takes_letters: overrides.get(super::TAKES_LETTERS).is_some_and(|on| on == "true"),
+            takes_letters: TAKES_LETTERS.is_true_in(overrides),
             tier: None,
             gone_folder: 0,
             origin: Origin::Own,
@@ -323,28 +322,27 @@ impl Defaults {
     /// The defaults on a broker with these `layers`.
     #[must_use]
     pub fn resolve(layers: &Layers<'_>) -> Self {
-        let int = |key: &str| i32::try_from(layers.broker_number(key)).unwrap_or(i32::MAX);
-        let short = |key: &str| i16::try_from(layers.broker_number(key)).unwrap_or(i16::MAX);
+        let int = |key: BrokerKey<i64>| i32::try_from(layers.get(key)).unwrap_or(i32::MAX);
+        let short = |key: BrokerKey<i64>| i16::try_from(layers.get(key)).unwrap_or(i16::MAX);
         Self {
-            num_partitions: int("num.partitions"),
-            auto_create_topics: layers.broker_flag("auto.create.topics.enable"),
-            delete_topic_enable: layers.broker_flag("delete.topic.enable"),
-            offsets_topic_partitions: int("offsets.topic.num.partitions"),
-            offsets_topic_replication_factor: short("offsets.topic.replication.factor"),
-            offsets_topic_segment_bytes: int("offsets.topic.segment.bytes"),
-            transaction_topic_partitions: int("transaction.state.log.num.partitions"),
-            transaction_topic_replication_factor: short("transaction.state.log.replication.factor"),
-            transaction_topic_segment_bytes: int("transaction.state.log.segment.bytes"),
-            transaction_topic_min_in_sync: int("transaction.state.log.min.isr"),
-            schema_registry: layers.broker_flag("schema.registry.enable")
-                || layers.broker_value("schema.registry.listener").is_some_and(|address| !address.is_empty()),
-            replica_lag_max_ms: layers.broker_number("replica.lag.time.max.ms"),
-            move_reserve_bytes: u64::try_from(layers.broker_number("replica.move.reserve.bytes")).ok(),
-            adopt_bytes_per_second: layers.broker_value("adopt.bytes.per.second").and_then(|rate| rate.parse().ok()),
-            witness_placement: WitnessPlacement::parse(&layers.broker_value("witness.placement").unwrap_or_default()),
-            producer_expiration_ms: layers.broker_number("producer.id.expiration.ms"),
-            max_connections: int("max.connections"),
-            max_connections_per_ip: int("max.connections.per.ip"),
+            num_partitions: int(NUM_PARTITIONS),
+            auto_create_topics: layers.get(AUTO_CREATE_TOPICS_ENABLE),
+            delete_topic_enable: layers.get(DELETE_TOPIC_ENABLE),
+            offsets_topic_partitions: int(OFFSETS_TOPIC_NUM_PARTITIONS),
+            offsets_topic_replication_factor: short(OFFSETS_TOPIC_REPLICATION_FACTOR),
+            offsets_topic_segment_bytes: int(OFFSETS_TOPIC_SEGMENT_BYTES),
+            transaction_topic_partitions: int(TRANSACTION_STATE_LOG_NUM_PARTITIONS),
+            transaction_topic_replication_factor: short(TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+            transaction_topic_segment_bytes: int(TRANSACTION_STATE_LOG_SEGMENT_BYTES),
+            transaction_topic_min_in_sync: int(TRANSACTION_STATE_LOG_MIN_ISR),
+            schema_registry: layers.get(SCHEMA_REGISTRY_ENABLE) || !layers.get(SCHEMA_REGISTRY_LISTENER).is_empty(),
+            replica_lag_max_ms: layers.get(REPLICA_LAG_TIME_MAX_MS),
+            move_reserve_bytes: u64::try_from(layers.get(REPLICA_MOVE_RESERVE_BYTES)).ok(),
+            adopt_bytes_per_second: layers.get(ADOPT_BYTES_PER_SECOND).map(i64::unsigned_abs),
+            witness_placement: WitnessPlacement::parse(&layers.get(WITNESS_PLACEMENT)),
+            producer_expiration_ms: layers.get(PRODUCER_ID_EXPIRATION_MS),
+            max_connections: int(MAX_CONNECTIONS),
+            max_connections_per_ip: int(MAX_CONNECTIONS_PER_IP),
             topic: TopicSettings::resolve(&BTreeMap::new(), layers),
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::startup_key;
+use super::{BrokerKey, startup_key};
 
 /// The startup configuration of a broker. All keys and values are valid.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -22,10 +22,10 @@ impl fmt::Debug for BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// The value set for `name`, if there is one.
+    /// The text that is set for `key` itself, without synonyms and defaults.
     #[must_use]
-    pub fn get(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(String::as_str)
+    pub fn configured<T>(&self, key: BrokerKey<T>) -> Option<&str> {
+        self.values.get(key.name).map(String::as_str)
     }
 
     /// Every key that is set, with its value.

@@ -39,7 +39,8 @@ fn a_start_configuration_reports_all_errors() {
 #[test]
 fn the_rate_of_compaction_takes_the_values_of_a_kafka_configuration() {
     const KEY: &str = "log.cleaner.io.max.bytes.per.second";
-    let rate = |value| BrokerConfig::new([(KEY, value)]).map(|config| config.rate(KEY)).ok();
+    let rate =
+        |value| BrokerConfig::new([(KEY, value)]).map(|config| config.rate(LOG_CLEANER_IO_MAX_BYTES_PER_SECOND)).ok();
     assert_eq!(
         ["1.5e6", "1.7976931348623157E308", "0", "NaN"].map(rate),
         [Some(1_500_000), Some(u64::MAX), None, None]
@@ -48,9 +49,20 @@ fn the_rate_of_compaction_takes_the_values_of_a_kafka_configuration() {
 
 #[test]
 fn node_id_precedes_broker_id() {
-    assert_eq!(fixed(&[]).number("node.id"), 1);
-    assert_eq!(fixed(&[("broker.id", "4")]).number("node.id"), 4);
-    assert_eq!(fixed(&[("broker.id", "4"), ("node.id", "5")]).number("node.id"), 5);
+    assert_eq!(fixed(&[]).get(NODE_ID), 1);
+    assert_eq!(fixed(&[("broker.id", "4")]).get(NODE_ID), 4);
+    assert_eq!(fixed(&[("broker.id", "4"), ("node.id", "5")]).get(NODE_ID), 5);
+}
+
+#[test]
+fn a_key_is_read_as_its_type() {
+    let config = fixed(&[("log.retention.minutes", "3"), ("cluster.join", "a, b,"), ("admin.open", "yes")]);
+    assert_eq!(config.get(LOG_RETENTION_MINUTES), Some(3));
+    assert_eq!(config.get(LOG_RETENTION_MS), None, "a key without a default is not 0");
+    assert_eq!(config.get(CLUSTER_JOIN), ["a", "b"]);
+    assert!(config.get(ADMIN_OPEN));
+    assert_eq!(config.get(LOG_LEVEL), "info");
+    assert_eq!(config.configured(LOG_LEVEL), None);
 }
 
 #[test]
@@ -150,7 +162,7 @@ fn the_defaults_of_topics_and_brokers_are_equal() {
     let dynamic = DynamicConfigs::default();
     let layers = Layers::of(&dynamic, BrokerId(1), &config);
     for key in TOPIC_KEYS {
-        let value = layers.topic_value(&BTreeMap::new(), key.name);
+        let value = layers.topic_value(&BTreeMap::new(), key);
         assert_eq!(value, key.default_text(), "{}", key.name);
     }
 }

@@ -6,9 +6,14 @@ use std::sync::Arc;
 use millrace_types::TierSettings;
 
 use super::broker_keys::{key, long};
-use super::key::{Key, Unit};
+use super::key::Unit;
 use super::layers::Layers;
 use super::settings::TopicSettings;
+use super::typed::keys;
+use super::{
+    CLEANUP_POLICY, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE, REMOTE_SEGMENT_MS,
+    REMOTE_STORAGE_ENABLE, SEGMENT_BYTES,
+};
 use crate::tiering::TopicTiering;
 
 /// The largest `segment.bytes` that a tiered topic inherits (rule B3).
@@ -17,29 +22,24 @@ pub(super) const TIERED_SEGMENT_BYTES: i32 = 128 << 20;
 /// The value of `local.retention.*` that stands for the value of `retention.*`.
 pub(crate) const AS_TOTAL: i64 = -2;
 
-/// The keys of tiered storage, sorted by name.
-pub const TIERING_KEYS: &[Key] = &[
-    key(
-        "remote.backup.interval.ms",
-        long(1, 300_000),
-        "The time between two restore points in the remote store. A restore loses about this much.",
-    )
-    .unit(Unit::Millis),
-    key(
-        "remote.cache.bytes",
-        long(4 << 20, 256 << 20),
+keys! {
+    /// The keys of tiered storage, sorted by name.
+    TIERING_KEYS: BrokerKey;
+
+    REMOTE_BACKUP_INTERVAL_MS: i64 = key("remote.backup.interval.ms", long(1, 300_000),
+        "The time between two restore points in the remote store. A restore loses about this much.").unit(Unit::Millis);
+    REMOTE_CACHE_BYTES: i64 = key("remote.cache.bytes", long(4 << 20, 256 << 20),
         "Memory for reads from the remote store, including downloads in progress and records that responses hold. A \
-         small memory.budget.bytes lowers the default.",
-    )
-    .unit(Unit::Bytes),
-    key(
-        "remote.sweep.interval.ms",
-        long(1, 86_400_000),
+         small memory.budget.bytes lowers the default.").unit(Unit::Bytes);
+    REMOTE_SWEEP_INTERVAL_MS: i64 = key("remote.sweep.interval.ms", long(1, 86_400_000),
         "How often a leader deletes the objects that its manifest does not list. Also how long the folder of a deleted \
-         topic must stay empty before the cluster forgets it.",
-    )
-    .unit(Unit::Millis),
-];
+         topic must stay empty before the cluster forgets it.").unit(Unit::Millis);
+}
+
+/// Whether a topic with these overrides is tiered. The key has no default on brokers, so all of them agree.
+pub(crate) fn is_tiered(overrides: &BTreeMap<String, String>) -> bool {
+    REMOTE_STORAGE_ENABLE.is_true_in(overrides)
+}
 
 impl TopicSettings {
     /// The settings of a topic, including those that follow from its folder.
@@ -58,12 +58,12 @@ impl TopicSettings {
     ) {
         self.gone_folder = own.gone_folder;
         let Some(folder) = &own.folder else { return };
-        if !overrides.contains_key("segment.bytes") {
+        if !overrides.contains_key(SEGMENT_BYTES.name) {
             self.segment_bytes = self.segment_bytes.min(TIERED_SEGMENT_BYTES);
         }
         // A broker's file can change the default policy at any start, when records may be only remote (rule B17).
-        self.compact &= overrides.contains_key("cleanup.policy");
-        let local = |key, total| match layers.topic_number(overrides, key) {
+        self.compact &= overrides.contains_key(CLEANUP_POLICY.name);
+        let local = |key, total| match layers.of_topic(overrides, key) {
             AS_TOTAL if self.delete => total,
             limit => limit.max(-1),
         };
@@ -71,12 +71,12 @@ impl TopicSettings {
             folder: folder.id,
             path: folder.path.clone(),
             is_restored: folder.is_restored,
-            copies: overrides.get("remote.log.copy.disable").is_none_or(|value| value != "true"),
+            copies: !REMOTE_LOG_COPY_DISABLE.is_true_in(overrides),
             keeps_all_local: self.compact,
-            local_retention_ms: local("local.retention.ms", self.retention_ms),
-            local_retention_bytes: local("local.retention.bytes", self.retention_bytes),
-            segment_ms: layers.topic_number(overrides, "remote.segment.ms"),
-            sweep_interval_ms: layers.broker_number("remote.sweep.interval.ms"),
+            local_retention_ms: local(LOCAL_RETENTION_MS, self.retention_ms),
+            local_retention_bytes: local(LOCAL_RETENTION_BYTES, self.retention_bytes),
+            segment_ms: layers.of_topic(overrides, REMOTE_SEGMENT_MS),
+            sweep_interval_ms: layers.get(REMOTE_SWEEP_INTERVAL_MS),
         }));
     }
 }

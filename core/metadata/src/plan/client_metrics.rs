@@ -5,7 +5,7 @@ use millrace_types::ErrorCode;
 
 use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
-use crate::config::{client_metrics_key, list};
+use crate::config::{CLIENT_METRICS_INTERVAL_MS, CLIENT_METRICS_MATCH, client_metrics_key, list};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
@@ -73,10 +73,10 @@ fn check(wanted: Configs) -> Result<Configs, ItemError> {
             let text = format!("The value of {name} is longer than {MAX_VALUE_LEN} bytes");
             return Err(ItemError::new(ErrorCode::InvalidConfig, text));
         }
-        if name == "match" {
+        if name == CLIENT_METRICS_MATCH.name {
             check_selectors(&value)?;
         }
-        let is_number = name == "interval.ms" && value.trim().parse::<i32>().is_ok();
+        let is_number = name == CLIENT_METRICS_INTERVAL_MS.name && value.trim().parse::<i32>().is_ok();
         let code = if is_number { ErrorCode::InvalidRequest } else { ErrorCode::InvalidConfig };
         let normal = key.normalize(&value).map_err(|error| ItemError::new(code, error.to_string()))?;
         checked.insert(name, normal);

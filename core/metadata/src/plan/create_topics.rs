@@ -8,6 +8,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicId};
 use super::manual::{check_replicas, too_few_brokers};
 use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
+use crate::config::DEFAULT_REPLICATION_FACTOR;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::name::{check_topic_name, holds_state, is_reserved};
@@ -127,7 +128,7 @@ impl<'a> Draft<'a> {
     fn placed(&self, topic: &NewTopic) -> Result<Vec<Assignment>, ItemError> {
         let defaults = self.image.defaults();
         let factor = match topic.replication_factor {
-            -1 => self.image.replication_factor("default.replication.factor"),
+            -1 => self.image.replication_factor(DEFAULT_REPLICATION_FACTOR),
             factor if factor < 1 => {
                 let text = "Replication factor must be larger than 0, or -1 to use the default value.";
                 return Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text));

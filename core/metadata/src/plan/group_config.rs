@@ -44,7 +44,7 @@ pub(super) fn plan(
     if overrides == *current {
         return Ok(None);
     }
-    check_group_limits(&overrides, |name| image.layers().broker_number(name))
+    check_group_limits(&overrides, &image.layers())
         .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     if current.is_empty() {
         if *groups >= MAX_GROUPS {

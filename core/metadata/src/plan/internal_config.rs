@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_types::ErrorCode;
 
-use crate::config::Defaults;
+use crate::config::{CLEANUP_POLICY, COMPRESSION_TYPE, Defaults, FLUSH_MESSAGES, MIN_INSYNC_REPLICAS, SEGMENT_BYTES};
 use crate::image::Image;
 use crate::name::{SCHEMAS, TRANSACTION_STATE, holds_state};
 use crate::outcome::ItemError;
@@ -16,8 +16,8 @@ use crate::outcome::ItemError;
 /// So does `_schemas`, or a power loss could free an id that records already carry.
 pub(super) fn fixed_configs(name: &str) -> &'static [(&'static str, &'static str)] {
     match name {
-        TRANSACTION_STATE | SCHEMAS => &[("cleanup.policy", "compact"), ("flush.messages", "1")],
-        _ if holds_state(name) => &[("cleanup.policy", "compact")],
+        TRANSACTION_STATE | SCHEMAS => &[(CLEANUP_POLICY.name, "compact"), (FLUSH_MESSAGES.name, "1")],
+        _ if holds_state(name) => &[(CLEANUP_POLICY.name, "compact")],
         _ => &[],
     }
 }
@@ -47,13 +47,13 @@ pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), Ite
 /// from the broker's keys only if `defaults` is given.
 pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<String, String> {
     let mut configs: Vec<_> = fixed_configs(name).iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
-    configs.push(("compression.type", "producer".to_owned()));
+    configs.push((COMPRESSION_TYPE.name, "producer".to_owned()));
     match defaults {
         Some(defaults) if name == TRANSACTION_STATE => configs.extend([
-            ("min.insync.replicas", defaults.transaction_topic_min_in_sync.to_string()),
-            ("segment.bytes", defaults.transaction_topic_segment_bytes.to_string()),
+            (MIN_INSYNC_REPLICAS.name, defaults.transaction_topic_min_in_sync.to_string()),
+            (SEGMENT_BYTES.name, defaults.transaction_topic_segment_bytes.to_string()),
         ]),
-        Some(defaults) => configs.push(("segment.bytes", defaults.offsets_topic_segment_bytes.to_string())),
+        Some(defaults) => configs.push((SEGMENT_BYTES.name, defaults.offsets_topic_segment_bytes.to_string())),
         None => {}
     }
     configs.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()

@@ -8,6 +8,7 @@ use millrace_types::ErrorCode;
 use super::internal_config::{configs, fixed_configs};
 use super::reassignments::witness;
 use super::{Planned, create_topics, manual, topic_config};
+use crate::config::{OFFSETS_TOPIC_REPLICATION_FACTOR, SEGMENT_BYTES, TRANSACTION_STATE_LOG_REPLICATION_FACTOR};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::{Feature, Move, Operation, OperationKind};
@@ -47,8 +48,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
         _ => defaults.offsets_topic_partitions,
     };
     let key = match name {
-        TRANSACTION_STATE => "transaction.state.log.replication.factor",
-        _ => "offsets.topic.replication.factor",
+        TRANSACTION_STATE => TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+        _ => OFFSETS_TOPIC_REPLICATION_FACTOR,
     };
     let factor = match (image.data_brokers().count(), image.replication_factor(key)) {
         (0, _) => return Planned::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
@@ -106,6 +107,6 @@ pub(super) fn shrink_offsets_segments(image: &Image) -> Option<Change> {
     let has_former_default = topic.settings.segment_bytes == 100 << 20;
     let takes_every_batch = (topic.settings.max_message_bytes..topic.settings.segment_bytes).contains(&bytes);
     let mut overrides = topic.overrides.clone();
-    overrides.insert("segment.bytes".to_owned(), bytes.to_string());
+    overrides.insert(SEGMENT_BYTES.name.to_owned(), bytes.to_string());
     (has_former_default && takes_every_batch).then_some(Change::SetTopicConfig { id: topic.id, overrides })
 }

@@ -8,11 +8,10 @@ use millrace_types::ErrorCode;
 
 use super::edit::invalid;
 use super::{adoption, internal_config, tiering};
-use crate::config::TopicSettings;
+use crate::config::{CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
 use crate::image::Image;
 use crate::name::{TRANSACTION_STATE, holds_state};
 use crate::outcome::{ItemError, Outcome};
-use crate::tiering::is_enabled;
 use crate::topic::Topic;
 
 /// The things that a client can ask of an existing topic, reads aside.
@@ -112,19 +111,15 @@ fn tiered(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
     let name = &topic.name;
     match request {
         _ if topic.tiering.folder.is_none() => Ok(()),
-        Request::Configure(new)
-            if !is_enabled(new) && new.get("remote.log.delete.on.disable").is_none_or(|it| it != "true") =>
-        {
-            Err(invalid(
-                "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data \
+        Request::Configure(new) if !is_tiered(new) && !REMOTE_LOG_DELETE_ON_DISABLE.is_true_in(new) => Err(invalid(
+            "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data \
              and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want \
              to disable remote storage and delete all remote data, please set \
              `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
-            ))
-        }
+        )),
         _ if topic.settings.compact => Ok(()),
-        Request::Configure(new) if is_enabled(new) && TopicSettings::resolve(new, &image.layers()).compact => {
-            let policy = new.get("cleanup.policy").map_or("", String::as_str);
+        Request::Configure(new) if is_tiered(new) && TopicSettings::resolve(new, &image.layers()).compact => {
+            let policy = new.get(CLEANUP_POLICY.name).map_or("", String::as_str);
             Err(invalid(&format!("Invalid value {policy} for configuration cleanup.policy: a tiered topic {WHY}")))
         }
         Request::Inherit { compacts: true } if inherits_policy(topic) => {
@@ -150,7 +145,7 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
         Request::Configure(overrides) => match TopicSettings::resolve(overrides, &image.layers()) {
             new if new.conditional_bytes.is_none_or(|bytes| bytes == 0) => return Ok(()),
             new if old.compact && !new.compact => (ErrorCode::InvalidConfig, UNREADABLE),
-            new if has_keys(&new, is_enabled(overrides)) => return Ok(()),
+            new if has_keys(&new, is_tiered(overrides)) => return Ok(()),
             _ => (
                 ErrorCode::InvalidConfig,
                 "with tiered storage and without compaction, its old keys would not be on the disk",
@@ -165,7 +160,7 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
 }
 
 fn inherits_policy(topic: &Topic) -> bool {
-    !topic.overrides.contains_key("cleanup.policy")
+    !topic.overrides.contains_key(CLEANUP_POLICY.name)
 }
 
 /// Whether the replicas know the last record of each key. Only a compacted topic keeps its whole log on the disk when it

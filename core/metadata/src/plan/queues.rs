@@ -3,7 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::edit::invalid;
-use crate::config::{LETTER_KEYS, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS, is_queue_key};
+use crate::config::{
+    CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION,
+    DELIVERY_MODE, LETTER_KEYS, LETTER_TOPIC, LETTER_USER, MESSAGE_TIMESTAMP_TYPE, RETENTION_BYTES, TAKES_LETTERS,
+    is_queue_key,
+};
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::name::{SCHEMAS, check_topic_name, holds_state};
@@ -15,16 +19,16 @@ type Configs = BTreeMap<String, String>;
 type Needs = &'static [(&'static str, &'static str, &'static str)];
 
 const SCHEDULED_NEEDS: Needs = &[
-    ("cleanup.policy", "delete", "compaction would remove jobs that are not due"),
-    ("message.timestamp.type", "CreateTime", "the timestamp is the due time"),
-    ("retention.bytes", "-1", "retention by size would delete jobs that are not due"),
+    (CLEANUP_POLICY.name, "delete", "compaction would remove jobs that are not due"),
+    (MESSAGE_TIMESTAMP_TYPE.name, "CreateTime", "the timestamp is the due time"),
+    (RETENTION_BYTES.name, "-1", "retention by size would delete jobs that are not due"),
 ];
 
 const LETTERS_NEED: Needs = &[
-    ("cleanup.policy", "delete", "compaction would remove letters"),
-    ("conditional.append.enable", "false", "letters keep the headers of their records"),
-    ("confluent.key.schema.validation", "false", "letters are not validated"),
-    ("confluent.value.schema.validation", "false", "letters are not validated"),
+    (CLEANUP_POLICY.name, "delete", "compaction would remove letters"),
+    (CONDITIONAL_APPEND_ENABLE.name, "false", "letters keep the headers of their records"),
+    (CONFLUENT_KEY_SCHEMA_VALIDATION.name, "false", "letters are not validated"),
+    (CONFLUENT_VALUE_SCHEMA_VALIDATION.name, "false", "letters are not validated"),
 ];
 
 /// A broker of an earlier release would deliver jobs early or out of order, and would drop dead ones.
@@ -38,10 +42,11 @@ fn check_supported(image: &Image) -> Outcome<()> {
 /// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit becomes its
 /// own, so that no change of the brokers' defaults ends a guarantee.
 pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
-    if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_LETTERS) {
+    if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_LETTERS.name) {
         check_supported(image)?;
     }
-    for (switch, on, needs) in [("delivery.mode", "scheduled", SCHEDULED_NEEDS), (TAKES_LETTERS, "true", LETTERS_NEED)]
+    for (switch, on, needs) in
+        [(DELIVERY_MODE.name, "scheduled", SCHEDULED_NEEDS), (TAKES_LETTERS.name, "true", LETTERS_NEED)]
     {
         if configs.get(switch).is_none_or(|value| value != on) {
             continue;
@@ -51,7 +56,7 @@ pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> O
         }
         let was_compacted = image.topic(name).is_some_and(|topic| topic.settings.compact);
         for (key, needed, harm) in needs {
-            let inherited = (*key == "cleanup.policy" && was_compacted).then_some("compact");
+            let inherited = (*key == CLEANUP_POLICY.name && was_compacted).then_some("compact");
             if configs.get(*key).map(String::as_str).or(inherited).is_some_and(|value| value != *needed) {
                 return Err(invalid(&format!("A topic with {switch}={on} needs {key}={needed}: {harm}.")));
             }
@@ -65,13 +70,13 @@ pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> O
 
 /// Checks the normalized `configs` of a group, and drops the user of its letters if it has no other key for them.
 pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
-    if !configs.keys().any(|key| key.starts_with(LETTER_KEYS) && key != LETTER_USER) {
-        configs.remove(LETTER_USER);
+    if !configs.keys().any(|key| key.starts_with(LETTER_KEYS) && key != LETTER_USER.name) {
+        configs.remove(LETTER_USER.name);
     }
     if configs.keys().any(|key| is_queue_key(key)) {
         check_supported(image)?;
     }
-    match configs.get(LETTER_TOPIC).filter(|name| !name.is_empty()) {
+    match configs.get(LETTER_TOPIC.name).filter(|name| !name.is_empty()) {
         Some(name) if name.starts_with("__") => Err(invalid(&format!("{LETTER_TOPIC} must not begin with '__'."))),
         Some(name) => check_topic_name(name).map_err(|why| invalid(&format!("{LETTER_TOPIC}: {why}"))),
         None => Ok(()),

@@ -5,6 +5,7 @@ use millrace_types::{ErrorCode, TopicId};
 use super::Planned;
 use super::create_topics::Draft;
 use crate::command::RestoreTopic;
+use crate::config::REMOTE_STORAGE_ENABLE;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError, Outcome};
@@ -17,7 +18,7 @@ pub(super) const MAX_GENERATION: u32 = 2_047;
 pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> Planned {
     let RestoreTopic { mut topic, path, generation, validate_only } = request;
     let (name, mut changes) = (topic.name.clone(), Vec::new());
-    topic.configs.push(("remote.storage.enable".to_owned(), Some("true".to_owned())));
+    topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("true".to_owned())));
     let outcome = Draft::of_copies(image).create(ids, topic).and_then(|(mut record, mut created)| {
         let id = check_restored_folder(image, &path, generation)?;
         (record.id, created.id) = (id, id);

@@ -5,7 +5,7 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::edit::{Configs, changed};
 use super::{Planned, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
-use crate::config::{Layers, POLICY_KEYS, broker_key, list, startup_key, topic_key, why_no_effect};
+use crate::config::{LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, broker_key, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
@@ -99,8 +99,7 @@ fn broker(image: &Image, id: Option<BrokerId>, operation: &ConfigOperation) -> R
 
 /// Refuses the `new` settings of a broker, or of all, if their cleanup policy does not suit a topic that inherits it.
 fn check_inherited_policy(image: &Image, id: Option<BrokerId>, old: &Configs, new: &Configs) -> Result<(), ItemError> {
-    const KEY: &str = "log.cleanup.policy";
-    if old.get(KEY) == new.get(KEY) {
+    if old.get(LOG_CLEANUP_POLICY.name) == new.get(LOG_CLEANUP_POLICY.name) {
         return Ok(());
     }
     let layers = match id {
@@ -108,7 +107,7 @@ fn check_inherited_policy(image: &Image, id: Option<BrokerId>, old: &Configs, ne
         Some(_) => Layers { broker: Some(new), ..image.layers() },
     };
     let request =
-        kinds::Request::Inherit { compacts: list(&layers.broker_value(KEY).unwrap_or_default()).contains(&"compact") };
+        kinds::Request::Inherit { compacts: layers.get(LOG_CLEANUP_POLICY).iter().any(|policy| policy == "compact") };
     image.topics().try_for_each(|topic| kinds::check(image, topic, request))
 }
 
@@ -147,7 +146,7 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
         return Err(ItemError::new(ErrorCode::InvalidRequest, text));
     }
     let value = row.normalize(value).map_err(|error| ItemError::new(ErrorCode::InvalidRequest, error.to_string()))?;
-    if key == "log.cleanup.policy"
+    if key == LOG_CLEANUP_POLICY.name
         && !matches!(value.as_str(), "delete" | "")
         && !image.membership().supports(Feature::Compaction)
     {

@@ -6,44 +6,47 @@ use millrace_types::ErrorCode;
 use super::Planned;
 use super::edit::{Configs, invalid};
 use super::restore_topic::MAX_GENERATION;
-use crate::config::AS_TOTAL;
+use crate::config::{
+    AS_TOTAL, CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS,
+    REMOTE_LOG_COPY_DISABLE, REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, TopicKey, is_tiered,
+};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{StoreReport, TieringChange, is_enabled};
+use crate::tiering::{StoreReport, TieringChange};
 
 /// No topic gets a folder while this many purges wait.
 pub(super) const MAX_PURGES: usize = 10_000;
 
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
-    let is_set = |key: &str| new.get(key).is_some_and(|value| value == "true");
-    if (is_enabled(new) || new.contains_key("remote.segment.ms"))
+    if (is_tiered(new) || new.contains_key(REMOTE_SEGMENT_MS.name))
         && !image.membership().supports(Feature::TieredStorage)
     {
         return Err(invalid("Tiered storage needs a finalized upgrade: run `millrace cluster finalize`."));
     }
     let tiered = image.topic(name).filter(|topic| topic.tiering.folder.is_some());
-    if !is_enabled(new) {
+    if !is_tiered(new) {
         return Ok(());
     }
     if tiered.is_none() {
         check_new_folder(name, image)?;
     }
-    if !new.contains_key("cleanup.policy") && image.defaults().topic.compact {
+    if !new.contains_key(CLEANUP_POLICY.name) && image.defaults().topic.compact {
         return Err(invalid("A tiered topic does not inherit compaction from the broker. Set its cleanup.policy."));
     }
-    let copies = !is_set("remote.log.copy.disable");
-    ["retention.bytes", "retention.ms"].into_iter().try_for_each(|key| check_local_retention(key, copies, new, image))
+    let copies = !REMOTE_LOG_COPY_DISABLE.is_true_in(new);
+    check_local_retention(RETENTION_BYTES, LOCAL_RETENTION_BYTES, copies, new, image)?;
+    check_local_retention(RETENTION_MS, LOCAL_RETENTION_MS, copies, new, image)
 }
 
 fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
     if holds_state(name) {
         return Err(invalid(&format!("The internal topic '{name}' must keep remote.storage.enable=false.")));
     }
-    if image.local().config.get("remote.store.url").is_none_or(str::is_empty) {
+    if image.local().config.configured(REMOTE_STORE_URL).is_none_or(str::is_empty) {
         return Err(invalid(
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
              storage. Start all brokers with the same remote.store.url.",
@@ -60,20 +63,27 @@ fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
 }
 
 /// Compares the limit `key` with its local counterpart.
-fn check_local_retention(key: &str, copies: bool, new: &Configs, image: &Image) -> Outcome<()> {
+fn check_local_retention(
+    key: TopicKey<i64>,
+    local_key: TopicKey<i64>,
+    copies: bool,
+    new: &Configs,
+    image: &Image,
+) -> Outcome<()> {
     let layers = image.layers();
-    let (total, local) = (layers.topic_number(new, key).max(-1), layers.topic_number(new, &format!("local.{key}")));
+    let total = layers.of_topic(new, key).max(-1);
+    let local = layers.of_topic(new, local_key);
     let reason = match local {
         _ if local == AS_TOTAL || local == total => return Ok(()),
         -1 => format!("Value must not be -1 as {key} value is set as {total}."),
         _ if (0..local).contains(&total) => format!("Value must not be more than {key} property value: {total}"),
         _ if copies => return Ok(()),
         _ => format!(
-            "When `remote.log.copy.disable` is set to true, the `local.{key}` and `{key}` must be set to the identical \
+            "When `remote.log.copy.disable` is set to true, the `{local_key}` and `{key}` must be set to the identical \
              value because there will be no more logs copied to the remote storage."
         ),
     };
-    Err(invalid(&format!("Invalid value {local} for configuration local.{key}: {reason}")))
+    Err(invalid(&format!("Invalid value {local} for configuration {local_key}: {reason}")))
 }
 
 /// Whether the overrides have keys of tiered storage, and differ in no others.
@@ -90,7 +100,7 @@ pub(super) fn above_lost_cluster(image: &Image, mut planned: Planned) -> Planned
     if let Some(entry) = planned.entry.as_mut().filter(|_| generation > 0) {
         let numbered = entry.changes.iter().filter_map(|change| match change {
             Change::CreateTopic(topic) => {
-                let has_conditions = topic.overrides.get("conditional.append.enable").is_some_and(|it| it == "true");
+                let has_conditions = CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides);
                 (has_conditions || topic.name == SCHEMAS).then_some(topic.id)
             }
             _ => None,

@@ -3,15 +3,18 @@
 use std::collections::BTreeMap;
 
 use super::edit::invalid;
-use crate::config::{Compression, ConfigError, list, topic_key};
+use crate::config::{
+    CLEANUP_POLICY, COMPRESSION_LZ4_LEVEL, COMPRESSION_TYPE, CONDITIONAL_APPEND_ENABLE, Compression, ConfigError,
+    DELETE_RETENTION_MS, Key, MAX_COMPACTION_LAG_MS, MIN_CLEANABLE_DIRTY_RATIO, MIN_COMPACTION_LAG_MS, list, topic_key,
+};
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::ItemError;
 
 /// The keys that control compaction.
-const COMPACTION_KEYS: [&str; 4] =
-    ["delete.retention.ms", "max.compaction.lag.ms", "min.cleanable.dirty.ratio", "min.compaction.lag.ms"];
+const COMPACTION_KEYS: [&Key; 4] =
+    [DELETE_RETENTION_MS.key, MAX_COMPACTION_LAG_MS.key, MIN_CLEANABLE_DIRTY_RATIO.key, MIN_COMPACTION_LAG_MS.key];
 
 type Overrides = BTreeMap<String, String>;
 
@@ -25,10 +28,10 @@ pub(super) fn check(name: &str, overrides: Overrides, image: &Image) -> Result<O
         let value = row.normalize(&value).map_err(|error: ConfigError| invalid(&error.to_string()))?;
         checked.insert(key, value);
     }
-    if checked.get("conditional.append.enable").is_some_and(|on| on == "true") {
+    if CONDITIONAL_APPEND_ENABLE.is_true_in(&checked) {
         // A restart with another default would make it a store, or switch a store off.
-        let inherited = image.layers().topic_value(&checked, "cleanup.policy");
-        checked.extend(inherited.map(|policy| ("cleanup.policy".to_owned(), policy)));
+        let inherited = image.layers().topic_value(&checked, CLEANUP_POLICY.key);
+        checked.extend(inherited.map(|policy| (CLEANUP_POLICY.name.to_owned(), policy)));
     }
     super::queues::check_topic(name, &mut checked, image)?;
     check_compaction(name, &checked, image)?;
@@ -46,7 +49,7 @@ fn check_conditional(name: &str, configs: &BTreeMap<String, String>, image: &Ima
     {
         return Err(invalid("Conditional appends need a finalized upgrade: run `millrace cluster finalize`."));
     }
-    if holds_state(name) && configs.get("conditional.append.enable").is_some_and(|value| value == "true") {
+    if holds_state(name) && CONDITIONAL_APPEND_ENABLE.is_true_in(configs) {
         return Err(invalid(&format!("The internal topic '{name}' must keep conditional.append.enable=false.")));
     }
     Ok(())
@@ -73,9 +76,8 @@ fn check_validation(name: &str, configs: &Overrides, image: &Image) -> Result<()
 pub(super) const NOT_FINALIZED: &str = "compaction needs a finalized upgrade: run `millrace cluster finalize`";
 
 fn check_compaction(name: &str, checked: &Overrides, image: &Image) -> Result<(), ItemError> {
-    let number = |key: &str| checked.get(key).and_then(|value| value.parse::<i64>().ok());
-    let (least, most) = (number("min.compaction.lag.ms"), number("max.compaction.lag.ms"));
-    if let (Some(least), Some(most)) = (least, most)
+    if let Some(least) = MIN_COMPACTION_LAG_MS.set_in(checked)
+        && let Some(most) = MAX_COMPACTION_LAG_MS.set_in(checked)
         && least > most
     {
         let text =
@@ -85,7 +87,7 @@ fn check_compaction(name: &str, checked: &Overrides, image: &Image) -> Result<()
     if image.membership().supports(Feature::Compaction) {
         return Ok(());
     }
-    let Some(policy) = checked.get("cleanup.policy").filter(|policy| list(policy).contains(&"compact")) else {
+    let Some(policy) = checked.get(CLEANUP_POLICY.name).filter(|policy| list(policy).contains(&"compact")) else {
         return Ok(());
     };
     if !holds_state(name) {
@@ -93,27 +95,26 @@ fn check_compaction(name: &str, checked: &Overrides, image: &Image) -> Result<()
     }
     match COMPACTION_KEYS.iter().find(|key| non_default(checked, key).is_some()) {
         None => Ok(()),
-        Some(key) => Err(invalid(&format!("{key}: {NOT_FINALIZED}"))),
+        Some(key) => Err(invalid(&format!("{}: {NOT_FINALIZED}", key.name))),
     }
 }
 
 /// Refuses a non-default `compression.lz4.level` if the topic uses LZ4, because the LZ4 library does not support
 /// levels.
 fn check_lz4(checked: &Overrides, image: &Image) -> Result<(), ItemError> {
-    const KEY: &str = "compression.lz4.level";
     let default = image.defaults().topic.compression;
-    let codec = checked.get("compression.type").map_or(default, |text| Compression::parse(text));
-    match non_default(checked, KEY) {
+    let codec = checked.get(COMPRESSION_TYPE.name).map_or(default, |text| Compression::parse(text));
+    match non_default(checked, COMPRESSION_LZ4_LEVEL.key) {
         Some(level) if codec == Compression::Lz4 => {
             let reason = "the broker compresses LZ4 at one level only; remove the key, or set compression.type to zstd";
-            Err(invalid(&format!("Invalid value {level} for configuration {KEY}: {reason}")))
+            Err(invalid(&format!("Invalid value {level} for configuration {COMPRESSION_LZ4_LEVEL}: {reason}")))
         }
         _ => Ok(()),
     }
 }
 
 /// The value of the key, if it is set and differs from the default.
-fn non_default<'a>(checked: &'a Overrides, key: &str) -> Option<&'a String> {
-    let default = topic_key(key)?.default_text();
-    checked.get(key).filter(|value| default.as_ref() != Some(*value))
+fn non_default<'a>(checked: &'a Overrides, key: &Key) -> Option<&'a String> {
+    let default = key.default_text();
+    checked.get(key.name).filter(|value| default.as_ref() != Some(*value))
 }

@@ -9,7 +9,7 @@ use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, Res
 use super::acls::{Acls, Pattern, Subject, pattern};
 use super::host::canonical_host;
 use super::state::Security;
-use crate::config::BrokerConfig;
+use crate::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, BrokerConfig, SUPER_USERS};
 
 /// The values of `authorizer.class.name` that switch ACLs on.
 const STANDARD_CLASSES: [&str; 5] = [
@@ -35,7 +35,7 @@ impl AuthorizerClass {
     /// Reads `authorizer.class.name`.
     #[must_use]
     pub fn of(config: &BrokerConfig) -> Self {
-        match config.get("authorizer.class.name").unwrap_or_default() {
+        match config.configured(AUTHORIZER_CLASS_NAME).unwrap_or_default() {
             "" => Self::None,
             name if STANDARD_CLASSES.iter().any(|known| known.eq_ignore_ascii_case(name)) => Self::Standard,
             _ => Self::Unknown,
@@ -53,7 +53,7 @@ pub fn super_users(config: &BrokerConfig) -> BTreeSet<String> {
         text.split_once(':').filter(|(kind, _)| kind.trim().eq_ignore_ascii_case("User")).map(|(_, name)| name)
     }
     let mut entries: Vec<String> = Vec::new();
-    for entry in config.get("super.users").unwrap_or_default().split([';', '\n']) {
+    for entry in config.configured(SUPER_USERS).unwrap_or_default().split([';', '\n']) {
         for (at, part) in entry.split(',').enumerate() {
             match entries.last_mut() {
                 Some(last) if at > 0 && user_name(part).is_none() => last.extend([",", part]),
@@ -84,7 +84,7 @@ impl Authorizer {
         Self {
             is_enabled: AuthorizerClass::of(config) == AuthorizerClass::Standard,
             super_users: super_users(config),
-            allows_everyone: config.flag("allow.everyone.if.no.acl.found"),
+            allows_everyone: config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND),
         }
     }
 

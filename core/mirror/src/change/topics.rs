@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_ask::Brokers;
 use millrace_metadata::adoption::{AdoptionCommand, MirrorTopic};
+use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::{Carrier, Image, Topic};
 use millrace_mutation::mutation;
 use millrace_types::TopicPartition;
@@ -62,7 +63,8 @@ pub(crate) async fn read(source: &dyn Brokers, image: &Image, cluster: &Cluster,
             let carried = carrier.carry(name, topic.replicas, &config.values);
             let value = |key: &str| config.values.get(key).map_or("", String::as_str);
             wanted.old_formats.extend(config.has_old_format().then(|| name.to_owned()));
-            let is_tiered = ["remote.storage.enable", "confluent.tier.enable"].iter().any(|key| value(key) == "true");
+            let is_tiered =
+                [REMOTE_STORAGE_ENABLE.name, "confluent.tier.enable"].iter().any(|key| value(key) == "true");
             wanted.tiered.extend(is_tiered.then(|| name.to_owned()));
             for one in carried.left_out.into_iter().filter(|one| one.is_refused || config.set.contains(&one.key)) {
                 if one.is_refused && !HARMLESS.iter().any(|part| one.key.contains(part)) {

@@ -5,6 +5,10 @@ use std::collections::BTreeSet;
 use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_metadata::Image;
+use millrace_metadata::config::{
+    ALLOW_EVERYONE_IF_NO_ACL_FOUND, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS, SASL_ENABLED_MECHANISMS,
+    SSL_CLIENT_AUTH, SUPER_USERS,
+};
 use millrace_metadata::security::{Authorizer, super_users};
 use millrace_types::acl::{ANY_USER, Acl, Permission, ResourceType};
 
@@ -15,8 +19,6 @@ use super::tally::Tally;
 use crate::change::scope::Scope;
 use crate::change::security::{fence_of, followed_acls, has_acl, missing_users};
 use crate::source::{self, Cluster, Config, Group};
-
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// The source's settings for logins and permissions.
 pub(crate) struct Access {
@@ -58,12 +60,12 @@ pub(crate) async fn look(
     }
 
     let is_open = match &acls {
-        Some(Some(_)) => config
-            .as_ref()
-            .is_some_and(|config| allows_everyone(config).unwrap_or_else(|| config.hides(ALLOW_EVERYONE))),
+        Some(Some(_)) => config.as_ref().is_some_and(|config| {
+            allows_everyone(config).unwrap_or_else(|| config.hides(ALLOW_EVERYONE_IF_NO_ACL_FOUND.name))
+        }),
         acls => acls.is_some(),
     };
-    if is_open && is_enforced && !image.local().config.flag(ALLOW_EVERYONE) {
+    if is_open && is_enforced && !image.local().config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND) {
         let both = || theirs().chain(image.security().acls().iter());
         let (of_topic, of_group) = (has_acl(both(), ResourceType::Topic), has_acl(both(), ResourceType::Group));
         tally.add(
@@ -80,21 +82,21 @@ pub(crate) async fn look(
 ///
 /// Kafka lists the keys of its authorizer without their values. If it lists another one of them, it would list this one.
 pub(crate) fn allows_everyone(config: &Config) -> Option<bool> {
-    match config.values.get(ALLOW_EVERYONE) {
+    match config.values.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND.name) {
         Some(value) => Some(value.trim().eq_ignore_ascii_case("true")),
-        None => (!config.hides(ALLOW_EVERYONE) && config.hides("super.users")).then_some(false),
+        None => (!config.hides(ALLOW_EVERYONE_IF_NO_ACL_FOUND.name) && config.hides(SUPER_USERS.name)).then_some(false),
     }
 }
 
 /// Whether the source has set that key, to a value that it does not show.
 pub(crate) fn hides_allow_everyone(config: &Config) -> bool {
-    config.hides(ALLOW_EVERYONE)
+    config.hides(ALLOW_EVERYONE_IF_NO_ACL_FOUND.name)
 }
 
 /// The reason why ACLs do not stop the source's writers, if there is one.
 pub(crate) fn against_fence(config: Option<&Config>, has_authorizer: bool) -> Option<String> {
     let names_iam = |(key, value): (&String, &String)| {
-        let is_about_logins = key.ends_with("sasl.enabled.mechanisms") || key == "listeners";
+        let is_about_logins = key.ends_with(SASL_ENABLED_MECHANISMS.name) || key == LISTENERS.name;
         is_about_logins && value.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == "IAM")
     };
     if config.is_some_and(|config| config.values.iter().any(names_iam)) {
@@ -116,8 +118,7 @@ fn strangers<'a>(image: &Image, acls: impl Iterator<Item = &'a Acl>) -> impl Ite
 
 fn has_outside_logins(image: &Image) -> bool {
     let config = &image.local().config;
-    config.value("ssl.client.auth").is_some_and(|auth| auth != "none")
-        || config.list("sasl.enabled.mechanisms").iter().any(|one| one == "OAUTHBEARER")
+    config.get(SSL_CLIENT_AUTH) != "none" || config.get(SASL_ENABLED_MECHANISMS).iter().any(|one| one == "OAUTHBEARER")
 }
 
 /// The source's ways to log in, other than SCRAM.
@@ -126,15 +127,15 @@ fn mechanisms(config: &Config) -> BTreeSet<String> {
         |suffix: &'static str| config.values.iter().filter(move |(key, _)| key.ends_with(suffix)).map(|row| row.1);
     let listed = |key| values(key).flat_map(|list| list.split(',')).map(str::trim);
     let map: Vec<(&str, &str)> =
-        listed("listener.security.protocol.map").filter_map(|pair| pair.split_once(':')).collect();
+        listed(LISTENER_SECURITY_PROTOCOL_MAP.name).filter_map(|pair| pair.split_once(':')).collect();
     let protocol = |listener: &str| {
         let name = listener.split(':').next().unwrap_or_default();
         map.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or(name, |row| row.1).to_ascii_uppercase()
     };
-    let protocols: Vec<String> = listed("listeners").map(protocol).collect();
+    let protocols: Vec<String> = listed(LISTENERS.name).map(protocol).collect();
     let has = |part: &str| protocols.iter().any(|protocol| protocol.contains(part));
-    let sasl =
-        listed("sasl.enabled.mechanisms").filter(|name| has("SASL") && !name.is_empty() && !name.starts_with("SCRAM"));
-    let certificates = has("SSL") && values("ssl.client.auth").any(|auth| !auth.eq_ignore_ascii_case("none"));
+    let sasl = listed(SASL_ENABLED_MECHANISMS.name)
+        .filter(|name| has("SASL") && !name.is_empty() && !name.starts_with("SCRAM"));
+    let certificates = has("SSL") && values(SSL_CLIENT_AUTH.name).any(|auth| !auth.eq_ignore_ascii_case("none"));
     sasl.map(|name| format!("SASL {name}")).chain(certificates.then(|| "client certificates".to_owned())).collect()
 }

@@ -3,60 +3,58 @@
 use std::cmp::Ordering::{self, Greater, Less};
 
 use millrace_metadata::Image;
+use millrace_metadata::config::*;
 
 use crate::source::Config;
 
 /// The limits, each with the relation of the source's value to ours in which the source is more generous.
-const LIMITS: [(&str, Ordering); 15] = [
-    ("connections.max.idle.ms", Greater),
-    ("group.consumer.max.size", Greater),
-    ("group.max.session.timeout.ms", Greater),
-    ("group.max.size", Greater),
-    ("group.min.session.timeout.ms", Less),
-    ("group.share.max.size", Greater),
-    ("log.message.timestamp.after.max.ms", Greater),
-    ("log.message.timestamp.before.max.ms", Greater),
-    ("message.max.bytes", Greater),
-    ("offset.metadata.max.bytes", Greater),
-    ("offsets.retention.minutes", Greater),
-    ("producer.id.expiration.ms", Greater),
-    ("socket.request.max.bytes", Greater),
-    ("transaction.max.timeout.ms", Greater),
-    ("transactional.id.expiration.ms", Greater),
+const LIMITS: [(BrokerKey<i64>, Ordering); 15] = [
+    (CONNECTIONS_MAX_IDLE_MS, Greater),
+    (GROUP_CONSUMER_MAX_SIZE, Greater),
+    (GROUP_MAX_SESSION_TIMEOUT_MS, Greater),
+    (GROUP_MAX_SIZE, Greater),
+    (GROUP_MIN_SESSION_TIMEOUT_MS, Less),
+    (GROUP_SHARE_MAX_SIZE, Greater),
+    (LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, Greater),
+    (LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, Greater),
+    (MESSAGE_MAX_BYTES, Greater),
+    (OFFSET_METADATA_MAX_BYTES, Greater),
+    (OFFSETS_RETENTION_MINUTES, Greater),
+    (PRODUCER_ID_EXPIRATION_MS, Greater),
+    (SOCKET_REQUEST_MAX_BYTES, Greater),
+    (TRANSACTION_MAX_TIMEOUT_MS, Greater),
+    (TRANSACTIONAL_ID_EXPIRATION_MS, Greater),
 ];
 
 /// The keys of which any other value matters. Mirrors have their own settings, so most concern only later topics.
-const DEFAULTS: [&str; 10] = [
-    "auto.create.topics.enable",
-    "compression.type",
-    "delete.topic.enable",
-    "group.consumer.session.timeout.ms",
-    "group.share.delivery.count.limit",
-    "group.share.record.lock.duration.ms",
-    "log.cleanup.policy",
-    "log.message.timestamp.type",
-    "log.retention.bytes",
-    "num.partitions",
+const DEFAULTS: [&Key; 10] = [
+    AUTO_CREATE_TOPICS_ENABLE.key,
+    DEFAULT_COMPRESSION_TYPE.key,
+    DELETE_TOPIC_ENABLE.key,
+    GROUP_CONSUMER_SESSION_TIMEOUT_MS.key,
+    GROUP_SHARE_DELIVERY_COUNT_LIMIT.key,
+    GROUP_SHARE_RECORD_LOCK_DURATION_MS.key,
+    LOG_CLEANUP_POLICY.key,
+    LOG_MESSAGE_TIMESTAMP_TYPE.key,
+    LOG_RETENTION_BYTES.key,
+    NUM_PARTITIONS.key,
 ];
-
-/// The keys of the time of retention, by precedence, with their milliseconds.
-const RETENTION: [(&str, i64); 3] =
-    [("log.retention.ms", 1), ("log.retention.minutes", 60_000), ("log.retention.hours", 3_600_000)];
 
 pub(super) fn differences(theirs: &Config, image: &Image) -> Vec<String> {
     let layers = image.layers();
     let limits = LIMITS.iter().filter_map(|&(key, generous)| {
-        let (there, here) = (theirs.number(key)?, layers.broker_number(key));
-        (there.cmp(&here) == generous).then(|| (key, there.to_string(), here.to_string()))
+        let (there, here) = (theirs.number(key.name)?, layers.get(key));
+        (there.cmp(&here) == generous).then(|| (key.name, there.to_string(), here.to_string()))
     });
     let defaults = DEFAULTS.iter().filter_map(|&key| {
-        let (there, here) = (theirs.values.get(key)?, layers.broker_value(key)?);
-        (!there.trim().eq_ignore_ascii_case(&here)).then(|| (key, there.clone(), here))
+        let (there, here) = (theirs.values.get(key.name)?, layers.broker_value(key)?);
+        (!there.trim().eq_ignore_ascii_case(&here)).then(|| (key.name, there.clone(), here))
     });
-    let there = RETENTION.iter().find_map(|&(key, unit)| Some(theirs.number(key)?.saturating_mul(unit).max(-1)));
-    let here = layers.topic_number(&[].into(), "retention.ms");
+    let synonyms = RETENTION_MS.key.synonyms;
+    let there = synonyms.iter().find_map(|one| Some(theirs.number(one.name)?.saturating_mul(one.factor).max(-1)));
+    let here = layers.of_topic(&[].into(), RETENTION_MS);
     let retention =
-        there.filter(|there| *there != here).map(|there| (RETENTION[0].0, there.to_string(), here.to_string()));
+        there.filter(|there| *there != here).map(|there| (LOG_RETENTION_MS.name, there.to_string(), here.to_string()));
     // One line has them all, since a long list would be cut.
     let all = limits
         .chain(defaults)

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use millrace_ask::Brokers;
 use millrace_cluster::size;
 use millrace_metadata::Image;
+use millrace_metadata::config::DEFAULT_REPLICATION_FACTOR;
 
 use super::condition::Condition;
 use super::tally::Tally;
@@ -46,7 +47,7 @@ pub(crate) async fn look(
     tally: &mut Tally<'_>,
 ) {
     let (brokers, mut needed) = (image.data_brokers().count().max(1) as u64, 0_u64);
-    let own = image.replication_factor("default.replication.factor");
+    let own = image.replication_factor(DEFAULT_REPLICATION_FACTOR);
     for topic in &wanted.topics {
         let mirror = image.topic(&topic.name);
         if mirror.and_then(|ours| ours.adopted.as_ref()).is_some_and(|adopted| adopted.is_copied) {

@@ -7,6 +7,10 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use millrace_ask::{Brokers, text};
 use millrace_client::core::raw::Target;
+use millrace_metadata::config::{
+    LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, LOG_RETENTION_BYTES,
+    MESSAGE_TIMESTAMP_AFTER_MAX_MS, MESSAGE_TIMESTAMP_BEFORE_MAX_MS, RETENTION_BYTES,
+};
 use millrace_types::acl::Operation;
 
 use super::request::{ask, check};
@@ -86,19 +90,22 @@ impl Config {
 
     /// Writes the values of older versions as today's, where that keeps their meaning.
     fn modernize(&mut self) {
-        for prefix in ["", "log."] {
+        let of_topic =
+            [MESSAGE_TIMESTAMP_AFTER_MAX_MS, MESSAGE_TIMESTAMP_BEFORE_MAX_MS, RETENTION_BYTES].map(|key| key.name);
+        let of_broker = [LOG_MESSAGE_TIMESTAMP_AFTER_MAX_MS, LOG_MESSAGE_TIMESTAMP_BEFORE_MAX_MS, LOG_RETENTION_BYTES]
+            .map(|key| key.name);
+        for (prefix, [after, before, size]) in [("", of_topic), ("log.", of_broker)] {
             // Before Kafka 3.6 one key limited timestamps in both directions. Until 4.0 it is the default of the two.
             let old = format!("{prefix}message.timestamp.difference.max.ms");
             if let Some(limit) = self.values.remove(&old) {
-                for new in ["after", "before"].map(|side| format!("{prefix}message.timestamp.{side}.max.ms")) {
-                    if self.number(&new).is_none_or(|value| value == i64::MAX) {
-                        self.values.insert(new, limit.clone());
+                for new in [after, before] {
+                    if self.number(new).is_none_or(|value| value == i64::MAX) {
+                        self.values.insert(new.to_owned(), limit.clone());
                     }
                 }
             }
-            let size = format!("{prefix}retention.bytes");
-            if self.number(&size).is_some_and(|bytes| bytes < 0) {
-                self.values.insert(size, "-1".to_owned());
+            if self.number(size).is_some_and(|bytes| bytes < 0) {
+                self.values.insert(size.to_owned(), "-1".to_owned());
             }
         }
     }

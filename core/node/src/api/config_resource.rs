@@ -64,19 +64,19 @@ pub(super) fn sign_letters(cx: &Context<'_>, mut change: ResourceChange) -> Reso
         ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
         ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
     };
-    let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == LETTER_USER);
+    let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == LETTER_USER.name);
     let is_of_letters =
         matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(LETTER_KEYS));
     if is_of_letters && !names_user {
         let user = Some(format!("{}@{}", cx.connection.principal, cx.connection.origin.client_host));
         match &mut change.operation {
             ConfigOperation::Replace(values) => {
-                values.retain(|(key, _)| key != LETTER_USER);
-                values.push((LETTER_USER.to_owned(), user));
+                values.retain(|(key, _)| key != LETTER_USER.name);
+                values.push((LETTER_USER.name.to_owned(), user));
             }
             ConfigOperation::Incremental(operations) => {
-                operations.retain(|(key, ..)| key != LETTER_USER);
-                operations.push((LETTER_USER.to_owned(), ConfigOperationKind::Set, user));
+                operations.retain(|(key, ..)| key != LETTER_USER.name);
+                operations.push((LETTER_USER.name.to_owned(), ConfigOperationKind::Set, user));
             }
         }
     }

@@ -10,8 +10,8 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::config::{
-    Described, Key, Kind, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
-    describe_topic,
+    ADVERTISED_LISTENERS, Described, Key, Kind, describe_broker, describe_client_metrics, describe_cluster_default,
+    describe_group, describe_topic,
 };
 use millrace_metadata::{ConfigResource, Endpoint, Image, ItemError, check_topic_name};
 use millrace_types::acl::Operation;
@@ -25,8 +25,6 @@ use crate::wire::{self, WireError};
 
 /// The API `DescribeConfigs`.
 pub(super) const API: Api = Api { key: ApiKey::DescribeConfigs, min: 1, advertised_min: 1, max: 4, handle };
-
-const ADVERTISED: &str = "advertised.listeners";
 
 /// The optional details that the client wants for each config key.
 #[derive(Clone, Copy)]
@@ -143,7 +141,7 @@ fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Ve
 /// endpoints that the broker registered.
 fn own(image: &Image, broker: BrokerId) -> Vec<Described> {
     let mut rows = describe_broker(&image.layers());
-    let advertised = rows.iter_mut().find(|row| row.key.name == ADVERTISED);
+    let advertised = rows.iter_mut().find(|row| row.key.name == ADVERTISED_LISTENERS.name);
     if let Some(row) = advertised.filter(|row| row.value.as_deref().is_none_or(str::is_empty)) {
         let endpoints = image.broker(broker).map(|broker| &broker.endpoints[..]).unwrap_or_default();
         let urls: Vec<String> = endpoints.iter().map(url).collect();

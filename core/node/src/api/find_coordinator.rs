@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ApiKey, BrokerId, FindCoordinatorRequest, FindCoo
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::coordinator_partition;
 use millrace_cluster::leaders::LeaderQuery;
+use millrace_metadata::config::{OFFSETS_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_REPLICATION_FACTOR};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, TRANSACTION_STATE, Topic};
 use millrace_types::acl::Operation;
@@ -84,9 +85,9 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let refuse =
         |keys, error, why: &str| answer_all(cx.version, keys, |_| Err((error, why.to_owned()))).map(Step::Reply);
     let (name, factor_key) = match key_type {
-        GROUP => (CONSUMER_OFFSETS, "offsets.topic.replication.factor"),
+        GROUP => (CONSUMER_OFFSETS, OFFSETS_TOPIC_REPLICATION_FACTOR),
         TRANSACTION if image.membership().supports(Feature::Transactions) => {
-            (TRANSACTION_STATE, "transaction.state.log.replication.factor")
+            (TRANSACTION_STATE, TRANSACTION_STATE_LOG_REPLICATION_FACTOR)
         }
         TRANSACTION => {
             let why =
@@ -107,7 +108,7 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         failure => {
             // The topic could not be created. Return a retriable error, since a later attempt may succeed.
             let why = metadata_call::error_of(failure).message;
-            cx.shared.warn_of_internal_topic(cx.now, name, factor_key, &why);
+            cx.shared.warn_of_internal_topic(cx.now, name, factor_key.name, &why);
             answer_all(cx.version, keys, |_| Err((ErrorCode::CoordinatorNotAvailable, why.clone())))
         }
     });

@@ -5,7 +5,12 @@ use std::time::Duration;
 
 use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
 use millrace_metadata::Image;
-use millrace_metadata::config::LETTER_TOPIC;
+use millrace_metadata::config::{
+    CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, GroupKey,
+    LETTER_TOPIC, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
+    SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
+    SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS,
+};
 use millrace_metadata::security::Authorizer;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
@@ -67,32 +72,30 @@ impl Catalog for ImageCatalog {
 
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming {
         let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
-        let millis = |key: &str| overrides.get(key).and_then(|value| value.parse().ok()).map(Duration::from_millis);
+        let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
         ConsumerTiming {
-            session_timeout: millis("consumer.session.timeout.ms").unwrap_or(defaults.session_timeout),
-            heartbeat_interval: millis("consumer.heartbeat.interval.ms").unwrap_or(defaults.heartbeat_interval),
-            assignment_interval: millis("consumer.assignment.interval.ms").unwrap_or(defaults.assignment_interval),
+            session_timeout: millis(CONSUMER_SESSION_TIMEOUT_MS).unwrap_or(defaults.session_timeout),
+            heartbeat_interval: millis(CONSUMER_HEARTBEAT_INTERVAL_MS).unwrap_or(defaults.heartbeat_interval),
+            assignment_interval: millis(CONSUMER_ASSIGNMENT_INTERVAL_MS).unwrap_or(defaults.assignment_interval),
         }
     }
 
     fn share_settings(&self, group: &str, defaults: ShareSettings) -> ShareSettings {
         let Some(overrides) = self.image.group_configs().get(group) else { return defaults };
-        let millis = |key: &str| overrides.get(key).and_then(|value| value.parse().ok()).map(Duration::from_millis);
-        let count = |key: &str| overrides.get(key).and_then(|value| value.parse::<i16>().ok());
+        let millis = |key: GroupKey<i64>| key.set_in(overrides)?.try_into().ok().map(Duration::from_millis);
+        let count = |key: GroupKey<i64>| i16::try_from(key.set_in(overrides)?).ok();
         ShareSettings {
-            session_timeout: millis("share.session.timeout.ms").unwrap_or(defaults.session_timeout),
-            heartbeat_interval: millis("share.heartbeat.interval.ms").unwrap_or(defaults.heartbeat_interval),
-            lock_duration: millis("share.record.lock.duration.ms").unwrap_or(defaults.lock_duration),
-            delivery_limit: count("share.delivery.count.limit").unwrap_or(defaults.delivery_limit),
-            max_locks: count("share.partition.max.record.locks").map_or(defaults.max_locks, i64::from),
+            session_timeout: millis(SHARE_SESSION_TIMEOUT_MS).unwrap_or(defaults.session_timeout),
+            heartbeat_interval: millis(SHARE_HEARTBEAT_INTERVAL_MS).unwrap_or(defaults.heartbeat_interval),
+            lock_duration: millis(SHARE_RECORD_LOCK_DURATION_MS).unwrap_or(defaults.lock_duration),
+            delivery_limit: count(SHARE_DELIVERY_COUNT_LIMIT).unwrap_or(defaults.delivery_limit),
+            max_locks: count(SHARE_PARTITION_MAX_RECORD_LOCKS).map_or(defaults.max_locks, i64::from),
             max_size: defaults.max_size,
-            may_renew: overrides
-                .get("share.renew.acknowledge.enable")
-                .is_none_or(|value| !value.eq_ignore_ascii_case("false")),
-            backoff: millis("share.retry.backoff.ms").unwrap_or(defaults.backoff),
-            max_backoff: millis("share.retry.backoff.max.ms").unwrap_or(defaults.max_backoff),
-            is_ordered: overrides.get("share.ordering").is_some_and(|value| value == "key"),
-            has_letters: overrides.get(LETTER_TOPIC).is_some_and(|name| !name.is_empty()),
+            may_renew: SHARE_RENEW_ACKNOWLEDGE_ENABLE.set_in(overrides).unwrap_or(true),
+            backoff: millis(SHARE_RETRY_BACKOFF_MS).unwrap_or(defaults.backoff),
+            max_backoff: millis(SHARE_RETRY_BACKOFF_MAX_MS).unwrap_or(defaults.max_backoff),
+            is_ordered: overrides.get(SHARE_ORDERING.name).is_some_and(|value| value == "key"),
+            has_letters: overrides.get(LETTER_TOPIC.name).is_some_and(|name| !name.is_empty()),
         }
     }
 }

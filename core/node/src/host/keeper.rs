@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_metadata::Command;
+use millrace_metadata::config::REMOTE_SWEEP_INTERVAL_MS;
 use millrace_metadata::tiering::{StoreReport, cluster_folder};
 use millrace_tier::keeper::{Duty, Effect, Keeper, Scene};
 use millrace_tier::{Call, Outcome};
@@ -44,7 +45,7 @@ impl HostedKeeper {
             return;
         }
         let core = self.core.get_or_insert_with(|| {
-            let grace = image.local().config.number("remote.sweep.interval.ms").unsigned_abs();
+            let grace = image.local().config.get(REMOTE_SWEEP_INTERVAL_MS).unsigned_abs();
             Keeper::new(cluster_folder(image.cluster_id()), host.seed(), Duration::from_millis(grace))
         });
         let (is_executor, health) = (is_executor(&directory), directory.store());

@@ -110,7 +110,7 @@ fn overcome(obstacle: Obstacle, host: &mut impl Host) -> String {
     match obstacle {
         Obstacle::Refused(text) => text,
         Obstacle::Missing(name) => {
-            let configs = vec![(TAKES_LETTERS.to_owned(), Some("true".to_owned()))];
+            let configs = vec![(TAKES_LETTERS.name.to_owned(), Some("true".to_owned()))];
             let topics = vec![NewTopic { configs, ..NewTopic::with_defaults(&name) }];
             host.send(
                 MetadataEvent::Propose(Command::CreateTopics(CreateTopics { topics, validate_only: false })).into(),

@@ -2,6 +2,7 @@
 //! like a real one (security S7).
 
 use millrace_metadata::Image;
+use millrace_metadata::config::INITIAL_USERS_FILE;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::security::{Credential, Security};
 use millrace_mutation::mutation;
@@ -34,7 +35,7 @@ pub fn derive_credential(mechanism: ScramMechanism, salted: &[u8], salt: Vec<u8>
 #[must_use]
 #[mutation(RefuseBeforeReady => true)]
 pub fn is_ready(image: &Image) -> bool {
-    let expects_users = image.local().config.get("initial.users.file").is_some_and(|file| !file.is_empty());
+    let expects_users = image.local().config.configured(INITIAL_USERS_FILE).is_some_and(|file| !file.is_empty());
     let awaits_users = expects_users && !image.security().has_had_users();
     !image.cluster_id().is_empty() && !awaits_users
 }

@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::config::{BrokerConfig, listener_key};
+use millrace_metadata::config::{
+    BrokerConfig, BrokerKey, CONNECTION_FAILED_AUTHENTICATION_DELAY_MS, CONNECTIONS_MAX_REAUTH_MS,
+    SASL_ENABLED_MECHANISMS, SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS, SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
+    SASL_OAUTHBEARER_EXPECTED_ISSUER, listener_key,
+};
 use millrace_types::SaslMechanism;
 
 /// The login settings of all listeners.
@@ -62,20 +66,21 @@ impl LoginSettings {
     /// the broker refuses to start if a SASL listener has one.
     #[must_use]
     pub fn new(config: &BrokerConfig) -> Self {
-        let millis =
-            |config: &BrokerConfig, key: &str| Duration::from_millis(u64::try_from(config.number(key)).unwrap_or(0));
+        let millis = |config: &BrokerConfig, key: BrokerKey<i64>| {
+            Duration::from_millis(u64::try_from(config.get(key)).unwrap_or(0))
+        };
         let mechanisms: Vec<SaslMechanism> =
-            config.list("sasl.enabled.mechanisms").iter().filter_map(|name| name.parse().ok()).collect();
+            config.get(SASL_ENABLED_MECHANISMS).iter().filter_map(|name| name.parse().ok()).collect();
         let lifetime =
-            |one: &SaslMechanism| (*one, millis(&config.of_mechanism(&one.to_string()), "connections.max.reauth.ms"));
+            |one: &SaslMechanism| (*one, millis(&config.of_mechanism(&one.to_string()), CONNECTIONS_MAX_REAUTH_MS));
         Self {
             max_lifetimes: mechanisms.iter().map(lifetime).filter(|(_, lifetime)| !lifetime.is_zero()).collect(),
             mechanisms,
-            failure_delay: millis(config, "connection.failed.authentication.delay.ms"),
+            failure_delay: millis(config, CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
             tokens: TokenRules {
-                issuer: config.value("sasl.oauthbearer.expected.issuer").filter(|issuer| !issuer.is_empty()),
-                audiences: config.list("sasl.oauthbearer.expected.audience"),
-                skew_ms: config.number("sasl.oauthbearer.clock.skew.seconds").saturating_mul(1_000),
+                issuer: config.get(SASL_OAUTHBEARER_EXPECTED_ISSUER).filter(|issuer| !issuer.is_empty()),
+                audiences: config.get(SASL_OAUTHBEARER_EXPECTED_AUDIENCE),
+                skew_ms: config.get(SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS).saturating_mul(1_000),
             },
         }
     }

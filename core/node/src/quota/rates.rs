@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_metadata::Image;
+use millrace_metadata::config::MAX_CONNECTION_CREATION_RATE;
 use millrace_mutation::mutation;
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 use millrace_types::{Instant, Principal};
@@ -21,8 +22,6 @@ use crate::settings::Settings;
 pub(super) const MAX_RATES: usize = if cfg!(test) { 64 } else { 65_536 };
 /// Client ids that agree in this many bytes share their rates. A client id can be 32 KiB long.
 const CLIENT_ID_BYTES: usize = 256;
-/// The name of the limit on all new connections of the broker.
-const BROKER_RATE: &str = "max.connection.creation.rate";
 
 /// Identifies a rate of a user, a client id, or both.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -130,7 +129,7 @@ impl Quotas {
     /// Takes note of a metadata image. It must be called for each image that is published.
     pub(crate) fn refresh(&self, image: &Image) {
         self.version.store(version_of(image), Relaxed);
-        self.connections.0.store(image.layers().broker_number(BROKER_RATE), Relaxed);
+        self.connections.0.store(image.layers().get(MAX_CONNECTION_CREATION_RATE), Relaxed);
     }
 
     /// Whether any quota is set in the cluster.
@@ -221,7 +220,7 @@ impl Quotas {
     /// Returns the waits of each kind of quota.
     pub fn throttled(&self) -> impl Iterator<Item = Throttled> {
         let of_quotas = self.waits.iter().map(|(kind, waits)| waits.read(kind.name()));
-        of_quotas.chain([self.accept_pauses.read(BROKER_RATE)])
+        of_quotas.chain([self.accept_pauses.read(MAX_CONNECTION_CREATION_RATE.name)])
     }
 
     /// Returns the number of rates that are being measured.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use millrace_cluster::leaders::Leaders;
 use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered as SeenPeer, Sessions, Start as PeerStart};
 use millrace_cluster::{Contact, Directory};
-use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::config::{BROKER_RACK, BrokerConfig};
 use millrace_metadata::log::{Member, Members};
 use millrace_metadata::membership::{Feature, Founder};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local, PeerAddress};
@@ -144,7 +144,7 @@ fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) ->
     let is_witness = start.cluster.witnesses.contains(&key.broker);
     Broker {
         id: key.broker,
-        rack: start.config.value("broker.rack"),
+        rack: start.config.get(BROKER_RACK),
         endpoints: vec![Endpoint { listener: LISTENER.to_owned(), host: start.peer.host.clone(), port: 9092 }],
         directory: key.directory,
         incarnation,

@@ -1,5 +1,7 @@
 //! Tests of the configuration keys of security.
 
+use millrace_metadata::config::{CONNECTIONS_MAX_REAUTH_MS, broker_key};
+
 use crate::config::{Flags, Report};
 use crate::error::chain;
 
@@ -25,7 +27,7 @@ fn said(report: &Report) -> String {
 
 fn of_listener(report: &Report, listener: &str, key: &str) -> String {
     let config = report.config.as_ref().unwrap_or_else(|| panic!("{}", said(report)));
-    config.broker.of_listener(listener).value(key).unwrap_or_default()
+    config.broker.of_listener(listener).value(broker_key(key).unwrap()).unwrap_or_default()
 }
 
 #[test]
@@ -38,8 +40,9 @@ fn a_key_of_one_listener_is_read_from_every_source() {
     let flag = [("listener.name.sasl_plaintext.connections.max.reauth.ms", "3")];
     let value = |report: Report| {
         let broker = report.config.expect("it starts").broker;
-        [("SASL_PLAINTEXT", "SCRAM-SHA-256"), ("SASL_PLAINTEXT", "PLAIN"), ("IN", "PLAIN")]
-            .map(|(listener, mechanism)| broker.of_listener(listener).of_mechanism(mechanism).number(KEY))
+        [("SASL_PLAINTEXT", "SCRAM-SHA-256"), ("SASL_PLAINTEXT", "PLAIN"), ("IN", "PLAIN")].map(
+            |(listener, mechanism)| broker.of_listener(listener).of_mechanism(mechanism).get(CONNECTIONS_MAX_REAUTH_MS),
+        )
     };
     assert_eq!(value(report(file, &[], &[])), [1000, 1000, 9]);
     assert_eq!(value(report(file, &variable, &[])), [2, 1000, 9]);

@@ -18,7 +18,7 @@ fn load(variables: &str) -> Result<Config, String> {
 fn sets(variables: &str, expected: &str) -> String {
     let config = load(variables).expect("valid");
     for (key, value) in expected.split_whitespace().map(|pair| pair.split_once('=').expect("KEY=VALUE")) {
-        assert_eq!(config.broker.get(key).unwrap_or_default(), value, "{key}");
+        assert_eq!(config.broker.iter().find(|(name, _)| *name == key).map_or("", |(_, set)| set), value, "{key}");
     }
     config.notices.join("\n")
 }

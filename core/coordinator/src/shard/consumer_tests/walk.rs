@@ -52,7 +52,7 @@ struct Walk {
 impl Walk {
     fn step(&mut self, kind: u8, who: usize, number: u8) {
         match kind {
-            0..=9 => self.act(who, number % 4 == 0),
+            0..=9 => self.act(who, number.is_multiple_of(4)),
             10..=12 => self.give_up(who),
             13 => self.leave(who),
             14 if who < MODERN => {

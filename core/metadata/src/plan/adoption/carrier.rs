@@ -8,7 +8,9 @@ use std::sync::Arc;
 use super::mirrors;
 use super::own_settings::{of_link, replication_factor, why_own, with_own_keys};
 use crate::adoption::MirrorTopic;
-use crate::config::{Key, TOPIC_KEYS};
+use crate::config::{
+    CLEANUP_POLICY, DELETE_RETENTION_MS, Key, MIN_INSYNC_REPLICAS, RETENTION_BYTES, RETENTION_MS, TOPIC_KEYS,
+};
 use crate::image::Image;
 use crate::outcome::Outcome;
 use crate::plan::create_topics::Draft;
@@ -18,7 +20,7 @@ use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
 /// The keys that decide which records are kept. A mirror never inherits them, since a broker's defaults can change.
-const PINNED: [&str; 4] = ["cleanup.policy", "delete.retention.ms", "retention.bytes", "retention.ms"];
+const PINNED: [&str; 4] = [CLEANUP_POLICY.name, DELETE_RETENTION_MS.name, RETENTION_BYTES.name, RETENTION_MS.name];
 
 /// The settings of a source's topic, sorted into those that we carry and the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,7 +56,7 @@ impl<'a> Carrier<'a> {
     /// Resolves the defaults of `image`, once for any number of topics.
     #[must_use]
     pub fn new(image: &'a Image) -> Self {
-        let row = |key: &'static Key| (key.name, (key, image.layers().topic_value(&Configs::new(), key.name)));
+        let row = |key: &'static Key| (key.name, (key, image.layers().topic_value(&Configs::new(), key)));
         Self { image, keys: TOPIC_KEYS.iter().map(row).collect() }
     }
 
@@ -124,12 +126,16 @@ impl Carried {
     }
 
     fn fit_min_in_sync(&mut self, replicas: i16) {
-        const KEY: &str = "min.insync.replicas";
-        if let Some(value) = self.configs.get_mut(KEY)
+        if let Some(value) = self.configs.get_mut(MIN_INSYNC_REPLICAS.name)
             && value.parse::<i32>().is_ok_and(|least| least > i32::from(replicas))
         {
             let value = std::mem::replace(value, replicas.to_string());
-            self.omit(KEY, &value, format!("it is lowered to the {replicas} replica(s) of the mirror"), true);
+            self.omit(
+                MIN_INSYNC_REPLICAS.name,
+                &value,
+                format!("it is lowered to the {replicas} replica(s) of the mirror"),
+                true,
+            );
         }
     }
 

@@ -1,5 +1,6 @@
 //! The settings of a mirror that this cluster decides: the operator's keys, and the number of replicas (rule E9).
 
+use crate::config::{DEFAULT_REPLICATION_FACTOR, PREALLOCATE, UNCLEAN_RECOVERY_STRATEGY};
 use crate::image::Image;
 use crate::outcome::{ItemError, Outcome};
 use crate::plan::edit::Configs;
@@ -10,9 +11,9 @@ pub(super) fn why_own(key: &str) -> Option<&'static str> {
     match key.split('.').next() {
         Some("flush" | "ack") => Some("this cluster keeps its own durability"),
         Some("remote" | "local") => Some("this cluster has its own tiered storage"),
-        Some("file" | "preallocate") => Some("it concerns the source's disks"),
+        Some(first) if first == "file" || first == PREALLOCATE.name => Some("it concerns the source's disks"),
         Some("leader" | "follower") => Some("it names the source's brokers"),
-        _ => (key == "unclean.recovery.strategy").then_some("this cluster keeps its own durability"),
+        _ => (key == UNCLEAN_RECOVERY_STRATEGY.name).then_some("this cluster keeps its own durability"),
     }
 }
 
@@ -41,5 +42,5 @@ pub(in crate::plan) fn check_own_keys(image: &Image, topic: &Topic, new: &Config
 /// The replicas of a new mirror: our default, but no fewer than at the source, as far as brokers exist.
 pub(super) fn replication_factor(image: &Image, at_source: i16) -> i16 {
     let brokers = i16::try_from(image.data_brokers().count()).unwrap_or(i16::MAX);
-    image.replication_factor("default.replication.factor").max(at_source.min(brokers))
+    image.replication_factor(DEFAULT_REPLICATION_FACTOR).max(at_source.min(brokers))
 }

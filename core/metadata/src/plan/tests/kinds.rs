@@ -143,7 +143,7 @@ fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_letters() {
     let has = |text: Option<String>, cause| text.is_some_and(|text| text.contains(cause));
     assert!(has(refusal(2, "share.ordering", "key"), "finalized"));
     assert!(has(set(&mut at_level(2, &[]), "t", "delivery.mode=scheduled").err(), "finalized"));
-    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC, "__consumer_offsets"), "'__'"));
-    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC, "dlq. x"), "topic.name"));
-    assert_eq!(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC, ""), None);
+    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC.name, "__consumer_offsets"), "'__'"));
+    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC.name, "dlq. x"), "topic.name"));
+    assert_eq!(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC.name, ""), None);
 }

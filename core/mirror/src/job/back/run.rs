@@ -8,6 +8,7 @@ use kafka_protocol::messages::InitProducerIdRequest;
 use millrace_ask::together;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, Returned};
+use millrace_metadata::config::{MAX_MESSAGE_BYTES, MESSAGE_TIMESTAMP_TYPE};
 use millrace_metadata::is_internal;
 use millrace_mutation::mutation;
 use millrace_types::acl::Operation;
@@ -119,10 +120,10 @@ async fn batch_limits<'a>(
             let config = config?;
             old.extend(config.has_old_format().then_some(*topic));
             let config = config.values;
-            if config.get("message.timestamp.type").is_some_and(|kind| kind == "LogAppendTime") {
+            if config.get(MESSAGE_TIMESTAMP_TYPE.name).is_some_and(|kind| kind == "LogAppendTime") {
                 theirs.job.warn(topic, "the source gives the records new timestamps, by LogAppendTime");
             }
-            let limit = config.get("max.message.bytes").and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_BYTES);
+            let limit = config.get(MAX_MESSAGE_BYTES.name).and_then(|limit| limit.parse().ok()).unwrap_or(BATCH_BYTES);
             // Compression can enlarge a batch.
             limits.insert(*topic, BATCH_BYTES.min(limit - limit / 8));
         }

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use millrace_coordinator::{Offer, PartitionExchange, SharePosition};
 use millrace_metadata::Image;
-use millrace_metadata::config::by_duration;
+use millrace_metadata::config::{GroupKey, SHARE_AUTO_OFFSET_RESET, SHARE_ISOLATION_LEVEL, by_duration};
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice, WarmJob};
@@ -61,14 +61,14 @@ enum Reset {
 
 impl Reading {
     pub(super) fn of(image: &Image, group: &str, now: Now) -> Self {
-        let value = |key: &str| image.group_configs().get(group)?.get(key).map(String::as_str);
-        let reset = match value("share.auto.offset.reset") {
+        let value = |key: GroupKey<String>| image.group_configs().get(group)?.get(key.name).map(String::as_str);
+        let reset = match value(SHARE_AUTO_OFFSET_RESET) {
             Some("earliest") => Reset::Earliest,
             other => {
                 other.and_then(by_duration).map_or(Reset::Latest, |ms| Reset::Since(now.wall.saturating_sub(ms).max(0)))
             }
         };
-        Self { committed_only: value("share.isolation.level") == Some("read_committed"), reset }
+        Self { committed_only: value(SHARE_ISOLATION_LEVEL) == Some("read_committed"), reset }
     }
 }
 

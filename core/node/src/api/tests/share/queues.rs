@@ -180,32 +180,32 @@ fn letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them()
     let mut scene = Scene::new(&[]);
     let refused =
         |scene: &Scene, cause: &str| assert!(scene.envelope().is_err_and(|text| text.contains(cause)), "{cause}");
-    scene.configure("bob", &[(LETTER_TOPIC, "other")]);
+    scene.configure("bob", &[(LETTER_TOPIC.name, "other")]);
     refused(&scene, "does not begin with 'dlq.'");
-    scene.configure("bob", &[(LETTER_TOPIC, "dlq.g")]);
+    scene.configure("bob", &[(LETTER_TOPIC.name, "dlq.g")]);
     refused(&scene, "does not exist");
     scene.world.topic("dlq.g", 1, &[]);
     refused(&scene, "takes no letters");
-    scene.world.topic("dlq.h", 1, &[(TAKES_LETTERS, "true")]);
-    scene.configure("bob", &[(LETTER_TOPIC, "dlq.h")]);
+    scene.world.topic("dlq.h", 1, &[(TAKES_LETTERS.name, "true")]);
+    scene.configure("bob", &[(LETTER_TOPIC.name, "dlq.h")]);
     assert!(scene.envelope().is_ok());
     scene.world.acl(Permission::Allow, "alice", Operation::Write, ResourceType::Topic, "dlq.h");
     refused(&scene, "lacks the permission Write");
-    scene.configure("bob", &[(LETTER_USER, "User:alice@127.0.0.1"), (LETTER_COPY, "false")]);
+    scene.configure("bob", &[(LETTER_USER.name, "User:alice@127.0.0.1"), (LETTER_COPY.name, "false")]);
     refused(&scene, "'User:bob@");
     scene.world.acl(Permission::Allow, "alice", Operation::Describe, ResourceType::Topic, "t");
-    scene.configure("alice", &[(LETTER_TOPIC, "dlq.h")]);
+    scene.configure("alice", &[(LETTER_TOPIC.name, "dlq.h")]);
     scene.configure("bob", &[("share.ordering", "key")]);
     assert!(scene.envelope().is_ok());
-    scene.configure("alice", &[(LETTER_COPY, "true")]);
+    scene.configure("alice", &[(LETTER_COPY.name, "true")]);
     refused(&scene, "lacks the permission Read");
 }
 
 #[test]
 fn a_letter_has_its_record_and_kafkas_headers() {
     let mut scene = Scene::new(&[]);
-    let target = scene.world.topic("dlq.g", 3, &[(TAKES_LETTERS, "true"), ("max.message.bytes", "1000")]);
-    scene.configure("bob", &[(LETTER_TOPIC, "dlq.g"), (LETTER_COPY, "true")]);
+    let target = scene.world.topic("dlq.g", 3, &[(TAKES_LETTERS.name, "true"), ("max.message.bytes", "1000")]);
+    scene.configure("bob", &[(LETTER_TOPIC.name, "dlq.g"), (LETTER_COPY.name, "true")]);
     let mut source = BatchBuilder::new(1, Codec::Gzip);
     let headers = [(&b"trace"[..], None), (b"__dlq.errors.offset", Some(&b"forged"[..]))].into_iter();
     source.append(1, &RecordFields { key: Some(b"k"), value: Some(&[0; 1_000]), headers: headers.clone() });
