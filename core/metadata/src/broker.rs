@@ -1,11 +1,12 @@
 //! A registered broker and its advertised addresses.
 
-use crate::membership::Feature;
 use std::collections::BTreeMap;
 use std::fmt;
 
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
 use serde::{Deserialize, Serialize};
+
+use crate::feature::Feature;
 
 /// The role of a broker: whether it may host replicas, or only witnesses (voters that store no records).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

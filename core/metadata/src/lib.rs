@@ -22,6 +22,7 @@ mod chain;
 mod command;
 pub mod config;
 mod entry;
+mod feature;
 pub mod gossip;
 mod identity;
 mod image;

@@ -3,7 +3,6 @@
 
 mod change;
 mod command;
-mod feature;
 mod operation;
 
 use std::collections::BTreeMap;
@@ -13,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::change::MembershipChange;
 pub use self::command::{Applicant, MembershipCommand, MembershipResult, Move};
-pub use self::feature::{FEATURE_LEVEL, Feature};
 pub use self::operation::{Ended, EndedOperation, Operation, OperationKind};
 use crate::broker::PeerAddress;
+pub use crate::feature::{FEATURE_LEVEL, Feature};
 
 /// The highest broker id. Producer ids have no room for a greater one.
 pub const MAX_BROKER_ID: BrokerId = BrokerId(524_287);

@@ -5,7 +5,7 @@ macro_rules! features {
     ($($(#[$doc:meta])+ $name:ident = $level:literal,)+) => {
         /// A behaviour that brokers use only when all of them have it.
         ///
-        /// A gate asks [`super::Membership::supports`] for its own feature. So it stays open when a later release
+        /// A gate asks [`crate::membership::Membership::supports`] for its own feature. So it stays open when a later release
         /// raises the level, and the cluster waits for that finalization.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Feature {
