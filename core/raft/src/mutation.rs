@@ -78,7 +78,7 @@ pub enum Mutation {
     /// R10: a replica joins the in-sync replicas before it holds all committed records.
     JoinBehind,
     /// R10: a replica stays in sync after its session has ended.
-    KeepSilent,
+    KeepSilentInSync,
     /// R10: a replica stays in sync however long it is behind.
     KeepLagging,
     /// R10: a replica that is recovering stays in sync.
@@ -270,7 +270,7 @@ impl Mutation {
         Self::KeepProvisional,
         Self::JoinBehind,
         Self::AdmitBelowMinimum,
-        Self::KeepSilent,
+        Self::KeepSilentInSync,
         Self::KeepLagging,
         Self::KeepRecovering,
         Self::CleanVoteWhileRecovering,

@@ -9,11 +9,11 @@ mod log;
 mod members;
 mod recovery;
 mod restored;
+mod send;
 mod sessions;
 mod volatile;
 mod writes;
 
-use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Random};
 
 pub(crate) use election::restraint;
@@ -25,7 +25,6 @@ pub(crate) use writes::Continuation;
 use crate::counters::Counters;
 use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
-use crate::message::Message;
 use crate::settings::Settings;
 use crate::violation::InvariantViolation;
 use copying::Copying;
@@ -136,22 +135,5 @@ impl State {
     pub(crate) fn enter_epoch(&mut self, epoch: LeaderEpoch, voted_for: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         self.election.enter(epoch, voted_for);
         self.writes.write(vec![Record::Vote { epoch, voted_for }], out);
-    }
-
-    /// Sends a message, unless the disk has failed: the replica then cannot guarantee that its state is durable.
-    pub(crate) fn send(&self, to: ReplicaKey, message: Message, out: &mut Vec<Effect>) {
-        if !self.is_poisoned {
-            out.push(Effect::Send { to, message });
-        }
-    }
-
-    /// Sends a vote response only after the vote is durable (rule R3).
-    #[mutation(VoteBeforeWrite => self.send(to, message, out))]
-    pub(crate) fn send_when_durable(&mut self, to: ReplicaKey, message: Message, out: &mut Vec<Effect>) {
-        if self.writes.is_pending() {
-            self.writes.then(Continuation::Send { to, message: Box::new(message) });
-        } else {
-            self.send(to, message, out);
-        }
     }
 }

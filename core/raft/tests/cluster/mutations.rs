@@ -59,7 +59,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::KeepProvisional, Script("hole_10_provisional")),
     (M::JoinBehind, Seeds(Profile::Mixed)),
     (M::AdmitBelowMinimum, Script("kip_966_min_isr")),
-    (M::KeepSilent, Script("kip_966_min_isr")),
+    (M::KeepSilentInSync, Script("kip_966_min_isr")),
     (M::KeepLagging, Script("kip_966_min_isr")),
     (M::KeepRecovering, Script("hole_10_recovering")),
     (M::CleanVoteWhileRecovering, Seeds(Profile::PageCache)),

@@ -121,7 +121,7 @@ fn live_voters(state: &State) -> BTreeSet<ReplicaKey> {
 }
 
 /// Whether the session with replica `key` is down, which removes the replica from the in-sync set.
-#[mutation(KeepSilent => false)]
+#[mutation(KeepSilentInSync => false)]
 fn is_unreachable(key: ReplicaKey, state: &State) -> bool {
     !state.sessions.is_up(key)
 }
