@@ -108,7 +108,7 @@ async fn serve(
         _ = stopped => {}
         () = running.shared.life.until_expelled() => {}
     }
-    if let Err(error) = running.note_expulsion() {
+    if let Err(error) = running.set_removal_reason() {
         tracing::error!(%error, "cannot note the expulsion in the data directory");
     }
     running.stop(http.stop()).await;

@@ -10,8 +10,8 @@ use millrace_server::descriptors;
 use millrace_server::error::StartError;
 use millrace_server::logging::{self, Filter};
 use millrace_server::metrics::Recorder;
-use millrace_server::signals::{Ending, Signals};
-use millrace_server::state::Expulsion;
+use millrace_server::signals::{Signals, StopSignal};
+use millrace_server::state::RemovalReason;
 use millrace_server::supervisor::Supervisor;
 
 use crate::start::{Started, start};
@@ -44,7 +44,7 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
             return Ok(false);
         }
     };
-    if running.shared.life.expulsion().is_none() {
+    if running.shared.life.removal_reason().is_none() {
         print(banner);
     }
     let supervisor = Supervisor::of_process();
@@ -52,7 +52,7 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
         tokio::select! {
             signal = signals.wait() => match signal {
                 // A service has no terminal that could hang up, and systemd would not start it again.
-                Ending::HangUp if supervisor.is_some() => tracing::warn!("SIGHUP is ignored; a new configuration needs a restart"),
+                StopSignal::HangUp if supervisor.is_some() => tracing::warn!("SIGHUP is ignored; a new configuration needs a restart"),
                 signal => break Some(signal),
             },
             () = running.shared.life.until_expelled() => break None,
@@ -62,8 +62,8 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     if let Some(signal) = &signal {
         tracing::info!(%signal, "stopping; press Ctrl-C again after a second to end at once");
     }
-    let expulsion = running.note_expulsion()?;
-    let returns = expulsion == Some(Expulsion::Removed) && running.may_return().await;
+    let removal_reason = running.set_removal_reason()?;
+    let returns = removal_reason == Some(RemovalReason::Removed) && running.may_return().await;
     let clean = tokio::select! {
         clean = running.stop(http.stop()) => clean,
         () = signals.insisted() => {
@@ -73,10 +73,10 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
         }
     };
     tracing::info!(clean, "stopped");
-    match expulsion {
-        Some(Expulsion::Superseded) => Err(StartError::Superseded { path }),
-        Some(Expulsion::Outdated { .. }) => Ok(signal.is_none()),
-        Some(Expulsion::Removed) | None => Ok(returns && signal.is_none()),
+    match removal_reason {
+        Some(RemovalReason::Superseded) => Err(StartError::Superseded { path }),
+        Some(RemovalReason::Outdated { .. }) => Ok(signal.is_none()),
+        Some(RemovalReason::Removed) | None => Ok(returns && signal.is_none()),
     }
 }
 

@@ -3,14 +3,14 @@
 use millrace_http::{Ports, Servers, waiting};
 use millrace_server::config::Config;
 use millrace_server::error::StartError;
-use millrace_server::life::shutdown::Running;
-use millrace_server::life::start::Bound;
+use millrace_server::life::shutdown::RunningBroker;
+use millrace_server::life::start::BoundBroker;
 use millrace_server::logging::Filter;
 use millrace_server::metrics::Recorder;
 
 /// A broker that serves clients.
 pub(crate) struct Started {
-    pub(crate) running: Running,
+    pub(crate) running: RunningBroker,
     pub(crate) http: Servers,
     /// The broker's addresses, and commands to try.
     pub(crate) banner: String,
@@ -30,7 +30,7 @@ pub(crate) async fn start(
     recorder: &Recorder,
     filter: Option<Filter>,
 ) -> Result<Started, StartError> {
-    let bound = Bound::new(&config)?;
+    let bound = BoundBroker::new(&config)?;
     let ports = Ports::bind(&config)?;
     let urls = ports.urls();
     let member = waiting::answer_during(&ports, bound.enter(&mut config)).await?;

@@ -15,10 +15,10 @@ use crate::config::ClientConfig;
 use crate::core::Random;
 use crate::core::admin::{AdminCore, AdminEvent, AdminRequest, LookupKey, build, coordinator_of, read};
 use crate::core::call::CallId;
-use crate::core::cluster::{Goal, Target};
-use crate::core::lookup::Told;
+use crate::core::cluster::{BootstrapGoal, Target};
+use crate::core::lookup::LookupResults;
 use crate::error::{ClientError, Result};
-use crate::finding::PATIENCE;
+use crate::finding::CONNECT_TIMEOUT;
 use crate::model::{FoundOffset, OffsetAndMetadata, OffsetSpec, TopicPartition};
 use crate::net::{Front, Host, seed};
 use crate::security::Secured;
@@ -32,7 +32,7 @@ pub use crate::model::admin::{
 struct AdminFront {
     core: AdminCore,
     calls: BTreeMap<CallId, oneshot::Sender<Result<ResponseKind>>>,
-    lookups: BTreeMap<LookupKey, oneshot::Sender<Told>>,
+    lookups: BTreeMap<LookupKey, oneshot::Sender<LookupResults>>,
 }
 
 impl Front for AdminFront {
@@ -66,7 +66,7 @@ pub struct Admin {
     host: Arc<Host<AdminFront>>,
     timeout: Duration,
     /// Time limit for the first connection to the cluster.
-    patience: Duration,
+    connect_timeout: Duration,
     /// The SCRAM mechanism with which this client logs in, if any.
     own_mechanism: Option<ScramMechanism>,
 }
@@ -91,9 +91,9 @@ impl Secured<ClientConfig> {
     ///
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
-    pub async fn connect_within(self, patience: Duration) -> Result<Admin> {
+    pub async fn connect_within(self, connect_timeout: Duration) -> Result<Admin> {
         let admin = Admin::start(self)?;
-        admin.host.find(Goal::Cluster, patience).await?;
+        admin.host.find(BootstrapGoal::Cluster, connect_timeout).await?;
         Ok(admin)
     }
 }
@@ -110,24 +110,24 @@ impl Admin {
         Secured::plain(config).connect().await
     }
 
-    /// Creates a client, and waits up to `patience` until it has reached the cluster.
+    /// Creates a client, and waits up to `connect_timeout` until it has reached the cluster.
     ///
     /// # Errors
     /// The configuration is invalid, or the cluster cannot be reached. The error says why, for example that the
     /// connection was refused or that the server does not speak the Kafka protocol.
-    pub async fn connect_within(config: ClientConfig, patience: Duration) -> Result<Self> {
-        Secured::plain(config).connect_within(patience).await
+    pub async fn connect_within(config: ClientConfig, connect_timeout: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(connect_timeout).await
     }
 
     fn start(Secured { config, security, .. }: Secured<ClientConfig>) -> Result<Self> {
         let core = AdminCore::new(config.clone(), Random::new(seed()))?;
         let front = AdminFront { core, calls: BTreeMap::new(), lookups: BTreeMap::new() };
-        let patience = PATIENCE.min(config.api_timeout);
+        let connect_timeout = CONNECT_TIMEOUT.min(config.api_timeout);
         let own_mechanism = security.sasl().and_then(|sasl| sasl.mechanism().scram());
         Ok(Self {
             host: Host::start(front, &config, &security)?,
             timeout: config.request_timeout,
-            patience,
+            connect_timeout,
             own_mechanism,
         })
     }
@@ -354,14 +354,14 @@ impl Admin {
         Ok(self.lookup(|core, now| core.offsets(now, specs)).await?.into_iter().collect())
     }
 
-    /// Connects to the leaders of `partitions`, waiting up to `patience`. Returns the partitions that then still have
-    /// no leader or no connection to it, each with the error that explains why.
+    /// Connects to the leaders of `partitions`, waiting up to `connect_timeout`. Returns the partitions that then still
+    /// have no leader or no connection to it, each with the error that explains why.
     pub async fn reach_leaders(
         &self,
         partitions: &[TopicPartition],
-        patience: Duration,
+        connect_timeout: Duration,
     ) -> BTreeMap<TopicPartition, ClientError> {
-        self.host.reach_leaders(partitions, patience).await
+        self.host.reach_leaders(partitions, connect_timeout).await
     }
 
     /// Waits up to `timeout` until every partition of `topic` has a leader.
@@ -430,8 +430,8 @@ impl Admin {
 
     async fn send(&self, target: Target, request: RequestKind) -> Result<ResponseKind> {
         // A request to a specific broker needs the address that the cluster advertises for it.
-        let goal = if target == Target::Any { Goal::Cluster } else { Goal::Broker };
-        self.host.find(goal, self.patience).await?;
+        let goal = if target == Target::Any { BootstrapGoal::Cluster } else { BootstrapGoal::Broker };
+        self.host.find(goal, self.connect_timeout).await?;
         let (send, receive) = oneshot::channel();
         self.host.with(|front, now| {
             let id = front.core.call(now, target, request);
@@ -440,8 +440,11 @@ impl Admin {
         receive.await.unwrap_or(Err(ClientError::Closed))
     }
 
-    async fn lookup(&self, begin: impl FnOnce(&mut AdminCore, millrace_types::Now) -> LookupKey) -> Result<Told> {
-        self.host.find(Goal::Broker, self.patience).await?;
+    async fn lookup(
+        &self,
+        begin: impl FnOnce(&mut AdminCore, millrace_types::Now) -> LookupKey,
+    ) -> Result<LookupResults> {
+        self.host.find(BootstrapGoal::Broker, self.connect_timeout).await?;
         let (send, receive) = oneshot::channel();
         self.host.with(|front, now| {
             let id = begin(&mut front.core, now);

@@ -29,7 +29,7 @@ use crate::config::ConsumerConfig;
 use crate::core::Machine;
 use crate::core::consumer::ConsumerCore;
 use crate::error::{ClientError, Result};
-use crate::finding::LONGEST;
+use crate::finding::MAX_WAIT;
 use crate::model::{FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
 use crate::net::Host;
 use crate::security::Secured;
@@ -57,7 +57,7 @@ pub struct Consumer {
     max_poll_records: usize,
     /// Interval at which a blocked `poll` tells `ConsumerCore` that the application is still polling, so that the
     /// consumer stays in its group.
-    patience: Duration,
+    wake_interval: Duration,
     api_timeout: Duration,
 }
 
@@ -86,12 +86,12 @@ impl Consumer {
         Secured::plain(config).connect().await
     }
 
-    /// Creates a consumer, and waits up to `patience` until it has reached the cluster.
+    /// Creates a consumer, and waits up to `timeout` until it has reached the cluster.
     ///
     /// # Errors
     /// The same errors as [`Consumer::connect`].
-    pub async fn connect_within(config: ConsumerConfig, patience: Duration) -> Result<Self> {
-        Secured::plain(config).connect_within(patience).await
+    pub async fn connect_within(config: ConsumerConfig, timeout: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(timeout).await
     }
 
     /// Creates a consumer that connects in the background. Polls return nothing until it has reached the cluster. Must
@@ -113,7 +113,7 @@ impl Consumer {
             listener: Arc::default(),
             exit: Arc::default(),
             max_poll_records: config.max_poll_records,
-            patience: (config.max_poll_interval / 3).min(LONGEST),
+            wake_interval: (config.max_poll_interval / 3).min(MAX_WAIT),
             api_timeout: config.client.api_timeout,
         };
         Ok(Self { _owner: Some(Arc::new(Owner(consumer.clone()))), ..consumer })
@@ -168,14 +168,14 @@ impl Consumer {
         })
     }
 
-    /// Connects to the leaders of `partitions`, waiting up to `patience`. Returns the partitions that then still have
+    /// Connects to the leaders of `partitions`, waiting up to `timeout`. Returns the partitions that then still have
     /// no leader or no connection to it, each with the error that explains why. Cancel-safe.
     pub async fn reach_leaders(
         &self,
         partitions: &[TopicPartition],
-        patience: Duration,
+        timeout: Duration,
     ) -> BTreeMap<TopicPartition, ClientError> {
-        self.host.reach_leaders(partitions, patience).await
+        self.host.reach_leaders(partitions, timeout).await
     }
 
     /// Returns the connection error if the consumer can reach no broker, or cannot reach its group's coordinator. The
@@ -184,7 +184,7 @@ impl Consumer {
     pub fn obstacle(&self) -> Option<ClientError> {
         self.host.peek(|front, _| {
             let cluster = front.core.cluster();
-            cluster.trouble().or_else(|| cluster.coordinator_error())
+            cluster.problem().or_else(|| cluster.coordinator_error())
         })
     }
 

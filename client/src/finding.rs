@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::core::Machine;
-use crate::core::cluster::{Finding, Goal};
+use crate::core::cluster::{BootstrapGoal, BootstrapProgress};
 use crate::error::{ClientError, OtherProtocol, Result};
 use crate::model::TopicPartition;
 use crate::net::{Front, Host};
@@ -16,7 +16,7 @@ use crate::recognise;
 
 /// Default time limit for the first connection to the cluster. Long enough for a broker that is just starting, yet
 /// short enough to report a wrong address within three seconds.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(2500);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// Time after which the client first tries to identify the protocol at unresponsive addresses.
 const FIRST_PROBE: Duration = Duration::from_millis(1500);
@@ -25,25 +25,25 @@ const FIRST_PROBE: Duration = Duration::from_millis(1500);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// How often `reach_leaders` checks whether the leaders are connected.
-const LEADER_CHECK: Duration = Duration::from_millis(5);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Upper bound for waits, since the runtime's clock overflows with [`Duration::MAX`].
-pub(crate) const LONGEST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub(crate) const MAX_WAIT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 impl<F: Front> Host<F> {
-    /// Waits up to `patience` for a connection to the kind of broker that `goal` requires.
+    /// Waits up to `timeout` for a connection to the kind of broker that `goal` requires.
     ///
     /// # Errors
     /// No such broker was reached. The error says why, for example that the server at the address does not speak Kafka.
-    pub(crate) async fn find(self: &Arc<Self>, goal: Goal, patience: Duration) -> Result<()> {
+    pub(crate) async fn find(self: &Arc<Self>, goal: BootstrapGoal, timeout: Duration) -> Result<()> {
         // Starts connecting, and succeeds immediately if an earlier call has already reached the cluster.
-        if self.with(|front, _| front.machine().cluster().find(goal)) == Finding::Found {
+        if self.with(|front, _| front.machine().cluster().find(goal)) == BootstrapProgress::Found {
             return Ok(());
         }
-        let patience = patience.min(LONGEST);
+        let timeout = timeout.min(MAX_WAIT);
         let start = Instant::now();
-        let end = start + patience;
-        let last_probe = end - PROBE_TIMEOUT.min(patience / 2);
+        let end = start + timeout;
+        let last_probe = end - PROBE_TIMEOUT.min(timeout / 2);
         // If a server accepts the connection but does not respond, test which protocol it speaks, at most twice. The
         // server may be a broker that is merely slow. So the client's pending connections stay open during the first
         // test, and are closed (`hang_up`) only for the last.
@@ -63,14 +63,14 @@ impl<F: Front> Host<F> {
         outcome.unwrap_or_else(|| Err(self.with(|front, _| front.machine().cluster().obstacle())))
     }
 
-    /// Waits up to `patience` for connections to the leaders of `partitions`. Returns the partitions whose leader is
+    /// Waits up to `timeout` for connections to the leaders of `partitions`. Returns the partitions whose leader is
     /// still not connected, each with the error that explains why.
     pub(crate) async fn reach_leaders(
         self: &Arc<Self>,
         partitions: &[TopicPartition],
-        patience: Duration,
+        timeout: Duration,
     ) -> BTreeMap<TopicPartition, ClientError> {
-        let end = Instant::now() + patience.min(LONGEST);
+        let end = Instant::now() + timeout.min(MAX_WAIT);
         loop {
             let unreached: BTreeMap<_, _> = self.with(|front, now| {
                 let cluster = front.machine().cluster();
@@ -80,22 +80,22 @@ impl<F: Front> Host<F> {
             if unreached.is_empty() || Instant::now() >= end {
                 return unreached;
             }
-            tokio::time::sleep(LEADER_CHECK).await;
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
         }
     }
 
     /// Waits until the client has reached the kind of broker that `goal` requires, or until retrying is pointless.
     /// Returns `None` if the deadline `end` passes first.
-    async fn found_by(self: &Arc<Self>, goal: Goal, end: Instant) -> Option<Result<()>> {
+    async fn found_by(self: &Arc<Self>, goal: BootstrapGoal, end: Instant) -> Option<Result<()>> {
         loop {
             let moved = self.moved.notified();
             tokio::pin!(moved);
             // Register for notifications before checking the progress, so that no change in between is missed.
             moved.as_mut().enable();
             match self.peek(|front, _| front.machine().cluster().find(goal)) {
-                Finding::Found => return Some(Ok(())),
-                Finding::Hopeless(error) => return Some(Err(error)),
-                Finding::Looking => {}
+                BootstrapProgress::Found => return Some(Ok(())),
+                BootstrapProgress::Hopeless(error) => return Some(Err(error)),
+                BootstrapProgress::Looking => {}
             }
             if tokio::time::timeout_at(end, moved).await.is_err() {
                 return None;

@@ -25,7 +25,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::{AbortHandle, JoinHandle};
 
-use self::driven::{Driven, Report, keep_time};
+use self::driven::{DynClient, Report, keep_time};
 pub(crate) use self::locked::yield_turn;
 pub(crate) use self::login::entropy;
 use self::socket::{Endpoint, Socket};
@@ -305,7 +305,7 @@ impl<F: Front> Host<F> {
     }
 }
 
-impl<F: Front> Driven for Host<F> {
+impl<F: Front> DynClient for Host<F> {
     fn connected(self: Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader> {
         let mut inner = self.lock();
         inner.connections.get_mut(&connection)?.tasks.push(writing.abort_handle());

@@ -13,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot};
 
 pub use self::delivery::Delivery;
-use self::delivery::{BatchOutcome, Outcome, Unseen};
+use self::delivery::{BatchOutcome, Outcome, UnobservedFailure};
 pub use self::transactional::TransactionalProducer;
 use crate::config::ProducerConfig;
 use crate::core::producer::{BatchId, Counts, ProducerCore, ProducerEvent};
@@ -35,7 +35,7 @@ const TOTALS: [&str; 4] = [
 struct ProducerFront {
     core: ProducerCore,
     batches: BTreeMap<BatchId, Arc<Outcome>>,
-    unseen: Arc<Unseen>,
+    unseen: Arc<UnobservedFailure>,
     totals: [Total; 4],
     buffered: Level,
     flushes: BTreeMap<u64, oneshot::Sender<()>>,
@@ -119,12 +119,12 @@ impl Producer {
         Secured::plain(config).connect().await
     }
 
-    /// Creates a producer, and waits up to `patience` until it has reached the cluster.
+    /// Creates a producer, and waits up to `timeout` until it has reached the cluster.
     ///
     /// # Errors
     /// The same errors as [`Producer::connect`].
-    pub async fn connect_within(config: ProducerConfig, patience: Duration) -> Result<Self> {
-        Secured::plain(config).connect_within(patience).await
+    pub async fn connect_within(config: ProducerConfig, timeout: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(timeout).await
     }
 
     /// Creates a producer that connects in the background.

@@ -8,10 +8,10 @@ use tokio::sync::oneshot;
 
 use crate::config::ClientConfig;
 use crate::core::Random;
-use crate::core::cluster::Goal;
+use crate::core::cluster::BootstrapGoal;
 use crate::core::raw::{RawCore, Target};
 use crate::error::{ClientError, Result};
-use crate::finding::PATIENCE;
+use crate::finding::CONNECT_TIMEOUT;
 use crate::net::{Front, Host, seed};
 use crate::security::Security;
 
@@ -54,7 +54,7 @@ impl RawClient {
     /// # Errors
     /// The broker cannot be reached, refuses the login, or does not respond in time.
     pub async fn ask(&self, target: Target, request: RequestKind) -> Result<ResponseKind> {
-        self.0.find(Goal::Cluster, PATIENCE).await?;
+        self.0.find(BootstrapGoal::Cluster, CONNECT_TIMEOUT).await?;
         let (reply, response) = oneshot::channel();
         self.0.with(|front, now| front.waiting.insert(front.core.send(now, target, request), reply));
         response.await.unwrap_or(Err(ClientError::Closed))

@@ -15,10 +15,10 @@ pub use self::job::Job;
 use crate::config::{CLOSE_TIMEOUT, DRAIN_TIMEOUT, ShareConfig};
 use crate::core::Random;
 use crate::core::call::CallId;
-use crate::core::cluster::Goal;
+use crate::core::cluster::BootstrapGoal;
 use crate::core::share::{ShareCore, ShareEvent};
 use crate::error::{ClientError, Result};
-use crate::finding::{LONGEST, PATIENCE};
+use crate::finding::{CONNECT_TIMEOUT, MAX_WAIT};
 use crate::model::TopicPartition;
 use crate::model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
 use crate::net::{Front, Host, seed, yield_turn};
@@ -103,7 +103,7 @@ struct Shared {
     host: Arc<Host<ShareFront>>,
     changed: Arc<Notify>,
     /// Interval at which a waiting `poll` calls the core, so that the consumer stays in its group.
-    patience: Duration,
+    wake_interval: Duration,
     close_timeout: Duration,
 }
 
@@ -118,7 +118,7 @@ impl Drop for Shared {
 impl Shared {
     /// Waits until `take` finds something, or until `timeout`.
     async fn take<T>(&self, limit: Duration, take: fn(&mut ShareCore, Now) -> Result<Option<T>>) -> Result<Option<T>> {
-        let end = Instant::now() + limit.min(LONGEST);
+        let end = Instant::now() + limit.min(MAX_WAIT);
         loop {
             let changed = self.changed.notified();
             if self.host.locked().is_turn_over() {
@@ -128,7 +128,7 @@ impl Shared {
             if let Some(taken) = self.host.with(|front, now| take(&mut front.core, now))? {
                 return Ok(Some(taken));
             }
-            let _woken = tokio::time::timeout_at(end.min(Instant::now() + self.patience), changed).await;
+            let _woken = tokio::time::timeout_at(end.min(Instant::now() + self.wake_interval), changed).await;
             if Instant::now() >= end {
                 return Ok(None);
             }
@@ -179,12 +179,12 @@ impl ShareConsumer {
         Secured::plain(config).connect().await
     }
 
-    /// Creates a share consumer, and waits up to `patience` until it has reached the cluster.
+    /// Creates a share consumer, and waits up to `timeout` until it has reached the cluster.
     ///
     /// # Errors
     /// The same errors as [`ShareConsumer::connect`].
-    pub async fn connect_within(config: ShareConfig, patience: Duration) -> Result<Self> {
-        Secured::plain(config).connect_within(patience).await
+    pub async fn connect_within(config: ShareConfig, timeout: Duration) -> Result<Self> {
+        Secured::plain(config).connect_within(timeout).await
     }
 
     /// Creates a share consumer that connects in the background. Must be called inside a tokio runtime.
@@ -285,16 +285,16 @@ impl Secured<ShareConfig> {
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect(self) -> Result<ShareConsumer> {
-        self.connect_within(PATIENCE).await
+        self.connect_within(CONNECT_TIMEOUT).await
     }
 
     /// Creates a share consumer like [`ShareConsumer::connect_within`].
     ///
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
-    pub async fn connect_within(self, patience: Duration) -> Result<ShareConsumer> {
+    pub async fn connect_within(self, timeout: Duration) -> Result<ShareConsumer> {
         let consumer = self.connect_lazy()?;
-        consumer.0.host.find(Goal::Broker, patience).await?;
+        consumer.0.host.find(BootstrapGoal::Broker, timeout).await?;
         Ok(consumer)
     }
 
@@ -314,8 +314,8 @@ impl Secured<ShareConfig> {
             unseen: None,
             totals: TOTALS.map(|name| (Total::new(name, &client.client_id), 0)),
         };
-        let (host, patience) = (Host::start(front, client, &self.security)?, self.config.max_poll_interval / 3);
+        let (host, interval) = (Host::start(front, client, &self.security)?, self.config.max_poll_interval / 3);
         let close_timeout = client.api_timeout.min(CLOSE_TIMEOUT);
-        Ok(ShareConsumer(Arc::new(Shared { host, changed, patience: patience.min(LONGEST), close_timeout })))
+        Ok(ShareConsumer(Arc::new(Shared { host, changed, wake_interval: interval.min(MAX_WAIT), close_timeout })))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A transaction is listed in the segment that holds its abort marker. Its records may lie in earlier segments.
 //!
-//! A list is kept in the format of the segment's index file (the sidecar). Once that file is written, a long list is
+//! A list is kept in the format of the segment's index file. Once that file is written, a long list is
 //! read from a mapping of it. So a client that aborts for ever grows the page cache, but not the broker's own memory.
 
 use std::ops::Range;
@@ -40,7 +40,7 @@ struct Block {
 
 /// The transactions of a list in a mapped file.
 #[derive(Debug)]
-pub(crate) struct Mapped {
+pub(crate) struct MappedAborts {
     file: FileRef,
     /// The position of `bytes` in the file.
     start: u64,
@@ -49,7 +49,7 @@ pub(crate) struct Mapped {
     checksums: Vec<u32>,
 }
 
-impl Mapped {
+impl MappedAborts {
     /// Maps the bytes at `positions` of `file`. This may block on disk I/O.
     pub(crate) fn new(file: FileRef, positions: Range<usize>) -> Result<Self, DiskError> {
         let start = positions.start as u64;
@@ -83,7 +83,7 @@ impl Mapped {
 pub(crate) struct AbortedList {
     /// The encoded transactions, unless they are mapped.
     owned: Vec<u8>,
-    mapped: Option<Arc<Mapped>>,
+    mapped: Option<Arc<MappedAborts>>,
     blocks: Vec<Block>,
     longest: Offset,
 }
@@ -97,7 +97,7 @@ impl AbortedList {
 
     /// The encoded transactions.
     pub(crate) fn bytes(&self) -> &[u8] {
-        self.mapped.as_deref().map_or(&self.owned[..], Mapped::bytes)
+        self.mapped.as_deref().map_or(&self.owned[..], MappedAborts::bytes)
     }
 
     /// Adds a transaction whose marker follows those of all listed ones.
@@ -136,7 +136,7 @@ impl AbortedList {
     }
 
     /// Frees the list's memory, and reads it from `mapped` from now on. `mapped` must have the same bytes.
-    pub(crate) fn use_mapped(&mut self, mapped: Mapped) {
+    pub(crate) fn use_mapped(&mut self, mapped: MappedAborts) {
         (self.owned, self.mapped) = (Vec::new(), Some(Arc::new(mapped)));
     }
 
@@ -213,10 +213,11 @@ impl FromIterator<AbortedTransaction> for AbortedList {
 impl AbortedList {
     /// Returns this mapped list as it reads after a bit of its first producer id has changed on the disk.
     pub(crate) fn with_flipped_bit(&self) -> Self {
-        let Mapped { file, start, bytes, checksums } = self.mapped.as_deref().expect("the list is mapped");
+        let MappedAborts { file, start, bytes, checksums } = self.mapped.as_deref().expect("the list is mapped");
         let mut bytes = bytes.to_vec();
         bytes[7] ^= 1;
-        let changed = Mapped { file: file.clone(), start: *start, bytes: bytes.into(), checksums: checksums.clone() };
+        let changed =
+            MappedAborts { file: file.clone(), start: *start, bytes: bytes.into(), checksums: checksums.clone() };
         Self { mapped: Some(Arc::new(changed)), ..self.clone() }
     }
 }
@@ -239,11 +240,11 @@ mod tests {
         (10..25).map(|number| aborted(2 * number)).collect()
     }
 
-    fn mapped(list: &AbortedList) -> Mapped {
+    fn mapped(list: &AbortedList) -> MappedAborts {
         let len = 5 + list.bytes().len();
-        let file = SimDisk::new(1, FaultPlan::default()).create(Path::new("sidecar"), len as u64, 0).unwrap();
+        let file = SimDisk::new(1, FaultPlan::default()).create(Path::new("index"), len as u64, 0).unwrap();
         file.write_at(5, &[list.bytes()]).unwrap();
-        Mapped::new(file, 5..len).unwrap()
+        MappedAborts::new(file, 5..len).unwrap()
     }
 
     #[test]

@@ -8,9 +8,9 @@ use millrace_protocol::TimestampType;
 use millrace_types::{FolderId, TierSettings, TopicPartition};
 
 use crate::disk::Disk;
-use crate::segment::{Home, OpenSegments};
+use crate::integrity::Scrubber;
+use crate::segment::{OpenSegments, SegmentDirectory};
 use crate::shared_journal::SharedJournal;
-use crate::upkeep::Upkeep;
 
 /// The settings of a log's compaction. Times are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -125,7 +125,7 @@ pub struct LogConfig {
     pub open_segments: OpenSegments,
     /// The rate limit and statistics of the scrub, which reads sealed segments in the background to find corruption.
     /// Shared by all logs of the broker.
-    pub upkeep: Upkeep,
+    pub integrity: Scrubber,
 }
 
 impl Default for LogConfig {
@@ -155,7 +155,7 @@ impl Default for LogConfig {
             is_journaled: true,
             journal: SharedJournal::default(),
             open_segments: OpenSegments::default(),
-            upkeep: Upkeep::default(),
+            integrity: Scrubber::default(),
         }
     }
 }
@@ -181,9 +181,9 @@ impl LogConfig {
     }
 
     /// The place of the segments of the log in `dir`.
-    pub(crate) fn home(&self, disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition) -> Home {
+    pub(crate) fn home(&self, disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition) -> SegmentDirectory {
         let (pool, journal) = (self.open_segments.clone(), self.journal.clone());
-        Home { disk: Arc::clone(disk), dir: dir.to_owned(), pool, partition, journal }
+        SegmentDirectory { disk: Arc::clone(disk), dir: dir.to_owned(), pool, partition, journal }
     }
 
     /// The most bytes that one flush makes durable in the shared journal; 0 if the log always flushes its own files.

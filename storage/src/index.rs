@@ -1,4 +1,4 @@
-//! The offset and time index of a segment: sparse entries in memory, and the sidecar file of a sealed segment.
+//! The offset and time index of a segment: sparse entries in memory, and the index file of a sealed segment.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ const FORMAT_VERSION: u16 = 2;
 /// The version that is written for a segment without aborted transactions, so that earlier releases can read it.
 const WITHOUT_ABORTED: u16 = 1;
 const HEAD_LEN: usize = 48;
-/// The position of the aborted transactions in a sidecar that has some. Their count precedes them.
+/// The position of the aborted transactions in an index file that has some. Their count precedes them.
 pub(crate) const ABORTED_START: usize = HEAD_LEN + size_of::<u32>();
 const EPOCH_LEN: usize = 12;
 const ENTRY_LEN: usize = 16;
@@ -115,7 +115,7 @@ impl Index {
     }
 }
 
-/// The summary of a sealed segment, stored at the beginning of its index file (the sidecar).
+/// The summary of a sealed segment, stored at the beginning of its index file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// The segment's base offset.
@@ -134,27 +134,27 @@ pub(crate) struct Summary {
     pub(crate) aborted: AbortedList,
 }
 
-/// Why a sidecar is not used. The segment is scanned instead.
+/// Why an index file is not used. The segment is scanned instead.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum SidecarError {
+pub(crate) enum IndexFileError {
     /// The file is too short for the entry counts that it declares.
-    #[error("the index sidecar is truncated")]
+    #[error("the index file is truncated")]
     Short,
-    /// The file does not start with the sidecar's magic bytes.
-    #[error("the index sidecar has a wrong magic number")]
+    /// The file does not start with the index file's magic bytes.
+    #[error("the index file has a wrong magic number")]
     Magic,
     /// The format is unknown to this version.
-    #[error("the index sidecar has format version {0}, but this release reads versions up to {FORMAT_VERSION}")]
+    #[error("the index file has format version {0}, but this release reads versions up to {FORMAT_VERSION}")]
     Version(u16),
     /// A checksum does not match.
-    #[error("a checksum of the index sidecar does not match")]
+    #[error("a checksum of the index file does not match")]
     Crc,
     /// The entries are out of order.
-    #[error("the entries of the index sidecar are out of order")]
+    #[error("the entries of the index file are out of order")]
     Order,
 }
 
-impl From<FieldError> for SidecarError {
+impl From<FieldError> for IndexFileError {
     fn from(_: FieldError) -> Self {
         Self::Short
     }
@@ -162,8 +162,8 @@ impl From<FieldError> for SidecarError {
 
 fields!(BigEndian, Entry { relative, position, max_before });
 
-/// Encodes a sidecar file. All integers are big-endian; the layout is in `docs/file_format.md`.
-pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
+/// Encodes an index file. All integers are big-endian; the layout is in `docs/file_format.md`.
+pub(crate) fn encode_index_file(summary: &Summary, index: &Index) -> Vec<u8> {
     let Summary { base, next, used, max_timestamp, estimated, epochs, aborted } = summary;
     let mut bytes = Vec::with_capacity(HEAD_LEN + epochs.len() * EPOCH_LEN + index.entries.len() * ENTRY_LEN + 8);
     let out = &mut Writer::<BigEndian>(&mut bytes);
@@ -181,35 +181,35 @@ pub(crate) fn encode_sidecar(summary: &Summary, index: &Index) -> Vec<u8> {
     bytes
 }
 
-/// The parts of a sidecar that recovery reads.
+/// The parts of an index file that recovery reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SidecarHead {
+pub(crate) struct IndexFileHead {
     /// The summary. Its checksum matches.
     pub(crate) summary: Summary,
     /// The last index entry. The checksum of the entries has not been verified.
     pub(crate) last: Option<Entry>,
 }
 
-/// Decodes only the summary and the last index entry, so it touches just the first and last pages of a long sidecar.
-pub(crate) fn decode_head(bytes: &[u8]) -> Result<SidecarHead, SidecarError> {
+/// Decodes only the summary and the last index entry, so it touches just the first and last pages of a long index file.
+pub(crate) fn decode_head(bytes: &[u8]) -> Result<IndexFileHead, IndexFileError> {
     let (summary, count, rest) = split_summary(bytes)?;
     if rest.len() != count.saturating_mul(ENTRY_LEN).saturating_add(CRC_LEN) {
-        return Err(SidecarError::Short);
+        return Err(IndexFileError::Short);
     }
     let mut from = Reader::<BigEndian>::new(rest);
     from.take(count.saturating_sub(1) * ENTRY_LEN, "entries")?;
-    Ok(SidecarHead { summary, last: from.when(count > 0, "entry")? })
+    Ok(IndexFileHead { summary, last: from.when(count > 0, "entry")? })
 }
 
 /// Checks the first `length` bytes by the checksum that follows them. Returns them, and the bytes after the checksum.
-fn split_checked(bytes: &[u8], length: usize) -> Result<(Reader<'_, BigEndian>, &[u8]), SidecarError> {
+fn split_checked(bytes: &[u8], length: usize) -> Result<(Reader<'_, BigEndian>, &[u8]), IndexFileError> {
     let mut from = Reader::<BigEndian>::new(bytes);
     let (covered, crc) = (from.take(length, "part")?, from.get::<u32>("checksum")?);
-    if crc == crc32c(covered) { Ok((Reader::new(covered), from.rest())) } else { Err(SidecarError::Crc) }
+    if crc == crc32c(covered) { Ok((Reader::new(covered), from.rest())) } else { Err(IndexFileError::Crc) }
 }
 
-/// Reads a whole sidecar.
-pub(crate) fn decode_sidecar(bytes: &[u8]) -> Result<(Summary, Index), SidecarError> {
+/// Reads a whole index file.
+pub(crate) fn decode_index_file(bytes: &[u8]) -> Result<(Summary, Index), IndexFileError> {
     let (summary, count, rest) = split_summary(bytes)?;
     let (mut from, _) = split_checked(rest, count.saturating_mul(ENTRY_LEN))?;
     let mut entries: Vec<Entry> = Vec::with_capacity(count);
@@ -219,7 +219,7 @@ pub(crate) fn decode_sidecar(bytes: &[u8]) -> Result<(Summary, Index), SidecarEr
             last.relative < entry.relative && last.position < entry.position && last.max_before <= entry.max_before
         });
         if !grows || u64::from(entry.position) >= summary.used {
-            return Err(SidecarError::Order);
+            return Err(IndexFileError::Order);
         }
         entries.push(entry);
     }
@@ -227,29 +227,29 @@ pub(crate) fn decode_sidecar(bytes: &[u8]) -> Result<(Summary, Index), SidecarEr
 }
 
 /// Decodes the summary. Returns it with the declared number of index entries, and the remaining bytes.
-fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), SidecarError> {
-    let head = bytes.get(..HEAD_LEN).ok_or(SidecarError::Short)?;
-    let mut head = Reader::<BigEndian>::new(head.strip_prefix(&MAGIC).ok_or(SidecarError::Magic)?);
+fn split_summary(bytes: &[u8]) -> Result<(Summary, usize, &[u8]), IndexFileError> {
+    let head = bytes.get(..HEAD_LEN).ok_or(IndexFileError::Short)?;
+    let mut head = Reader::<BigEndian>::new(head.strip_prefix(&MAGIC).ok_or(IndexFileError::Magic)?);
     let version = head.get::<u16>("version")?;
     if !(WITHOUT_ABORTED..=FORMAT_VERSION).contains(&version) {
-        return Err(SidecarError::Version(version));
+        return Err(IndexFileError::Version(version));
     }
     let (estimated, base, next) = (head.get::<u16>("estimated")? == 1, head.get("base")?, head.get("next")?);
     let (used, max_timestamp) = (head.get("used")?, head.get("timestamp")?);
     let (epochs, entries) = (head.get::<u32>("epochs")? as usize, head.get::<u32>("entries")? as usize);
-    let aborted = aborted_range(bytes).ok_or(SidecarError::Short)?;
+    let aborted = aborted_range(bytes).ok_or(IndexFileError::Short)?;
     let (mut from, rest) = split_checked(bytes, aborted.end.saturating_add(epochs.saturating_mul(EPOCH_LEN)))?;
     from.take(aborted.start, "head")?;
-    let aborted = AbortedList::decode(from.take(aborted.len(), "aborted")?).ok_or(SidecarError::Order)?;
+    let aborted = AbortedList::decode(from.take(aborted.len(), "aborted")?).ok_or(IndexFileError::Order)?;
     let epochs: Vec<(LeaderEpoch, Offset)> = from.repeat(epochs, "epoch")?;
     if !epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 < b.1) {
-        return Err(SidecarError::Order);
+        return Err(IndexFileError::Order);
     }
     Ok((Summary { base, next, used, max_timestamp, estimated, epochs, aborted }, entries, rest))
 }
 
-/// The positions of the aborted transactions in the sidecar that begins with `front`; `None` if `front` is too short to
-/// tell.
+/// The positions of the aborted transactions in the index file that begins with `front`; `None` if `front` is too short
+/// to tell.
 pub(crate) fn aborted_range(front: &[u8]) -> Option<Range<usize>> {
     if Reader::<BigEndian>::new(front.get(MAGIC.len()..)?).get::<u16>("version").ok()? == WITHOUT_ABORTED {
         return Some(HEAD_LEN..HEAD_LEN);
@@ -299,51 +299,51 @@ mod tests {
     }
 
     #[test]
-    fn a_sidecar_is_read_back() {
-        let bytes = encode_sidecar(&summary(), &index());
-        assert_eq!(decode_sidecar(&bytes), Ok((summary(), index())));
+    fn an_index_file_is_read_back() {
+        let bytes = encode_index_file(&summary(), &index());
+        assert_eq!(decode_index_file(&bytes), Ok((summary(), index())));
         let last = index().entries().last().copied();
-        assert_eq!(decode_head(&bytes), Ok(SidecarHead { summary: summary(), last }));
-        let empty = encode_sidecar(&summary(), &Index::default());
-        assert_eq!(decode_sidecar(&empty), Ok((summary(), Index::default())));
+        assert_eq!(decode_head(&bytes), Ok(IndexFileHead { summary: summary(), last }));
+        let empty = encode_index_file(&summary(), &Index::default());
+        assert_eq!(decode_index_file(&empty), Ok((summary(), Index::default())));
     }
 
     #[test]
     fn a_segment_without_aborted_transactions_gets_the_first_format() {
         let plain = Summary { aborted: AbortedList::default(), ..summary() };
-        let bytes = encode_sidecar(&plain, &index());
+        let bytes = encode_index_file(&plain, &index());
         assert_eq!((bytes[5], bytes.len()), (1, HEAD_LEN + 2 * EPOCH_LEN + 50 * ENTRY_LEN + 2 * CRC_LEN));
-        assert_eq!(decode_sidecar(&bytes), Ok((plain, index())));
+        assert_eq!(decode_index_file(&bytes), Ok((plain, index())));
     }
 
     #[test]
     fn every_flipped_bit_is_noticed() {
-        let bytes = encode_sidecar(&summary(), &index());
+        let bytes = encode_index_file(&summary(), &index());
         for at in 0..bytes.len() {
             let mut bad = bytes.clone();
             bad[at] ^= 0x10;
-            assert!(decode_sidecar(&bad).is_err(), "byte {at}");
+            assert!(decode_index_file(&bad).is_err(), "byte {at}");
         }
         for len in 0..bytes.len() {
-            assert!(decode_sidecar(&bytes[..len]).is_err(), "shortened to {len}");
+            assert!(decode_index_file(&bytes[..len]).is_err(), "shortened to {len}");
         }
     }
 
     #[test]
     fn an_unknown_version_is_refused_by_its_number() {
-        let mut bytes = encode_sidecar(&summary(), &index());
+        let mut bytes = encode_index_file(&summary(), &index());
         bytes[5] = 9;
-        assert_eq!(decode_sidecar(&bytes), Err(SidecarError::Version(9)));
+        assert_eq!(decode_index_file(&bytes), Err(IndexFileError::Version(9)));
     }
 
     #[test]
     fn any_bytes_decode_or_are_refused() {
-        let sealed = encode_sidecar(&summary(), &index());
+        let sealed = encode_index_file(&summary(), &index());
         bolero::check!().with_iterations(2000).for_each(|bytes: &[u8]| {
-            let _ = (decode_sidecar(bytes), decode_head(bytes));
+            let _ = (decode_index_file(bytes), decode_head(bytes));
             let mut behind_a_good_head = sealed[..HEAD_LEN].to_vec();
             behind_a_good_head.extend_from_slice(bytes);
-            let _ = decode_sidecar(&behind_a_good_head);
+            let _ = decode_index_file(&behind_a_good_head);
         });
     }
 
@@ -351,9 +351,9 @@ mod tests {
     fn the_format_is_that_of_earlier_releases() {
         let index = Index { entries: index().entries[..3].to_vec() };
         let samples = [summary(), Summary { aborted: AbortedList::default(), ..summary() }]
-            .map(|summary| encode_sidecar(&summary, &index));
+            .map(|summary| encode_index_file(&summary, &index));
         let recode = |bytes: &[u8]| {
-            let whole = decode_sidecar(bytes).map(|(summary, index)| encode_sidecar(&summary, &index));
+            let whole = decode_index_file(bytes).map(|(summary, index)| encode_index_file(&summary, &index));
             Some(whole.unwrap_or_else(|error| {
                 format!("{error:?} {:?}", decode_head(bytes).map(|head| head.last)).into_bytes()
             }))

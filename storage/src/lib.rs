@@ -12,14 +12,13 @@ mod cleaner;
 mod compaction;
 mod config;
 mod corruption;
-mod custody;
 mod disk;
 mod epoch_cache;
 mod error;
-mod exchange;
 mod flush_work;
 mod flusher;
 mod index;
+mod integrity;
 mod journal;
 mod layout;
 mod log;
@@ -29,8 +28,9 @@ mod poison;
 mod producer_state;
 mod recovery;
 mod segment;
+mod segment_lock;
 mod shared_journal;
-mod upkeep;
+mod swap;
 mod view;
 pub mod wal;
 
@@ -44,24 +44,27 @@ pub use disk::{CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, Si
 pub use disk::{DirEntry, Disk, DiskError, File, FileRef, Space};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};
-pub use exchange::Exchange;
 pub use flush_work::{FlushWork, JournalEntry};
-pub use flusher::{Done, FlushJob, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
+pub use flusher::{FlushJob, JobCallback, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
 pub use flusher::{StatsSnapshot, StorageThreads, WaitingFlushes};
+pub use integrity::{
+    CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, IntegritySnapshot, ScrubPosition, ScrubTurn, Scrubber,
+    SegmentRepair,
+};
+pub use integrity::{Rebuild, RebuildStep};
 pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
 pub use layout::{SET_ASIDE_DIR, SetAside, sync_removals};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
-pub use log::{Export, ExportError, GapDone, GapJob, GapStep, GapWork, SnapshotJob, TailJob};
+pub use log::{
+    CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork, Export, ExportError, SnapshotJob, TailJob,
+};
 pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot};
-pub use recovery::{Known, Recovery, TruncatedTail};
-pub use segment::{OpenSegments, Walk, Walked, intact_prefix, search_batches};
+pub use recovery::{Recovery, RecoveryInput, TruncatedTail};
+pub use segment::{OpenSegments, Walk, WalkedBatch, intact_prefix, search_batches};
 pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
-pub use upkeep::{
-    CorruptRange, DetectedBy, ScrubPosition, ScrubTurn, SegmentRepair, Upkeep, UpkeepJob, UpkeepResult, UpkeepSnapshot,
-};
-pub use upkeep::{Rebuild, RebuildStep};
+pub use swap::Swap;
 pub use view::{ByTime, LogView, ReadError, Slice, WarmJob, leading_empty};

@@ -15,10 +15,10 @@ pub enum Mutation {
     ForgetCommitted,
     /// The file with the records that are set aside may lose its name in a power loss (rule R23).
     SetAsideNotDurable,
-    /// A gap is filled with batches of another epoch, or with a wrong checksum (rule W8).
-    FillGapWithAnyBatch,
-    /// The batches that close a gap are not flushed (rule W8).
-    GapNotFlushed,
+    /// A corrupt range is filled with batches of another epoch, or with a wrong checksum (rule W8).
+    FillCorruptRangeWithAnyBatch,
+    /// The batches that close a corrupt range are not flushed (rule W8).
+    CorruptRangeNotFlushed,
     /// Consumers get bytes that may come from the disk, without a check (rule W8).
     TrustReadBytes,
     /// A recovery takes the producer of a flushed batch from its header, without a check (rule W8).
@@ -101,7 +101,7 @@ pub enum Mutation {
     /// A log is truncated while the shared journal has entries of it (rule F3).
     TruncateWithEntries,
     /// Compaction replaces segments while the shared journal has entries of them (rule F3).
-    ExchangeWithEntries,
+    SwapWithEntries,
     /// A repair replaces a segment while the shared journal has entries of it (rule F3).
     RepairWithEntries,
     /// A log is opened while the shared journal has entries of its partition (rule F3).
@@ -117,13 +117,13 @@ pub enum Mutation {
     /// A filler spans removed records of several leader epochs (compaction K2).
     FillerOverEpochs,
     /// New segments replace old ones before they are durable (compaction K11).
-    ExchangeNotFlushed,
-    /// Segments are replaced without the note that lets recovery finish the exchange (compaction K11).
-    NoExchangeNote,
+    SwapNotFlushed,
+    /// Segments are replaced without the note that lets recovery finish the swap (compaction K11).
+    NoSwapNote,
     /// New segments replace old ones although the log was truncated in the meantime (compaction K11).
-    ExchangeTooLate,
+    SwapTooLate,
     /// New segments may take the disk space that appends need (compaction K12).
-    ExchangeTakesAllSpace,
+    SwapTakesAllSpace,
     /// Compaction relies on records above the last stable offset (compaction K1).
     CompactToLogEnd,
     /// Compaction relies on a transaction whose marker is not flushed (compaction K1).

@@ -45,7 +45,7 @@ from brokers import DEADLINE_SECONDS, Cluster, free_port, until
 from conditional_clients import CODECS
 from machine import ROOT, need
 from tiered import run
-from tiered_clients import PATIENCE, repeating
+from tiered_clients import TIMEOUT, repeating
 from tiered_tools import JAVA, kafka_tool
 
 PROMOTION_SECONDS_MAX, NAMING_SECONDS_MAX = 15, 10
@@ -70,15 +70,15 @@ GROUPS: dict[str, Callable[[Side, str, int], list[str]]] = {
 
 def transactions(kafka: Kafka, codec: str, seed: int) -> Callable[[], None]:
     """Returns a step that writes a transaction to all of `TOPICS`, and aborts every third."""
-    producer, dice = transactional(kafka, codec, codec), random.Random(f"{seed} {codec}")
+    producer, rng = transactional(kafka, codec, codec), random.Random(f"{seed} {codec}")
 
     def step() -> None:
         producer.begin_transaction()
         for topic in [*TOPICS] * 12:
-            value = dice.randbytes(8).hex() * dice.randrange(30) if dice.randrange(8) else None
-            producer.produce(topic, value, str(dice.randrange(200)), headers=[("codec", codec), ("empty", None)])
-        assert not producer.flush(PATIENCE)
-        (producer.commit_transaction if dice.randrange(3) else producer.abort_transaction)(PATIENCE)
+            value = rng.randbytes(8).hex() * rng.randrange(30) if rng.randrange(8) else None
+            producer.produce(topic, value, str(rng.randrange(200)), headers=[("codec", codec), ("empty", None)])
+        assert not producer.flush(TIMEOUT)
+        (producer.commit_transaction if rng.randrange(3) else producer.abort_transaction)(TIMEOUT)
 
     return step
 
@@ -94,7 +94,7 @@ def assert_equal_compacted(kafka: Kafka, here: Cluster, topic: str) -> None:
 
 def equality(options: argparse.Namespace) -> str:
     """Copies transactions in all codecs through compaction, retention, and kills on both sides."""
-    kafka, dice = options.kafka(), random.Random(options.seed)
+    kafka, rng = options.kafka(), random.Random(options.seed)
     for topic, settings in TOPICS.items():
         create(kafka, topic, settings=settings)
     with Cluster(options.binary, settings=[REPLICATED, "log.cleaner.backoff.ms=1000"]) as here:
@@ -111,7 +111,7 @@ def equality(options: argparse.Namespace) -> str:
             here.run("adopt", "--from", kafka.bootstrap, "--topics", "equal-.*")
             for turn in range(options.kills):
                 progress()
-                (victim := dice.choice(here.brokers)).kill()
+                (victim := rng.choice(here.brokers)).kill()
                 if turn % 5 == 1:
                     kafka.kill()
                     kafka.start()

@@ -19,7 +19,7 @@ from brokers import DEADLINE_SECONDS, Cluster, anonymous_mib
 from conditional_clients import Client, FranzGo, Java, Kcat, Librdkafka, Write
 from machine import need
 from tiered import run
-from tiered_clients import LATEST, PATIENCE, ask_leader
+from tiered_clients import LATEST, TIMEOUT, ask_leader
 
 OFFSET, KEY_OFFSET = "millrace.expected.offset", "millrace.expected.key.offset"
 FENCE, LEASE, WAIT = "millrace.fence", "millrace.lease.ms", "millrace.wait.ms"
@@ -71,22 +71,22 @@ class Topic:
         assert read == self.log, f"{self.name}: the {len(read)} records differ from the {len(self.log)} acknowledged"
 
 
-def races(topic: Topic, rounds: int, dice: random.Random) -> None:
+def races(topic: Topic, rounds: int, rng: random.Random) -> None:
     """All writers expect the same offset, or the same offset of a key."""
     for turn in range(rounds):
-        key = f"key-{dice.randrange(3)}"
+        key = f"key-{rng.randrange(3)}"
         header = (KEY_OFFSET, topic.keys.get(key, ABSENT)) if turn % 2 else (OFFSET, len(topic.log))
-        writes = [Write(writer, key, [header]) for writer in dice.sample(WRITERS, len(WRITERS))]
+        writes = [Write(writer, key, [header]) for writer in rng.sample(WRITERS, len(WRITERS))]
         assert len(topic.send(writes)) == 1, f"{topic.name}: not one winner among {writes}"
 
 
-def pipelines(topic: Topic, rounds: int, dice: random.Random) -> None:
+def pipelines(topic: Topic, rounds: int, rng: random.Random) -> None:
     """Refusals have further batches behind them. In the first round, each producer's first batch is refused."""
     assert topic.send([Write(len(WRITERS), "taken", [])])
     for turn in range(rounds):
         writes = []
         for writer in WRITERS:
-            doomed = {dice.randrange(6) if turn else 0, dice.randrange(30)}
+            doomed = {rng.randrange(6) if turn else 0, rng.randrange(30)}
             keys = ["taken" if at in doomed else f"{turn}-{writer}-{at}" for at in range(15)]
             writes += [Write(writer, key, [(KEY_OFFSET, ABSENT)]) for key in keys]
         topic.send(writes)
@@ -111,11 +111,11 @@ def out_of_order(cluster: Cluster) -> int:
 
 def clients(kind: type[Client], is_idempotent: bool, options: argparse.Namespace) -> str:
     """Runs all stories with the same eight producers, which use all codecs."""
-    dice, results = random.Random(options.seed), []
+    rng, results = random.Random(options.seed), []
     with Cluster(options.binary) as cluster, closing(kind(cluster, is_idempotent)) as client:
         for story in (pipelines, races):
             topic, begun = Topic(cluster, client, story.__name__), time.monotonic()
-            story(topic, options.rounds, dice)
+            story(topic, options.rounds, rng)
             pace = (time.monotonic() - begun) / options.rounds * 1e3
             topic.finish()
             results.append(f"{topic.name} {len(topic.log)} written, {topic.refused} refused, {pace:.0f} ms a round")
@@ -164,7 +164,7 @@ def fill(cluster: Cluster, keys: int, value: str) -> None:
     for first in range(0, keys, 20_000):
         for number in range(first, min(first + 20_000, keys)):
             producer.produce("t", value, key_of(number), headers={KEY_OFFSET: str(ABSENT)})
-        assert not producer.flush(PATIENCE) and not errors, f"after {first} keys: {errors[:1]}"
+        assert not producer.flush(TIMEOUT) and not errors, f"after {first} keys: {errors[:1]}"
 
 
 def replace(cluster: Cluster, number: int, value: str) -> None:
@@ -174,7 +174,7 @@ def replace(cluster: Cluster, number: int, value: str) -> None:
     producer = Producer({"bootstrap.servers": leader.bootstrap, "log_level": 0, **dict.fromkeys(pauses, 20)})
     write = Write(0, key_of(number), [], value)
     producer.produce("t", value, write.key, headers={KEY_OFFSET: str(number)}, on_delivery=write.delivered)
-    assert not producer.flush(PATIENCE) and not write.error, write
+    assert not producer.flush(TIMEOUT) and not write.error, write
 
 
 def memory(options: argparse.Namespace) -> str:

@@ -355,11 +355,11 @@ def race(binary: str) -> None:
     has_ended = threading.Event()
 
     def write(writer: int) -> None:
-        dice = random.Random(writer)
+        rng = random.Random(writer)
         for number in itertools.takewhile(lambda _: not has_ended.is_set(), itertools.count()):
             # Half of the schemas are also registered by other writers.
-            text = record("R", **{f"f{number}_{dice.choice([writer, WRITERS])}": "int"})
-            subject, broker = f"{dice.choice(['kept', 'gone'])}-{writer}-{number}", dice.choice(cluster.brokers)
+            text = record("R", **{f"f{number}_{rng.choice([writer, WRITERS])}": "int"})
+            subject, broker = f"{rng.choice(['kept', 'gone'])}-{writer}-{number}", rng.choice(cluster.brokers)
             if broker.process is None:
                 continue
             path = f"/registry/subjects/{subject}"

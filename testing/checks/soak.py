@@ -96,9 +96,9 @@ class Soak:
 
     def __init__(self, options: argparse.Namespace, cluster: Cluster, stack: ExitStack, relays: list[str]) -> None:
         self.options, self.cluster, self.relays = options, cluster, relays
-        self.user, self.dice = ordinary_user(cluster), random.Random(options.seed)
+        self.user, self.rng = ordinary_user(cluster), random.Random(options.seed)
         self.workloads = [kind(cluster, self.user, stack, options.seed) for kind in WORKLOADS]
-        self.spared = self.dice.choice(cluster.brokers)
+        self.spared = self.rng.choice(cluster.brokers)
         self.threads: list[Future[None]] = []
         self.phase, self.kills, self.sampled = "", 0, 0.0
         # The figures of `TOLERANCES` by phase and broker, each behind its time.
@@ -195,10 +195,10 @@ class Soak:
         """Kills one broker at a time. Each round has all victims in a random order."""
         end = time.monotonic() + seconds
         while time.monotonic() < end:
-            for broker in self.dice.sample(victims, len(victims)):
-                self.restart(broker, signal.SIGKILL, self.dice.random() < 0.5)
+            for broker in self.rng.sample(victims, len(victims)):
+                self.restart(broker, signal.SIGKILL, self.rng.random() < 0.5)
                 self.kills += 1
-                self.pause(min(self.dice.uniform(0, 15), end - time.monotonic()))
+                self.pause(min(self.rng.uniform(0, 15), end - time.monotonic()))
 
     def finalize(self) -> None:
         """Finalizes the upgrade, which must bring the cluster to the feature level of its brokers."""
@@ -219,7 +219,7 @@ class Soak:
             with self.during("old release"):
                 pass
             with self.during("upgrade") as seconds:
-                for broker in self.dice.sample(brokers, len(brokers)):
+                for broker in self.rng.sample(brokers, len(brokers)):
                     end = time.monotonic() + seconds / len(brokers)
                     self.restart(broker, signal.SIGTERM, is_long=False)
                     self.pause(end - time.monotonic())
@@ -257,13 +257,13 @@ class Soak:
     def judge_brokers(self) -> str:
         """The brokers are still running, secured and apart, and have logged no error."""
         self.watch()
-        stranger = copy.copy(self.cluster)
-        stranger.login = None
+        anonymous = copy.copy(self.cluster)
+        anonymous.login = None
         for broker in self.cluster.brokers:
             lines = [line for line in broker.log.read_text().splitlines() if " ERROR " in line or "panicked" in line]
             assert not lines, f"{len(lines)} errors in {broker.log.parent.name}: {lines[:5]}"
             answers = [
-                one.http("GET", "/api/v1/cluster/status", broker=broker) for one in (stranger, self.user, self.cluster)
+                one.http("GET", "/api/v1/cluster/status", broker=broker) for one in (anonymous, self.user, self.cluster)
             ]
             assert [status for status, _ in answers] == [401, 403, 200], answers
             assert [one["peer_address"] for one in answers[2][1]["brokers"]] == self.relays, answers[2]

@@ -35,11 +35,11 @@ ABSENT = -1
 
 
 def ask(
-    user: Cluster, dice: random.Random, method: str, path: str, body: object = None, own: dict[str, str] | None = None
+    user: Cluster, rng: random.Random, method: str, path: str, body: object = None, own: dict[str, str] | None = None
 ) -> tuple[int, Any, str]:
     """Sends a request once, to any broker. Returns the status, the body and the ETag."""
     try:
-        status, answer, headers = user.exchange(method, path, body, dice.choice(user.brokers), own or {})
+        status, answer, headers = user.exchange(method, path, body, rng.choice(user.brokers), own or {})
     except (OSError, http.client.HTTPException) as error:
         is_refused = isinstance(error, urllib.error.URLError) and isinstance(error.reason, ConnectionRefusedError)
         return NOT_SENT if is_refused else UNKNOWN, {}, ""
@@ -56,7 +56,7 @@ class Client:
     """The beliefs of one client about a group of keys. They may be out of date, which provokes refusals."""
 
     number: int
-    dice: random.Random
+    rng: random.Random
     revisions: dict[int, int]
     group: int = -1
     token: int | None = None
@@ -91,14 +91,14 @@ class Keys(Workload):
         return {"keys read": counts["get"], "keys written": counts["put"], "locks granted": counts["acquire"]}
 
     def _step(self, client: Client) -> None:
-        group, dice = int(time.monotonic() / self.GROUP_SECONDS), client.dice
+        group, rng = int(time.monotonic() / self.GROUP_SECONDS), client.rng
         if group != client.group:
             client.group, client.token, client.revisions = group, None, {}
-        key, value = dice.randrange(1, 4), next(self.values)
+        key, value = rng.randrange(1, 4), next(self.values)
         choices: list[dict[str, Any]] = [
-            {"kind": "get", "key": dice.randrange(4)},
+            {"kind": "get", "key": rng.randrange(4)},
             {"kind": "put", "key": key, "value": value, "expected": client.revisions.get(key, ABSENT)},
-            {"kind": dice.choice(["get", "get", "delete"]), "key": key},
+            {"kind": rng.choice(["get", "get", "delete"]), "key": key},
         ]
         if client.token is None:
             choices += [{"kind": "acquire", "key": 0, "value": value, "expected": ABSENT}]
@@ -106,10 +106,10 @@ class Keys(Workload):
             # A holder does not watch its lease, so it also uses a token that has expired.
             choices += [
                 {"kind": "put", "key": key, "value": value, "fence": client.token},
-                {"kind": dice.choice(["renew", "release"]), "key": 0, "value": client.holder, "fence": client.token},
+                {"kind": rng.choice(["renew", "release"]), "key": 0, "value": client.holder, "fence": client.token},
             ]
-        op = {"op": "key", "process": client.number, "group": group, **dice.choice(choices)}
-        self._call(op, dice)
+        op = {"op": "key", "process": client.number, "group": group, **rng.choice(choices)}
+        self._call(op, rng)
         self.history.append(op)
         if op.get("unmet") == "Fence" or (op["kind"], op["phase"]) == ("release", "ok"):
             client.token = None
@@ -118,7 +118,7 @@ class Keys(Workload):
         elif "revision" in op:
             client.revisions[op["key"]] = ABSENT if op["kind"] == "delete" else op["revision"]
 
-    def _call(self, op: dict[str, Any], dice: random.Random) -> None:
+    def _call(self, op: dict[str, Any], rng: random.Random) -> None:
         """Sends an operation, and adds its times and its outcome."""
         kind, lock = op["kind"], f"{op['group']}-0"
         method = {"get": "GET", "delete": "DELETE", "release": "DELETE"}.get(kind, "PUT")
@@ -133,7 +133,7 @@ class Keys(Workload):
         elif kind == "put":
             headers = {"if-none-match": "*"} if op["expected"] == ABSENT else {"if-match": str(op["expected"])}
         path = f"/api/v1/topics/state/{path}?{'&'.join(query)}".rstrip("?")
-        status, body, tag = ask(self.user, dice, method, path, op["value"] if method == "PUT" else None, headers)
+        status, body, tag = ask(self.user, rng, method, path, op["value"] if method == "PUT" else None, headers)
         op["at"], op["phase"] = micros(), "ok" if status == 200 else "fail"
         if status >= 500:
             # The interface promises that only one of its errors can have written something.
@@ -178,7 +178,7 @@ class Schemas(Workload):
     def start(self) -> list[tuple[float, Callable[[], object]]]:
         create(self.admin, "readings", TIERED)
         await_metadata(self.admin)
-        self.dice, self.turns = random.Random(self.seed), itertools.count()
+        self.rng, self.turns = random.Random(self.seed), itertools.count()
         # The text of each id that was answered, and the ids of the subject with their own fields.
         self.texts: dict[int, str] = {}
         self.versions: list[tuple[int, str]] = []
@@ -198,7 +198,7 @@ class Schemas(Workload):
 
     def _ask(self, method: str, path: str, body: object = None) -> Any:
         """Returns the answer, or nothing if a broker is away. No request of this workload may be refused."""
-        status, answer, _ = ask(self.user, self.dice, method, f"/registry/{path}", body)
+        status, answer, _ = ask(self.user, self.rng, method, f"/registry/{path}", body)
         assert status == 200 or status >= 500, f"{method} {path}: {status} {answer}"
         return answer if status == 200 else None
 
@@ -224,9 +224,9 @@ class Schemas(Workload):
         elif turn % 4 == 0 and self._register(scratch, field) and self._ask("DELETE", f"subjects/{scratch}"):
             self.deleted += bool(self._ask("DELETE", f"subjects/{scratch}?permanent=true"))
         if self.versions:
-            self._write(turn, *(self.versions[-1] if turn % 2 == 0 else self.dice.choice(self.versions)))
+            self._write(turn, *(self.versions[-1] if turn % 2 == 0 else self.rng.choice(self.versions)))
         if self.is_validated and turn % 10 == 0:
-            foreign = self.dice.choice([*(self.texts.keys() - dict(self.versions).keys()), 2**31 - 1])
+            foreign = self.rng.choice([*(self.texts.keys() - dict(self.versions).keys()), 2**31 - 1])
             error = send(self.sender, "readings", b"\0" + foreign.to_bytes(4) + b"\0\0").error()
             assert error and error.code() == KafkaError.INVALID_RECORD, f"a record with the id {foreign} got {error}"
             self.refused += 1

@@ -26,7 +26,7 @@ from adoption_clients import QUIET, consumer, read, results, text
 from brokers import Cluster, until
 from queues import QUEUE, Job, check_jobs, drain
 from tiered import create, flags, metric
-from tiered_clients import PARTITIONS, PATIENCE, Reader, Writer, read_back, repeating
+from tiered_clients import PARTITIONS, TIMEOUT, Reader, Writer, read_back, repeating
 
 # The disks keep only the last seconds of a topic, while the verdicts can still read all of it.
 TIERED = ["remote.storage.enable=true", "local.retention.ms=5000", "segment.bytes=65536", "remote.segment.ms=20000"]
@@ -75,7 +75,7 @@ def send(producer: Producer, topic: str, value: bytes, key: str | None = None, t
     """Writes one record, and returns its delivery report."""
     reports: list[Message] = []
     producer.produce(topic, value, key, timestamp=timestamp, on_delivery=lambda _, report: reports.append(report))
-    assert producer.flush(PATIENCE) == 0, f"{topic}: a record has no outcome"
+    assert producer.flush(TIMEOUT) == 0, f"{topic}: a record has no outcome"
     return reports[0]
 
 
@@ -135,13 +135,13 @@ class Transactions(Workload):
     def start(self) -> list[tuple[float, Callable[[], object]]]:
         for topic in ("orders", "invoices"):
             create(self.admin, topic, TIERED)
-        self.writer, self.dice = Writer(self.user, "orders", 1), random.Random(self.seed)
+        self.writer, self.rng = Writer(self.user, "orders", 1), random.Random(self.seed)
         # The outcome of each transaction. Its records begin with its index.
         self.outcomes: list[str] = []
         self.copied = self.hidden = 0
         self.batch: list[Message] = []
-        self.output = self.producer({"transactional.id": "billing", "transaction.timeout.ms": PATIENCE * 1000})
-        self.output.init_transactions(PATIENCE)
+        self.output = self.producer({"transactional.id": "billing", "transaction.timeout.ms": TIMEOUT * 1000})
+        self.output.init_transactions(TIMEOUT)
         self.input = self.stack.enter_context(consumer(self.user, "billing"))
         # After a rebalance the consumer returns to the committed offsets, so it gets these records again.
         self.input.subscribe(["orders"], on_revoke=lambda *_: self.batch.clear())
@@ -163,7 +163,7 @@ class Transactions(Workload):
                 raise
             return True
 
-        until("the outcome of a transaction", has_ended, PATIENCE)
+        until("the outcome of a transaction", has_ended, TIMEOUT)
 
     def _rewind(self) -> None:
         """Returns to the committed offsets."""
@@ -184,7 +184,7 @@ class Transactions(Workload):
         errors: list[KafkaError | None] = []
         ends = {one.partition() or 0: (one.offset() or 0) + 1 for one in batch}
         offsets = [TopicPartition("orders", *end) for end in ends.items()]
-        outcome = "aborted" if self.dice.randrange(4) == 0 else "committed"
+        outcome = "aborted" if self.rng.randrange(4) == 0 else "committed"
         try:
             self.output.begin_transaction()
             for one in batch:
@@ -193,7 +193,7 @@ class Transactions(Workload):
                 self.output.produce("invoices", value, None, partition, on_delivery=lambda it, _: errors.append(it))
             self._call(partial(self.output.send_offsets_to_transaction, offsets, self.input.consumer_group_metadata()))
             # Without the flush, an abort would drop the records before they reach the log.
-            assert self.output.flush(PATIENCE) == 0, "invoices: records have no outcome"
+            assert self.output.flush(TIMEOUT) == 0, "invoices: records have no outcome"
             if outcome == "committed":
                 self._call(self.output.commit_transaction)
         except KafkaException as error:
@@ -263,7 +263,7 @@ class Queue(Workload):
         self.deliveries: list[tuple[int, int, float]] = []
         self.releases: list[tuple[int, int, float]] = []
         self.accepted: list[int] = []
-        self.sender, self.dice = self.producer(), random.Random(self.seed)
+        self.sender, self.rng = self.producer(), random.Random(self.seed)
         own = {"group.id": QUEUE, "share.acknowledgement.mode": "explicit", "max.poll.records": 10}
         self.workers: list[Callable[[], object]] = []
         for name in ("first", "second"):
@@ -286,10 +286,10 @@ class Queue(Workload):
     def _send(self) -> None:
         delay, fates, weights = 0.0, [[0], [1, 0]], [90, 10]
         if self.queued_from is not None:
-            delay = self.dice.uniform(0.2, 3) if self.dice.random() < 0.05 else 0
+            delay = self.rng.uniform(0.2, 3) if self.rng.random() < 0.05 else 0
             fates, weights = [[0], [1, 1, 0], [1], [65]], [85, 9, 3, 3]
         due = int((time.time() + delay) * 1000)
-        job = Job(f"key-{self.dice.randrange(self.KEYS)}", due / 1000, self.dice.choices(fates, weights)[0])
+        job = Job(f"key-{self.rng.randrange(self.KEYS)}", due / 1000, self.rng.choices(fates, weights)[0])
         self.jobs.append(job)
         report = send(self.sender, QUEUE, b"%d" % (len(self.jobs) - 1), job.key, due)
         assert not report.error(), report.error()

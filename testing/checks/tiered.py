@@ -25,7 +25,7 @@ from confluent_kafka import KafkaError, Producer
 import tiered_clients as clients
 import tiered_disaster
 from brokers import Broker, Cluster, clean_environment, until
-from tiered_clients import LAST_TIERED, LATEST, LOCAL_START, PARTITIONS, PATIENCE, Reader, Writer, offsets
+from tiered_clients import LAST_TIERED, LATEST, LOCAL_START, PARTITIONS, TIMEOUT, Reader, Writer, offsets
 from tiered_stores import S3, Azure, Directory, Hdfs, Readable, Store
 from tiered_tools import TOOLS, kafka_tool
 
@@ -108,28 +108,28 @@ def contract(kind: Callable[[], Store], options: argparse.Namespace) -> str:
     return "all probes pass"
 
 
-def disturb(cluster: Cluster, topic: str, dice: random.Random) -> None:
+def disturb(cluster: Cluster, topic: str, rng: random.Random) -> None:
     """Kills or pauses a leader until another broker has led for a while."""
-    partition = dice.choice(PARTITIONS)
+    partition = rng.choice(PARTITIONS)
     leader, _ = clients.ask_leader(cluster, topic, partition, LATEST)
     assert leader.process
-    if dice.randrange(2):
+    if rng.randrange(2):
         leader.kill()
     else:
         leader.process.send_signal(signal.SIGSTOP)
     clients.ask_leader(cluster, topic, partition, LATEST)
-    time.sleep(dice.random())
+    time.sleep(rng.random())
     if leader.process:
         leader.process.send_signal(signal.SIGCONT)
     else:
         cluster.start(leader)
-    time.sleep(dice.uniform(0.5, 2.5))
+    time.sleep(rng.uniform(0.5, 2.5))
     assert all(broker.process and broker.process.poll() is None for broker in cluster.brokers), "a broker has ended"
 
 
 def faults(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
     """Every acknowledged record survives kills, pauses and outages, and a sweep leaves exactly the listed objects."""
-    dice, sweep = random.Random(options.seed), 20
+    rng, sweep = random.Random(options.seed), 20
     settings = ["remote.store.timeout.ms=4000", f"remote.sweep.interval.ms={sweep * 1000}"]
     with kind() as store, brokers(options.binary, store, 3, *settings) as cluster:
         for topic in ("plain", "transactions"):
@@ -140,7 +140,7 @@ def faults(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
                 for number in range(options.faults):
                     if number % 10 == 4:
                         (store.down if number % 30 == 14 else store.hang)()
-                    disturb(cluster, dice.choice(writers).topic, dice)
+                    disturb(cluster, rng.choice(writers).topic, rng)
                     if number % 10 == 5:
                         store.up()
                 store.up()
@@ -316,10 +316,10 @@ def decommission(options: argparse.Namespace) -> str:
             producer.produce("t", value, partition=number % 3, on_delivery=lambda error, _: errors.append(error))
             while len(producer) > 64:
                 producer.poll(0.1)
-        assert producer.flush(PATIENCE) == 0 and not any(errors)
+        assert producer.flush(TIMEOUT) == 0 and not any(errors)
         ends = offsets(cluster, "t", LATEST)
         sealed = min(ends) - SEGMENT // len(value)
-        until("the uploads", lambda: min(offsets(cluster, "t", LAST_TIERED)) >= sealed, 3 * PATIENCE)
+        until("the uploads", lambda: min(offsets(cluster, "t", LAST_TIERED)) >= sealed, 3 * TIMEOUT)
         rows = partial(cluster.http, "GET", "/api/v1/topics/t/partitions")
         until("the last upload", lambda: all(row["tiers"]["upload_lag_bytes"] == 0 for row in rows()[1]))
         tiered = sum((store.root / path).stat().st_size for path in store.paths() if "/data/" in path)

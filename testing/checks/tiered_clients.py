@@ -18,7 +18,7 @@ from tiered_tools import kafka_tool
 
 PARTITIONS = range(3)
 LATEST, LOCAL_START, LAST_TIERED = -1, -4, -5
-PATIENCE = 300
+TIMEOUT = 300
 
 # The value at each partition and offset.
 Records = dict[tuple[int, int], bytes]
@@ -71,11 +71,11 @@ class Writer:
         self.errors: list[KafkaError] = []
         self.aborted = 0
         self._dice = random.Random(topic)
-        own = {"transactional.id": topic, "transaction.timeout.ms": PATIENCE * 1000} if has_transactions else {}
+        own = {"transactional.id": topic, "transaction.timeout.ms": TIMEOUT * 1000} if has_transactions else {}
         common = {"enable.idempotence": True, "reconnect.backoff.max.ms": 300, "log_level": 0}
         self._producer = Producer({**cluster.librdkafka, **common, **own, "error_cb": self.errors.append})
         if has_transactions:
-            self._producer.init_transactions(PATIENCE)
+            self._producer.init_transactions(TIMEOUT)
 
     def _send(self, into: Records) -> None:
         def delivered(error: KafkaError | None, message: Message) -> None:
@@ -85,7 +85,7 @@ class Writer:
         for partition in [*PARTITIONS] * self.batch:
             value = self._dice.randbytes(self._dice.randrange(10, 400)).hex().encode()
             self._producer.produce(self.topic, value, partition=partition, on_delivery=delivered)
-        assert self._producer.flush(PATIENCE) == 0, f"{self.topic}: records are not acknowledged"
+        assert self._producer.flush(TIMEOUT) == 0, f"{self.topic}: records are not acknowledged"
 
     def step(self) -> None:
         """Writes `batch` records to each partition. A transaction does so thrice, so that some span objects."""
@@ -97,10 +97,10 @@ class Writer:
         for _ in range(3):
             self._send(pending)
         if self._dice.randrange(3):
-            self._producer.commit_transaction(PATIENCE)
+            self._producer.commit_transaction(TIMEOUT)
             self.records |= pending
         else:
-            self._producer.abort_transaction(PATIENCE)
+            self._producer.abort_transaction(TIMEOUT)
             self.aborted += len(pending)
 
 
@@ -147,7 +147,7 @@ class Reader:
     def finish(self, expected: Records) -> None:
         """Reads to the end, and compares."""
         with suppress(TimeoutError):
-            until("all records", lambda: self.step() and len(self.records) >= len(expected), PATIENCE)
+            until("all records", lambda: self.step() and len(self.records) >= len(expected), TIMEOUT)
         compare(f"librdkafka on {self.topic}", self.records, expected)
 
     def close(self) -> None:

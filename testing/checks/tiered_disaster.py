@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, Producer
 
 from brokers import Cluster, until
 
-PATIENCE = 60
+TIMEOUT = 60
 
 
 @dataclass
@@ -30,7 +30,7 @@ def job(bootstrap: str) -> None:
     """Writes one invoice for each order, in transactions. It runs in a process of its own, until that is killed."""
     common = {"bootstrap.servers": bootstrap, "log_level": 0}
     writer = Producer({**common, "transactional.id": "job"})
-    writer.init_transactions(PATIENCE)
+    writer.init_transactions(TIMEOUT)
     reader = Consumer({**common, "group.id": "job", "enable.auto.commit": False, "auto.offset.reset": "earliest"})
     reader.subscribe(["orders"])
     while True:
@@ -39,8 +39,8 @@ def job(bootstrap: str) -> None:
             for order in orders:
                 writer.produce("invoices", order.value(), partition=random.randrange(3))
             positions = reader.position(reader.assignment())
-            writer.send_offsets_to_transaction(positions, reader.consumer_group_metadata(), PATIENCE)
-            writer.commit_transaction(PATIENCE)
+            writer.send_offsets_to_transaction(positions, reader.consumer_group_metadata(), TIMEOUT)
+            writer.commit_transaction(TIMEOUT)
 
 
 def take_numbers(cluster: Cluster, given: Given) -> None:
@@ -56,7 +56,7 @@ def take_numbers(cluster: Cluster, given: Given) -> None:
     cluster.run("lock", "deploy", "--release", str(token))
 
 
-def lose(cluster: Cluster, dice: random.Random) -> Given:
+def lose(cluster: Cluster, rng: random.Random) -> Given:
     """Runs the applications, and kills all brokers at a random moment after a restore point."""
     given = Given()
     for topic in ("orders", "invoices"):
@@ -76,7 +76,7 @@ def lose(cluster: Cluster, dice: random.Random) -> Given:
             until("an invoice", lambda: values(cluster, "invoices"))
             cluster.run("backup", "create")
             cluster.run("backup", "list")
-            time.sleep(dice.uniform(3, 9))
+            time.sleep(rng.uniform(3, 9))
             assert applications.is_alive() and process.poll() is None, "an application has failed"
         finally:
             for broker in cluster.brokers:
@@ -100,7 +100,7 @@ def check(cluster: Cluster, given: Given) -> str:
     orders = values(cluster, "orders")
     with subprocess.Popen([sys.executable, __file__, cluster.bootstrap]) as process:
         try:
-            until("all invoices", lambda: set(values(cluster, "invoices")) >= set(orders), PATIENCE)
+            until("all invoices", lambda: set(values(cluster, "invoices")) >= set(orders), TIMEOUT)
         finally:
             process.kill()
     assert values(cluster, "invoices") == orders, "an order has several invoices, or an invoice has no order"

@@ -169,12 +169,12 @@ impl Running {
     }
 
     /// Waits until the highest acknowledged sequence number has grown by `records`. Returns `false` if that takes
-    /// longer than `patience`.
-    pub(super) fn await_more(&self, records: u64, patience: Duration) -> Result<bool, BenchError> {
+    /// longer than `timeout`.
+    pub(super) fn await_more(&self, records: u64, timeout: Duration) -> Result<bool, BenchError> {
         let outcomes = self.results.lock();
         let enough = outcomes.highest.unwrap_or(0).saturating_add(records);
         let lacking = |outcomes: &mut Outcomes| outcomes.highest.is_none_or(|it| it < enough) && !outcomes.has_ended;
-        let waited = self.results.changed.wait_timeout_while(outcomes, patience, lacking);
+        let waited = self.results.changed.wait_timeout_while(outcomes, timeout, lacking);
         let (outcomes, _) = waited.unwrap_or_else(PoisonError::into_inner);
         if outcomes.has_ended {
             return Err(BenchError::Options(format!(

@@ -16,7 +16,7 @@ use millrace_driver::child::failed;
 use millrace_driver::clock::pause;
 use millrace_driver::error::BenchError;
 use millrace_driver::owned::Folder;
-use millrace_driver::watched::{PATIENCE, Watched};
+use millrace_driver::watched::{TIMEOUT, Watched};
 use millrace_kit::{Launcher, Place};
 
 use crate::failover::Action;
@@ -108,15 +108,15 @@ impl<'a> TestCluster<'a> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));
         let client = driver.run(&self.bootstrap, TOPIC, rate, &log)?;
-        if !client.await_more(rate, PATIENCE)? {
+        if !client.await_more(rate, TIMEOUT)? {
             let what = format!("client {} has no acknowledgements", driver.name);
-            return Err(BenchError::Timeout { what, seconds: PATIENCE.as_secs() });
+            return Err(BenchError::Timeout { what, seconds: TIMEOUT.as_secs() });
         }
         pause(options.settle);
         let leader = self.watched().leader()?;
         client.begin();
         self.brokers.signal(leader, action.signal())?;
-        let recovered = client.await_more(rate * SECONDS_AFTER, PATIENCE)?;
+        let recovered = client.await_more(rate * SECONDS_AFTER, TIMEOUT)?;
         let longest_ms = client.longest_ms();
         client.begin();
         action.undo(&mut self.brokers, leader)?;

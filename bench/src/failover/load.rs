@@ -66,7 +66,7 @@ impl Load {
             runtime.block_on(produce(config, record, rate, written))
         });
         let load = Self { progress, thread };
-        load.await_acknowledged(rate, super::PATIENCE)?;
+        load.await_acknowledged(rate, super::TIMEOUT)?;
         Ok(load)
     }
 
@@ -85,16 +85,16 @@ impl Load {
         Duration::from_nanos(acknowledged.longest_ns.max(current))
     }
 
-    /// Waits until the first `count` records sent have been acknowledged or have failed. Times out after `patience`.
-    pub(super) fn await_acknowledged(&self, count: u64, patience: Duration) -> Result<(), BenchError> {
+    /// Waits until the first `count` records sent have been acknowledged or have failed. Times out after `timeout`.
+    pub(super) fn await_acknowledged(&self, count: u64, timeout: Duration) -> Result<(), BenchError> {
         let lacking = |acknowledged: &mut Acknowledged| acknowledged.count < count && !self.thread.is_finished();
-        let waited = self.progress.changed.wait_timeout_while(self.lock(), patience, lacking);
+        let waited = self.progress.changed.wait_timeout_while(self.lock(), timeout, lacking);
         let (acknowledged, _) = waited.unwrap_or_else(PoisonError::into_inner);
         if acknowledged.count >= count {
             return Ok(());
         }
         let what = format!("{} of {count} acknowledgements", acknowledged.count);
-        Err(BenchError::Timeout { what, seconds: patience.as_secs() })
+        Err(BenchError::Timeout { what, seconds: timeout.as_secs() })
     }
 
     /// Stops the producer once all its records are acknowledged or have failed.

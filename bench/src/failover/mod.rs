@@ -16,7 +16,7 @@ use millrace_client::ProducerRecord;
 use millrace_driver::brokers::Brokers;
 use millrace_driver::clock::{self, pause};
 use millrace_driver::error::BenchError;
-use millrace_driver::watched::{PATIENCE, Watched};
+use millrace_driver::watched::{TIMEOUT, Watched};
 
 pub(crate) use load::Load;
 pub(crate) use options::{Action, Failover};
@@ -67,7 +67,7 @@ fn trial(options: &Failover, brokers: &mut Brokers, cluster: &Watched<'_>, load:
     // The producer may stall again after its first acknowledgement. So keep measuring until the first `rate` records
     // sent after the failure, one second of load, are all acknowledged.
     let enough = sent.saturating_add(options.rate);
-    load.await_acknowledged(enough, PATIENCE)?;
+    load.await_acknowledged(enough, TIMEOUT)?;
     let longest_ms = load.longest().as_secs_f64() * 1e3;
     let took_ms = (clock::now_ns() - begun) as f64 / 1e6;
     options.action.undo(brokers, leader)?;

@@ -6,7 +6,7 @@ use millrace_client::{Producer, ProducerConfig, ProducerRecord};
 use millrace_driver::brokers::Brokers;
 use millrace_driver::clock::{self, pause};
 use millrace_driver::error::BenchError;
-use millrace_driver::watched::{PATIENCE, Watched};
+use millrace_driver::watched::{TIMEOUT, Watched};
 use tokio::runtime::Runtime;
 
 use super::Failover;
@@ -105,7 +105,7 @@ fn lead_all(
     replicas: usize,
 ) -> Result<(), BenchError> {
     let all = usize::try_from(partitions).unwrap_or(usize::MAX);
-    let deadline = clock::now_ns() + u64::try_from(PATIENCE.as_nanos()).unwrap_or(u64::MAX);
+    let deadline = clock::now_ns() + u64::try_from(TIMEOUT.as_nanos()).unwrap_or(u64::MAX);
     loop {
         let led = cluster.when("no broker responds", |cluster| {
             let led = cluster.led_by(&options.topic, broker, replicas)?;
@@ -119,7 +119,7 @@ fn lead_all(
         }
         if clock::now_ns() > deadline {
             let what = format!("broker {broker} leads {led} of {partitions} partitions; --topic can name a new topic");
-            return Err(BenchError::Timeout { what, seconds: PATIENCE.as_secs() });
+            return Err(BenchError::Timeout { what, seconds: TIMEOUT.as_secs() });
         }
         pause(Duration::from_millis(200));
     }

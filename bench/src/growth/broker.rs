@@ -11,7 +11,7 @@ use millrace_driver::error::BenchError;
 use millrace_driver::owned::Folder;
 use millrace_driver::process::{BrokerUse, Meter};
 use millrace_driver::raw::{Cluster, Connection};
-use millrace_driver::watched::{PATIENCE, Watched};
+use millrace_driver::watched::{TIMEOUT, Watched};
 use millrace_kit::launch::{isolated, with_descriptors};
 use millrace_kit::{Launcher, Place, Signal, poll};
 
@@ -69,7 +69,7 @@ impl Broker {
     pub(super) fn await_ready(&self) -> Result<Cluster, BenchError> {
         let open = || Cluster::open(&self.address());
         // One more attempt gives the error.
-        poll(PATIENCE, POLL, || open().ok()).map_or_else(open, Ok)
+        poll(TIMEOUT, POLL, || open().ok()).map_or_else(open, Ok)
     }
 
     /// The address for clients.

@@ -10,8 +10,8 @@ mod metadata;
 mod options;
 mod replicas;
 mod segments;
-mod strangers;
 mod table;
+mod unauthenticated_clients;
 mod written;
 
 use millrace_driver::error::BenchError;
@@ -58,8 +58,8 @@ fn measure(options: &Growth, job: Job, size: u32) -> Result<Vec<Figure>, BenchEr
         Job::Consume => commands::consume(options, size),
         Job::Describe => commands::describe(options, size),
         Job::Produce => commands::produce(options, size),
-        Job::Warnings => strangers::warnings(options, size),
-        Job::Frames => strangers::frames(options, size),
+        Job::Warnings => unauthenticated_clients::warnings(options, size),
+        Job::Frames => unauthenticated_clients::frames(options, size),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use millrace_driver::error::BenchError;
 use millrace_driver::fleet::Fleet;
 use millrace_driver::raw::Cluster;
-use millrace_driver::watched::PATIENCE;
+use millrace_driver::watched::TIMEOUT;
 
 use super::Membership;
 
@@ -47,11 +47,8 @@ pub(super) fn spread(options: &Membership, fleet: &mut Fleet) -> Result<Vec<(Str
         brokers[at].create_plain(&name, 1, 3, &[])?;
         for broker in &mut brokers {
             while !broker.has_topic(&name)? {
-                if begun.elapsed() > PATIENCE {
-                    return Err(BenchError::Timeout {
-                        what: format!("{name} is unknown"),
-                        seconds: PATIENCE.as_secs(),
-                    });
+                if begun.elapsed() > TIMEOUT {
+                    return Err(BenchError::Timeout { what: format!("{name} is unknown"), seconds: TIMEOUT.as_secs() });
                 }
             }
         }

@@ -15,7 +15,7 @@ use super::members::Group;
 use super::{Rebalance, tally_of};
 
 /// Time beyond the session timeout after which a group that has not settled ends the run.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Time beyond the session timeout in which a coordinator would remove members that have missed its failover.
 const MARGIN: Duration = Duration::from_secs(3);
@@ -32,7 +32,7 @@ pub(super) fn run(
     let _context = runtime.enter();
     let mut outcome = Outcome::default();
     let mut groups: Vec<Group> = (0..options.groups).map(|at| Group::new(format!("{}-{at}", stage.topic))).collect();
-    let settle = |groups: &[Group], begun| await_settled(groups, stage, begun, options.session_timeout + PATIENCE);
+    let settle = |groups: &[Group], begun| await_settled(groups, stage, begun, options.session_timeout + TIMEOUT);
     let (meter, start) = (Meter::start(&stage.pids), now_ns());
     for group in &mut groups {
         (0..options.members).try_for_each(|_| group.add_member(options, stage))?;

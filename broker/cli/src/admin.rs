@@ -9,10 +9,10 @@ use millrace_services::command::Command;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::connect::Connect;
+use super::connect::ConnectFlags;
 use super::error::CliError;
 use super::exit_code::{EXIT_MISSING, EXIT_REFUSED, EXIT_UNREACHABLE};
-use super::http::{self, Interface};
+use super::http::{self, HttpClient};
 use super::security::{SecurityFlags, Settings};
 use super::{kafka_route, security_advice};
 
@@ -45,7 +45,7 @@ pub(super) struct AdminFlags {
 
 impl AdminFlags {
     /// The flags for the cluster and the login of a Kafka client.
-    pub(super) fn of(connect: &Connect) -> Self {
+    pub(super) fn of(connect: &ConnectFlags) -> Self {
         let (bootstrap, timeout) = (Some(connect.client().bootstrap.join(",")), connect.timeout().as_secs());
         Self {
             bootstrap,
@@ -108,7 +108,7 @@ impl AdminFlags {
             return read(bootstrap, status, body);
         }
         for url in http::addresses(&self.admin, settings) {
-            let interface = Interface::new(&url, settings, self.timeout() + self.work)?;
+            let interface = HttpClient::new(&url, settings, self.timeout() + self.work)?;
             match interface.request(method, &path, body) {
                 Ok((status, body)) => return read(interface.address, status, body),
                 // All brokers have the same users, so another one would refuse the login too.

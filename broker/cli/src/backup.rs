@@ -76,7 +76,7 @@ pub(crate) fn create(
             return Ok(found);
         }
         if waited >= wait {
-            let cause = found.trouble.map(|cause| format!(": {cause}")).unwrap_or_default();
+            let cause = found.problem.map(|cause| format!(": {cause}")).unwrap_or_default();
             let text = format!("the restore point is not published yet{cause}\n  The broker goes on trying.");
             return Err(CliError::with_code(EXIT_UNREACHABLE, text));
         }

@@ -10,20 +10,20 @@ use millrace_client::{Admin, Broker, ClientConfig, ClientError, Secured};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{Connect, block_on, table};
+use super::connect::{ConnectFlags, block_on, table};
 use super::error::CliError;
 
 /// The time after which a broker without a response is shown as unreachable.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of brokers to contact at the same time.
-const AT_ONCE: usize = 64;
+const MAX_CONCURRENCY: usize = 64;
 
 /// Flags of `millrace broker`.
 #[derive(Debug, Args)]
 pub struct BrokerArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     #[command(subcommand)]
     command: BrokerCommand,
 }
@@ -60,22 +60,22 @@ struct Row {
     replicas: usize,
 }
 
-async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
+async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
     let cluster = admin.describe_cluster().await?;
     let rows = rows(cluster.brokers, &admin.list_topics().await?);
-    let patience = PATIENCE.min(connect.timeout());
+    let timeout = TIMEOUT.min(connect.timeout());
     let cluster_id = cluster.cluster_id.as_deref();
     let config = &connect.secure(connect.client())?;
     let ask = |(id, row): (i32, Row)| async move {
         let reached = match &row.address {
             Some(address) => {
-                reach(config.clone(), address, cluster_id, patience).await.map_err(|error| error.to_string())
+                reach(config.clone(), address, cluster_id, timeout).await.map_err(|error| error.to_string())
             }
             None => Err("the cluster does not reach this broker, which has replicas of partitions".to_owned()),
         };
         (id, row, reached)
     };
-    let asked: Vec<_> = stream::iter(rows.into_iter().map(ask)).buffered(AT_ONCE).collect().await;
+    let asked: Vec<_> = stream::iter(rows.into_iter().map(ask)).buffered(MAX_CONCURRENCY).collect().await;
     let heads = ["BROKER", "ADDRESS", "RACK", "REACHABLE", "LEADERS", "REPLICAS"];
     let mut cells: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
     for (id, row, reached) in asked {
@@ -127,11 +127,11 @@ async fn reach(
     mut client: Secured<ClientConfig>,
     address: &str,
     cluster_id: Option<&str>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), ClientError> {
     client.config.bootstrap = vec![address.to_owned()];
-    let admin = client.connect_within(patience).await?;
-    let described = tokio::time::timeout(patience, admin.describe_cluster()).await;
+    let admin = client.connect_within(timeout).await?;
+    let described = tokio::time::timeout(timeout, admin.describe_cluster()).await;
     admin.close().await;
     let described =
         described.map_err(|_| ClientError::Timeout { what: "asking for the cluster id", cause: None })??;

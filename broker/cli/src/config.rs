@@ -107,5 +107,5 @@ fn text(name: &str, report: &Report, faults: &[String], values: bool) -> Vec<Str
 }
 
 fn source(row: &InForce) -> &str {
-    row.place.as_deref().unwrap_or("default")
+    row.location.as_deref().unwrap_or("default")
 }

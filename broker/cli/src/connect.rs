@@ -28,7 +28,7 @@ const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 
 /// Flags for the cluster's address, the output format, the timeout and security.
 #[derive(Debug, Clone, Args)]
-pub(super) struct Connect {
+pub(super) struct ConnectFlags {
     /// Addresses of the cluster, separated by commas [default: bootstrap.servers of --client-config, or 127.0.0.1:9092].
     #[arg(long, env = "MILLRACE_BOOTSTRAP", global = true)]
     bootstrap: Option<String>,
@@ -42,7 +42,7 @@ pub(super) struct Connect {
     pub(super) security: SecurityFlags,
 }
 
-impl Connect {
+impl ConnectFlags {
     /// Builds the client configuration from the flags.
     #[must_use]
     pub(super) fn client(&self) -> ClientConfig {
@@ -72,19 +72,19 @@ impl Connect {
     /// The bootstrap addresses are invalid, or the cluster cannot be reached.
     pub(super) async fn admin(&self) -> Result<Admin, CliError> {
         let config = self.secure(self.client())?;
-        Ok(match self.patience() {
-            Some(patience) => config.connect_within(patience).await?,
+        Ok(match self.explicit_timeout() {
+            Some(timeout) => config.connect_within(timeout).await?,
             None => config.connect().await?,
         })
     }
 
     /// How long a command may take.
     pub(super) fn timeout(&self) -> Duration {
-        self.patience().unwrap_or(TIMEOUT)
+        self.explicit_timeout().unwrap_or(TIMEOUT)
     }
 
     /// How long to wait for an unreachable cluster; `None` without `--timeout`.
-    pub(super) fn patience(&self) -> Option<Duration> {
+    pub(super) fn explicit_timeout(&self) -> Option<Duration> {
         self.timeout.map(Duration::from_secs)
     }
 
@@ -185,7 +185,7 @@ impl Failures {
 /// # Errors
 /// The first item that failed.
 pub(super) fn settle<T>(
-    connect: &Connect,
+    connect: &ConnectFlags,
     done: &'static str,
     outcomes: impl IntoIterator<Item = (String, Result<T, CliError>)>,
 ) -> Result<(), CliError> {

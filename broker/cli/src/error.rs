@@ -2,7 +2,7 @@
 
 use millrace_client::kv::Condition;
 use millrace_client::{ClientError, OtherProtocol};
-use millrace_server::signals::Ending;
+use millrace_server::signals::StopSignal;
 use millrace_types::ErrorCode;
 
 use super::exit_code::{EXIT_CONDITION, EXIT_FENCED, EXIT_MISSING, EXIT_REFUSED, EXIT_UNKNOWN, EXIT_UNREACHABLE};
@@ -43,7 +43,7 @@ impl CliError {
 
     /// Creates the error for a command that was ended by a signal. It carries an exit code but no message.
     #[must_use]
-    pub(super) fn ended_by(signal: Ending) -> Self {
+    pub(super) fn ended_by(signal: StopSignal) -> Self {
         Self { code: signal.exit_code(), message: String::new() }
     }
 

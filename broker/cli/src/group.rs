@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::CliResult;
 use super::admin::{through, through_with};
-use super::connect::{Connect, block_on, partitions_of, settle, table};
+use super::connect::{ConnectFlags, block_on, partitions_of, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::group_describe::describe;
@@ -21,7 +21,7 @@ use super::missing::{Kind, explain};
 #[derive(Debug, Args)]
 pub struct GroupArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     #[command(subcommand)]
     command: GroupCommand,
 }
@@ -133,7 +133,7 @@ pub(super) fn run(args: &GroupArgs) -> CliResult {
     })
 }
 
-async fn dispatch(connect: &Connect, admin: &Admin, command: &GroupCommand) -> Result<(), CliError> {
+async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &GroupCommand) -> Result<(), CliError> {
     match command {
         GroupCommand::List => list(connect, admin).await,
         // `all` can be ignored: with --all, `groups` is empty, which `describe` takes to mean all groups.
@@ -154,7 +154,7 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &GroupCommand) -> R
     }
 }
 
-async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
+async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
     let groups = admin.list_groups().await?;
     let sampled = lag::measured(admin, "groups", connect.timeout()).await;
     let sampled = sampled["groups"].as_array().into_iter().flatten();
@@ -186,7 +186,7 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     connect.print(&json!(null), || table(&rows))
 }
 
-async fn reset(connect: &Connect, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
+async fn reset(connect: &ConnectFlags, admin: &Admin, args: &ResetArgs) -> Result<(), CliError> {
     let described = admin.describe_groups(&[&args.group]).await?.into_iter().next().and_then(|(_, group)| group.ok());
     if let Some(text) =
         described.as_ref().and_then(|group| obstacle(&format!("group {}", args.group), group.members.len()))

@@ -12,16 +12,16 @@ use millrace_server::clock::Clock;
 use millrace_types::Instant;
 use serde_json::{Value, json};
 
-use super::connect::{Connect, Failures, table};
+use super::connect::{ConnectFlags, Failures, table};
 use super::error::CliError;
 use super::exit_code::EXIT_MISSING;
 use super::http::segment;
 use super::lag::{self, age, behind, number, records};
 use super::missing::{Kind, explain};
-use super::offsets::{self, Found};
+use super::offsets::{self, OffsetLookup};
 
 /// The number of groups to query at the same time.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENCY: usize = 16;
 
 /// A group and its committed offsets.
 struct Group {
@@ -56,7 +56,7 @@ impl Row {
 }
 
 /// Prints the groups in `names`, or all groups if `names` is empty.
-pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String]) -> Result<(), CliError> {
+pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[String]) -> Result<(), CliError> {
     let all = names.is_empty();
     let names: Vec<String> =
         if all { admin.list_groups().await?.into_iter().map(|group| group.group).collect() } else { names.to_vec() };
@@ -64,7 +64,7 @@ pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String])
         let found = group(admin, &name).await;
         (name, found)
     };
-    let found: Vec<_> = stream::iter(names.into_iter().map(ask)).buffered(AT_ONCE).collect().await;
+    let found: Vec<_> = stream::iter(names.into_iter().map(ask)).buffered(MAX_CONCURRENCY).collect().await;
     let mut failures = Failures::default();
     let mut groups = Vec::new();
     for (_, found) in explain(admin, Kind::Group, found).await {
@@ -105,7 +105,7 @@ async fn group(admin: &Admin, name: &str) -> Result<Group, ClientError> {
 }
 
 /// Returns the start and end offsets of the partitions that `groups` consume, omitting missing and leaderless ones.
-async fn bounds(connect: &Connect, admin: &Admin, groups: &[Group]) -> Result<[Found; 2], CliError> {
+async fn bounds(connect: &ConnectFlags, admin: &Admin, groups: &[Group]) -> Result<[OffsetLookup; 2], CliError> {
     let wanted: BTreeSet<&TopicPartition> = groups.iter().flat_map(Group::partitions).collect();
     let topics: BTreeSet<&str> = wanted.iter().map(|partition| &*partition.topic).collect();
     if topics.is_empty() {
@@ -146,7 +146,12 @@ impl Group {
     }
 }
 
-fn print(connect: &Connect, group: &GroupDescription, rows: &[Row], catch_up: Option<f64>) -> Result<(), CliError> {
+fn print(
+    connect: &ConnectFlags,
+    group: &GroupDescription,
+    rows: &[Row],
+    catch_up: Option<f64>,
+) -> Result<(), CliError> {
     let (lag, at_least) = lag::total(rows.iter().map(Row::lag), i64::saturating_add);
     let (seconds, seconds_at_least) = lag::total(rows.iter().map(|row| row.seconds), f64::max);
     let at_most = rows.iter().any(|row| row.committed.is_none());

@@ -33,7 +33,7 @@ pub(super) fn addresses(flag: &[String], settings: &Settings) -> Vec<String> {
 }
 
 /// The admin interface of one broker, and the way to talk to it.
-pub(super) struct Interface<'a> {
+pub(super) struct HttpClient<'a> {
     /// `host:port`.
     pub(super) address: &'a str,
     protection: Protection,
@@ -41,7 +41,7 @@ pub(super) struct Interface<'a> {
     timeout: Duration,
 }
 
-impl<'a> Interface<'a> {
+impl<'a> HttpClient<'a> {
     /// Prepares requests to `url`. Without `http://` or `https://` before `host:port`, `settings` decide about TLS.
     ///
     /// # Errors
@@ -80,7 +80,7 @@ impl<'a> Interface<'a> {
         Err(CliError::with_code(code, format!("{}: {}: {}", self.address, part("error"), part("message"))))
     }
 
-    /// Like [`Interface::ask`], but returns most statuses with their body. A response without content has the body
+    /// Like [`HttpClient::ask`], but returns most statuses with their body. A response without content has the body
     /// `null`.
     ///
     /// # Errors
@@ -198,7 +198,7 @@ mod tests {
     fn a_password_leaves_the_machine_unencrypted_only_if_the_file_allows_it() {
         for trusts_network in [false, true] {
             let settings = settings(Security::new().with_sasl(Sasl::scram_sha_256("a", "b")), trusts_network);
-            let interface = Interface::new("HTTP://b:1/", &settings, Duration::MAX).unwrap();
+            let interface = HttpClient::new("HTTP://b:1/", &settings, Duration::MAX).unwrap();
             assert_eq!(matches!(interface.protection, Protection::Loopback), !trusts_network);
             assert_eq!(interface.authorization(), Some("Basic YTpi".into()));
         }
@@ -219,7 +219,7 @@ mod tests {
         let settings = settings(Security::new(), false);
         for (answer, expected) in cases {
             let timeout = Duration::from_millis(if answer.is_empty() { 500 } else { 60_000 });
-            let interface = Interface::new(&address, &settings, timeout).unwrap();
+            let interface = HttpClient::new(&address, &settings, timeout).unwrap();
             let outcome = std::thread::scope(|scope| {
                 // The connection stays open until the request has ended.
                 let _serving = (!answer.is_empty()).then(|| {

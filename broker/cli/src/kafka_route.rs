@@ -12,7 +12,7 @@ use super::exit_code::EXIT_REFUSED;
 use super::security::Settings;
 
 /// The time limit of one attempt. It is longer than most handlers wait, and the next attempt takes another broker.
-const ATTEMPT: Duration = Duration::from_secs(20);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends `command` to any live broker of the cluster at `bootstrap`. Returns the status and the body of the response.
 /// `work` extends the time limits for a slow handler.
@@ -30,7 +30,7 @@ pub(super) fn request(
 ) -> Result<(u16, Value), CliError> {
     let mut config = ClientConfig::new(bootstrap);
     config.client_id = "millrace-cli".to_owned();
-    (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT) + work);
+    (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT_TIMEOUT) + work);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(async {
         let admin = settings.security.secure(config).connect().await?;

@@ -7,7 +7,7 @@ use millrace_client::core::kv::{TOPIC_SETTINGS, only_partition};
 use millrace_client::kv::{Store, StoreConfig};
 use millrace_client::{Admin, ClientError, Secured};
 
-use super::connect::Connect;
+use super::connect::ConnectFlags;
 use super::error::CliError;
 use super::missing::{Kind, describe_topic};
 
@@ -29,12 +29,16 @@ pub(super) async fn create(
 }
 
 /// Opens an existing key-value store.
-pub(super) async fn open(connect: &Connect, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
+pub(super) async fn open(connect: &ConnectFlags, topic: &str, named: Option<i32>) -> Result<Store, CliError> {
     let partition = partition(connect, Kind::KvStore, topic, named).await?;
     Ok(config(connect, topic, Some(partition))?.open().await?)
 }
 
-pub(super) fn config(connect: &Connect, topic: &str, partition: Option<i32>) -> Result<Secured<StoreConfig>, CliError> {
+pub(super) fn config(
+    connect: &ConnectFlags,
+    topic: &str,
+    partition: Option<i32>,
+) -> Result<Secured<StoreConfig>, CliError> {
     let mut config = StoreConfig::new("", topic);
     (config.client, config.partition) = (connect.client(), partition);
     (config.client.reconnect_backoff_max, config.client.retry_backoff_max) = (BACKOFF_MAX, BACKOFF_MAX);
@@ -42,7 +46,12 @@ pub(super) fn config(connect: &Connect, topic: &str, partition: Option<i32>) -> 
 }
 
 /// Returns the partition that is `named`, or else the only one of the topic.
-pub(super) async fn partition(connect: &Connect, kind: Kind, topic: &str, named: Option<i32>) -> Result<i32, CliError> {
+pub(super) async fn partition(
+    connect: &ConnectFlags,
+    kind: Kind,
+    topic: &str,
+    named: Option<i32>,
+) -> Result<i32, CliError> {
     let admin = connect.admin().await?;
     let described = describe_topic(&admin, kind, topic).await;
     admin.close().await;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use millrace_client::admin::TopicDescription;
 use millrace_client::{Admin, OffsetSpec, TopicPartition};
 
-use super::connect::{Connect, LEADER_WAIT};
+use super::connect::{ConnectFlags, LEADER_WAIT};
 use super::error::CliError;
 
 /// The result of a lookup: offsets by partition, and the first failure.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct OffsetLookup {
     /// The offsets that were found, by partition.
     pub(super) offsets: BTreeMap<TopicPartition, i64>,
     /// The error of the first partition whose lookup failed.
@@ -32,15 +32,15 @@ pub(super) fn led<'a>(topics: impl IntoIterator<Item = &'a TopicDescription>) ->
 /// # Errors
 /// The cluster cannot be reached.
 pub(super) async fn find(
-    connect: &Connect,
+    connect: &ConnectFlags,
     admin: &Admin,
     partitions: &[TopicPartition],
     spec: OffsetSpec,
-) -> Result<Found, CliError> {
-    let mut found = Found::default();
+) -> Result<OffsetLookup, CliError> {
+    let mut found = OffsetLookup::default();
     let mut unreached = admin.reach_leaders(partitions, LEADER_WAIT.min(connect.timeout())).await;
     if let Some((partition, error)) = unreached.first_key_value()
-        && let Some(rest) = connect.patience().and_then(|patience| patience.checked_sub(LEADER_WAIT))
+        && let Some(rest) = connect.explicit_timeout().and_then(|timeout| timeout.checked_sub(LEADER_WAIT))
     {
         super::complain(&format!("waiting: {partition}: {error}"));
         unreached = admin.reach_leaders(partitions, rest).await;

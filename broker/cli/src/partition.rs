@@ -10,7 +10,7 @@ use super::CliResult;
 use super::connect::{print, table};
 use super::error::CliError;
 use super::exit_code::{EXIT_MISSING, EXIT_REFUSED};
-use super::http::{Interface, addresses, segment};
+use super::http::{HttpClient, addresses, segment};
 use super::security::{SecurityFlags, Settings};
 
 /// Flags of `millrace partition`.
@@ -89,7 +89,7 @@ pub(super) fn run(args: &PartitionArgs) -> CliResult {
             let path = format!("/api/v1/topics/{}/partitions/{partition}/force-configuration", segment(topic));
             let body = json!({"voters": voters, "accept_loss": true});
             let url = addresses(admin.as_slice()).into_iter().next().unwrap_or_default();
-            let forced = Interface::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?;
+            let forced = HttpClient::new(&url, settings, timeout)?.ask("POST", &path, Some(&body))?;
             print(args.json, &forced, || text_of(&forced))?;
         }
     }
@@ -110,7 +110,7 @@ fn describe(
     let mut rows: Vec<Vec<String>> = vec![heads.iter().map(ToString::to_string).collect()];
     let mut failed: Option<CliError> = None;
     for address in admin {
-        match one(&Interface::new(address, settings, timeout)?, topic, number) {
+        match one(&HttpClient::new(address, settings, timeout)?, topic, number) {
             Ok(document) if json => print(true, &document, String::new)?,
             Ok(document) => rows.push(row(&document)),
             // The caller prints the last one.
@@ -123,7 +123,7 @@ fn describe(
     failed.map_or(Ok(()), Err)
 }
 
-fn one(interface: &Interface<'_>, topic: &str, number: i32) -> Result<Value, CliError> {
+fn one(interface: &HttpClient<'_>, topic: &str, number: i32) -> Result<Value, CliError> {
     let cluster = interface.ask("GET", "/api/v1/cluster", None)?;
     let partitions = interface.ask("GET", &format!("/api/v1/topics/{}/partitions", segment(topic)), None)?;
     let found = partitions.as_array().into_iter().flatten().find(|partition| partition["partition"] == number);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// The progress line appears only after the command has run for this long.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SHOW_AFTER: Duration = Duration::from_secs(1);
 
 /// The interval between updates of the progress line.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -40,7 +40,7 @@ impl Progress {
             return;
         }
         self.bar.inc(bytes);
-        if !self.shown && self.bar.elapsed() >= PATIENCE {
+        if !self.shown && self.bar.elapsed() >= SHOW_AFTER {
             self.shown = true;
             self.bar.set_draw_target(ProgressDrawTarget::stderr());
             self.bar.enable_steady_tick(INTERVAL);
@@ -74,7 +74,7 @@ mod tests {
             let mut progress = Progress::new(wanted, Some(100));
             progress.advance(1000, 10);
             assert!(!progress.shown);
-            progress.bar = progress.bar.with_elapsed(PATIENCE);
+            progress.bar = progress.bar.with_elapsed(SHOW_AFTER);
             progress.advance(234, 20);
             let expected = if wanted { (true, "1,234 records", 30) } else { (false, "", 0) };
             assert_eq!((progress.shown, progress.bar.message().as_str(), progress.bar.position()), expected);

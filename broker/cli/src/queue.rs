@@ -64,7 +64,7 @@ enum QueueCommand {
     Redrive {
         /// Id of the share group.
         group: String,
-        /// Send nothing, and no longer count the present letters as dead jobs.
+        /// Send nothing, and no longer count the present dead letters as dead jobs.
         #[arg(long)]
         discard: bool,
     },
@@ -111,12 +111,12 @@ fn head(first: &str, last: &str) -> Vec<String> {
     [first, "WAITING", "DELAYED", "RUNNING", "RETRYING", last].map(str::to_owned).to_vec()
 }
 
-/// The letters, and the jobs that await theirs.
+/// The dead letters, and the jobs that await theirs.
 fn dead(queue: &Queue) -> String {
     match queue.dead_letter_topic {
         None => "not kept".to_owned(),
-        Some(_) if queue.jobs.awaiting_letter == 0 => known(queue.dead),
-        Some(_) => format!("{}, and {} without a letter", known(queue.dead), queue.jobs.awaiting_letter),
+        Some(_) if queue.jobs.awaiting_dead_letter == 0 => known(queue.dead),
+        Some(_) => format!("{}, and {} without a letter", known(queue.dead), queue.jobs.awaiting_dead_letter),
     }
 }
 
@@ -131,10 +131,9 @@ fn list(flags: &AdminFlags, queues: &[Queue]) -> Result<(), CliError> {
 }
 
 fn describe(queue: &Queue) -> Vec<String> {
-    let rows = queue
-        .partitions
-        .iter()
-        .map(|one| row(&format!("{}-{}", one.topic, one.partition), &one.jobs, one.jobs.awaiting_letter.to_string()));
+    let rows = queue.partitions.iter().map(|one| {
+        row(&format!("{}-{}", one.topic, one.partition), &one.jobs, one.jobs.awaiting_dead_letter.to_string())
+    });
     let mut lines = table(&[head("PARTITION", "WITHOUT LETTER")].into_iter().chain(rows).collect::<Vec<_>>());
     lines.push(String::new());
     lines.push(format!("Dead jobs: {}", dead(queue)));

@@ -9,7 +9,7 @@ use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 use serde_json::{Value, json};
 
 use super::CliResult;
-use super::connect::{Connect, block_on, table};
+use super::connect::{ConnectFlags, block_on, table};
 use super::error::CliError;
 use super::values::{bytes_per_second, user_name};
 
@@ -26,7 +26,7 @@ const FLAGS: [(QuotaKey, &str); 5] = [
 #[derive(Debug, Args)]
 pub struct QuotaArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     #[command(subcommand)]
     command: QuotaCommand,
 }
@@ -140,14 +140,14 @@ pub(super) fn run(QuotaArgs { connect, command }: &QuotaArgs) -> CliResult {
     })
 }
 
-async fn set(connect: &Connect, admin: &Admin, entity: &QuotaEntity, limits: &Limits) -> Result<(), CliError> {
+async fn set(connect: &ConnectFlags, admin: &Admin, entity: &QuotaEntity, limits: &Limits) -> Result<(), CliError> {
     let [produce, consume] = [limits.produce, limits.consume].map(|bytes| bytes.map(|bytes| bytes as f64));
     let values = [produce, consume, limits.request_time, limits.partition_changes, limits.connections.map(f64::from)];
     let rates = FLAGS.iter().zip(values).filter_map(|((key, _), value)| Some((*key, value?))).collect();
     change(connect, admin, entity, &rates, false).await
 }
 
-async fn delete(connect: &Connect, admin: &Admin, entity: &QuotaEntity, which: &[String]) -> Result<(), CliError> {
+async fn delete(connect: &ConnectFlags, admin: &Admin, entity: &QuotaEntity, which: &[String]) -> Result<(), CliError> {
     let mut rates = admin.describe_quotas().await?.remove(entity).unwrap_or_default();
     rates.retain(|key, _| which.is_empty() || which.iter().any(|flag| FLAGS.contains(&(*key, flag))));
     if rates.is_empty() {
@@ -158,7 +158,7 @@ async fn delete(connect: &Connect, admin: &Admin, entity: &QuotaEntity, which: &
 }
 
 async fn change(
-    connect: &Connect,
+    connect: &ConnectFlags,
     admin: &Admin,
     entity: &QuotaEntity,
     rates: &BTreeMap<QuotaKey, f64>,
@@ -173,7 +173,7 @@ async fn change(
     connect.print(&document, || format!("{done} for {}: {}", title(entity), limits.collect::<Vec<_>>().join(", ")))
 }
 
-async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
+async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
     let quotas = admin.describe_quotas().await?;
     if connect.json {
         return quotas.iter().try_for_each(|(entity, rates)| connect.print(&document(entity, rates), String::new));

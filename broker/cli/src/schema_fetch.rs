@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use millrace_schemas::format::{Library, Schema, SchemaError, Text};
+use millrace_schemas::format::{Schema, SchemaCache, SchemaError, SchemaText};
 use millrace_schemas::registry::{Draft, Reference, format_of};
 use millrace_types::schema::{Part, SchemaId};
 
@@ -20,8 +20,8 @@ type Versions = RefCell<BTreeMap<(String, i32), Arc<Draft>>>;
 
 /// The schemas that a command has fetched.
 #[derive(Default)]
-pub(super) struct Fetched {
-    library: Library,
+pub(super) struct FetchedSchemas {
+    library: SchemaCache,
     referenced: Versions,
 }
 
@@ -37,7 +37,7 @@ impl From<SchemaError> for CliError {
     }
 }
 
-impl Text for Node<'_> {
+impl SchemaText for Node<'_> {
     type Error = CliError;
 
     fn key(&self) -> u64 {
@@ -77,7 +77,7 @@ pub(super) fn record_path(topic: &str, part: Part, id: SchemaId) -> String {
     format!("/registry/schemas/{kind}/{id}?{}Of={}", part.name(), segment(topic))
 }
 
-impl Fetched {
+impl FetchedSchemas {
     /// Fetches the schema at `path`, and returns the answer and the parsed schema. This blocks.
     pub(super) fn get(&mut self, registry: &AdminFlags, path: &str) -> Result<(Draft, Arc<Schema>), CliError> {
         let found: Draft = registry.ask("GET", path, None)?;

@@ -8,7 +8,7 @@ use millrace_types::ErrorCode;
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{Connect, block_on, key_value, settle, table};
+use super::connect::{ConnectFlags, block_on, key_value, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::missing::{Kind, explain};
@@ -18,7 +18,7 @@ use super::topic_describe::{describe, topic_json};
 #[derive(Debug, Args)]
 pub struct TopicArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     #[command(subcommand)]
     command: TopicCommand,
 }
@@ -127,7 +127,7 @@ pub(super) fn run(args: &TopicArgs) -> CliResult {
     })
 }
 
-async fn dispatch(connect: &Connect, admin: &Admin, command: &TopicCommand) -> Result<(), CliError> {
+async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand) -> Result<(), CliError> {
     match command {
         TopicCommand::Create { topics, partitions, replication_factor, configs, if_not_exists, validate_only } => {
             let plain = plain(configs)?;
@@ -167,7 +167,7 @@ async fn dispatch(connect: &Connect, admin: &Admin, command: &TopicCommand) -> R
     }
 }
 
-async fn list(connect: &Connect, admin: &Admin, internal: bool) -> Result<(), CliError> {
+async fn list(connect: &ConnectFlags, admin: &Admin, internal: bool) -> Result<(), CliError> {
     let topics: Vec<TopicDescription> =
         admin.list_topics().await?.into_iter().filter(|topic| internal || !topic.internal).collect();
     if connect.json {
@@ -182,7 +182,7 @@ async fn list(connect: &Connect, admin: &Admin, internal: bool) -> Result<(), Cl
 }
 
 async fn alter(
-    connect: &Connect,
+    connect: &ConnectFlags,
     admin: &Admin,
     topic: &str,
     set: &[(String, String)],

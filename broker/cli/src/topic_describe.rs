@@ -6,16 +6,16 @@ use millrace_client::admin::{ConfigEntry, Resource, TopicDescription};
 use millrace_client::{Admin, OffsetSpec, TopicPartition};
 use serde_json::json;
 
-use super::connect::{Connect, Failures, table};
+use super::connect::{ConnectFlags, Failures, table};
 use super::error::CliError;
 use super::missing::{Kind, explain};
 use super::{adopt, offsets, topic_tiers};
 
 /// The maximum number of topics per DescribeConfigs request. This keeps the response to a few megabytes.
-const CONFIGS_AT_ONCE: usize = 1000;
+const TOPICS_PER_REQUEST: usize = 1000;
 
 /// Prints the topics in `names`, or all non-internal topics if `names` is empty.
-pub(super) async fn describe(connect: &Connect, admin: &Admin, names: &[String]) -> Result<(), CliError> {
+pub(super) async fn describe(connect: &ConnectFlags, admin: &Admin, names: &[String]) -> Result<(), CliError> {
     let mut failures = Failures::default();
     let mut topics = Vec::new();
     if names.is_empty() {
@@ -69,7 +69,7 @@ async fn configs(
     topics: &[TopicDescription],
 ) -> Result<BTreeMap<String, Result<Vec<ConfigEntry>, CliError>>, CliError> {
     let mut configs = BTreeMap::new();
-    for topics in topics.chunks(CONFIGS_AT_ONCE) {
+    for topics in topics.chunks(TOPICS_PER_REQUEST) {
         let resources: Vec<Resource> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
         let described = admin.describe_configs(&resources).await?;
         configs.extend(topics.iter().zip(described).map(|(topic, (_, configs))| {

@@ -7,12 +7,12 @@ use millrace_services::trim::Trimmed;
 use serde_json::json;
 
 use crate::admin::through;
-use crate::connect::{Connect, table};
+use crate::connect::{ConnectFlags, table};
 use crate::error::CliError;
 use crate::exit_code::EXIT_UNREACHABLE;
 use crate::http::segment;
 
-pub(super) async fn sizes(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
+pub(super) async fn sizes(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
     let sizes: Sizes = through(admin, "GET", "cluster/sizes").await?;
     let size = |bytes: i64| DecimalBytes(bytes.unsigned_abs()).to_string();
     let row = |TopicSize { name, bytes, brokers }: &TopicSize| {
@@ -30,7 +30,7 @@ pub(super) async fn sizes(connect: &Connect, admin: &Admin) -> Result<(), CliErr
 }
 
 pub(super) async fn delete_records(
-    connect: &Connect,
+    connect: &ConnectFlags,
     admin: &Admin,
     topic: &str,
     before: &str,

@@ -54,7 +54,7 @@ pub(super) fn text(partitions: &[Option<PartitionTiers>]) -> Vec<String> {
         let cells = cells.unwrap_or_default().map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
         rows.push([number.to_string()].into_iter().chain(cells).collect());
     }
-    let trouble = partitions.iter().flatten().find_map(|tiers| tiers.trouble.as_ref());
-    let trouble = trouble.map(|cause| format!("uploads are stalled: {cause}"));
-    ["tiered storage:".to_owned()].into_iter().chain(table(&rows)).chain(trouble).collect()
+    let problem = partitions.iter().flatten().find_map(|tiers| tiers.problem.as_ref());
+    let problem = problem.map(|cause| format!("uploads are stalled: {cause}"));
+    ["tiered storage:".to_owned()].into_iter().chain(table(&rows)).chain(problem).collect()
 }

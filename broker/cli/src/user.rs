@@ -7,7 +7,7 @@ use millrace_types::{ErrorCode, ScramMechanism};
 use serde_json::json;
 
 use super::CliResult;
-use super::connect::{Connect, block_on, settle, table};
+use super::connect::{ConnectFlags, block_on, settle, table};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::password::NewPassword;
@@ -17,7 +17,7 @@ use super::values::user_name;
 #[derive(Debug, Args)]
 pub struct UserArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     #[command(subcommand)]
     command: UserCommand,
 }
@@ -90,7 +90,7 @@ async fn existing(admin: &Admin, name: &str) -> Result<Vec<ScramCredential>, Cli
     Some(credentials_of(admin, name).await?).filter(|credentials| !credentials.is_empty()).ok_or_else(missing)
 }
 
-async fn add(connect: &Connect, admin: &Admin, args: &SetArgs) -> Result<(), CliError> {
+async fn add(connect: &ConnectFlags, admin: &Admin, args: &SetArgs) -> Result<(), CliError> {
     let meaning = match args.name.as_str() {
         "ANONYMOUS" => Some("clients without a login"),
         "*" => Some("all users"),
@@ -107,14 +107,14 @@ async fn add(connect: &Connect, admin: &Admin, args: &SetArgs) -> Result<(), Cli
     set(connect, admin, args, defaults, "added").await
 }
 
-async fn change_password(connect: &Connect, admin: &Admin, args: &SetArgs) -> Result<(), CliError> {
+async fn change_password(connect: &ConnectFlags, admin: &Admin, args: &SetArgs) -> Result<(), CliError> {
     set(connect, admin, args, &existing(admin, &args.name).await?, "changed").await
 }
 
 /// Sets the password for the mechanisms of `known` and for those of `--mechanism`. Leaving out one that the user has
 /// would keep the old password valid.
 async fn set(
-    connect: &Connect,
+    connect: &ConnectFlags,
     admin: &Admin,
     args: &SetArgs,
     known: &[ScramCredential],
@@ -136,7 +136,7 @@ async fn set(
     connect.print(&document, || text)
 }
 
-async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
+async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
     let mut rows = vec![["USER", "MECHANISMS", "ITERATIONS"].map(str::to_owned).to_vec()];
     for (name, credentials) in admin.describe_users(&[]).await? {
         let credentials = credentials.map_err(|error| CliError::about(&name, &error))?;
@@ -152,7 +152,7 @@ async fn list(connect: &Connect, admin: &Admin) -> Result<(), CliError> {
     if connect.json { Ok(()) } else { connect.print(&json!(null), || table(&rows)) }
 }
 
-async fn delete(connect: &Connect, admin: &Admin, names: &[String]) -> Result<(), CliError> {
+async fn delete(connect: &ConnectFlags, admin: &Admin, names: &[String]) -> Result<(), CliError> {
     let mut outcomes = Vec::new();
     for name in names {
         let outcome = async {

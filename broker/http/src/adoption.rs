@@ -12,11 +12,11 @@ use millrace_types::acl::Operation;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module. Even a plan makes the broker connect to an address that the user chooses.
 pub(crate) fn routes() -> Vec<Route> {
-    let (alter, describe) = (Need::Cluster(Operation::Alter), Need::Cluster(Operation::Describe));
+    let (alter, describe) = (RouteAccess::Cluster(Operation::Alter), RouteAccess::Cluster(Operation::Describe));
     let routes = [
         Route::new(plan_link, alter),
         Route::new(start, alter),

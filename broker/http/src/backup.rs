@@ -8,14 +8,14 @@ use millrace_types::acl::Operation;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list_restore_points, Need::Cluster(Operation::Describe)).for_commands(),
-        Route::new(take_restore_point, Need::Cluster(Operation::Alter)).for_commands(),
-        Route::new(restore_step, Need::Cluster(Operation::Alter)).for_commands(),
+        Route::new(list_restore_points, RouteAccess::Cluster(Operation::Describe)).for_commands(),
+        Route::new(take_restore_point, RouteAccess::Cluster(Operation::Alter)).for_commands(),
+        Route::new(restore_step, RouteAccess::Cluster(Operation::Alter)).for_commands(),
     ]
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::{join, join_all};
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use millrace_cluster::sessions::PeerStatus;
-use millrace_services::broker_details::{Details, Figures, details, figures};
+use millrace_services::broker_details::{Details, Stats, details, stats};
 use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// The cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -53,7 +53,7 @@ pub(crate) struct BrokerRow {
     #[serde(flatten)]
     broker: Broker,
     #[serde(flatten)]
-    figures: Figures,
+    stats: Stats,
 }
 
 /// A broker with its settings and clients.
@@ -107,9 +107,9 @@ impl From<&PeerStatus> for Session {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(cluster, Need::Cluster(Operation::Describe)),
-        Route::new(list, Need::Cluster(Operation::Describe)),
-        Route::new(describe_broker, Need::Cluster(Operation::Describe)),
+        Route::new(cluster, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(list, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(describe_broker, RouteAccess::Cluster(Operation::Describe)),
     ]
 }
 
@@ -150,7 +150,7 @@ async fn describe_broker(caller: Caller, id: Path<i32>) -> Result<Json<BrokerDes
 }
 
 async fn row(caller: &Caller, broker: Broker) -> BrokerRow {
-    BrokerRow { figures: figures(caller, BrokerId(broker.id)).await, broker }
+    BrokerRow { stats: stats(caller, BrokerId(broker.id)).await, broker }
 }
 
 async fn describe(caller: &Caller) -> Result<DescribeClusterResponse, ApiError> {

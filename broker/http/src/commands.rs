@@ -22,7 +22,7 @@ use super::caller::Caller;
 use super::error::ApiError;
 
 /// The most commands that run at a time.
-const CONCURRENT: usize = 16;
+const MAX_CONCURRENCY: usize = 16;
 
 /// Runs the commands of Kafka clients with `routes`, until the broker stops.
 pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceConfig)) {
@@ -30,14 +30,16 @@ pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceCo
     let app = App::new().app_data(state.clone()).configure(routes);
     let Ok(service) = app.into_factory().new_service(AppConfig::default()).await else { return };
     let (state, service) = (&state, &service);
-    let all =
-        poll_fn(|context| commands.poll_recv(context)).for_each_concurrent(CONCURRENT, |(command, reply)| async move {
+    let all = poll_fn(|context| commands.poll_recv(context)).for_each_concurrent(
+        MAX_CONCURRENCY,
+        |(command, reply)| async move {
             let (status, body) = match request(state, command) {
                 Ok(request) => respond(service, request).await,
                 Err(error) => (error.status_code().as_u16(), to_bytes(error.error_response().into_body()).await.ok()),
             };
             let _has_left = reply.send([&status.to_be_bytes()[..], &body.unwrap_or_default()[..]].concat().into());
-        });
+        },
+    );
     all.await;
 }
 

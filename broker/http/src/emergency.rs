@@ -14,17 +14,17 @@ use utoipa::IntoParams;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     let routes = [
-        Route::new(cluster_configs, Need::Cluster(Operation::DescribeConfigs)),
-        Route::new(alter_cluster_configs, Need::Cluster(Operation::AlterConfigs)),
-        Route::new(topic_sizes, Need::Cluster(Operation::Describe)),
-        Route::new(delete_records, Need::Topic(Operation::Delete)),
-        Route::new(move_partition, Need::Cluster(Operation::Alter)),
-        Route::new(support_bundle, Need::Cluster(Operation::Describe)),
+        Route::new(cluster_configs, RouteAccess::Cluster(Operation::DescribeConfigs)),
+        Route::new(alter_cluster_configs, RouteAccess::Cluster(Operation::AlterConfigs)),
+        Route::new(topic_sizes, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(delete_records, RouteAccess::Topic(Operation::Delete)),
+        Route::new(move_partition, RouteAccess::Cluster(Operation::Alter)),
+        Route::new(support_bundle, RouteAccess::Cluster(Operation::Describe)),
     ];
     routes.map(Route::for_commands).into()
 }

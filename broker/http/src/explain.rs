@@ -8,13 +8,13 @@ use millrace_types::acl::Operation;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(explain_topic, Need::Topic(Operation::Describe)).for_commands(),
-        Route::new(explain_partition, Need::Topic(Operation::Describe)).for_commands(),
+        Route::new(explain_topic, RouteAccess::Topic(Operation::Describe)).for_commands(),
+        Route::new(explain_partition, RouteAccess::Topic(Operation::Describe)).for_commands(),
     ]
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use actix_web::post;
 use actix_web::web::{Json, Path};
-use millrace_replica::{ForceRefusal, Forced};
-use millrace_server::inbox::parcel::{ForceRequest, Parcel};
+use millrace_replica::{ForceRefusal, ForceResult};
+use millrace_server::inbox::message::{ArbiterMessage, ForceRequest};
 use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// How long the HTTP request waits for the replica to write the forced configuration to the write-ahead log.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,7 +57,7 @@ pub(crate) struct ForcedConfiguration {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(force, Need::Cluster(Operation::Alter))]
+    vec![Route::new(force, RouteAccess::Cluster(Operation::Alter))]
 }
 
 /// Makes a partition continue without its lost voters. Only the brokers in `voters` vote from now on, and records that
@@ -101,11 +101,11 @@ async fn force(
     }
 }
 
-async fn ask(caller: &Caller, partition: TopicPartition, voters: &[i32]) -> Result<Forced, ApiError> {
+async fn ask(caller: &Caller, partition: TopicPartition, voters: &[i32]) -> Result<ForceResult, ApiError> {
     let (reply, answer) = oneshot::channel();
     let voters = voters.iter().copied().map(BrokerId).collect();
     let arbiter = caller.state.shared.arbiters.placement.partition(&partition);
-    caller.state.shared.arbiters.inbox(arbiter).send(Parcel::Force(ForceRequest { partition, voters, reply }));
+    caller.state.shared.arbiters.inbox(arbiter).send(ArbiterMessage::Force(ForceRequest { partition, voters, reply }));
     match tokio::time::timeout(TIMEOUT, answer).await {
         Ok(Ok(Ok(forced))) => Ok(forced),
         Ok(Ok(Err(refusal))) => Err(conflict(name(&refusal), &refusal.to_string())),
@@ -134,7 +134,7 @@ fn name(refusal: &ForceRefusal) -> &'static str {
     }
 }
 
-fn answer(topic: String, partition: i32, forced: Forced) -> ForcedConfiguration {
+fn answer(topic: String, partition: i32, forced: ForceResult) -> ForcedConfiguration {
     ForcedConfiguration {
         topic,
         partition,

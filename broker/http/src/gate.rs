@@ -19,9 +19,9 @@ use millrace_types::{Principal, SecurityProtocol};
 use super::caller::Caller;
 use super::error::ApiError;
 use super::login::{self, header};
-use super::route::{self, Need, Rules};
+use super::route::{self, RouteAccess, Rules};
 use super::server::Connection;
-use super::site::Site;
+use super::site::SitePolicy;
 use super::{State, fallback};
 
 /// The time limit for the body and the handler of a request. Without it, a client could pass the checks, and send its
@@ -71,54 +71,54 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     if let Some(caller) = known {
         return need_of(request)?.map_or(Ok(false), |need| permit(request, caller, need));
     }
-    let site = request.app_data::<Data<Site>>().ok_or_else(ApiError::unchecked)?;
+    let site = request.app_data::<Data<SitePolicy>>().ok_or_else(ApiError::unchecked)?;
     let connection = request.conn_data::<Rc<Connection>>();
-    let caller = connection.and_then(|connection| stranger(request, connection));
+    let caller = connection.and_then(|connection| unauthenticated_client(request, connection));
     let record = |refusal: &ApiError| caller.iter().for_each(|caller| caller.login_failed(None, refusal.message()));
     check_host(site, request).inspect_err(record)?;
     let Some(need) = need_of(request)? else { return Ok(false) };
     check_origin(site, request).inspect_err(record)?;
     let (Some(mut caller), Some(connection)) = (caller, connection) else {
-        return if need == Need::Nothing { Ok(true) } else { Err(ApiError::unchecked()) };
+        return if need == RouteAccess::Nothing { Ok(true) } else { Err(ApiError::unchecked()) };
     };
     match login::identify(&caller, site, connection, request, need).await {
         Ok(principal) => {
             (caller.user.requester.principal, caller.user.is_admitted) = (principal, true);
             connection.is_known.set(true);
         }
-        Err(_) if need == Need::Nothing => {}
+        Err(_) if need == RouteAccess::Nothing => {}
         Err(refusal) => return Err(refusal),
     }
     permit(request, caller, need)
 }
 
 /// Returns the permission that a request needs; `None` if there is no such route.
-fn need_of(request: &HttpRequest) -> Result<Option<Need>, ApiError> {
+fn need_of(request: &HttpRequest) -> Result<Option<RouteAccess>, ApiError> {
     let rules = request.app_data::<Data<Rules>>().ok_or_else(ApiError::unchecked)?;
     // The router matches the decoded path, so the permission must be looked up by the same text.
     Ok(rules.need(request.method().as_str(), request.match_info().as_str()))
 }
 
 /// Checks the permission of an identified caller, and stores the caller in the request.
-fn permit(request: &HttpRequest, mut caller: Caller, need: Need) -> Result<bool, ApiError> {
+fn permit(request: &HttpRequest, mut caller: Caller, need: RouteAccess) -> Result<bool, ApiError> {
     let (shared, path) = (&caller.state.shared, request.match_info().as_str());
     if shared.lacks_acls() && !shared.node.settings.authorizer.allows_everything(&caller.requester.principal) {
-        if need != Need::Nothing {
+        if need != RouteAccess::Nothing {
             return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));
         }
         caller.user.is_admitted = false;
     }
     match need {
-        Need::Nothing | Need::Login => {}
-        Need::Cluster(operation) => caller.require_on_cluster(operation)?,
-        Need::Topic(operation) => caller.require(operation, ResourceType::Topic, &route::topic(path))?,
+        RouteAccess::Nothing | RouteAccess::Login => {}
+        RouteAccess::Cluster(operation) => caller.require_on_cluster(operation)?,
+        RouteAccess::Topic(operation) => caller.require(operation, ResourceType::Topic, &route::topic(path))?,
     }
     request.extensions_mut().insert(caller);
     Ok(true)
 }
 
 /// Returns the sender of a request before its login is checked.
-fn stranger(request: &HttpRequest, connection: &Connection) -> Option<Caller> {
+fn unauthenticated_client(request: &HttpRequest, connection: &Connection) -> Option<Caller> {
     let state = request.app_data::<Data<State>>()?.clone();
     let user = millrace_services::caller::Caller {
         services: state.broker.services.clone(),
@@ -131,7 +131,7 @@ fn stranger(request: &HttpRequest, connection: &Connection) -> Option<Caller> {
 }
 
 /// Refuses a request that is meant for another host. HTTP/1.0 may omit `Host`, since browsers always send it.
-fn check_host(site: &Site, request: &HttpRequest) -> Result<(), ApiError> {
+fn check_host(site: &SitePolicy, request: &HttpRequest) -> Result<(), ApiError> {
     match header(request, HOST) {
         Some("") => Err(ApiError::no_host()),
         None if request.version() > Version::HTTP_10 => Err(ApiError::no_host()),
@@ -144,7 +144,7 @@ fn check_host(site: &Site, request: &HttpRequest) -> Result<(), ApiError> {
 ///
 /// With PLAINTEXT, a request proves no identity that a page could borrow. There, the handlers require a JSON body or
 /// a method for which the browser asks this interface first.
-fn check_origin(site: &Site, request: &HttpRequest) -> Result<(), ApiError> {
+fn check_origin(site: &SitePolicy, request: &HttpRequest) -> Result<(), ApiError> {
     let is_checked = site.protocol != SecurityProtocol::Plaintext && request.method() != Method::GET;
     let host = header(request, HOST).unwrap_or_default();
     match header(request, ORIGIN) {

@@ -12,17 +12,17 @@ use serde_json::value::RawValue;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list_groups, Need::Login).for_commands(),
-        Route::new(describe_group, Need::Login).for_commands(),
-        Route::new(delete_group, Need::Login),
-        Route::new(reset_offsets, Need::Login).for_commands(),
-        Route::new(delete_offsets, Need::Login).for_commands(),
-        Route::new(list_transactions, Need::Login).for_commands(),
+        Route::new(list_groups, RouteAccess::Login).for_commands(),
+        Route::new(describe_group, RouteAccess::Login).for_commands(),
+        Route::new(delete_group, RouteAccess::Login),
+        Route::new(reset_offsets, RouteAccess::Login).for_commands(),
+        Route::new(delete_offsets, RouteAccess::Login).for_commands(),
+        Route::new(list_transactions, RouteAccess::Login).for_commands(),
     ]
 }
 

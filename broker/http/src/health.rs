@@ -6,7 +6,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::caller::Caller;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// The state of the broker.
 #[derive(Debug, Serialize, ToSchema)]
@@ -20,7 +20,7 @@ pub(super) struct Health {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(live, Need::Nothing), Route::new(ready, Need::Nothing)]
+    vec![Route::new(live, RouteAccess::Nothing), Route::new(ready, RouteAccess::Nothing)]
 }
 
 /// Whether the process runs.

@@ -7,11 +7,11 @@ use millrace_services::history::{HistoryOptions, HistoryPoints, series};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(history, Need::Login)]
+    vec![Route::new(history, RouteAccess::Login)]
 }
 
 /// Traffic, latency, sizes or lag in the last hour or day.

@@ -15,7 +15,7 @@ use millrace_node::Call;
 use millrace_node::audit::AuditEvent;
 use millrace_node::wire::Frame;
 use millrace_server::config::Keys;
-use millrace_server::inbox::parcel;
+use millrace_server::inbox::message;
 use millrace_server::own_client::error::RemoteError;
 use millrace_server::own_client::local::{LocalClient, LocalError};
 use millrace_server::own_client::remote::{self, RemoteClient};
@@ -23,7 +23,7 @@ use millrace_server::own_client::{cores, metadata};
 use millrace_server::state::ServerState;
 use millrace_services::caller::Caller;
 use millrace_services::error::{Reply, ServiceError, StatusCode};
-use millrace_services::host::{Errand, Host, Job, Pool, Requester, Task};
+use millrace_services::host::{Host, Job, Pool, RequestContext, Requester, Task};
 use millrace_storage::Disk;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now};
 
@@ -72,20 +72,30 @@ impl Host for RealHost {
         self.pools.execute(pool, job);
     }
 
-    fn request<'a>(&'a self, errand: Errand<'a>, frame: Bytes) -> Reply<'a, Bytes> {
+    fn request<'a>(&'a self, request_context: RequestContext<'a>, frame: Bytes) -> Reply<'a, Bytes> {
         Box::pin(async move {
-            let (Errand { to, timeout, .. }, requester) = (errand, &requester(errand));
+            let (RequestContext { to, timeout, .. }, requester) = (request_context, &requester(request_context));
             if to == self.shared.node.settings.broker_id {
                 return self.client.call(requester, frame, timeout).await.map_err(of_local);
             }
-            self.others.call(remote::Errand { to, requester, timeout }, frame).await.map_err(of_remote)
+            self.others.call(remote::RequestContext { to, requester, timeout }, frame).await.map_err(of_remote)
         })
     }
 
-    fn question<'a>(&'a self, errand: Errand<'a>, kind: &'a str, is_guarded: bool, body: Bytes) -> Reply<'a, Bytes> {
+    fn question<'a>(
+        &'a self,
+        request_context: RequestContext<'a>,
+        kind: &'a str,
+        is_guarded: bool,
+        body: Bytes,
+    ) -> Reply<'a, Bytes> {
         Box::pin(async move {
-            let errand = remote::Errand { to: errand.to, requester: &requester(errand), timeout: errand.timeout };
-            self.others.question(errand, kind, is_guarded, body).await.map_err(of_remote)
+            let request_context = remote::RequestContext {
+                to: request_context.to,
+                requester: &requester(request_context),
+                timeout: request_context.timeout,
+            };
+            self.others.question(request_context, kind, is_guarded, body).await.map_err(of_remote)
         })
     }
 
@@ -138,7 +148,7 @@ impl Host for RealHost {
     }
 
     fn busiest_clients(&self, count: usize) -> Vec<([String; 3], usize)> {
-        let clients = self.shared.clients.roster.busiest(count).into_iter();
+        let clients = self.shared.clients.client_counts.busiest(count).into_iter();
         clients.map(|(name, connections)| (name.map(|part| part.to_string()), connections)).collect()
     }
 
@@ -167,7 +177,7 @@ impl RealHost {
         let BrokerCall { principal, host, question, body, .. } = call;
         match question {
             _ if self.shared.lacks_acls() => Err(CallRefusal::Busy),
-            None => self.client.answer(&parcel::Requester { principal, host }, body).await,
+            None => self.client.answer(&message::Requester { principal, host }, body).await,
             Some(kind) => {
                 let (requester, request) = (Requester { principal, host }, format!("question {kind}"));
                 let caller = Caller { requester, request, ..broker.clone() };
@@ -177,9 +187,9 @@ impl RealHost {
     }
 }
 
-fn requester(errand: Errand<'_>) -> parcel::Requester {
-    let Requester { principal, host } = errand.requester.clone();
-    parcel::Requester { principal, host }
+fn requester(request_context: RequestContext<'_>) -> message::Requester {
+    let Requester { principal, host } = request_context.requester.clone();
+    message::Requester { principal, host }
 }
 
 fn of_local(error: LocalError) -> ServiceError {

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// A data directory.
 #[derive(Debug, Serialize, ToSchema)]
@@ -40,7 +40,7 @@ pub(crate) struct PartitionSize {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(list, Need::Cluster(Operation::Describe))]
+    vec![Route::new(list, RouteAccess::Cluster(Operation::Describe))]
 }
 
 /// The data directories of this broker.

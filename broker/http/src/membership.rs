@@ -12,17 +12,17 @@ use millrace_types::{BrokerId, ErrorCode, acl};
 
 use super::caller::Caller;
 use super::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     let routes = [
-        Route::new(begin, Need::Cluster(acl::Operation::Alter)),
-        Route::new(list_operations, Need::Cluster(acl::Operation::Describe)),
-        Route::new(describe_operation, Need::Cluster(acl::Operation::Describe)),
-        Route::new(cancel, Need::Cluster(acl::Operation::Alter)),
-        Route::new(finalize, Need::Cluster(acl::Operation::Alter)),
-        Route::new(forget, Need::Cluster(acl::Operation::Alter)),
+        Route::new(begin, RouteAccess::Cluster(acl::Operation::Alter)),
+        Route::new(list_operations, RouteAccess::Cluster(acl::Operation::Describe)),
+        Route::new(describe_operation, RouteAccess::Cluster(acl::Operation::Describe)),
+        Route::new(cancel, RouteAccess::Cluster(acl::Operation::Alter)),
+        Route::new(finalize, RouteAccess::Cluster(acl::Operation::Alter)),
+        Route::new(forget, RouteAccess::Cluster(acl::Operation::Alter)),
     ];
     routes.map(Route::for_commands).into()
 }

@@ -10,11 +10,11 @@ use millrace_node::PartitionCounts;
 use millrace_node::metadata_core::MAX_QUEUED;
 use millrace_server::actor::arbiter::CALL_BOUND;
 use millrace_server::inbox::countdown::countdown;
-use millrace_server::inbox::parcel::Parcel;
-use millrace_server::inbox::{COMPLETION_BOUND, PARCEL_BOUND};
-use millrace_server::metrics::{self as names, figure};
+use millrace_server::inbox::message::ArbiterMessage;
+use millrace_server::inbox::{COMPLETION_BOUND, MESSAGE_BOUND};
+use millrace_server::metrics::{self as names, gauge_value};
 use millrace_server::peer::handoff::SOCKET_QUEUE_BOUND;
-use millrace_server::state::{Counted, PeerState, ServerState, StorageState};
+use millrace_server::state::{ArbiterStats, PeerState, ServerState, StorageState};
 use millrace_services::adoption::{Alarm, Alarms};
 use millrace_services::history::Scrape;
 use millrace_services::verdict::{self, Status};
@@ -23,14 +23,14 @@ use millrace_types::acl::Operation;
 
 use super::caller::Caller;
 use crate::exposition;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// How long to wait until the arbiters have updated their statistics.
 const SAMPLE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(render, Need::Cluster(Operation::Describe))]
+    vec![Route::new(render, RouteAccess::Cluster(Operation::Describe))]
 }
 
 /// Prometheus metrics.
@@ -41,7 +41,7 @@ async fn render(caller: Caller) -> HttpResponse {
     // previous scrape are shown.
     let (pending, done) = countdown();
     for arbiter in 0..caller.state.shared.arbiters.placement.arbiters() {
-        caller.state.shared.arbiters.inbox(arbiter).send(Parcel::Sample(pending.clone()));
+        caller.state.shared.arbiters.inbox(arbiter).send(ArbiterMessage::Sample(pending.clone()));
     }
     drop(pending);
     let health = tokio::time::timeout(2 * SAMPLE_TIMEOUT, verdict::status(&caller));
@@ -54,7 +54,7 @@ async fn render(caller: Caller) -> HttpResponse {
     }
     sample(&caller.state.shared);
     sample_storage(&caller.state.shared.storage);
-    sample_upkeep(&caller.state.shared);
+    sample_integrity(&caller.state.shared);
     sample_compaction(&caller.state.shared.storage);
     sample_peers(&caller.state.shared.peers);
     names::remote_reads::sample(&caller.node.remote);
@@ -62,16 +62,16 @@ async fn render(caller: Caller) -> HttpResponse {
     sample_replication(&caller.state.shared);
     sample_adoption(&Alarms::of(&caller));
     let scrape = Scrape::of(&caller);
-    gauge!(names::LOG_DAMAGED_RANGES).set(figure(scrape.corrupt_ranges));
+    gauge!(names::LOG_DAMAGED_RANGES).set(gauge_value(scrape.corrupt_ranges));
     names::keys::sample(&caller.node);
     names::tiers::sample(&caller.node, caller.state.shared.clock.instant());
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);
     for (kind, count) in caller.records.readers() {
-        gauge!(names::audit::HTTP_RECORD_READERS, "kind" => kind).set(figure(count));
+        gauge!(names::audit::HTTP_RECORD_READERS, "kind" => kind).set(gauge_value(count));
     }
     gauge!(names::audit::HTTP_SESSIONS)
-        .set(figure(caller.state.logins.session_count(caller.state.shared.clock.instant())));
+        .set(gauge_value(caller.state.logins.session_count(caller.state.shared.clock.instant())));
     let mut text = caller.state.recorder.render();
     exposition::write(&caller.state.shared, &scrape, &mut text);
     HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)
@@ -80,54 +80,54 @@ async fn render(caller: Caller) -> HttpResponse {
 fn sample(shared: &ServerState) {
     for arbiter in 0..shared.arbiters.placement.arbiters() {
         let label = arbiter.to_string();
-        let (parcels, completions) = shared.arbiters.inbox(arbiter).depth();
+        let (messages, completions) = shared.arbiters.inbox(arbiter).depth();
         let connections = shared.arbiters.load(arbiter).load(Relaxed);
         let counted = shared.arbiters.counted(arbiter);
-        gauge!(names::ARBITER_EVENTS, "arbiter" => label.clone()).set(figure(counted.events.load(Relaxed)));
-        gauge!(names::ARBITER_TIMERS, "arbiter" => label.clone()).set(figure(counted.timers.load(Relaxed)));
-        gauge!(names::ARBITER_PARCELS, "arbiter" => label.clone()).set(figure(parcels));
-        gauge!(names::ARBITER_COMPLETIONS, "arbiter" => label.clone()).set(figure(completions));
-        gauge!(names::ARBITER_CONNECTIONS, "arbiter" => label).set(figure(connections));
+        gauge!(names::ARBITER_EVENTS, "arbiter" => label.clone()).set(gauge_value(counted.events.load(Relaxed)));
+        gauge!(names::ARBITER_TIMERS, "arbiter" => label.clone()).set(gauge_value(counted.timers.load(Relaxed)));
+        gauge!(names::ARBITER_MESSAGES, "arbiter" => label.clone()).set(gauge_value(messages));
+        gauge!(names::ARBITER_COMPLETIONS, "arbiter" => label.clone()).set(gauge_value(completions));
+        gauge!(names::ARBITER_CONNECTIONS, "arbiter" => label).set(gauge_value(connections));
     }
     sample_requests(shared);
     let directory = &shared.node.directory;
     let settings = &shared.node.settings;
     let image = directory.image();
-    gauge!(names::ARBITERS_HUNG).set(figure(shared.arbiters.pulse.silent()));
-    gauge!(names::REPLICAS_HUNG).set(figure(shared.arbiters.pulse.hung()));
-    gauge!(names::REPLICAS_FULL).set(figure(shared.arbiters.pulse.full()));
-    gauge!(names::ARBITER_EVENTS_BOUND).set(figure(CALL_BOUND));
-    gauge!(names::ARBITER_PARCELS_BOUND).set(figure(PARCEL_BOUND));
-    gauge!(names::ARBITER_COMPLETIONS_BOUND).set(figure(COMPLETION_BOUND));
+    gauge!(names::ARBITERS_HUNG).set(gauge_value(shared.arbiters.watchdog.silent()));
+    gauge!(names::REPLICAS_HUNG).set(gauge_value(shared.arbiters.watchdog.hung()));
+    gauge!(names::REPLICAS_FULL).set(gauge_value(shared.arbiters.watchdog.full()));
+    gauge!(names::ARBITER_EVENTS_BOUND).set(gauge_value(CALL_BOUND));
+    gauge!(names::ARBITER_MESSAGES_BOUND).set(gauge_value(MESSAGE_BOUND));
+    gauge!(names::ARBITER_COMPLETIONS_BOUND).set(gauge_value(COMPLETION_BOUND));
     gauge!(names::BROKER_READY).set(if shared.is_ready() { 1.0 } else { 0.0 });
-    gauge!(names::CONNECTIONS).set(figure(shared.clients.limits.total()));
+    gauge!(names::CONNECTIONS).set(gauge_value(shared.clients.limits.total()));
     gauge!(names::CONNECTIONS_BOUND)
-        .set(figure(settings.limits.max_connections().min(shared.clients.memory.connections())));
-    let (strangers, stranger_bytes) = shared.clients.strangers.load();
-    gauge!(names::tls::UNAUTHENTICATED_CONNECTIONS).set(figure(strangers));
-    gauge!(names::tls::UNAUTHENTICATED_BYTES).set(figure(stranger_bytes));
-    gauge!(names::MAPPED_FILES).set(figure(mapped_count()));
-    gauge!(names::METADATA_COMMANDS_BOUND).set(figure(MAX_QUEUED));
-    gauge!(names::METADATA_EPOCH).set(figure(usize::try_from(image.epoch()).unwrap_or(usize::MAX)));
-    gauge!(names::REPLICAS).set(figure(directory.len()));
-    gauge!(names::TOPICS).set(figure(image.topic_count()));
+        .set(gauge_value(settings.limits.max_connections().min(shared.clients.memory.connections())));
+    let (unauthenticated_clients, unauthenticated_client_bytes) = shared.clients.unauthenticated_clients.load();
+    gauge!(names::tls::UNAUTHENTICATED_CONNECTIONS).set(gauge_value(unauthenticated_clients));
+    gauge!(names::tls::UNAUTHENTICATED_BYTES).set(gauge_value(unauthenticated_client_bytes));
+    gauge!(names::MAPPED_FILES).set(gauge_value(mapped_count()));
+    gauge!(names::METADATA_COMMANDS_BOUND).set(gauge_value(MAX_QUEUED));
+    gauge!(names::METADATA_EPOCH).set(gauge_value(usize::try_from(image.epoch()).unwrap_or(usize::MAX)));
+    gauge!(names::REPLICAS).set(gauge_value(directory.len()));
+    gauge!(names::TOPICS).set(gauge_value(image.topic_count()));
     if let (Some(total), Some(free)) = (directory.space().total(), directory.space().free()) {
-        gauge!(names::DISK_TOTAL).set(figure(usize::try_from(total).unwrap_or(usize::MAX)));
-        gauge!(names::DISK_FREE).set(figure(usize::try_from(free).unwrap_or(usize::MAX)));
+        gauge!(names::DISK_TOTAL).set(gauge_value(usize::try_from(total).unwrap_or(usize::MAX)));
+        gauge!(names::DISK_FREE).set(gauge_value(usize::try_from(free).unwrap_or(usize::MAX)));
     }
     let space = directory.space().report().unwrap_or_default();
-    gauge!(names::DISK_RESERVE).set(figure(usize::try_from(space.reserve).unwrap_or(usize::MAX)));
+    gauge!(names::DISK_RESERVE).set(gauge_value(usize::try_from(space.reserve).unwrap_or(usize::MAX)));
     let operations = image.membership().operations.keys().filter_map(|number| directory.observed().progress(*number));
-    gauge!(names::OPERATIONS_WAITING).set(figure(operations.filter(|one| one.waits_for.is_some()).count()));
-    gauge!(names::REPLICAS_WAITING_FOR_SPACE).set(figure(usize::try_from(space.waiting).unwrap_or(usize::MAX)));
-    gauge!(names::INTERNAL_TOPICS_SHORT).set(figure(millrace_metadata::short_topics(&image).len()));
+    gauge!(names::OPERATIONS_WAITING).set(gauge_value(operations.filter(|one| one.waits_for.is_some()).count()));
+    gauge!(names::REPLICAS_WAITING_FOR_SPACE).set(gauge_value(usize::try_from(space.waiting).unwrap_or(usize::MAX)));
+    gauge!(names::INTERNAL_TOPICS_SHORT).set(gauge_value(millrace_metadata::short_topics(&image).len()));
     gauge!(names::METADATA_STOPPED).set(if directory.observed().halt().is_some() { 1.0 } else { 0.0 });
 }
 
 /// Publishes the requests in flight summed over all arbiters, since per-arbiter values mean nothing to an operator.
 fn sample_requests(shared: &ServerState) {
-    let sum = |of: fn(&Counted) -> &AtomicUsize| {
-        figure(
+    let sum = |of: fn(&ArbiterStats) -> &AtomicUsize| {
+        gauge_value(
             (0..shared.arbiters.placement.arbiters())
                 .map(|arbiter| of(shared.arbiters.counted(arbiter)).load(Relaxed))
                 .sum(),
@@ -143,10 +143,10 @@ fn sample_requests(shared: &ServerState) {
 
 fn sample_storage(storage: &StorageState) {
     let stats = storage.threads.stats().snapshot();
-    gauge!(names::STORAGE_QUEUE, "queue" => "flush").set(figure(stats.flushes_waiting));
-    gauge!(names::STORAGE_QUEUE, "queue" => "put").set(figure(stats.wal_writes_waiting));
-    gauge!(names::STORAGE_QUEUE, "queue" => "job").set(figure(stats.jobs_waiting));
-    gauge!(names::STORAGE_QUEUE_BOUND).set(figure(storage.bound));
+    gauge!(names::STORAGE_QUEUE, "queue" => "flush").set(gauge_value(stats.flushes_waiting));
+    gauge!(names::STORAGE_QUEUE, "queue" => "put").set(gauge_value(stats.wal_writes_waiting));
+    gauge!(names::STORAGE_QUEUE, "queue" => "job").set(gauge_value(stats.jobs_waiting));
+    gauge!(names::STORAGE_QUEUE_BOUND).set(gauge_value(storage.bound));
     gauge!(names::STORAGE_STORE_CLOSED).set(if stats.wal_closed { 1.0 } else { 0.0 });
     counter!(names::STORAGE_COMMITS).absolute(stats.wal_flushes);
     counter!(names::STORAGE_FLUSH_GROUPS).absolute(stats.groups);
@@ -160,8 +160,8 @@ fn sample_storage(storage: &StorageState) {
 }
 
 fn sample_compaction(storage: &StorageState) {
-    let stats = storage.upkeep.cleaner().stats();
-    let size = |count: u64| figure(usize::try_from(count).unwrap_or(usize::MAX));
+    let stats = storage.integrity.cleaner().stats();
+    let size = |count: u64| gauge_value(usize::try_from(count).unwrap_or(usize::MAX));
     counter!(names::COMPACTION_FAILURES).absolute(stats.failures);
     gauge!(names::COMPACTION_MAP_BYTES).set(size(stats.map_bytes));
     counter!(names::COMPACTION_PASSES).absolute(stats.passes);
@@ -171,11 +171,11 @@ fn sample_compaction(storage: &StorageState) {
     counter!(names::COMPACTION_WRITTEN_BYTES).absolute(stats.written_bytes);
 }
 
-fn sample_upkeep(shared: &ServerState) {
-    let upkeep = shared.storage.upkeep.snapshot();
+fn sample_integrity(shared: &ServerState) {
+    let integrity = shared.storage.integrity.snapshot();
     counter!(names::LOG_LINES_LOST).absolute(millrace_server::logging::lost());
-    counter!(names::LOG_SCRUBBED_BYTES).absolute(upkeep.scrubbed_bytes);
-    let tallies = upkeep.found.into_iter().zip(upkeep.repaired).zip(upkeep.given_up);
+    counter!(names::LOG_SCRUBBED_BYTES).absolute(integrity.scrubbed_bytes);
+    let tallies = integrity.found.into_iter().zip(integrity.repaired).zip(integrity.given_up);
     for (cause, (((found, found_bytes), (repaired, repaired_bytes)), given_up)) in
         DetectedBy::ALL.into_iter().zip(tallies)
     {
@@ -190,16 +190,16 @@ fn sample_upkeep(shared: &ServerState) {
 
 fn sample_peers(peers: &PeerState) {
     let Some((orders, arrivals)) = &peers.queues else { return };
-    gauge!(names::PEER_ORDERS).set(figure(orders.len()));
-    gauge!(names::PEER_ORDERS_BOUND).set(figure(SOCKET_QUEUE_BOUND));
-    gauge!(names::PEER_ARRIVALS).set(figure(arrivals.len()));
+    gauge!(names::PEER_ORDERS).set(gauge_value(orders.len()));
+    gauge!(names::PEER_ORDERS_BOUND).set(gauge_value(SOCKET_QUEUE_BOUND));
+    gauge!(names::PEER_ARRIVALS).set(gauge_value(arrivals.len()));
     let report = peers.report();
-    gauge!(names::PEER_WAITING_REPLICAS).set(figure(report.waiting));
+    gauge!(names::PEER_WAITING_REPLICAS).set(gauge_value(report.waiting));
     for (broker, status) in &report.sessions {
         let broker = broker.to_string();
         gauge!(names::PEER_UP, "broker" => broker.clone()).set(if status.session.is_some() { 1.0 } else { 0.0 });
-        gauge!(names::PEER_QUEUED, "broker" => broker.clone()).set(figure(status.queued_messages));
-        gauge!(names::PEER_QUEUED_BYTES, "broker" => broker.clone()).set(figure(status.queued_bytes));
+        gauge!(names::PEER_QUEUED, "broker" => broker.clone()).set(gauge_value(status.queued_messages));
+        gauge!(names::PEER_QUEUED_BYTES, "broker" => broker.clone()).set(gauge_value(status.queued_bytes));
         counter!(names::PEER_SESSIONS, "broker" => broker.clone()).absolute(status.sessions);
         counter!(names::PEER_RESETS, "broker" => broker.clone()).absolute(status.resets);
         counter!(names::PEER_DROPPED, "broker" => broker.clone()).absolute(status.dropped);
@@ -209,15 +209,15 @@ fn sample_peers(peers: &PeerState) {
 
 fn sample_replication(shared: &ServerState) {
     let counts = PartitionCounts::of(&shared.node.directory);
-    gauge!(names::LAST_STABLE_OFFSET_LAG).set(figure(counts.max_unstable));
-    gauge!(names::PARTITIONS_LED).set(figure(counts.led));
-    gauge!(names::PARTITIONS_LED_ELSEWHERE).set(figure(counts.led_elsewhere));
-    gauge!(names::PARTITIONS_LEADERLESS).set(figure(counts.leaderless));
-    gauge!(names::PARTITIONS_UNDER_REPLICATED).set(figure(counts.under_replicated));
-    gauge!(names::PARTITIONS_UNDER_MIN_IN_SYNC).set(figure(counts.under_min_in_sync));
-    gauge!(names::PARTITIONS_AT_MIN_IN_SYNC).set(figure(counts.at_min_in_sync));
-    gauge!(names::PARTITIONS_REASSIGNING).set(figure(counts.reassigning));
-    gauge!(names::REPLICA_MAX_LAG).set(figure(usize::try_from(counts.max_lag).unwrap_or(usize::MAX)));
+    gauge!(names::LAST_STABLE_OFFSET_LAG).set(gauge_value(counts.max_unstable));
+    gauge!(names::PARTITIONS_LED).set(gauge_value(counts.led));
+    gauge!(names::PARTITIONS_LED_ELSEWHERE).set(gauge_value(counts.led_elsewhere));
+    gauge!(names::PARTITIONS_LEADERLESS).set(gauge_value(counts.leaderless));
+    gauge!(names::PARTITIONS_UNDER_REPLICATED).set(gauge_value(counts.under_replicated));
+    gauge!(names::PARTITIONS_UNDER_MIN_IN_SYNC).set(gauge_value(counts.under_min_in_sync));
+    gauge!(names::PARTITIONS_AT_MIN_IN_SYNC).set(gauge_value(counts.at_min_in_sync));
+    gauge!(names::PARTITIONS_REASSIGNING).set(gauge_value(counts.reassigning));
+    gauge!(names::REPLICA_MAX_LAG).set(gauge_value(usize::try_from(counts.max_lag).unwrap_or(usize::MAX)));
 }
 
 fn sample_adoption(alarms: &Alarms) {

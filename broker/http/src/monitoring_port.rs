@@ -10,7 +10,7 @@ use millrace_types::acl::{Acl, CLUSTER, Operation, ResourceType};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::Need;
+use crate::route::RouteAccess;
 use crate::{health, metrics, routes};
 
 /// The labels whose values are names that users have chosen.
@@ -20,7 +20,7 @@ const NAMES: [&str; 5] = ["topic", "group", "transactional_id", "user", "client_
 pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool) {
     let mut open = health::routes();
     open.extend(metrics::routes());
-    open.iter_mut().for_each(|route| route.rule.need = Need::Nothing);
+    open.iter_mut().for_each(|route| route.rule.need = RouteAccess::Nothing);
     let filter = from_fn(move |request, next| hide_names(request, next, is_closed));
     config.service(web::scope("").wrap(filter).configure(|config| routes::behind_gate(config, open)));
 }

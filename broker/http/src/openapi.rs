@@ -5,7 +5,7 @@ use actix_web::web::{Data, Json};
 use millrace_services::error::ErrorBody;
 use utoipa::{OpenApi, openapi};
 
-use crate::route::{Description, Need, Route, Rule};
+use crate::route::{Description, Route, RouteAccess, Rule};
 
 #[derive(OpenApi)]
 #[openapi(
@@ -24,7 +24,7 @@ pub(crate) struct Describe(pub(crate) fn() -> openapi::OpenApi);
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(document, Need::Login)]
+    vec![Route::new(document, RouteAccess::Login)]
 }
 
 /// The OpenAPI document of this interface.

@@ -8,11 +8,11 @@ use millrace_types::acl::Operation;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(list, Need::Topic(Operation::Describe)).for_commands()]
+    vec![Route::new(list, RouteAccess::Topic(Operation::Describe)).for_commands()]
 }
 
 /// The partitions of a topic.

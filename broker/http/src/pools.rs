@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::thread::available_parallelism;
 
 use crossbeam_channel::{Receiver, Sender};
-use millrace_server::metrics::figure;
+use millrace_server::metrics::gauge_value;
 use millrace_server::metrics::registry::REGISTRY_QUEUED;
 use millrace_services::host::{Job, Pool};
 
@@ -39,7 +39,7 @@ impl Pools {
                     if pool == Pool::Parser { (&self.parser, "schemas") } else { (&self.registry, "registry") };
                 let waiting = [&self.registry, &self.parser]
                     .map(|queue| queue.get().and_then(Option::as_ref).map_or(0, Sender::len));
-                metrics::gauge!(REGISTRY_QUEUED).set(figure(waiting[0].max(waiting[1])));
+                metrics::gauge!(REGISTRY_QUEUED).set(gauge_value(waiting[0].max(waiting[1])));
                 drop(queue.get_or_init(|| start_one(name)).as_ref().map(|jobs| jobs.try_send(job)));
             }
         }

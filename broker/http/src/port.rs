@@ -15,7 +15,7 @@ use millrace_server::tls::ServerTls;
 use millrace_types::SecurityProtocol;
 
 use super::server::{Options, Server};
-use super::site::{Hosts, Site};
+use super::site::{Hosts, SitePolicy};
 
 /// The HTTP ports of a broker before they serve. A port is `None` if its key is empty.
 pub struct Ports {
@@ -35,13 +35,13 @@ impl Ports {
     /// # Errors
     /// When an address cannot be bound, or the certificate cannot be used.
     pub fn bind(config: &Config) -> Result<Self, StartError> {
-        let (site, tls) = (Site::new(config, &host_name()), admin_tls(config)?);
+        let (site, tls) = (SitePolicy::new(config, &host_name()), admin_tls(config)?);
         tls.iter().for_each(ServerTls::follow);
         let bind = |address| Port::bind(address, site.clone(), tls.clone());
         let (admin, registry) = (config.admin.map(bind).transpose()?, config.registry.map(bind).transpose()?);
         config.admin.or(config.registry).into_iter().for_each(|address| warn_of_risks(config, &site, address));
         let monitoring =
-            config.monitoring.map(|address| Port::bind(address, Site::of_monitoring(), None)).transpose()?;
+            config.monitoring.map(|address| Port::bind(address, SitePolicy::of_monitoring(), None)).transpose()?;
         let mut names = config.listeners.iter().map(|listener| listener.name.as_str());
         let all_log_in = names.all(|name| demands_login(&config.broker, name, config.protocol(name)));
         Ok(Self { admin, registry, monitoring, is_closed: all_log_in })
@@ -62,13 +62,13 @@ impl Ports {
 /// A bound socket.
 pub(crate) struct Port {
     url: String,
-    pub(super) site: Site,
+    pub(super) site: SitePolicy,
     listener: TcpListener,
     tls: Option<Arc<ServerTls>>,
 }
 
 impl Port {
-    fn bind(address: SocketAddr, site: Site, tls: Option<Arc<ServerTls>>) -> Result<Self, StartError> {
+    fn bind(address: SocketAddr, site: SitePolicy, tls: Option<Arc<ServerTls>>) -> Result<Self, StartError> {
         let url = |address: SocketAddr| format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
         let bound = TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (chosen, listener) = bound.map_err(|source| StartError::Bind { address: url(address), source })?;
@@ -82,18 +82,14 @@ impl Port {
         shared: Option<Arc<ServerState>>,
         routes: impl FnOnce(&mut ServiceConfig) + Send + 'static,
     ) -> Result<Server, StartError> {
-        let options = Options {
-            tls: self.tls.clone(),
-            connections_max,
-            faces_strangers: self.site.hosts != Hosts::Loopback,
-            shared,
-        };
+        let options =
+            Options { tls: self.tls.clone(), connections_max, is_exposed: self.site.hosts != Hosts::Loopback, shared };
         let site = Data::new(self.site.clone());
         Server::start(&self.listener, options, Box::new(move |config| routes(config.app_data(site))))
     }
 }
 
-fn warn_of_risks(config: &Config, site: &Site, address: SocketAddr) {
+fn warn_of_risks(config: &Config, site: &SitePolicy, address: SocketAddr) {
     let mut names = config.listeners.iter().map(|listener| listener.name.as_str());
     let clients_log_in = names.any(|name| demands_login(&config.broker, name, config.protocol(name)));
     if clients_log_in && !site.demands_login && !Authorizer::of(&config.broker).is_enabled() {

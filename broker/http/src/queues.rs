@@ -7,16 +7,16 @@ use millrace_services::queues::{self, NewQueue, Queue, Redrive, Redriven};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list_queues, Need::Login).for_commands(),
-        Route::new(describe_queue, Need::Login).for_commands(),
-        Route::new(set_up_queue, Need::Login).for_commands(),
-        Route::new(delete_queue, Need::Login).for_commands(),
-        Route::new(redrive_queue, Need::Login).for_commands(),
+        Route::new(list_queues, RouteAccess::Login).for_commands(),
+        Route::new(describe_queue, RouteAccess::Login).for_commands(),
+        Route::new(set_up_queue, RouteAccess::Login).for_commands(),
+        Route::new(delete_queue, RouteAccess::Login).for_commands(),
+        Route::new(redrive_queue, RouteAccess::Login).for_commands(),
     ]
 }
 
@@ -52,7 +52,7 @@ async fn delete_queue(caller: Caller, id: Path<String>) -> Result<HttpResponse, 
     Ok(HttpResponse::NoContent().finish())
 }
 
-/// Sends dead jobs again, or discards them. Repeat it with the `ends` of the response while letters remain.
+/// Sends dead jobs again, or discards them. Repeat it with the `ends` of the response while dead letters remain.
 #[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = Redrive,
     responses((status = 200, body = Redriven), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/queues/{id}/redrive")]

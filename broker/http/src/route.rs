@@ -16,8 +16,8 @@ pub(crate) const BODY_MAX: usize = 1 << 20;
 
 /// The condition under which a request reaches its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Need {
-    /// The route is open to strangers.
+pub(crate) enum RouteAccess {
+    /// The route is open to unauthenticated clients.
     Nothing,
     /// Any user may ask. The handler, or the Kafka request that it sends, checks or filters by the user's ACLs.
     Login,
@@ -45,7 +45,7 @@ pub(crate) struct Rule {
     pub(crate) method: &'static str,
     /// A template such as `/api/v1/topics/{name}`.
     pub(crate) path: String,
-    pub(crate) need: Need,
+    pub(crate) need: RouteAccess,
 }
 
 /// The part of the OpenAPI document that belongs to one route.
@@ -57,7 +57,7 @@ pub(crate) struct Description {
 
 impl Route {
     /// Declares `handler`, which has the attribute `utoipa::path` and one such as `get`.
-    pub(crate) fn new<H>(handler: H, need: Need) -> Self
+    pub(crate) fn new<H>(handler: H, need: RouteAccess) -> Self
     where
         H: HttpServiceFactory + utoipa::Path + SchemaReferences + Tags<'static> + 'static,
     {
@@ -93,7 +93,7 @@ pub(crate) struct Rules(pub(crate) Vec<Rule>);
 
 impl Rules {
     /// Returns the permission that a request needs, or `None` if there is no such route.
-    pub(crate) fn need(&self, method: &str, path: &str) -> Option<Need> {
+    pub(crate) fn need(&self, method: &str, path: &str) -> Option<RouteAccess> {
         self.0.iter().find(|rule| rule.method == method && matches(&rule.path, path)).map(|rule| rule.need)
     }
 

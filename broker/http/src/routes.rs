@@ -5,7 +5,7 @@ use actix_web::web::{self, Data, JsonConfig, PathConfig, PayloadConfig, QueryCon
 
 use super::error::ApiError;
 use super::openapi::{self, Describe};
-use super::route::{BODY_MAX, Need, Route, Rules};
+use super::route::{BODY_MAX, Route, RouteAccess, Rules};
 use super::{fallback, gate, head, session};
 
 /// The headers of every response that does not set them itself. They keep a browser from storing a response, from
@@ -63,10 +63,10 @@ pub fn table() -> String {
         let summary = operation.summary.unwrap_or_default().replace('\n', " ");
         let codes = operation.responses.responses.into_keys().filter(|code| code.starts_with('2'));
         let needs = match rule.need {
-            Need::Nothing => "nothing".to_owned(),
-            Need::Login => "login".to_owned(),
-            Need::Cluster(operation) => format!("{operation} on the cluster"),
-            Need::Topic(operation) => format!("{operation} on the topic"),
+            RouteAccess::Nothing => "nothing".to_owned(),
+            RouteAccess::Login => "login".to_owned(),
+            RouteAccess::Cluster(operation) => format!("{operation} on the cluster"),
+            RouteAccess::Topic(operation) => format!("{operation} on the topic"),
         };
         let codes = codes.collect::<Vec<_>>().join(", ");
         text += &format!("| `{} {}` | {summary} | {codes} | {needs} |\n", rule.method, rule.path);

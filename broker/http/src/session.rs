@@ -12,10 +12,10 @@ use utoipa::{IntoParams, ToSchema};
 use super::caller::Caller;
 use super::error::ApiError;
 use super::login::{self, cookie};
-use super::site::Site;
-use crate::route::{Need, Route};
+use super::site::SitePolicy;
+use crate::route::{Route, RouteAccess};
 
-/// The most bytes of a login, which a stranger may send.
+/// The most bytes of a login, which an unauthenticated client may send.
 pub(super) const LOGIN_MAX: usize = 8 << 10;
 
 /// A user's name and password.
@@ -61,7 +61,11 @@ pub(crate) struct SessionOptions {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(describe, Need::Login), Route::new(begin, Need::Nothing), Route::new(end, Need::Login)]
+    vec![
+        Route::new(describe, RouteAccess::Login),
+        Route::new(begin, RouteAccess::Nothing),
+        Route::new(end, RouteAccess::Login),
+    ]
 }
 
 /// The sender of this request, and its permissions.
@@ -78,7 +82,7 @@ async fn describe(caller: Caller, request: HttpRequest, options: Query<SessionOp
 #[post("/api/v1/session")]
 async fn begin(
     mut caller: Caller,
-    site: Data<Site>,
+    site: Data<SitePolicy>,
     request: HttpRequest,
     body: Result<Bytes, actix_web::Error>,
 ) -> Result<HttpResponse, ApiError> {

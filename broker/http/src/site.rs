@@ -15,7 +15,7 @@ use millrace_types::SecurityProtocol;
 
 /// The protection of the interface, and its host names.
 #[derive(Debug, Clone)]
-pub(crate) struct Site {
+pub(crate) struct SitePolicy {
     pub(super) protocol: SecurityProtocol,
     /// Whether every client must show a password, a token or a certificate.
     pub(super) demands_login: bool,
@@ -36,7 +36,7 @@ pub(crate) enum Hosts {
     Any,
 }
 
-impl Site {
+impl SitePolicy {
     /// Returns the site of `monitoring.listener`.
     pub(super) const fn of_monitoring() -> Self {
         Self { protocol: SecurityProtocol::Plaintext, demands_login: false, hosts: Hosts::Any, names: Vec::new() }
@@ -91,9 +91,9 @@ fn name(host: &str) -> &str {
 mod tests {
     use super::*;
 
-    fn site(protocol: SecurityProtocol) -> Site {
+    fn site(protocol: SecurityProtocol) -> SitePolicy {
         let hosts = if protocol.has_sasl() { Hosts::Addresses } else { Hosts::Loopback };
-        Site { protocol, demands_login: protocol.has_sasl(), hosts, names: vec!["console.example".to_owned()] }
+        SitePolicy { protocol, demands_login: protocol.has_sasl(), hosts, names: vec!["console.example".to_owned()] }
     }
 
     #[test]

@@ -6,11 +6,11 @@ use millrace_services::status::{self, ClusterStatus};
 use millrace_types::acl::Operation;
 
 use crate::caller::Caller;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(cluster_status, Need::Cluster(Operation::Describe)).for_commands()]
+    vec![Route::new(cluster_status, RouteAccess::Cluster(Operation::Describe)).for_commands()]
 }
 
 /// The brokers, the acceptors, the feature level and the operations.

@@ -25,8 +25,8 @@ fn documented() -> BTreeSet<(String, String)> {
     paths.into_iter().flat_map(operations).collect()
 }
 
-fn site() -> Data<site::Site> {
-    Data::new(site::Site { hosts: site::Hosts::Loopback, ..site::Site::of_monitoring() })
+fn site() -> Data<site::SitePolicy> {
+    Data::new(site::SitePolicy { hosts: site::Hosts::Loopback, ..site::SitePolicy::of_monitoring() })
 }
 
 fn request(method: &str, path: &str) -> TestRequest {
@@ -111,7 +111,7 @@ fn no_route_hides_the_permission_of_another() {
     let rules = rules();
     for route::Rule { method, path, need } in &rules.0 {
         assert_eq!(rules.need(method, path), Some(*need), "an earlier route hides {method} {path}");
-        assert!(!matches!(need, route::Need::Topic(_)) || route::topic(path) == "{name}", "{path}");
+        assert!(!matches!(need, route::RouteAccess::Topic(_)) || route::topic(path) == "{name}", "{path}");
     }
 }
 

@@ -10,13 +10,13 @@ use millrace_services::topic_list::{self, ListOptions, TopicRow};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 const PARAMETERS: [&str; 5] = ["internal", "q", "sort", "offset", "limit"];
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::new(list_topics, Need::Login).for_commands()]
+    vec![Route::new(list_topics, RouteAccess::Login).for_commands()]
 }
 
 /// The topics that the user may describe. The header `X-Total-Count` has the number of rows on all pages.

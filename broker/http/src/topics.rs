@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// The timeout of requests that change topics, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
@@ -82,10 +82,10 @@ pub(crate) struct TopicChange {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(create, Need::Login),
-        Route::new(describe, Need::Topic(Operation::Describe)),
-        Route::new(alter, Need::Login),
-        Route::new(delete, Need::Topic(Operation::Delete)),
+        Route::new(create, RouteAccess::Login),
+        Route::new(describe, RouteAccess::Topic(Operation::Describe)),
+        Route::new(alter, RouteAccess::Login),
+        Route::new(delete, RouteAccess::Topic(Operation::Delete)),
     ]
 }
 

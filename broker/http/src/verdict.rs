@@ -10,11 +10,11 @@ use utoipa::IntoParams;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    let need = Need::Cluster(Operation::Describe);
+    let need = RouteAccess::Cluster(Operation::Describe);
     vec![Route::new(cluster_health, need).for_commands(), Route::new(stop_verdict, need).for_commands()]
 }
 

@@ -15,7 +15,7 @@ use super::server::{Server, Servers};
 
 /// The minimal interface starts only if joining takes longer than this. Until then, requests wait in the socket's
 /// backlog, and after a fast join the full interface answers them.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The most connections while the broker waits.
 const CONNECTIONS_MAX: usize = 16;
@@ -32,7 +32,7 @@ pub async fn answer_during<T>(
     entering: impl Future<Output = Result<T, StartError>>,
 ) -> Result<T, StartError> {
     let mut entering = pin!(entering);
-    if let Ok(entered) = tokio::time::timeout(PATIENCE, &mut entering).await {
+    if let Ok(entered) = tokio::time::timeout(TIMEOUT, &mut entering).await {
         return entered;
     }
     let servers = Servers(ports.all().map(|(_, port)| serve(port)).collect::<Result<_, _>>()?);
@@ -42,7 +42,7 @@ pub async fn answer_during<T>(
 }
 
 fn serve(port: &Port) -> Result<Server, StartError> {
-    // The broker knows no users yet. So an interface with a login must treat every client as a stranger.
+    // The broker knows no users yet. So an interface with a login must treat every client as unauthenticated.
     let reason = (!port.site.demands_login).then_some(REASON);
     port.serve(CONNECTIONS_MAX, None, move |config| {
         let ready = web::to(move || std::future::ready(health::not_ready(reason.map(str::to_owned))));

@@ -18,7 +18,7 @@ const WAITING_MAX: u64 = 1_024;
 
 /// How the process's file descriptors are divided between connections and files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Shares {
+pub struct DescriptorBudget {
     /// The maximum number of client connections.
     pub(crate) clients: usize,
     /// The maximum number of connections of the HTTP interface.
@@ -30,7 +30,7 @@ pub struct Shares {
     common: u64,
 }
 
-impl Shares {
+impl DescriptorBudget {
     /// Computes the shares from the process's limit on open files. Call it after raising that limit.
     pub(crate) fn of_process() -> Self {
         Self::of(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
@@ -86,12 +86,12 @@ mod tests {
 
     #[test]
     fn connections_leave_room_for_files_and_http() {
-        let few = Shares::of(1_024);
+        let few = DescriptorBudget::of(1_024);
         assert_eq!((few.clients, few.http), (608, 128));
         assert_eq!((few.files(0), few.files(608)), (736, 128));
-        let many = Shares::of(1 << 20);
+        let many = DescriptorBudget::of(1 << 20);
         assert_eq!((many.clients, many.http, many.files(many.clients)), (1_046_016, 256, 1_024));
-        assert_eq!((Shares::of(0).clients, Shares::of(0).files(9)), (1, 1));
+        assert_eq!((DescriptorBudget::of(0).clients, DescriptorBudget::of(0).files(9)), (1, 1));
     }
 
     #[test]

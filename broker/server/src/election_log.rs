@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::metrics as names;
 
 /// The maximum number of lines of one kind that are written within [`MOMENT`].
-const LINES: u64 = 16;
+const MAX_LINES: u64 = 16;
 /// The length of one rate-limit window. At its end, the number of omitted lines is logged.
 pub(crate) const MOMENT: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -45,7 +45,7 @@ impl Lines {
         if self.begun.after(MOMENT) <= now && self.omitted == 0 {
             *self = Self { begun: now, ..Self::default() };
         }
-        let may = self.written < LINES;
+        let may = self.written < MAX_LINES;
         if may {
             self.written += 1
         } else {
@@ -64,7 +64,7 @@ impl Lines {
 
 /// Metrics and rate-limited logging for elections and changes of in-sync replicas.
 #[derive(Debug)]
-pub(crate) struct Replication {
+pub(crate) struct ReplicationLogger {
     begun: Counter,
     won: Counter,
     unclean: Counter,
@@ -74,8 +74,8 @@ pub(crate) struct Replication {
     lines: Mutex<[Lines; KINDS.len()]>,
 }
 
-impl Replication {
-    /// Looks up the counters in the installed metrics recorder, like [`crate::metrics::Meters::new`].
+impl ReplicationLogger {
+    /// Looks up the counters in the installed metrics recorder, like [`crate::metrics::MetricHandles::new`].
     pub(crate) fn new() -> Self {
         Self {
             begun: metrics::counter!(names::ELECTIONS_BEGUN),
@@ -136,11 +136,11 @@ impl Replication {
             );
         }
         if after.elections_won > before.elections_won && self.may_log(Kind::Elected, now) {
-            let why = after.began.map_or("", millrace_raft::Begin::name);
+            let why = after.began.map_or("", millrace_raft::ElectionReason::name);
             tracing::info!(topic, partition, epoch, why, ?in_sync, "leadership has begun");
         }
         if after.leaderships_ended > before.leaderships_ended && self.may_log(Kind::Ended, now) {
-            let why = after.ended.map_or("", millrace_raft::End::name);
+            let why = after.ended.map_or("", millrace_raft::ResignReason::name);
             tracing::info!(topic, partition, epoch, why, "leadership has ended");
         }
         let changes = |counters: &Counters| counters.in_sync_shrinks + counters.in_sync_expansions;
@@ -159,11 +159,11 @@ mod tests {
         let mut lines = Lines::default();
         let start = Instant::ZERO.after(MOMENT);
         let written = (0..1_000).filter(|_| lines.admit(start)).count();
-        assert_eq!(u64::try_from(written), Ok(LINES));
+        assert_eq!(u64::try_from(written), Ok(MAX_LINES));
         assert_eq!(lines.take(start), None, "the moment lasts");
         let later = start.after(MOMENT);
         assert!(!lines.admit(later), "the number of omitted lines is logged first");
-        assert_eq!(lines.take(later), Some(1_001 - LINES));
+        assert_eq!(lines.take(later), Some(1_001 - MAX_LINES));
         assert_eq!(lines.take(later), None);
         assert!(lines.admit(later));
     }

@@ -36,10 +36,10 @@ pub enum StartError {
     #[error("the configuration has {} faults:{}", .0.len(), lines(.0))]
     Several(Vec<StartError>),
     /// The configuration file cannot be parsed, or has a value of a type that no configuration key accepts.
-    #[error("{place}: {reason}")]
+    #[error("{location}: {reason}")]
     ConfigSyntax {
         /// File, line and column.
-        place: String,
+        location: String,
         /// Why the file cannot be parsed.
         reason: String,
     },
@@ -144,20 +144,20 @@ pub enum StartError {
     #[error("the data directory is now marked as restored, and the broker must be started again")]
     StartAgain(#[source] std::io::Error),
     /// A configuration key is unknown.
-    #[error("{place}: there is no configuration key `{key}`{}", hint(.similar.as_deref()))]
+    #[error("{location}: there is no configuration key `{key}`{}", hint(.similar.as_deref()))]
     UnknownKey {
         /// Where the key was set.
-        place: String,
+        location: String,
         /// The key.
         key: String,
         /// An existing key with a similar name.
         similar: Option<String>,
     },
     /// A key has an invalid value.
-    #[error("{place}: {source}")]
+    #[error("{location}: {source}")]
     InvalidValue {
         /// Where the value was set.
-        place: String,
+        location: String,
         /// Why the value is invalid.
         source: BrokerConfigErrors,
     },

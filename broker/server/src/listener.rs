@@ -10,11 +10,11 @@ use millrace_types::SecurityProtocol;
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::error::StartError;
-use crate::inbox::parcel::{Accepted, Parcel};
+use crate::inbox::message::{AcceptedSocket, ArbiterMessage};
 use crate::metrics::logins::CONNECTIONS_ANONYMOUS;
 use crate::net::accept_rate::AcceptRate;
 use crate::net::address::ListenerAddress;
-use crate::net::limits::Exceeded;
+use crate::net::limits::ExceededLimit;
 use crate::state::ServerState;
 use crate::tls::ListenerSecurity;
 
@@ -142,16 +142,16 @@ fn admit(
         Ok(permit) => permit,
         Err(exceeded) => {
             match exceeded {
-                Exceeded::Total if possible < wanted => {
+                ExceededLimit::Total if possible < wanted => {
                     shared.meters.refused_in_all.increment(1);
                     shared.clients.descriptors.report_refusal();
                 }
-                Exceeded::Total if wanted < limits.max_connections() => {
+                ExceededLimit::Total if wanted < limits.max_connections() => {
                     shared.meters.refused_in_all.increment(1);
                     tracing::warn!(connections = wanted, "a connection is refused: memory.budget.bytes allows no more");
                 }
-                Exceeded::Total => shared.meters.refused_in_all.increment(1),
-                Exceeded::PerAddress => shared.meters.refused_per_ip.increment(1),
+                ExceededLimit::Total => shared.meters.refused_in_all.increment(1),
+                ExceededLimit::PerAddress => shared.meters.refused_per_ip.increment(1),
             }
             tracing::debug!(%client, ?exceeded, "closed a connection: too many connections");
             return Ok(());
@@ -164,11 +164,19 @@ fn admit(
     let hang_up = shared.clients.hang_ups.add(&stream)?;
     let is_open = security.protocol == SecurityProtocol::Plaintext;
     let connections = [wanted.min(possible), limits.max_connections_per_ip()];
-    let stranger = (!is_open).then(|| shared.clients.strangers.admit(client.ip(), connections));
-    let accepted =
-        Accepted { stream, client, listener: Arc::clone(name), security: security.clone(), stranger, permit, hang_up };
+    let unauthenticated_client =
+        (!is_open).then(|| shared.clients.unauthenticated_clients.admit(client.ip(), connections));
+    let accepted = AcceptedSocket {
+        stream,
+        client,
+        listener: Arc::clone(name),
+        security: security.clone(),
+        unauthenticated_client,
+        permit,
+        hang_up,
+    };
     shared.meters.connections_accepted.increment(1);
     let arbiter = shared.arbiters.least_loaded();
-    shared.arbiters.inbox(arbiter).send(Parcel::Accept(Box::new(accepted)));
+    shared.arbiters.inbox(arbiter).send(ArbiterMessage::Accept(Box::new(accepted)));
     Ok(())
 }

@@ -12,7 +12,7 @@ use std::thread::available_parallelism;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::metrics::figure;
+use crate::metrics::gauge_value;
 use crate::metrics::logins::LOGINS_WAITING;
 
 /// The most checks that wait. The last of them runs after a few seconds, which is within the timeout of a login.
@@ -140,7 +140,7 @@ impl Queue {
 
     fn set_len(&mut self, len: usize) {
         self.len = len;
-        metrics::gauge!(LOGINS_WAITING).set(figure(len));
+        metrics::gauge!(LOGINS_WAITING).set(gauge_value(len));
     }
 }
 

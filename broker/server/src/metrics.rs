@@ -5,7 +5,7 @@
 
 pub mod adoption;
 pub mod audit;
-pub mod follower;
+pub mod fetcher;
 pub mod keys;
 mod latencies;
 pub mod logins;
@@ -42,7 +42,7 @@ const TABLES: &[&[Metric]] = &[
     keys::METRICS,
     memory::METRICS,
     adoption::METRICS,
-    follower::METRICS,
+    fetcher::METRICS,
     logins::METRICS,
     peer_tls::METRICS,
     tiers::METRICS,
@@ -77,9 +77,9 @@ rows! {
         "Connections served by an arbiter.";
     ARBITER_EVENTS = "millrace_arbiter_events", Gauge, Count, "arbiter",
         "Events that wait for the actors of an arbiter.";
-    ARBITER_PARCELS = "millrace_arbiter_parcels", Gauge, Count, "arbiter",
+    ARBITER_MESSAGES = "millrace_arbiter_parcels", Gauge, Count, "arbiter",
         "Calls from other arbiters that wait for an arbiter.";
-    ARBITER_PARCELS_BOUND = "millrace_arbiter_parcels_bound", Gauge, Count, "",
+    ARBITER_MESSAGES_BOUND = "millrace_arbiter_parcels_bound", Gauge, Count, "",
         "Waiting calls above which further calls to an arbiter are refused.";
     ARBITER_TIMERS = "millrace_arbiter_timers", Gauge, Count, "arbiter",
         "Active timers of an arbiter.";
@@ -333,7 +333,7 @@ rows! {
 
 /// Metric handles, cached so that serving a request needs no lookup.
 #[derive(Debug)]
-pub(crate) struct Meters {
+pub(crate) struct MetricHandles {
     /// Accepted client connections ([`CONNECTIONS_ACCEPTED`]).
     pub(crate) connections_accepted: Counter,
     /// Client connections closed for being idle ([`CONNECTIONS_IDLE`]).
@@ -392,7 +392,7 @@ pub(crate) struct Meters {
     /// Request latencies, indexed by API key ([`REQUEST_SECONDS`]).
     request_seconds: Vec<Histogram>,
     /// The latencies of Produce requests since the last sample of the history.
-    pub(crate) produce_times: spread::Spread,
+    pub(crate) produce_times: spread::LatencyHistogram,
 }
 
 /// The cached metric handles of the peer sockets.
@@ -412,7 +412,7 @@ pub(crate) struct PeerMeters {
 }
 
 impl PeerMeters {
-    /// Looks up the metric handles in the installed recorder, like [`Meters::new`].
+    /// Looks up the metric handles in the installed recorder, like [`MetricHandles::new`].
     pub(crate) fn new() -> Self {
         Self {
             connections: metrics::gauge!(PEER_CONNECTIONS),
@@ -431,7 +431,7 @@ impl PeerMeters {
     }
 }
 
-impl Meters {
+impl MetricHandles {
     /// Looks up the metric handles in the installed recorder. Without a recorder, the handles do nothing.
     pub(crate) fn new() -> Self {
         let refused = |limit: &'static str| metrics::counter!(CONNECTIONS_REFUSED, "limit" => limit);
@@ -472,14 +472,14 @@ impl Meters {
             replicas_failed: metrics::counter!(REPLICAS_FAILED),
             peers: PeerMeters::new(),
             request_seconds: (0..=highest).map(api).collect(),
-            produce_times: spread::Spread::default(),
+            produce_times: spread::LatencyHistogram::default(),
         }
     }
 }
 
 /// Converts a count to the `f64` that gauges take.
 #[allow(clippy::cast_precision_loss, reason = "the rounding above 2^53 is negligible for a metric")]
-pub fn figure(count: usize) -> f64 {
+pub fn gauge_value(count: usize) -> f64 {
     count as f64
 }
 

@@ -16,10 +16,10 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
 /// The number of log lines written for one cause. Further lines are only counted.
-const WRITTEN: u64 = 5;
+const MAX_LINES_PER_CAUSE: u64 = 5;
 
 /// The maximum number of distinct causes that are tracked. Beyond it, all lines from one call site count as one cause.
-const CAUSES: usize = 512;
+const MAX_CAUSES: usize = 512;
 
 /// The log fields that give the cause of a line. Lines that differ only in other fields count as repeats.
 const REASONS: [&str; 5] = ["broker", "code", "error", "reason", "why"];
@@ -65,13 +65,13 @@ impl<S: Subscriber> Layer<S> for JoinRepeated {
 /// Returns whether the log line should be written. If not, counts the line as omitted.
 fn admit(repeated: &mut BTreeMap<Cause, Repeated>, place: &'static str, level: Level, line: Line) -> bool {
     let mut cause = (place, line.reasons.finish());
-    if repeated.len() >= CAUSES && !repeated.contains_key(&cause) {
+    if repeated.len() >= MAX_CAUSES && !repeated.contains_key(&cause) {
         cause.1 = 0;
     }
     let new = || Repeated { level, message: line.message, written: 0, omitted: 0, is_recent: true };
     let lines = repeated.entry(cause).or_insert_with(new);
     lines.is_recent = true;
-    let is_written = lines.written < WRITTEN;
+    let is_written = lines.written < MAX_LINES_PER_CAUSE;
     if is_written {
         lines.written += 1;
     } else {
@@ -205,6 +205,6 @@ mod tests {
             number.hash(&mut line.reasons);
             admit(&mut repeated, "here", Level::WARN, line);
         }
-        assert!(repeated.len() <= CAUSES + 1);
+        assert!(repeated.len() <= MAX_CAUSES + 1);
     }
 }

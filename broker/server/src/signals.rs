@@ -8,11 +8,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// For this long after the first signal, a further Ctrl-C does not force an immediate exit. Such duplicates are often
 /// unintended: supervisors and `timeout` signal both the process and its group, and a held key repeats.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A signal that requests a clean stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ending {
+pub enum StopSignal {
     /// SIGHUP: the terminal is closed.
     HangUp,
     /// SIGINT: Ctrl-C.
@@ -23,7 +23,7 @@ pub enum Ending {
     Terminate,
 }
 
-impl Ending {
+impl StopSignal {
     fn kind(self) -> SignalKind {
         match self {
             Self::HangUp => SignalKind::hangup(),
@@ -39,7 +39,7 @@ impl Ending {
     }
 }
 
-impl fmt::Display for Ending {
+impl fmt::Display for StopSignal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::HangUp => "SIGHUP",
@@ -75,7 +75,7 @@ impl Signals {
     }
 
     /// Waits for a signal.
-    pub async fn wait(&mut self) -> Ending {
+    pub async fn wait(&mut self) -> StopSignal {
         let hang_up = async {
             match &mut self.hang_up {
                 Some(signal) => signal.recv().await,
@@ -83,23 +83,23 @@ impl Signals {
             }
         };
         tokio::select! {
-            _ = self.terminate.recv() => Ending::Terminate,
-            _ = self.interrupt.recv() => Ending::Interrupt,
-            _ = self.quit.recv() => Ending::Quit,
-            _ = hang_up => Ending::HangUp,
+            _ = self.terminate.recv() => StopSignal::Terminate,
+            _ = self.interrupt.recv() => StopSignal::Interrupt,
+            _ = self.quit.recv() => StopSignal::Quit,
+            _ = hang_up => StopSignal::HangUp,
         }
     }
 
     /// Waits for a Ctrl-C that forces an immediate exit; call it after the first signal. Ignores other signals, and any
-    /// Ctrl-C that arrives before `PATIENCE` has elapsed.
+    /// Ctrl-C that arrives before `TIMEOUT` has elapsed.
     pub async fn insisted(&mut self) {
-        let patience = tokio::time::sleep(PATIENCE);
-        tokio::pin!(patience);
+        let timeout = tokio::time::sleep(TIMEOUT);
+        tokio::pin!(timeout);
         loop {
             tokio::select! {
                 biased;
                 _ = self.interrupt.recv() => {}
-                () = &mut patience => break,
+                () = &mut timeout => break,
             }
         }
         self.interrupt.recv().await;
@@ -126,7 +126,7 @@ fn ignores(status: &str, signal: i32) -> bool {
 pub fn end_by(exit_code: u8) {
     let signal = i32::from(exit_code) - 128;
     // SIGQUIT is left out, since it would write a core dump.
-    let known = [Ending::HangUp, Ending::Interrupt, Ending::Terminate];
+    let known = [StopSignal::HangUp, StopSignal::Interrupt, StopSignal::Terminate];
     if std::process::id() != 1 && known.iter().any(|ending| ending.kind().as_raw_value() == signal) {
         let _refused = signal_hook::low_level::emulate_default_handler(signal);
     }
@@ -138,7 +138,8 @@ mod tests {
 
     #[test]
     fn exit_codes_match_those_of_shells() {
-        let codes = [Ending::HangUp, Ending::Interrupt, Ending::Quit, Ending::Terminate].map(Ending::exit_code);
+        let codes = [StopSignal::HangUp, StopSignal::Interrupt, StopSignal::Quit, StopSignal::Terminate]
+            .map(StopSignal::exit_code);
         assert_eq!(codes, [129, 130, 131, 143]);
     }
 

@@ -9,7 +9,7 @@ use futures_util::future::LocalBoxFuture;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_ask::{Brokers, Clock};
 pub use millrace_backup::restore::{Step, StepResult};
-use millrace_backup::{Error, Shelf, Work, point, taken_at};
+use millrace_backup::{BackupFolder, Error, Work, point, taken_at};
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_cluster::Directory;
@@ -25,9 +25,9 @@ use tokio::sync::oneshot;
 use utoipa::ToSchema;
 
 use crate::caller::{Caller, Question};
+use crate::caller_client::CallerClient;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::host::Pool;
-use crate::ours::Ours;
 use crate::questions::{from_json, to_json};
 
 const TAKE_POINT: &str = "take-point";
@@ -37,10 +37,12 @@ const TAKE_POINT: &str = "take-point";
 pub struct RestorePoints {
     /// The broker's time, in milliseconds since 1970.
     pub now: i64,
-    /// The points, the newest first. If the store is unavailable, the answer to an order has none, and `trouble` says so.
+    /// The points, the newest first. If the store is unavailable, the answer to an order has none, and `problem` says
+    /// so.
     pub points: Vec<RestorePoint>,
     /// Why this broker's last attempt has failed, or why its present one waits; `null` if neither.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub problem: Option<String>,
     /// The topics that are not tiered. They are empty after a restore.
     pub untiered: Vec<String>,
     /// The topics with `remote.log.copy.disable`. A restore has only their uploaded records.
@@ -80,7 +82,7 @@ impl Clock for Broker {
 
 impl Brokers for Broker {
     fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
-        Box::pin(async move { Ours::new(&self.0).ask(to, request).await })
+        Box::pin(async move { CallerClient::new(&self.0).ask(to, request).await })
     }
 }
 
@@ -169,13 +171,14 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
     Box::pin(async move {
         let (broker, directory, now) = (Broker(caller.as_broker()), &caller.node.directory, caller.host.now().wall);
         let image = directory.image();
-        let paths = if image.tiering().is_used() { Shelf::Points.list(&broker, &image).await } else { Ok(Vec::new()) };
-        let (paths, trouble) = match paths {
+        let paths =
+            if image.tiering().is_used() { BackupFolder::Points.list(&broker, &image).await } else { Ok(Vec::new()) };
+        let (paths, problem) = match paths {
             // The order holds, and its sender asks again.
             Err(error @ Error::Store(StoreError { failure: Failure::Unavailable, .. })) if order.is_some() => {
                 (Vec::new(), Some(error.to_string()))
             }
-            paths => (paths.map_err(refusal)?, directory.store().points().trouble),
+            paths => (paths.map_err(refusal)?, directory.store().points().problem),
         };
         let point = |path: String| Some(RestorePoint { taken_at: taken_at(&path)?, path });
         let points: Vec<_> = paths.into_iter().rev().filter_map(point).collect();
@@ -198,6 +201,6 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
             [REMOTE_STORE_URL.key, LOG_DIR.key].map(|key| image.local().config.value(key).unwrap_or_default());
         let here = std::path::Path::new(".");
         let is_store_local = !store.contains("://") && here.join(store).starts_with(here.join(data));
-        Ok(RestorePoints { now, points, trouble, untiered, without_uploads, is_store_local })
+        Ok(RestorePoints { now, points, problem, untiered, without_uploads, is_store_local })
     })
 }

@@ -13,7 +13,7 @@ use crate::configs::{self, ConfigValue};
 use crate::error::ServiceError;
 use crate::questions::{from_json, to_json};
 
-const FIGURES: &str = "broker figures";
+const STATS: &str = "broker figures";
 const DETAILS: &str = "broker details";
 
 /// The list of brokers must not wait long for a slow one.
@@ -25,7 +25,7 @@ const CLIENTS_MAX: usize = 1_000;
 /// The figures of a broker. All are `null` if it does not answer.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[schema(as = BrokerFigures)]
-pub struct Figures {
+pub struct Stats {
     /// The version of its program.
     version: Option<String>,
     /// The size of the disk with its data directory.
@@ -62,12 +62,12 @@ pub(crate) struct ConnectedClient {
 
 /// Returns the questions that this module answers.
 pub(crate) fn questions() -> Vec<Question> {
-    vec![Question::describing(FIGURES, own_figures), Question::describing(DETAILS, own_details)]
+    vec![Question::describing(STATS, own_stats), Question::describing(DETAILS, own_details)]
 }
 
 /// Asks a broker for its figures.
-pub async fn figures(caller: &Caller, broker: BrokerId) -> Figures {
-    let answer = caller.question_within(broker, FIGURES, Bytes::new(), TIMEOUT).await;
+pub async fn stats(caller: &Caller, broker: BrokerId) -> Stats {
+    let answer = caller.question_within(broker, STATS, Bytes::new(), TIMEOUT).await;
     answer.and_then(|answer| from_json(&answer)).unwrap_or_default()
 }
 
@@ -77,10 +77,10 @@ pub async fn details(caller: &Caller, broker: BrokerId) -> Details {
     answer.and_then(|answer| from_json(&answer)).unwrap_or_default()
 }
 
-async fn own_figures(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
+async fn own_stats(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
     let space = caller.node.directory.space();
-    Ok(to_json(&Figures {
+    Ok(to_json(&Stats {
         version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         disk_total_bytes: space.total(),
         disk_free_bytes: space.free(),

@@ -4,7 +4,7 @@ use futures_util::future::{join, join_all};
 use millrace_types::acl::{Operation, ResourceType};
 use serde_json::{Value, json};
 
-use crate::broker_details::{details, figures};
+use crate::broker_details::{details, stats};
 use crate::caller::Caller;
 use crate::error::Reply;
 use crate::sizes::sizes;
@@ -17,8 +17,8 @@ pub fn bundle(caller: &Caller) -> Reply<'_, Value> {
         caller.require_on_cluster(Operation::DescribeConfigs)?;
         let image = caller.node.directory.image();
         let broker = async |id| {
-            let (figures, details) = join(figures(caller, id), details(caller, id)).await;
-            json!({"id": id, "figures": figures, "details": details})
+            let (stats, details) = join(stats(caller, id), details(caller, id)).await;
+            json!({"id": id, "figures": stats, "details": details})
         };
         let (brokers, sizes) = join(join_all(image.brokers().keys().copied().map(broker)), sizes(caller)).await;
         let visible =

@@ -18,7 +18,7 @@ use millrace_types::{BrokerId, Principal};
 use crate::capacity::Capacity;
 use crate::codec;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::{Errand, Host, Requester};
+use crate::host::{Host, RequestContext, Requester};
 
 /// How long a user waits for another broker to describe something. The response then shows that part as unknown.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -193,7 +193,7 @@ impl Caller {
     ) -> Result<R::Response, ServiceError> {
         let malformed = |error| ServiceError::internal(format!("broker {to}: {error}"));
         let frame = codec::encode(request, version).map_err(malformed)?;
-        let response = self.host.request(Errand { to, requester: &self.requester, timeout }, frame).await?;
+        let response = self.host.request(RequestContext { to, requester: &self.requester, timeout }, frame).await?;
         codec::decode::<R>(response, version).map_err(malformed)
     }
 }

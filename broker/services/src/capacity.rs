@@ -26,15 +26,15 @@ const TAIL_BYTES: usize = 6 << 20;
 
 /// The limits that all requests for records share.
 pub struct Capacity {
-    pub(crate) searches: Places,
-    pub(crate) tails: Places,
-    pub(crate) timelines: Places,
-    pub(crate) lists: Places,
+    pub(crate) searches: Permits,
+    pub(crate) tails: Permits,
+    pub(crate) timelines: Permits,
+    pub(crate) lists: Permits,
     /// The acquires that wait for a lock. Renewals and releases need no place.
-    pub(crate) acquires: Places,
-    pub(crate) produces: Mutes,
+    pub(crate) acquires: Permits,
+    pub(crate) produces: ThrottleDeadlines,
     /// Reads by key have their own quota, which must not delay a renewal.
-    pub(crate) reads: Mutes,
+    pub(crate) reads: ThrottleDeadlines,
     host: Arc<dyn Host>,
     /// One permit for each worker without a job.
     idle: Arc<Semaphore>,
@@ -46,10 +46,10 @@ pub struct Capacity {
 /// The end of the wait that a quota has imposed on each user. A Kafka client's connection is muted for that time, but a
 /// request from here has no lasting connection.
 #[derive(Debug, Default)]
-pub(crate) struct Mutes(Mutex<BTreeMap<Principal, Instant>>);
+pub(crate) struct ThrottleDeadlines(Mutex<BTreeMap<Principal, Instant>>);
 
 /// A large answer. It keeps its place among the requests until its client has read it.
-pub struct Rendered {
+pub struct RenderedBody {
     /// The answer.
     pub json: String,
     /// Frees the place when it is dropped.
@@ -57,7 +57,7 @@ pub struct Rendered {
 }
 
 /// A bound on the requests of one kind.
-pub(crate) struct Places {
+pub(crate) struct Permits {
     host: Arc<dyn Host>,
     kind: &'static str,
     count: usize,
@@ -66,7 +66,7 @@ pub(crate) struct Places {
     wait: Duration,
 }
 
-impl Places {
+impl Permits {
     fn new(host: &Arc<dyn Host>, kind: &'static str, count: usize, wait: Duration) -> Self {
         Self { host: Arc::clone(host), kind, count, free: Arc::new(Semaphore::new(count)), wait }
     }
@@ -92,13 +92,13 @@ impl Capacity {
         let readers = (memory.saturating_sub(searches * SEARCH_BYTES) / TAIL_BYTES).max(1);
 
         Self {
-            searches: Places::new(host, "searches", searches, PLACE_WAIT),
-            tails: Places::new(host, "tails", lasting.min(readers), Duration::ZERO),
-            timelines: Places::new(host, "timelines", 2, PLACE_WAIT),
-            lists: Places::new(host, "lists", readers.min(16), PLACE_WAIT),
-            acquires: Places::new(host, "acquires", lasting, Duration::ZERO),
-            produces: Mutes::default(),
-            reads: Mutes::default(),
+            searches: Permits::new(host, "searches", searches, PLACE_WAIT),
+            tails: Permits::new(host, "tails", lasting.min(readers), Duration::ZERO),
+            timelines: Permits::new(host, "timelines", 2, PLACE_WAIT),
+            lists: Permits::new(host, "lists", readers.min(16), PLACE_WAIT),
+            acquires: Permits::new(host, "acquires", lasting, Duration::ZERO),
+            produces: ThrottleDeadlines::default(),
+            reads: ThrottleDeadlines::default(),
             host: Arc::clone(host),
             idle: Arc::new(Semaphore::new(threads)),
 
@@ -134,7 +134,7 @@ impl Capacity {
     }
 }
 
-impl Mutes {
+impl ThrottleDeadlines {
     /// Makes `user` wait for `wait`.
     pub(crate) fn add(&self, now: Instant, user: &Principal, wait: Duration) {
         let mut mutes = self.0.lock();

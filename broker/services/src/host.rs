@@ -30,7 +30,7 @@ pub struct Requester {
 
 /// The receiver, the user and the time limit of a request.
 #[derive(Debug, Clone, Copy)]
-pub struct Errand<'a> {
+pub struct RequestContext<'a> {
     /// The broker to ask.
     pub to: BrokerId,
     /// The user whose ACLs apply.
@@ -79,9 +79,15 @@ pub trait Host: Send + Sync {
     fn give_way(&self) {}
 
     /// Sends a Kafka request to a broker, which may be this one. Neither frame has a length prefix.
-    fn request<'a>(&'a self, errand: Errand<'a>, frame: Bytes) -> Reply<'a, Bytes>;
+    fn request<'a>(&'a self, request_context: RequestContext<'a>, frame: Bytes) -> Reply<'a, Bytes>;
     /// Sends a question to another broker. It `is_guarded` if it carries records or a change.
-    fn question<'a>(&'a self, errand: Errand<'a>, kind: &'a str, is_guarded: bool, body: Bytes) -> Reply<'a, Bytes>;
+    fn question<'a>(
+        &'a self,
+        request_context: RequestContext<'a>,
+        kind: &'a str,
+        is_guarded: bool,
+        body: Bytes,
+    ) -> Reply<'a, Bytes>;
     /// Changes the metadata. After a success, this broker's image has the change.
     fn submit(&self, command: Command) -> LocalBoxFuture<'_, CommandResult>;
     /// Calls the leader of a partition.

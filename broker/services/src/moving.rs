@@ -13,10 +13,10 @@ use utoipa::ToSchema;
 use crate::caller::Caller;
 use crate::codec::{self, topic_name};
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::host::Errand;
+use crate::host::RequestContext;
 
 /// How long a change of the leader may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_millis(100);
 const TIMEOUT_MS: i32 = 10_000;
 
@@ -67,14 +67,14 @@ pub fn move_partition(caller: Caller, name: String, number: i32, wanted: Partiti
         let request =
             ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic])).with_timeout_ms(TIMEOUT_MS);
         let frame = codec::encode(&request, 2).map_err(|error| ServiceError::internal(error.to_string()))?;
-        let errand = Errand { to: caller.me(), requester: &caller.requester, timeout: PATIENCE };
-        let deadline = caller.host.instant().after(PATIENCE);
+        let request_context = RequestContext { to: caller.me(), requester: &caller.requester, timeout: TIMEOUT };
+        let deadline = caller.host.instant().after(TIMEOUT);
         while directory.leader(&at).is_none_or(|present| present.broker != leader) {
             if caller.host.instant() >= deadline {
                 return refused("it is the preferred leader now, but has not taken over within 10 s");
             }
             // The directory shows the outcome, so the response is not read.
-            caller.host.request(errand, frame.clone()).await?;
+            caller.host.request(request_context, frame.clone()).await?;
             caller.host.sleep(INTERVAL).await;
         }
         Ok(())

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use millrace_ask::{Ask, Leader, Patience};
+use millrace_ask::{Leader, LeaderClient, RetryBudget};
 use millrace_types::TopicPartition;
 
 use crate::caller::Caller;
-use crate::ours::Ours;
+use crate::caller_client::CallerClient;
 
 /// Partition indexes, by topic name.
 pub(super) type Partitions = BTreeMap<String, Vec<i32>>;
@@ -16,7 +16,7 @@ pub(super) type Offsets = BTreeMap<(String, i32), i64>;
 /// Returns the offsets at `timestamp`. Partitions without a leader, or whose leader does not answer in time, are left
 /// out.
 pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64) -> Offsets {
-    let (directory, brokers) = (&caller.node.directory, &Ours::new(caller));
+    let (directory, brokers) = (&caller.node.directory, &CallerClient::new(caller));
     let image = directory.image();
     let leaders = &|name: &str, partition| {
         let topic = image.topic(name)?;
@@ -25,7 +25,9 @@ pub(super) async fn offsets(caller: &Caller, wanted: &Partitions, timestamp: i64
     };
     let places = wanted.iter().flat_map(|(name, numbers)| numbers.iter().map(move |number| (name.as_str(), *number)));
     let (places, mut offsets) = (Vec::from_iter(places), Offsets::new());
-    let answers = Ask { brokers, leaders, patience: Patience::NONE }.list_offsets(&places, timestamp, false).await;
+    let answers = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }
+        .list_offsets(&places, timestamp, false)
+        .await;
     for (&(topic, partition), answer) in places.iter().zip(answers) {
         match answer {
             Ok((offset, _)) => _ = offsets.insert((topic.to_owned(), partition), offset),

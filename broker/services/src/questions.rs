@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
-use crate::host::Errand;
+use crate::host::RequestContext;
 
 impl Question {
     /// Declares a question that reveals no record or schema, and changes nothing. Brokers always relay it.
@@ -26,7 +26,8 @@ impl Question {
         Self { kind, is_guarded: false, handler: Box::new(move |caller, body| handler(caller, body).boxed_local()) }
     }
 
-    /// Declares any other question. Brokers relay it only if a stranger on the peer port gains nothing by it.
+    /// Declares any other question. Brokers relay it only if an unauthenticated client on the peer port gains nothing
+    /// by it.
     pub(crate) fn guarded<F>(kind: &'static str, handler: impl Fn(Caller, Bytes) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Bytes, ServiceError>> + 'static,
@@ -57,8 +58,8 @@ impl Caller {
                 ServiceError::new(StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT", message)
             })?;
         }
-        let errand = Errand { to, requester: &self.requester, timeout };
-        let answer = self.host.question(errand, kind, question.is_guarded, body).await?;
+        let request_context = RequestContext { to, requester: &self.requester, timeout };
+        let answer = self.host.question(request_context, kind, question.is_guarded, body).await?;
         match answer.first() {
             Some(0) => Ok(answer.slice(1..)),
             _ => Err(from_json::<ServiceError>(answer.get(1..).unwrap_or_default())?),

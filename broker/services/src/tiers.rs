@@ -17,7 +17,7 @@ use crate::questions::{from_json, to_json};
 
 const KIND: &str = "tiers";
 
-/// The advice for any trouble with the store.
+/// The advice for any problem with the store.
 pub(crate) const ADVICE: &str =
     "Check the store with `millrace remote check URL`. The brokers try again by themselves.";
 
@@ -42,7 +42,8 @@ pub struct PartitionTiers {
     #[serde(default)]
     pub unexplained_objects: u64,
     /// Why the uploads are stalled; `null` if they are not.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub problem: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -106,7 +107,7 @@ fn own(caller: &Caller, name: &str) -> Option<Answer> {
             upload_lag_bytes: uploads.lag_bytes,
             upload_lag_seconds: uploads.lag.as_secs(),
             unexplained_objects: uploads.unexplained,
-            trouble: uploads.trouble.map(shown),
+            problem: uploads.problem.map(shown),
         };
         Some((view.leader_epoch()?, at.partition, tiers))
     });

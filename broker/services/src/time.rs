@@ -12,7 +12,7 @@ const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC
 
 /// The smallest numeric time accepted, apart from 0. Read as Unix seconds this is March 1973, so a smaller number is
 /// probably a mistake.
-const SMALLEST: i64 = 100_000_000;
+const MIN_TIMESTAMP: i64 = 100_000_000;
 
 /// How far in the future a time may be, in milliseconds. It matches the brokers' default limit for record timestamps.
 const AHEAD_MAX: i64 = 60 * 60 * 1000;
@@ -70,12 +70,12 @@ fn number(text: &str) -> Option<Result<Timestamp, String>> {
     }
     let too_large = || format!("{text:?} is too large for a time");
     let Ok(value) = whole.parse::<i64>() else { return Some(Err(too_large())) };
-    if value > 0 && value < SMALLEST {
+    if value > 0 && value < MIN_TIMESTAMP {
         return Some(Err(format!(
             "{text:?} is too small for seconds or milliseconds since 1970; write {FORMS}, or an early time as a date"
         )));
     }
-    let unit: i128 = match value / SMALLEST {
+    let unit: i128 = match value / MIN_TIMESTAMP {
         0..1_000 => 1_000_000_000,
         1_000..1_000_000 => 1_000_000,
         1_000_000..1_000_000_000 => 1_000,

@@ -80,7 +80,7 @@ pub struct ListOptions {
 pub fn list_topics(caller: Caller, options: ListOptions, paging: Paging) -> Reply<'static, (usize, Vec<TopicRow>)> {
     Box::pin(async move {
         let order = paging.order(&SORTS)?;
-        let (survey, figures) = join(survey(&caller), history::topics(&caller)).await;
+        let (survey, stats) = join(survey(&caller), history::topics(&caller)).await;
         let survey = survey?;
         // Read the metadata image directly: a Metadata request would encode and decode thousands of partitions.
         let image = caller.node.directory.image();
@@ -88,19 +88,19 @@ pub fn list_topics(caller: Caller, options: ListOptions, paging: Paging) -> Repl
             image.topics().filter(|topic| (options.internal || !topic.internal) && paging.matches(&topic.name));
         let visible = wanted.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
         let rows = visible.map(|topic| {
-            let figures = figures.get(&topic.name).copied().unwrap_or_default();
-            let lag = figures.lag.filter(|lag| *lag > 0 || !figures.lacks_lag);
+            let stats = stats.get(&topic.name).copied().unwrap_or_default();
+            let lag = stats.lag.filter(|lag| *lag > 0 || !stats.lacks_lag);
             TopicRow {
                 summary: TopicSummary::of(topic),
                 health: survey.health(&topic.name),
-                bytes: figures.bytes,
+                bytes: stats.bytes,
                 tiered: topic.settings.tier.is_some(),
                 mirror: topic.is_mirror(),
-                remote_bytes: figures.remote_bytes.filter(|_| topic.settings.tier.is_some()),
-                bytes_in_per_second: figures.bytes_in_per_second,
-                groups: figures.groups,
+                remote_bytes: stats.remote_bytes.filter(|_| topic.settings.tier.is_some()),
+                bytes_in_per_second: stats.bytes_in_per_second,
+                groups: stats.groups,
                 lag,
-                lag_at_least: figures.lacks_lag && lag.is_some(),
+                lag_at_least: stats.lacks_lag && lag.is_some(),
             }
         });
         let mut rows: Vec<TopicRow> = rows.collect();

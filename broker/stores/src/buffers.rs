@@ -13,17 +13,17 @@ const MAX_SPARE: usize = 32 << 20;
 
 /// The buffers whose bodies were dropped.
 #[derive(Debug, Default)]
-pub(crate) struct Spare(Mutex<Vec<MmapMut>>);
+pub(crate) struct BufferPool(Mutex<Vec<MmapMut>>);
 
-/// A buffer that returns to its [`Spare`].
+/// A buffer that returns to its [`BufferPool`].
 pub(crate) struct Buffer {
     /// `None` only while the buffer is dropped.
     bytes: Option<MmapMut>,
     len: usize,
-    home: Arc<Spare>,
+    home: Arc<BufferPool>,
 }
 
-impl Spare {
+impl BufferPool {
     /// Returns `len` bytes with any content, or `None` if the kernel refuses them. Spare buffers of other sizes are
     /// freed to make up for a new one, so keeping them does not raise the peak of memory.
     pub(crate) fn take(self: &Arc<Self>, len: usize) -> Option<Buffer> {
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn a_buffer_serves_the_next_body_of_about_its_size() {
-        let spare = Arc::<Spare>::default();
+        let spare = Arc::<BufferPool>::default();
         spare.take(1_000).unwrap().as_mut().fill(7);
         assert_eq!(spare.take(995).unwrap().as_ref(), [7; 995]);
         assert_eq!(spare.take(900).unwrap().as_ref(), [0; 900]);
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn spare_buffers_are_bounded() {
-        let spare = Arc::<Spare>::default();
+        let spare = Arc::<BufferPool>::default();
         drop([MAX_SPARE / 2; 3].map(|len| spare.take(len)));
         assert_eq!(spare.0.lock().len(), 2);
     }

@@ -9,20 +9,20 @@ use bytes::Bytes;
 use millrace_tier::{Failure, Request, Response};
 use uuid::Uuid;
 
-use crate::store::Store;
+use crate::store::RemoteStore;
 
 /// The folder below which the probes write.
 pub const FOLDER: &str = "probes/";
 
 /// The calls that a probe makes at once.
-const WIDTH: usize = 8;
+const PROBE_CONCURRENCY: usize = 8;
 
 /// The test of one property.
 #[derive(Debug, Clone, Copy)]
 pub struct Probe {
     /// The property.
     pub name: &'static str,
-    check: fn(&Scratch<'_>) -> Verdict,
+    check: fn(&Scratch<'_>) -> ProbeResult,
 }
 
 /// All probes, the simplest first.
@@ -36,14 +36,14 @@ pub const PROBES: &[Probe] = &[
     Probe { name: "a listing of many pages is complete", check: pages },
 ];
 
-type Verdict = Result<(), String>;
+type ProbeResult = Result<(), String>;
 
 impl Probe {
     /// Runs the probe in a new folder below [`FOLDER`], and empties that folder.
     ///
     /// # Errors
     /// The call that failed, or the way in which the store lacks the property.
-    pub fn run(&self, store: &dyn Store) -> Result<(), String> {
+    pub fn run(&self, store: &dyn RemoteStore) -> Result<(), String> {
         let scratch = Scratch { store, folder: format!("{FOLDER}{}/", Uuid::new_v4().simple()) };
         let verdict = (self.check)(&scratch);
         let emptied = scratch.names("", None).and_then(|left| at_once(&left, &|name| scratch.delete(name)));
@@ -53,7 +53,7 @@ impl Probe {
 
 /// The folder of one probe.
 struct Scratch<'a> {
-    store: &'a dyn Store,
+    store: &'a dyn RemoteStore,
     folder: String,
 }
 
@@ -62,11 +62,11 @@ impl Scratch<'_> {
         format!("{}{name}", self.folder)
     }
 
-    fn put(&self, name: &str, parts: &[Bytes]) -> Verdict {
+    fn put(&self, name: &str, parts: &[Bytes]) -> ProbeResult {
         self.store.call(&Request::Put(self.path(name), parts.to_vec())).map(drop).map_err(|error| error.cause)
     }
 
-    fn delete(&self, name: &str) -> Verdict {
+    fn delete(&self, name: &str) -> ProbeResult {
         self.store.call(&Request::Delete(self.path(name))).map(drop).map_err(|error| error.cause)
     }
 
@@ -104,15 +104,15 @@ impl Scratch<'_> {
     }
 }
 
-fn ensure(holds: bool, otherwise: &str) -> Verdict {
+fn ensure(holds: bool, otherwise: &str) -> ProbeResult {
     holds.then_some(()).ok_or_else(|| otherwise.to_owned())
 }
 
-/// Runs `work` for each name, on up to [`WIDTH`] threads.
-fn at_once(names: &[String], work: &(dyn Fn(&str) -> Verdict + Sync)) -> Verdict {
+/// Runs `work` for each name, on up to [`PROBE_CONCURRENCY`] threads.
+fn at_once(names: &[String], work: &(dyn Fn(&str) -> ProbeResult + Sync)) -> ProbeResult {
     thread::scope(|scope| {
         let mut threads = Vec::new();
-        for share in names.chunks(names.len().div_ceil(WIDTH).max(1)) {
+        for share in names.chunks(names.len().div_ceil(PROBE_CONCURRENCY).max(1)) {
             let started = thread::Builder::new().spawn_scoped(scope, || share.iter().try_for_each(|name| work(name)));
             threads.push(started.map_err(|error| format!("cannot start a thread: {error}"))?);
         }
@@ -129,7 +129,7 @@ fn pattern(len: usize) -> Bytes {
     Bytes::from((0..251).collect::<Vec<u8>>().repeat(len.div_ceil(251))).slice(..len)
 }
 
-fn round_trip(scratch: &Scratch<'_>) -> Verdict {
+fn round_trip(scratch: &Scratch<'_>) -> ProbeResult {
     let bytes = pattern(100_000);
     // A put with an unknown outcome is repeated.
     for _ in 0..2 {
@@ -142,7 +142,7 @@ fn round_trip(scratch: &Scratch<'_>) -> Verdict {
     ensure(scratch.list("", None)? == expected, "a listing has wrong names or sizes")
 }
 
-fn ranges(scratch: &Scratch<'_>) -> Verdict {
+fn ranges(scratch: &Scratch<'_>) -> ProbeResult {
     const LEN: usize = 3 << 20;
     let bytes = pattern(LEN);
     scratch.put("object", std::slice::from_ref(&bytes))?;
@@ -153,7 +153,7 @@ fn ranges(scratch: &Scratch<'_>) -> Verdict {
     Ok(())
 }
 
-fn deletion(scratch: &Scratch<'_>) -> Verdict {
+fn deletion(scratch: &Scratch<'_>) -> ProbeResult {
     ["a/gone", "b/kept"].iter().try_for_each(|name| scratch.put(name, &[pattern(9)]))?;
     ["a/gone", "a/gone", "c/never"].iter().try_for_each(|name| scratch.delete(name))?;
     for range in [None, Some(0..5)] {
@@ -162,7 +162,7 @@ fn deletion(scratch: &Scratch<'_>) -> Verdict {
     ensure(scratch.names("", None)? == ["b/kept"], "the listing after a deletion is wrong")
 }
 
-fn atomicity(scratch: &Scratch<'_>) -> Verdict {
+fn atomicity(scratch: &Scratch<'_>) -> ProbeResult {
     let bytes = pattern(8 << 20);
     let is_done = std::sync::OnceLock::new();
     at_once(&["writer", "reader"].map(str::to_owned), &|role| {
@@ -178,7 +178,7 @@ fn atomicity(scratch: &Scratch<'_>) -> Verdict {
     })
 }
 
-fn order(scratch: &Scratch<'_>) -> Verdict {
+fn order(scratch: &Scratch<'_>) -> ProbeResult {
     let names = ["1/data/1", "1/data/2", "1/manifests/1", "10/data/1", "2/data/1", "id"];
     names.iter().rev().try_for_each(|name| scratch.put(name, &[]))?;
     for folder in ["", "1/", "1/data/", "3/"] {
@@ -192,7 +192,7 @@ fn order(scratch: &Scratch<'_>) -> Verdict {
 }
 
 /// Rule B5 rests on this: of two writers that put and then list, at least one sees the other.
-fn visibility(scratch: &Scratch<'_>) -> Verdict {
+fn visibility(scratch: &Scratch<'_>) -> ProbeResult {
     let completed = parking_lot::Mutex::new(Vec::new());
     at_once(&numbered(40), &|name| {
         scratch.put(name, &[])?;
@@ -204,7 +204,7 @@ fn visibility(scratch: &Scratch<'_>) -> Verdict {
 }
 
 /// S3, GCS and HDFS return 1,000 names at a time.
-fn pages(scratch: &Scratch<'_>) -> Verdict {
+fn pages(scratch: &Scratch<'_>) -> ProbeResult {
     let names = numbered(1_010);
     at_once(&names, &|name| scratch.put(name, &[]))?;
     ensure(scratch.names("", None)? == names, "a long listing misses names")

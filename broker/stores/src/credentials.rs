@@ -9,34 +9,34 @@ use millrace_tier::{Outcome, Request};
 use parking_lot::Mutex;
 
 use crate::options::OpenError;
-use crate::store::{Store, refused};
+use crate::store::{RemoteStore, refused};
 
 /// The most bytes that are read from the file.
 const MAX_BYTES: u64 = 64 << 10;
 
 /// A store, or the reason why there is none.
-pub(crate) type Opened = Result<Arc<dyn Store>, OpenError>;
+pub(crate) type OpenResult = Result<Arc<dyn RemoteStore>, OpenError>;
 
 /// A store that is built again whenever the text of its credentials has changed.
-struct Following<F> {
+struct ReloadingStore<F> {
     file: PathBuf,
     profile: Option<String>,
     build: F,
-    current: Mutex<(String, Arc<dyn Store>)>,
+    current: Mutex<(String, Arc<dyn RemoteStore>)>,
 }
 
 /// Returns the store that `build` makes from the current text of `profile` in `file`.
 pub(crate) fn following(
     file: &Path,
     profile: Option<String>,
-    build: impl Fn(&str) -> Opened + Send + Sync + 'static,
-) -> Opened {
+    build: impl Fn(&str) -> OpenResult + Send + Sync + 'static,
+) -> OpenResult {
     let text = read(file, profile.as_deref())?;
     let store = build(&text)?;
-    Ok(Arc::new(Following { file: file.to_owned(), profile, build, current: Mutex::new((text, store)) }))
+    Ok(Arc::new(ReloadingStore { file: file.to_owned(), profile, build, current: Mutex::new((text, store)) }))
 }
 
-impl<F: Fn(&str) -> Opened + Send + Sync> Store for Following<F> {
+impl<F: Fn(&str) -> OpenResult + Send + Sync> RemoteStore for ReloadingStore<F> {
     fn call(&self, request: &Request) -> Outcome {
         // Reading a small file costs little beside a request, and unlike its time it misses no change.
         let store = read(&self.file, self.profile.as_deref()).and_then(|text| {

@@ -63,7 +63,7 @@ impl Protection {
         let session = ClientConnection::new(Arc::clone(config), name).map_err(io::Error::other)?;
         let stream = StreamOwned::new(session, TransportAdapter::new(socket, Arc::clone(&details.current_time)));
         let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        Ok(Box::new(Encrypted { stream, buffers }))
+        Ok(Box::new(TlsConnection { stream, buffers }))
     }
 }
 
@@ -78,18 +78,18 @@ impl Connector for Protection {
 }
 
 /// A connection with TLS. The first write makes the handshake.
-struct Encrypted {
+struct TlsConnection {
     stream: StreamOwned<ClientConnection, TransportAdapter>,
     buffers: LazyBuffers,
 }
 
-impl std::fmt::Debug for Encrypted {
+impl std::fmt::Debug for TlsConnection {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str("Encrypted")
     }
 }
 
-impl Transport for Encrypted {
+impl Transport for TlsConnection {
     fn buffers(&mut self) -> &mut dyn Buffers {
         &mut self.buffers
     }

@@ -22,7 +22,7 @@ mod web;
 pub use open::open;
 pub use options::{Credentials, OpenError, S3Options, StoreOptions};
 pub use progress::Progress;
-pub use store::{Store, timed_out};
+pub use store::{RemoteStore, timed_out};
 
 #[cfg(test)]
 mod tests;

@@ -6,23 +6,23 @@ use std::sync::Arc;
 use url::Url;
 
 use crate::cloud::{Account, Identity};
-use crate::credentials::{self, Opened};
+use crate::credentials::{self, OpenResult};
 use crate::http_client::Protection;
 use crate::options::{Credentials, Environment, OpenError, StoreOptions};
-use crate::policy::{Patient, is_path};
-use crate::store::Store;
+use crate::policy::{RetryingStore, is_path};
+use crate::store::RemoteStore;
 use crate::tree::{Directory, Hdfs};
-use crate::web::Web;
+use crate::web::StoreHttpClient;
 
 /// Returns the store of `options`. This makes no request and creates nothing.
 ///
 /// # Errors
 /// The options are invalid, or a file that they name is unusable.
-pub fn open(options: &StoreOptions) -> Result<Arc<dyn Store>, OpenError> {
+pub fn open(options: &StoreOptions) -> Result<Arc<dyn RemoteStore>, OpenError> {
     open_in(options, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
-pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> Opened {
+pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> OpenResult {
     let (first, others) = namenodes(&options.url);
     if options.s3.encryption.is_some() && !first.to_lowercase().starts_with("s3://") {
         return Err(OpenError::Conflict(
@@ -32,7 +32,7 @@ pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> O
     if options.s3.key_id.is_some() && !options.s3.encryption.as_ref().is_some_and(|kind| kind.starts_with("aws:kms")) {
         return Err(OpenError::Conflict("remote.store.encryption.key.id needs remote.store.encryption=aws:kms"));
     }
-    let store: Arc<dyn Store> = if first.contains("://") || first.starts_with("file:") {
+    let store: Arc<dyn RemoteStore> = if first.contains("://") || first.starts_with("file:") {
         let url = plain_url(&first).ok_or(OpenError::Url)?;
         match url.scheme() {
             "file" => Arc::new(Directory::new(url.to_file_path().map_err(|()| OpenError::Url)?, options)),
@@ -44,7 +44,7 @@ pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> O
     } else {
         Arc::new(Directory::new(std::path::absolute(PathBuf::from(first)).map_err(|_| OpenError::Url)?, options))
     };
-    Ok(Arc::new(Patient::new(store, options)))
+    Ok(Arc::new(RetryingStore::new(store, options)))
 }
 
 /// Returns the URL with only its first namenode, and the others.
@@ -62,7 +62,7 @@ fn plain_url(text: &str) -> Option<Url> {
     Url::parse(text).ok().filter(|url| url.password().is_none() && url.query().is_none() && url.fragment().is_none())
 }
 
-fn on_network(url: Url, namenodes: Vec<String>, options: &StoreOptions, environment: Environment<'_>) -> Opened {
+fn on_network(url: Url, namenodes: Vec<String>, options: &StoreOptions, environment: Environment<'_>) -> OpenResult {
     let prefix = url.path().trim_matches('/');
     if !url.has_host() || url.as_str().contains('%') || !(prefix.is_empty() || is_path(prefix)) {
         return Err(OpenError::Url);
@@ -71,9 +71,9 @@ fn on_network(url: Url, namenodes: Vec<String>, options: &StoreOptions, environm
     if options.endpoint.as_deref().is_some_and(|endpoint| !plain_url(endpoint).is_some_and(is_http)) {
         return Err(OpenError::Endpoint);
     }
-    let web = Arc::new(Web::new(options, Protection::None, environment)?);
+    let web = Arc::new(StoreHttpClient::new(options, Protection::None, environment)?);
     if matches!(url.scheme(), "webhdfs" | "swebhdfs") {
-        let build = move |token: Option<&str>| -> Opened {
+        let build = move |token: Option<&str>| -> OpenResult {
             Ok(Arc::new(Hdfs::new(&url, &namenodes, token, Arc::clone(&web))?))
         };
         return match &options.credentials {

@@ -31,7 +31,7 @@ pub struct StoreOptions {
     /// `remote.store.timeout.ms`.
     pub timeout: Duration,
     /// The pauses between the attempts of one call, in all. The cores of a broker repeat a failed call for ever.
-    pub patience: Duration,
+    pub retry_timeout: Duration,
     /// `remote.credentials.profile`.
     pub profile: Option<String>,
     /// `remote.store.proxy`.
@@ -136,7 +136,7 @@ impl StoreOptions {
             region: text(REMOTE_STORE_REGION),
             truststore: text(REMOTE_STORE_TRUSTSTORE_LOCATION).map(PathBuf::from),
             timeout: Duration::from_millis(config.get(REMOTE_STORE_TIMEOUT_MS).unsigned_abs()),
-            patience: Duration::from_secs(1),
+            retry_timeout: Duration::from_secs(1),
             profile: text(REMOTE_CREDENTIALS_PROFILE),
             proxy: text(REMOTE_STORE_PROXY).map(Secret::new),
             upload_rate: config.get(REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND).map(i64::unsigned_abs),

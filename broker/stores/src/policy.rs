@@ -11,14 +11,14 @@ use parking_lot::Mutex;
 
 use crate::options::StoreOptions;
 use crate::progress;
-use crate::store::{Store, refused};
+use crate::store::{RemoteStore, refused};
 
-/// The most patience with a store that has never answered. Its address is probably wrong.
-const FIRST_PATIENCE: Duration = Duration::from_millis(1_500);
+/// The longest retry timeout for a store that has never answered. Its address is probably wrong.
+const FIRST_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The most bytes that are assumed to wait in buffers on the way to the store, and the least rate at which they leave.
-const BUFFERED: u64 = 8 << 20;
-const LEAST_RATE: u64 = 256 << 10;
+const BUFFERED_BYTES: u64 = 8 << 20;
+const MIN_RATE: u64 = 256 << 10;
 
 /// The most that the time of sending adds to the wait for the answer.
 const MAX_DRAIN: Duration = Duration::from_mins(2);
@@ -29,15 +29,15 @@ pub(crate) fn is_path(path: &str) -> bool {
 }
 
 /// Refuses invalid paths, repeats calls while the store is unavailable, and adds the request to the cause of each error.
-pub(crate) struct Patient {
-    store: Arc<dyn Store>,
-    patience: Duration,
+pub(crate) struct RetryingStore {
+    store: Arc<dyn RemoteStore>,
+    retry_timeout: Duration,
     has_answered: AtomicBool,
 }
 
-impl Patient {
-    pub(crate) fn new(store: Arc<dyn Store>, options: &StoreOptions) -> Self {
-        Self { store, patience: options.patience, has_answered: AtomicBool::new(false) }
+impl RetryingStore {
+    pub(crate) fn new(store: Arc<dyn RemoteStore>, options: &StoreOptions) -> Self {
+        Self { store, retry_timeout: options.retry_timeout, has_answered: AtomicBool::new(false) }
     }
 
     /// All four calls are safe to repeat (rule B2).
@@ -50,10 +50,10 @@ impl Patient {
                 return outcome;
             }
             let is_known = self.has_answered.load(Ordering::Relaxed) || outcome.as_ref().is_err_and(has_status);
-            let (patience, pause) =
-                (if is_known { self.patience } else { self.patience.min(FIRST_PATIENCE) }, backoff.pause());
+            let (retry_timeout, pause) =
+                (if is_known { self.retry_timeout } else { self.retry_timeout.min(FIRST_TIMEOUT) }, backoff.pause());
             paused += pause;
-            if paused > patience || began.elapsed() > patience.saturating_mul(4) {
+            if paused > retry_timeout || began.elapsed() > retry_timeout.saturating_mul(4) {
                 return outcome;
             }
             progress::sleep(pause);
@@ -61,7 +61,7 @@ impl Patient {
     }
 }
 
-impl Store for Patient {
+impl RemoteStore for RetryingStore {
     fn call(&self, request: &Request) -> Outcome {
         let is_valid = match request {
             Request::Put(path, _) | Request::Get(path, _) | Request::Delete(path) => is_path(path),
@@ -84,17 +84,17 @@ fn has_status(error: &StoreError) -> bool {
 
 /// The wait for the confirmation of `bytes` whose sending has taken `sending`. Their way through buffers shows no progress.
 pub(crate) fn confirmation(timeout: Duration, bytes: u64, sending: Duration) -> Duration {
-    timeout + Duration::from_millis(bytes.min(BUFFERED) * 1_000 / LEAST_RATE) + sending.min(MAX_DRAIN)
+    timeout + Duration::from_millis(bytes.min(BUFFERED_BYTES) * 1_000 / MIN_RATE) + sending.min(MAX_DRAIN)
 }
 
 /// The limit of a rate, which all calls share in the order of their arrival.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RateLimiter {
     bytes_per_second: Option<u64>,
     free_at: Mutex<Instant>,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(crate) fn new(bytes_per_second: Option<u64>) -> Self {
         Self { bytes_per_second, free_at: Mutex::new(Instant::now()) }
     }

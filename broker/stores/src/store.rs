@@ -6,7 +6,7 @@ use millrace_tier::{Failure, Outcome, Request, StoreError};
 pub(crate) const MAX_GET: u64 = 256 << 20;
 
 /// A store (rule B1).
-pub trait Store: Send + Sync {
+pub trait RemoteStore: Send + Sync {
     /// Carries out `request`. This blocks, and must not be called from an asynchronous task.
     ///
     /// A store on the network fails a call that makes no progress. A directory takes as long as its filesystem, but

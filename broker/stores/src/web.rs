@@ -17,39 +17,39 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::NextTimeout;
 use ureq::{Agent, AsSendBody, Error, SendBody};
 
-use crate::buffers::Spare;
+use crate::buffers::BufferPool;
 use crate::http_client::{self, Protection};
 use crate::options::{Environment, OpenError, StoreOptions};
-use crate::policy::Pace;
+use crate::policy::RateLimiter;
 use crate::progress;
 use crate::proxy::Proxies;
 use crate::socket::Dialer;
 use crate::store::{MAX_GET, refused, timed_out, too_large, unavailable};
 
-/// Bodies from this size on get their memory from [`Spare`].
-const LARGE: usize = 32 << 10;
+/// Bodies from this size on get their memory from [`BufferPool`].
+const MIN_POOLED_BYTES: usize = 32 << 10;
 /// The most idle connections: one for each call that a broker makes at once.
 const IDLE_CONNECTIONS: usize = 96;
 /// How long an idle connection or a resolved address is used again. Servers close idle connections from 5 s on.
-const REUSE: Duration = Duration::from_secs(4);
+const REUSE_PERIOD: Duration = Duration::from_secs(4);
 /// The most bytes that are read from the body of an error.
 const MAX_ERROR: u64 = 64 << 10;
 
 /// The HTTP client of one store.
 #[derive(Debug)]
-pub(crate) struct Web {
+pub(crate) struct StoreHttpClient {
     pub(crate) timeout: Duration,
     proxies: Arc<Proxies>,
-    upload: Arc<Pace>,
-    download: Pace,
+    upload: Arc<RateLimiter>,
+    download: RateLimiter,
     plain: Agent,
     /// The system's CAs are loaded at the first use, since a machine that needs none may have none.
     secure: OnceLock<Result<Agent, StoreError>>,
     /// Only requests and large bodies hold the spare buffers, so these are freed when the cache of reads empties.
-    spare: Mutex<Weak<Spare>>,
+    spare: Mutex<Weak<BufferPool>>,
 }
 
-impl Web {
+impl StoreHttpClient {
     /// A client whose requests without TLS have the protection `plain`.
     pub(crate) fn new(
         options: &StoreOptions,
@@ -58,7 +58,7 @@ impl Web {
     ) -> Result<Self, OpenError> {
         let proxies = Arc::new(Proxies::new(options.proxy.as_ref().map(|url| url.expose().as_str()), environment)?);
         let (timeout, upload, download) =
-            (options.timeout, Pace::new(options.upload_rate), Pace::new(options.download_rate));
+            (options.timeout, RateLimiter::new(options.upload_rate), RateLimiter::new(options.download_rate));
         let secure = match &options.truststore {
             Some(path) => OnceLock::from(Ok(secure_agent(&Tls::new().ca_file(path), &proxies, timeout)?)),
             None => OnceLock::new(),
@@ -67,7 +67,7 @@ impl Web {
         Ok(Self { timeout, proxies, upload: upload.into(), download, plain, secure, spare: Mutex::default() })
     }
 
-    fn spare(&self) -> Arc<Spare> {
+    fn spare(&self) -> Arc<BufferPool> {
         let mut shared = self.spare.lock();
         let spare = shared.upgrade().unwrap_or_default();
         *shared = Arc::downgrade(&spare);
@@ -88,7 +88,7 @@ impl Web {
         progress::expect(self.timeout);
         let response = if matches!(head.method, Method::PUT | Method::POST) {
             head.headers.insert(CONTENT_LENGTH, parts.iter().map(Bytes::len).sum::<usize>().into());
-            let body = SendBody::from_owned_reader(Paced(Parts(parts.into()), Arc::clone(&self.upload)));
+            let body = SendBody::from_owned_reader(RateLimitedBody(Parts(parts.into()), Arc::clone(&self.upload)));
             run(agent, Request::from_parts(head, body), &self.download, &spare)
         } else {
             head.headers.remove(CONTENT_LENGTH);
@@ -128,7 +128,7 @@ fn agent(protection: Protection, proxies: &Arc<Proxies>, timeout: Duration) -> A
     let config = http_client::settings()
         .max_idle_connections(IDLE_CONNECTIONS)
         .max_idle_connections_per_host(IDLE_CONNECTIONS)
-        .max_idle_age(REUSE)
+        .max_idle_age(REUSE_PERIOD)
         .input_buffer_size(64 << 10)
         .output_buffer_size(64 << 10)
         .timeout_resolve(Some(timeout));
@@ -139,8 +139,8 @@ fn agent(protection: Protection, proxies: &Arc<Proxies>, timeout: Duration) -> A
 fn run(
     agent: &Agent,
     request: Request<impl AsSendBody>,
-    pace: &Pace,
-    spare: &Arc<Spare>,
+    pace: &RateLimiter,
+    spare: &Arc<BufferPool>,
 ) -> Result<Response<Bytes>, Error> {
     let (head, body) = agent.run(request)?.into_parts();
     let (expected, most) =
@@ -149,14 +149,14 @@ fn run(
         return Err(Error::BodyExceedsLimit(MAX_GET));
     }
     let expected = usize::try_from(expected).unwrap_or(0);
-    if expected >= LARGE
+    if expected >= MIN_POOLED_BYTES
         && let Some(mut buffer) = spare.take(expected)
     {
-        Paced(body.into_reader(), pace).read_exact(buffer.as_mut())?;
+        RateLimitedBody(body.into_reader(), pace).read_exact(buffer.as_mut())?;
         return Ok(Response::from_parts(head, Bytes::from_owner(buffer)));
     }
     let mut bytes = Vec::with_capacity(expected);
-    if Paced(body.into_reader(), pace).take(most + 1).read_to_end(&mut bytes)? as u64 > MAX_GET {
+    if RateLimitedBody(body.into_reader(), pace).take(most + 1).read_to_end(&mut bytes)? as u64 > MAX_GET {
         return Err(Error::BodyExceedsLimit(MAX_GET));
     }
     // The cache of remote reads counts lengths, so a buffer that has grown must not keep its spare room.
@@ -164,9 +164,9 @@ fn run(
 }
 
 /// A body that keeps to a rate.
-struct Paced<R, P>(R, P);
+struct RateLimitedBody<R, P>(R, P);
 
-impl<R: Read, P: Borrow<Pace>> Read for Paced<R, P> {
+impl<R: Read, P: Borrow<RateLimiter>> Read for RateLimitedBody<R, P> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
         self.0.read(into).inspect(|amount| self.1.borrow().pass(*amount))
     }
@@ -196,12 +196,12 @@ impl Resolver for Addresses {
     fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, Error> {
         let uri = self.1.of(uri).map_or(uri, |proxy| &proxy.uri);
         let host = uri.authority().map_or("", |authority| authority.as_str());
-        if let Some((_, addresses)) = self.0.lock().get(host).filter(|(since, _)| since.elapsed() < REUSE) {
+        if let Some((_, addresses)) = self.0.lock().get(host).filter(|(since, _)| since.elapsed() < REUSE_PERIOD) {
             return Ok(addresses.clone());
         }
         let addresses = DefaultResolver::default().resolve(uri, config, timeout)?;
         let mut known = self.0.lock();
-        known.retain(|_, (since, _)| since.elapsed() < REUSE);
+        known.retain(|_, (since, _)| since.elapsed() < REUSE_PERIOD);
         known.insert(host.to_owned(), (Instant::now(), addresses.clone()));
         Ok(addresses)
     }

@@ -3,8 +3,8 @@
 //! `access/kafka.txt` has Kafka's answers, and `access/differences.txt` the rows in which Millrace differs on purpose.
 //! `docs/internals/acls.md` explains how to ask Kafka again.
 
+mod fixture;
 mod requests;
-mod scene;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -15,8 +15,8 @@ use bytes::{Buf, BufMut, BytesMut};
 use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 use millrace_node::api::APIS;
 
+use self::fixture::{LIMITED, PASSWORD, SINGLE, log_in};
 use self::requests::{Probe, Subjects};
-use self::scene::{LIMITED, PASSWORD, SINGLE, log_in};
 use crate::common::{Broker, Client, lasting_address, users};
 
 /// The addresses of a new Kafka broker: its PLAINTEXT and its `SASL_PLAINTEXT` listener, separated by a comma.
@@ -128,7 +128,7 @@ fn is_refused(response: &str) -> bool {
 
 /// Prepares the broker, sends all requests as each user, and returns the rows of the table.
 fn ask(plain: SocketAddr, sasl: SocketAddr) -> Vec<String> {
-    let (existing, secrets) = scene::prepare(&mut Client::connect(plain));
+    let (existing, secrets) = fixture::prepare(&mut Client::connect(plain));
     let rows = rows(&existing, &Subjects::missing());
     // A connection may be unusable after a second login, so these requests are sent on connections of their own.
     let is_login = |row: &Row| matches!(row.key, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);

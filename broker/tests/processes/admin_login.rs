@@ -121,8 +121,8 @@ fn start(folder: &TempDir, protocol: &str, more: &[&str]) -> Broker {
 }
 
 /// Returns a client for `root`, once the broker has created its first users.
-pub(crate) fn root(stranger: &Http) -> Http {
-    let root = stranger.basic("root", "root-secret");
+pub(crate) fn root(outsider: &Http) -> Http {
+    let root = outsider.basic("root", "root-secret");
     until("the users exist", || (root.get("session").status == 200).then_some(()));
     root
 }
@@ -142,11 +142,11 @@ fn assert_line(lines: &[Value], wanted: &Value) {
 }
 
 #[test]
-fn every_route_refuses_strangers_and_users_without_rights() {
+fn every_route_refuses_unauthenticated_clients_and_users_without_rights() {
     let folder = tempdir().expect("a directory");
     let broker = start(&folder, "sasl_plaintext", &[]);
-    let stranger = Http::to(&broker);
-    let (root, alice) = (root(&stranger), stranger.basic("alice", "alice-secret"));
+    let outsider = Http::to(&broker);
+    let (root, alice) = (root(&outsider), outsider.basic("alice", "alice-secret"));
     let mut client = broker.connect();
     assert_eq!(client.create_topic("hidden", 1, &[]), 0);
     commit(&mut client, "hidden", "hidden", 0, 0);
@@ -173,7 +173,7 @@ fn every_route_refuses_strangers_and_users_without_rights() {
             _ => (401, 403),
         };
         let (existing, missing) = (send(&alice, "hidden"), send(&alice, "absent"));
-        assert_eq!((send(&stranger, "hidden").status, existing.status), expected, "{method} {template}: {existing:?}");
+        assert_eq!((send(&outsider, "hidden").status, existing.status), expected, "{method} {template}: {existing:?}");
         if !open.contains(&template) && template != "/openapi.json" {
             assert_eq!(existing.body.to_string().replace("hidden", "absent"), missing.body.to_string());
             assert!(!missing.body.to_string().contains("hidden"), "{method} {template}: {missing:?}");
@@ -204,8 +204,8 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     settings.retain(|setting| !setting.starts_with("audit"));
     let topics = ["mine", "other"].map(|name| SharedTopic { name, partitions: 2, configs: &[] });
     let cluster = Cluster::start(2, &topics, &settings.iter().map(String::as_str).collect::<Vec<_>>());
-    let stranger = Http::to(cluster.broker(1));
-    let (root, alice) = (root(&stranger), stranger.basic("alice", "alice-secret"));
+    let outsider = Http::to(cluster.broker(1));
+    let (root, alice) = (root(&outsider), outsider.basic("alice", "alice-secret"));
     until("a record", || (1..=2).find_map(|id| cluster.broker(id).connect().produce("other", 0, &["x"]).ok()));
     // The hashes of these names put a visible and a hidden group into each partition of `__consumer_offsets`.
     for (group, topic) in [("a", "mine"), ("a", "other"), ("b", "mine"), ("c", "mine"), ("d", "mine")] {
@@ -240,7 +240,7 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
 
     cluster.broker(2).send(rustix::process::Signal::KILL);
     until("the majority is lost", || alice.get("/health/ready").body.get("reason").map(drop));
-    assert_eq!(stranger.get("/health/ready").body, json!({"status": "not ready"}));
+    assert_eq!(outsider.get("/health/ready").body, json!({"status": "not ready"}));
 }
 
 /// The group `a` also reads the topic `other`, whose record must not count for alice.
@@ -297,17 +297,17 @@ fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
     let origin = format!("https://{}", broker.admin);
     assert!(broker.banner.contains(&format!("admin on {origin}")), "{:?}", broker.banner);
     assert_eq!(Http::to(&broker).get("/").body["error"], "HTTPS_REQUIRED");
-    let stranger = Http { tls: Some(ca.client_config(None)), ..Http::to(&broker) };
-    let root = root(&stranger);
-    let (wrong, unknown) = (stranger.basic("root", "no-secret").get("topics"), stranger.basic("x", "y").get("topics"));
+    let outsider = Http { tls: Some(ca.client_config(None)), ..Http::to(&broker) };
+    let root = root(&outsider);
+    let (wrong, unknown) = (outsider.basic("root", "no-secret").get("topics"), outsider.basic("x", "y").get("topics"));
     assert_eq!((wrong.status, &wrong.body), (401, &unknown.body));
     assert!(wrong.head.contains("www-authenticate: Basic") && wrong.head.contains("cache-control: no-store"));
-    assert!(!stranger.with("Sec-Fetch-Mode", "navigate").get("topics").head.contains("Basic"));
+    assert!(!outsider.with("Sec-Fetch-Mode", "navigate").get("topics").head.contains("Basic"));
     let by_name = |name: &str| root.with("Host", name).get("topics").status;
     assert_eq!((by_name("console.example"), by_name("evil.example")), (200, 403));
 
-    let (browser, token) = stranger.log_in("root", "root-secret");
-    let (own, other_token) = (browser.with("Origin", &origin), stranger.log_in("root", "root-secret").1);
+    let (browser, token) = outsider.log_in("root", "root-secret");
+    let (own, other_token) = (browser.with("Origin", &origin), outsider.log_in("root", "root-secret").1);
     let create = |client: &Http| client.send("POST", "topics", &json!({"name": "t"})).status;
     let with_token = browser.with("X-CSRF-Token", &token);
     let foreign = [with_token.with("Origin", "https://evil.example"), root.with("Origin", "null")];
@@ -318,10 +318,10 @@ fn a_session_needs_its_csrf_token_and_ends_with_its_password() {
     assert_eq!((console.send("DELETE", "session", &Value::Null).status, browser.get("topics").status), (204, 401));
 
     let statuses = |clients: &[&Http]| clients.iter().map(|one| one.get("session").status).collect::<Vec<_>>();
-    let (old, old_session) = (stranger.basic("alice", "alice-secret"), stranger.log_in("alice", "alice-secret").0);
+    let (old, old_session) = (outsider.basic("alice", "alice-secret"), outsider.log_in("alice", "alice-secret").0);
     assert_eq!(statuses(&[&old, &old_session]), [200, 200]);
     assert_eq!(root.send("POST", "users", &json!({"name": "alice", "password": "new-secret"})).status, 204);
-    let (new, new_session) = (stranger.basic("alice", "new-secret"), stranger.log_in("alice", "new-secret").0);
+    let (new, new_session) = (outsider.basic("alice", "new-secret"), outsider.log_in("alice", "new-secret").0);
     assert_eq!(statuses(&[&old, &old_session, &new, &new_session]), [401, 401, 200, 200]);
     assert_eq!(root.send("DELETE", "users/alice", &Value::Null).status, 204);
     assert_eq!(statuses(&[&new, &new_session]), [401, 401]);

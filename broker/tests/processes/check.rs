@@ -152,7 +152,7 @@ fn a_consumer_gets_an_error_for_a_corrupt_record() {
 }
 
 #[test]
-fn a_missing_sidecar_is_written_again() {
+fn a_missing_index_file_is_written_again() {
     let (root, dir) = stopped();
     let index = files(&dir, "index").into_iter().next().expect("an index");
     fs::remove_file(&index).expect("removed");

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, runtime, setting};
@@ -48,23 +48,23 @@ fn a_record_with_acks_all_is_read_from_the_leader() {
     eprintln!("leaders {leaders:?}");
 }
 
-/// Runs a producer while `trouble` repeatedly injects a fault into a partition's leader, then checks every record.
+/// Runs a producer while `problem` repeatedly injects a fault into a partition's leader, then checks every record.
 ///
-/// `trouble` gets the leader's id and the count of acknowledged records. If it waits for more records, it must update
+/// `problem` gets the leader's id and the count of acknowledged records. If it waits for more records, it must update
 /// that count.
-fn survives(trouble: impl Fn(&mut Cluster, usize, &mut Dice, &Progress, &mut usize)) {
+fn survives(problem: impl Fn(&mut Cluster, usize, &mut SeededRng, &Progress, &mut usize)) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
-    let mut dice = Dice::xorshift(seed, 0);
+    let mut rng = SeededRng::xorshift(seed, 0);
     let mut cluster = three();
     let progress = Arc::new(Progress::default());
     let producer = produce(&cluster.bootstrap(), &progress);
     let mut acknowledged = 0;
     for _ in 0..rounds {
         acknowledged =
-            progress.await_acknowledged(acknowledged + usize::try_from(1 + dice.below(2_000)).expect("small"));
-        let partition = usize::try_from(dice.below(PARTITIONS.unsigned_abs().into())).expect("small");
+            progress.await_acknowledged(acknowledged + usize::try_from(1 + rng.below(2_000)).expect("small"));
+        let partition = usize::try_from(rng.below(PARTITIONS.unsigned_abs().into())).expect("small");
         let leader = cluster.leader(TOPIC, partition, None);
-        trouble(&mut cluster, leader, &mut dice, &progress, &mut acknowledged);
+        problem(&mut cluster, leader, &mut rng, &progress, &mut acknowledged);
     }
     progress.await_acknowledged(acknowledged + 1_000);
     let (acknowledged, sent) = finish(&progress, producer);
@@ -74,10 +74,10 @@ fn survives(trouble: impl Fn(&mut Cluster, usize, &mut Dice, &Progress, &mut usi
 
 #[test]
 fn records_survive_the_kill_of_a_leader() {
-    survives(|cluster, leader, dice, progress, acknowledged| {
+    survives(|cluster, leader, rng, progress, acknowledged| {
         cluster.kill(leader);
         // Let the other brokers append more records, so that the old leader is behind when it returns.
-        let more = usize::try_from(200 + dice.below(2_000)).expect("small");
+        let more = usize::try_from(200 + rng.below(2_000)).expect("small");
         *acknowledged = progress.await_acknowledged(*acknowledged + more);
         cluster.restart(leader);
     });
@@ -85,9 +85,9 @@ fn records_survive_the_kill_of_a_leader() {
 
 #[test]
 fn records_survive_the_clean_stop_of_a_leader() {
-    survives(|cluster, leader, dice, progress, acknowledged| {
+    survives(|cluster, leader, rng, progress, acknowledged| {
         cluster.stop(leader);
-        let more = usize::try_from(200 + dice.below(2_000)).expect("small");
+        let more = usize::try_from(200 + rng.below(2_000)).expect("small");
         *acknowledged = progress.await_acknowledged(*acknowledged + more);
         cluster.restart(leader);
     });
@@ -188,7 +188,7 @@ fn a_stopping_leader_redirects_its_clients_after_a_slow_election() {
 
 #[test]
 fn records_survive_a_pause_of_a_leader() {
-    survives(|cluster, leader, _dice, progress, acknowledged| {
+    survives(|cluster, leader, _rng, progress, acknowledged| {
         cluster.broker(leader).pause();
         *acknowledged = progress.await_acknowledged(*acknowledged + 500);
         cluster.broker(leader).resume();

@@ -52,7 +52,7 @@ fn a_container_takes_kafkas_variables_and_answers_probes() {
     let for_all = "allow.everyone.if.no.acl.found=true";
     let logins = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT";
     let broker = Broker::start(directory.path(), &[settings[0], settings[1], for_all, logins]);
-    assert!(!probe(&broker, "/metrics").contains("secret"), "no stranger can ask by the Kafka protocol");
+    assert!(!probe(&broker, "/metrics").contains("secret"), "no unauthenticated client can ask by the Kafka protocol");
     let acl = r#"{"principal": "User:ANONYMOUS", "operation": "DESCRIBE", "resource_type": "CLUSTER",
                   "resource_name": "kafka-cluster"}"#;
     assert_eq!(broker.http("POST", "/api/v1/acls", acl).0, 204);

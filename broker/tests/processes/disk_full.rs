@@ -44,7 +44,7 @@ const SETTINGS: &[&str] = &[
 ];
 
 /// A broker on a small filesystem, and its acknowledged records.
-struct Scene {
+struct Fixture {
     root: PathBuf,
     broker: Broker,
     client: Client,
@@ -52,7 +52,7 @@ struct Scene {
     next: usize,
 }
 
-impl Scene {
+impl Fixture {
     fn begin(root: &Path) -> Self {
         let broker = Broker::start(&root.join("data"), SETTINGS);
         let mut client = broker.connect();
@@ -62,11 +62,11 @@ impl Scene {
         }
         common::commit(&mut client, "readers", "flushed", 0, 1);
         let acknowledged = TOPICS.iter().map(|(topic, _)| (*topic, Vec::new())).collect();
-        let scene = Self { root: root.to_owned(), broker, client, acknowledged, next: 0 };
+        let fixture = Self { root: root.to_owned(), broker, client, acknowledged, next: 0 };
         // Create a filler file that takes up space. The test deletes it later, which frees enough space for writes to
         // every topic and for a clean shutdown.
-        std::fs::write(scene.filler(), vec![0; 8 << 20]).expect("there is room yet");
-        scene
+        std::fs::write(fixture.filler(), vec![0; 8 << 20]).expect("there is room yet");
+        fixture
     }
 
     fn produce(&mut self, topic: &'static str, size: usize) -> i16 {
@@ -320,44 +320,44 @@ impl Scene {
 }
 
 fn scenario(root: &Path) {
-    let mut scene = Scene::begin(root);
-    scene.fill();
-    scene.assert_reads_work();
-    scene.assert_commits_fail();
-    scene.assert_groups_fail();
+    let mut fixture = Fixture::begin(root);
+    fixture.fill();
+    fixture.assert_reads_work();
+    fixture.assert_commits_fail();
+    fixture.assert_groups_fail();
     until("the verdict names the disk", || {
-        let (_, verdict) = scene.broker.json("GET", "/api/v1/cluster/health", "");
+        let (_, verdict) = fixture.broker.json("GET", "/api/v1/cluster/health", "");
         verdict.to_string().contains("The disk of broker 1 is full").then_some(())
     });
-    scene.assert_metadata_changes_work(0);
+    fixture.assert_metadata_changes_work(0);
     for (round, kill) in [(1, true), (2, true), (3, false), (4, true)] {
-        scene = scene.restart(kill);
-        scene.assert_reads_work();
-        assert_eq!(scene.produce("flushed", 100_000), KAFKA_STORAGE_ERROR);
-        scene.assert_metadata_changes_work(round);
+        fixture = fixture.restart(kill);
+        fixture.assert_reads_work();
+        assert_eq!(fixture.produce("flushed", 100_000), KAFKA_STORAGE_ERROR);
+        fixture.assert_metadata_changes_work(round);
     }
 
     // The broker frees space itself: first by deleting records, then by deleting a topic.
-    scene.delete_records();
-    scene.acknowledged.remove("victim");
-    scene.await_writes("DeleteRecords");
-    scene.fill();
-    scene.assert_reads_work();
-    assert_eq!(scene.delete_topic("victim"), NONE, "DeleteTopics");
-    scene.await_writes("DeleteTopics");
-    scene.fill();
-    scene = scene.restart(true);
-    scene.assert_reads_work();
+    fixture.delete_records();
+    fixture.acknowledged.remove("victim");
+    fixture.await_writes("DeleteRecords");
+    fixture.fill();
+    fixture.assert_reads_work();
+    assert_eq!(fixture.delete_topic("victim"), NONE, "DeleteTopics");
+    fixture.await_writes("DeleteTopics");
+    fixture.fill();
+    fixture = fixture.restart(true);
+    fixture.assert_reads_work();
 
     // Now free space from outside the broker, by deleting the filler file.
-    std::fs::remove_file(scene.filler()).expect("removed");
-    scene.await_writes("another file went");
-    scene.assert_reads_work();
-    scene = scene.restart(true);
-    scene.assert_reads_work();
-    scene = scene.restart(false);
-    scene.assert_reads_work();
-    assert!(scene.broker.stop().success());
+    std::fs::remove_file(fixture.filler()).expect("removed");
+    fixture.await_writes("another file went");
+    fixture.assert_reads_work();
+    fixture = fixture.restart(true);
+    fixture.assert_reads_work();
+    fixture = fixture.restart(false);
+    fixture.assert_reads_work();
+    assert!(fixture.broker.stop().success());
     let check = common::program().arg("check").arg(root.join("data")).output();
     let check = check.expect("the binary runs");
     assert!(check.status.success(), "{check:?}");

@@ -29,8 +29,8 @@ fn invalid_bytes_close_only_their_connection() {
         client.stream.write_all(&bytes).expect("sent");
         assert!(client.is_closed(), "{bytes:?}");
     }
-    let mut dice = millrace_support::Dice::xorshift(1, 0);
-    let mut byte = || dice.number().to_be_bytes()[0];
+    let mut rng = millrace_support::SeededRng::xorshift(1, 0);
+    let mut byte = || rng.number().to_be_bytes()[0];
     for _ in 0..200 {
         let mut client = broker.connect();
         let length = usize::from(byte()) * 4 + 1;

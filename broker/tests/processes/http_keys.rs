@@ -118,7 +118,7 @@ fn locking(roots: &[Http]) {
 }
 
 #[test]
-fn values_do_not_pass_a_peer_port_that_accepts_strangers() {
+fn values_do_not_pass_a_peer_port_that_accepts_unauthenticated_clients() {
     let folder = tempfile::tempdir().expect("a directory");
     let (_cluster, _, roots) = secured(&folder, 2, &[]);
     ask(&roots[0], "PUT s/keys/a 1", 200);

@@ -152,8 +152,8 @@ fn with_copy_of_the_acceptor(ids: [&str; 2]) -> Joined {
 
 #[test]
 fn a_copy_of_the_only_acceptor_serves_no_client() {
-    // The broker with the lower id dials. So the copy is refused in a hello with the first ids, and in a knock with the
-    // second ones.
+    // The broker with the lower id dials. So the copy is refused in a hello with the first ids, and in a discovery
+    // request with the second ones.
     for ids in [["1", "2"], ["5", "2"]] {
         let joined = with_copy_of_the_acceptor(ids);
         joined.begin(3, &[], &[]).logged("not serving clients");

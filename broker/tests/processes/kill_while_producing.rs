@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use crate::common::numbers::{PARTITIONS, Progress, TOPIC, check, consume, finish, produce, setting};
 use crate::common::{Broker, Starting};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use tempfile::tempdir;
 
 /// Restarts the broker. In some rounds it is first killed during its start.
-fn restart(address: &str, directory: &Path, dice: &mut Dice) -> Broker {
-    for _ in 0..dice.below(3) {
+fn restart(address: &str, directory: &Path, rng: &mut SeededRng) -> Broker {
+    for _ in 0..rng.below(3) {
         // This timeout only randomizes the point of the startup at which the broker is killed.
-        let patience = Duration::from_micros(dice.below(60_000));
-        match Starting::begin(address, directory, &[]).within(patience) {
+        let timeout = Duration::from_micros(rng.below(60_000));
+        match Starting::begin(address, directory, &[]).within(timeout) {
             Ok(broker) => return broker,
             Err(starting) => drop(starting),
         }
@@ -29,7 +29,7 @@ fn restart(address: &str, directory: &Path, dice: &mut Dice) -> Broker {
 
 fn survives(flush_messages: &str, growth: u64) {
     let (rounds, seed) = (setting("MILLRACE_KILL_ROUNDS", 3), setting("MILLRACE_KILL_SEED", 1));
-    let mut dice = Dice::xorshift(seed, 0);
+    let mut rng = SeededRng::xorshift(seed, 0);
     let directory = tempdir().expect("a directory");
     let address = crate::common::lasting_address();
     let mut broker = Broker::start_at(&address, directory.path(), &[]);
@@ -43,10 +43,10 @@ fn survives(flush_messages: &str, growth: u64) {
     let producer = produce(&address, &progress);
     let mut acknowledged = 0;
     for _ in 0..rounds {
-        let more = usize::try_from(1 + dice.below(growth)).expect("small");
+        let more = usize::try_from(1 + rng.below(growth)).expect("small");
         acknowledged = progress.await_acknowledged(acknowledged + more);
         broker.kill();
-        broker = restart(&address, directory.path(), &mut dice);
+        broker = restart(&address, directory.path(), &mut rng);
     }
     progress.await_acknowledged(acknowledged + 1);
     let (acknowledged, sent) = finish(&progress, producer);

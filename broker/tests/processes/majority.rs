@@ -170,8 +170,8 @@ fn commands_name_a_broker_with_a_wrong_advertised_address() {
     }
 
     let directory = tempfile::tempdir().expect("a directory");
-    let stranger = Broker::start(directory.path(), &[]);
-    proxy.set_target(&stranger.address.to_string());
+    let outsider = Broker::start(directory.path(), &[]);
+    proxy.set_target(&outsider.address.to_string());
     let (_, list, errors) = outcome(spawn("broker list"));
     assert!(list.matches(" yes ").count() == 2 && errors.contains("leads to another cluster"), "{list} {errors}");
 }

@@ -1,4 +1,5 @@
-//! TLS between broker processes: strangers, the operator's own CA, key rotation, and securing a running cluster.
+//! TLS between broker processes: unauthenticated clients, the operator's own CA, key rotation, and securing a running
+//! cluster.
 
 use std::io::Write;
 use std::net::{TcpStream, UdpSocket};
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::Decodable;
 use millrace_cluster::keys::{ClusterTag, KeyRing};
-use millrace_cluster::sessions::{Hello, PROTOCOL, Start, hello_frame};
+use millrace_cluster::sessions::{Hello, PROTOCOL, StartId, hello_frame};
 use millrace_cluster::trust::Relay;
 use millrace_types::{BrokerId, DirectoryId};
 use tempfile::tempdir;
@@ -43,10 +44,10 @@ fn hello(from: i32) -> Bytes {
         broker: BrokerId(from),
         to: BrokerId(3),
         directory: DirectoryId(uuid::Uuid::from_u128(7)),
-        starts: vec![Start { incarnation: 1, nonce: 1 }],
+        starts: vec![StartId { incarnation: 1, nonce: 1 }],
         generation: 99,
-        shard: 0,
-        shards: 2,
+        channel: 0,
+        channels: 2,
         attempt: 1,
     })
 }
@@ -62,7 +63,7 @@ fn describe_group(user: &str) -> Vec<u8> {
 }
 
 #[test]
-fn strangers_get_nothing_from_a_cluster_with_a_key() {
+fn unauthenticated_clients_get_nothing_from_a_cluster_with_a_key() {
     let (folder, key) = (tempdir().expect("a directory"), "01".repeat(32));
     let acls = ["authorizer.class.name=standard", "super.users=User:ANONYMOUS;User:admin"];
     let cluster = Cluster::start(3, &[NUMBERS], &[&key_file(folder.path(), &[&key]), acls[0], acls[1]]);
@@ -87,7 +88,10 @@ fn strangers_get_nothing_from_a_cluster_with_a_key() {
 
     let stall = |_| TcpStream::connect(third).and_then(|mut stream| stream.write_all(b"\x16\x03").map(|()| stream));
     let _stalled: Vec<TcpStream> = (0..140).map(stall).collect::<Result<_, _>>().expect("connected");
-    assert!(ask(third, Way::Tls(&first), &hello(1)).is_some(), "a broker gets in although strangers stall");
+    assert!(
+        ask(third, Way::Tls(&first), &hello(1)).is_some(),
+        "a broker gets in although unauthenticated clients stall"
+    );
     cluster.broker(3).logged("have not identified themselves");
 
     let error_for = |user| {

@@ -22,8 +22,8 @@ pub(crate) fn await_all_sessions(cluster: &Cluster, count: usize) {
 }
 
 /// Starts a broker that does not belong to the cluster.
-fn stranger(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> crate::common::Broker {
-    let (mut command, file) = (command(&directory.join("data"), &[]), directory.join("stranger.toml"));
+fn outsider(directory: &Path, id: usize, cluster_id: &str, brokers: Vec<(usize, String)>) -> crate::common::Broker {
+    let (mut command, file) = (command(&directory.join("data"), &[]), directory.join("outsider.toml"));
     command.args(["--broker-id", &id.to_string(), "--cluster-file"]).arg(&file);
     std::fs::write(&file, cluster_file(cluster_id, brokers)).expect("written");
     Starting::run(command).ready()
@@ -68,10 +68,10 @@ fn brokers_of_another_cluster_are_rejected() {
         others.chain([(own, lasting_address())]).collect::<Vec<_>>()
     };
     let directory = tempdir().expect("a directory");
-    let unknown = stranger(directory.path(), 0, CLUSTER, known(0));
+    let unknown = outsider(directory.path(), 0, CLUSTER, known(0));
     until("it is refused", || refused(&unknown, 1).then_some(()));
     let directory = tempdir().expect("a directory");
-    let other = stranger(directory.path(), 1, "another", known(1));
+    let other = outsider(directory.path(), 1, "another", known(1));
     until("it is refused", || refused(&other, 2).then_some(()));
     assert!(cluster.reaches(1, 2) && cluster.reaches(2, 1), "the session of the cluster is not affected");
     assert!(cluster.metric(2, "millrace_peer_hellos_refused_total") >= 1.0);

@@ -34,7 +34,7 @@ fn work(address: &str, expected: &[(&str, i16, Acknowledgement)]) {
 }
 
 #[test]
-fn dead_jobs_wait_for_their_letters_and_are_sent_again() {
+fn dead_jobs_wait_for_their_dead_letters_and_are_sent_again() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), &["offsets.topic.num.partitions=1"]);
     let shell = Shell(broker.address.to_string());
@@ -86,12 +86,14 @@ fn a_redrive_stops_at_a_refused_job_and_takes_no_record_of_a_new_topic() {
     runtime().block_on(async {
         let producer = Producer::connect(ProducerConfig::new(&shell.0)).await.expect("connected");
         for value in [Some("a"), Some(&*noise), Some("c"), None] {
-            // The last letter has no copy, and is older than the record that the topic will have at its offset.
+            // The last dead letter has no copy, and is older than the record that the topic will have at its offset.
             let about = [("topic", "jobs"), ("partition", "0"), ("offset", "0"), ("group", "jobs")];
-            let letter = value.into_iter().fold(ProducerRecord::to("dlq.jobs"), |it, value| it.value(value.to_owned()));
-            let letter =
-                about.into_iter().fold(letter, |it, (name, value)| it.header(format!("__dlq.errors.{name}"), value));
-            producer.send(letter).await.expect("accepted").await.expect("written");
+            let dead_letter =
+                value.into_iter().fold(ProducerRecord::to("dlq.jobs"), |it, value| it.value(value.to_owned()));
+            let dead_letter = about
+                .into_iter()
+                .fold(dead_letter, |it, (name, value)| it.header(format!("__dlq.errors.{name}"), value));
+            producer.send(dead_letter).await.expect("accepted").await.expect("written");
         }
     });
     for _ in 0..2 {
@@ -127,7 +129,7 @@ fn a_redrive_trusts_no_clock_of_a_producer_and_reports_what_it_has_skipped_befor
 }
 
 #[test]
-fn a_standby_finds_the_jobs_of_letters_without_copies() {
+fn a_standby_finds_the_jobs_of_dead_letters_without_copies() {
     let ((_theirs, broker, source), (_ours, _standby, here)) = (start(), start());
     let create = "queue create jobs --partitions 1 --set errors.deadletterqueue.copy.record.enable=false";
     source.run(create, 0);

@@ -87,9 +87,9 @@ fn records_are_produced_searched_and_followed_through_any_broker() {
     ];
     let mut cluster = Cluster::start(3, &topics, &settings.iter().map(String::as_str).collect::<Vec<_>>());
     cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &[] }, 1);
-    let strangers = [1, 2, 3].map(|id| Http::to(cluster.broker(id)));
+    let outsiders = [1, 2, 3].map(|id| Http::to(cluster.broker(id)));
     let (roots, alices) =
-        (strangers.each_ref().map(root), strangers.each_ref().map(|it| it.basic("alice", "alice-secret")));
+        (outsiders.each_ref().map(root), outsiders.each_ref().map(|it| it.basic("alice", "alice-secret")));
     for topic in ["orders", "table"] {
         until("the replicas are in sync", || {
             let in_sync = column(&roots[0].get(&format!("topics/{topic}/partitions")).body, "in_sync_replicas");

@@ -102,8 +102,8 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
         failed(&secured.as_administrator(&address, words));
     }
     succeeded(&secured.as_administrator(&address, "topic create orders"));
-    let stranger = program().args(["topic", "list", "--bootstrap", &address]).output().expect("it runs");
-    assert!(failed(&stranger).contains("TLS"), "{}", failed(&stranger));
+    let outsider = program().args(["topic", "list", "--bootstrap", &address]).output().expect("it runs");
+    assert!(failed(&outsider).contains("TLS"), "{}", failed(&outsider));
     let added = succeeded(&secured.as_administrator(&address, "user add alice --generate --json"));
     let added: serde_json::Value = serde_json::from_str(&added).expect("JSON");
     until("the audit log has the new user", || {

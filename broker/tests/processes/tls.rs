@@ -209,7 +209,8 @@ fn an_expired_certificate_is_reported_and_replaced_without_a_restart() {
     assert_eq!([client.refusal(), secured.connect(ca.client_config(None)).refusal()], [None, None]);
 }
 
-/// Logs in as `jo`, and sends a request above the limit of strangers without waiting for the result of the login.
+/// Logs in as `jo`, and sends a request above the limit of unauthenticated clients without waiting for the result of
+/// the login.
 fn is_served(secured: &Secured, ca: &Ca) {
     let mut client = secured.connect(ca.client_config(None));
     let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
@@ -267,7 +268,7 @@ fn stalled_handshakes_and_a_huge_frame_neither_take_memory_nor_lock_clients_out(
 }
 
 #[test]
-fn strangers_are_bounded_in_memory_and_requests_apart_from_known_clients() {
+fn unauthenticated_clients_are_bounded_in_memory_and_requests_apart_from_known_clients() {
     let (folder, ca) = (tempdir().expect("a folder"), Ca::new("ours"));
     let secured = with_login(folder.path(), "SASL_PLAINTEXT", &ca, &["connection.authentication.timeout.ms=600000"]);
     let most = [&524_288_u32.to_be_bytes()[..], &vec![0; 524_000]].concat();

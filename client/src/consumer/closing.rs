@@ -13,7 +13,7 @@ use super::front::ConsumerFront;
 use super::listener::is_in_callback;
 use crate::config::CLOSE_TIMEOUT;
 use crate::error::{ClientError, Result};
-use crate::finding::LONGEST;
+use crate::finding::MAX_WAIT;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exit {
@@ -74,7 +74,7 @@ impl Consumer {
     /// # Errors
     /// The errors of [`Consumer::close`].
     pub async fn close_within(self, limit: Duration) -> Result<()> {
-        self.end(Exit::Close, limit.min(LONGEST)).await
+        self.end(Exit::Close, limit.min(MAX_WAIT)).await
     }
 
     /// Sets how long a rebalance or [`Consumer::close`] waits for records that are not done. The next owner of their
@@ -82,7 +82,7 @@ impl Consumer {
     ///
     /// A rebalance waits longer while the application asks for no record, as when all its handlers are busy.
     pub fn set_drain_timeout(&self, timeout: Duration) {
-        self.host.peek(|front, _| front.core.drain_timeout = timeout.min(LONGEST));
+        self.host.peek(|front, _| front.core.drain_timeout = timeout.min(MAX_WAIT));
     }
 
     fn close_timeout(&self) -> Duration {

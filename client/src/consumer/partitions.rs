@@ -8,7 +8,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt};
 use tokio::sync::Notify;
 
-use super::taking::Taker;
+use super::taking::PollKind;
 use super::{Consumer, Received};
 use crate::core::consumer::AssignmentId;
 use crate::error::Result;
@@ -37,7 +37,7 @@ impl Consumer {
     /// Keep taking from this stream: it has the errors of all partitions. It ends like [`Consumer::records`]. A
     /// partition whose handler is slow holds up no other, until such partitions fill `prefetch_max_bytes`.
     pub fn partitions(&self) -> impl Stream<Item = Result<PartitionRecords>> + Send + Unpin + use<> {
-        self.stream_of(Taker::Poll, |core| Ok(core.split()), Self::split_off)
+        self.stream_of(PollKind::Poll, |core| Ok(core.split()), Self::split_off)
     }
 
     fn split_off(&self, assigned: (TopicPartition, AssignmentId)) -> PartitionRecords {
@@ -51,7 +51,7 @@ impl Consumer {
 
 impl Split {
     async fn next(mut self) -> Option<(Received, Self)> {
-        let own = Taker::Partition(self.assignment, &self.changed);
+        let own = PollKind::Partition(self.assignment, &self.changed);
         let taken = self.consumer.take(None, own, |core| Ok(core.next_of(&mut self.assignment))).await.ok()??;
         Some((self.consumer.received(taken), self))
     }

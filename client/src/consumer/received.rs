@@ -7,7 +7,7 @@ use millrace_types::TopicId;
 
 use super::Consumer;
 use super::front::ConsumerFront;
-use crate::core::consumer::Ticket;
+use crate::core::consumer::DeliveryId;
 use crate::model::ConsumerRecord;
 use crate::net::Host;
 
@@ -28,12 +28,12 @@ pub struct Received {
 #[must_use = "no commit passes a record until it is marked as done"]
 pub struct Receipt {
     host: Arc<Host<ConsumerFront>>,
-    ticket: Ticket,
+    ticket: DeliveryId,
     is_done: bool,
 }
 
 impl Consumer {
-    pub(super) fn received(&self, taken: (ConsumerRecord, Ticket)) -> Received {
+    pub(super) fn received(&self, taken: (ConsumerRecord, DeliveryId)) -> Received {
         let (record, ticket) = taken;
         Received { record, receipt: Receipt { host: Arc::clone(&self.host), ticket, is_done: false } }
     }

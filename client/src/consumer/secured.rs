@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::{Consumer, LatestValues};
 use crate::config::{ConsumerConfig, GroupProtocol};
 use crate::core::Random;
-use crate::core::cluster::Goal;
+use crate::core::cluster::BootstrapGoal;
 use crate::core::consumer::ConsumerCore;
 use crate::error::Result;
-use crate::finding::PATIENCE;
+use crate::finding::CONNECT_TIMEOUT;
 use crate::net::seed;
 use crate::security::Secured;
 
@@ -18,16 +18,16 @@ impl Secured<ConsumerConfig> {
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect(self) -> Result<Consumer> {
-        self.connect_within(PATIENCE).await
+        self.connect_within(CONNECT_TIMEOUT).await
     }
 
     /// Creates a consumer like [`Consumer::connect_within`].
     ///
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
-    pub async fn connect_within(self, patience: Duration) -> Result<Consumer> {
+    pub async fn connect_within(self, timeout: Duration) -> Result<Consumer> {
         let consumer = self.connect_lazy()?;
-        consumer.host.find(Goal::Broker, patience).await?;
+        consumer.host.find(BootstrapGoal::Broker, timeout).await?;
         Ok(consumer)
     }
 
@@ -37,7 +37,7 @@ impl Secured<ConsumerConfig> {
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect_with(self, protocol: GroupProtocol) -> Result<Consumer> {
         let consumer = self.connect_lazy_with(protocol)?;
-        consumer.host.find(Goal::Broker, PATIENCE).await?;
+        consumer.host.find(BootstrapGoal::Broker, CONNECT_TIMEOUT).await?;
         Ok(consumer)
     }
 

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use super::{Consumer, Received};
 use crate::core::consumer::{AssignmentId, ConsumerCore, Polled, Rebalance};
 use crate::error::{ClientError, Result};
-use crate::finding::LONGEST;
+use crate::finding::MAX_WAIT;
 use crate::model::ConsumerRecord;
 use crate::net::yield_turn;
 
 /// The kind of call that takes something.
 #[derive(Clone, Copy)]
-pub(super) enum Taker<'a> {
+pub(super) enum PollKind<'a> {
     Poll,
     /// The records of one poll reach the application one by one.
     Stream,
@@ -46,7 +46,7 @@ impl Consumer {
     /// Returns errors that the consumer cannot resolve by retrying. The application can keep polling, unless the error
     /// [`is_fatal`](ClientError::is_fatal). An error that lasts is repeated once per `retry_backoff_max` or `timeout`.
     pub async fn poll(&self, timeout: Duration) -> Result<Vec<ConsumerRecord>> {
-        let records = self.take(Some(timeout), Taker::Poll, |core| core.next_records(self.max_poll_records));
+        let records = self.take(Some(timeout), PollKind::Poll, |core| core.next_records(self.max_poll_records));
         Ok(records.await?.unwrap_or_default())
     }
 
@@ -59,14 +59,14 @@ impl Consumer {
     /// The errors of [`Consumer::poll`], or [`ClientError::Unfinished`] if an earlier record was dropped before it was
     /// done.
     pub async fn recv(&self) -> Result<Received> {
-        let taken = self.take(None, Taker::Poll, ConsumerCore::next_with_ticket).await?;
+        let taken = self.take(None, PollKind::Poll, ConsumerCore::next_with_ticket).await?;
         Ok(self.received(taken.ok_or(ClientError::Closed)?))
     }
 
     /// Returns the results of [`Consumer::recv`] as a stream. It ends when the consumer is closed, and after a fatal
     /// error.
     pub fn records(&self) -> impl Stream<Item = Result<Received>> + Send + Unpin + use<> {
-        self.stream_of(Taker::Poll, ConsumerCore::next_with_ticket, Self::received)
+        self.stream_of(PollKind::Poll, ConsumerCore::next_with_ticket, Self::received)
     }
 
     /// Returns the records as a stream, for an application that handles one after the other. It ends when the consumer
@@ -78,12 +78,12 @@ impl Consumer {
     /// and the next poll or stream returns them.
     pub fn stream(&self) -> impl Stream<Item = Result<ConsumerRecord>> + Send + Unpin + use<> {
         let quantum = self.max_poll_records;
-        self.stream_of(Taker::Stream, move |core| core.next_record(quantum), |_, record| record)
+        self.stream_of(PollKind::Stream, move |core| core.next_record(quantum), |_, record| record)
     }
 
     pub(super) fn stream_of<T: Send, U, F: Fn(&mut ConsumerCore) -> Result<Option<T>> + Copy + Send>(
         &self,
-        taker: Taker<'static>,
+        taker: PollKind<'static>,
         take: F,
         wrap: fn(&Self, T) -> U,
     ) -> impl Stream<Item = Result<U>> + Send + Unpin + use<T, U, F> {
@@ -101,13 +101,13 @@ impl Consumer {
     pub(super) async fn take<T>(
         &self,
         timeout: Option<Duration>,
-        taker: Taker<'_>,
+        taker: PollKind<'_>,
         mut take: impl FnMut(&mut ConsumerCore) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
-        let end = timeout.map(|timeout| Instant::now() + timeout.min(LONGEST));
+        let end = timeout.map(|timeout| Instant::now() + timeout.min(MAX_WAIT));
         loop {
             // It gets the notifications from here on, so that no change after the attempt is missed.
-            let changed = if let Taker::Partition(_, own) = taker { own } else { &self.changed }.notified();
+            let changed = if let PollKind::Partition(_, own) = taker { own } else { &self.changed }.notified();
             match self.attempt(taker, &mut take) {
                 Attempt::Done(result) => return result.map(Some),
                 Attempt::Yield => yield_turn().await,
@@ -129,7 +129,7 @@ impl Consumer {
 
     fn attempt<T>(
         &self,
-        taker: Taker<'_>,
+        taker: PollKind<'_>,
         take: &mut impl FnMut(&mut ConsumerCore) -> Result<Option<T>>,
     ) -> Attempt<T> {
         let mut front = self.host.locked();
@@ -138,7 +138,7 @@ impl Consumer {
             return Attempt::Yield;
         }
         // A callback may wait for the stream of a revoked partition to end.
-        if matches!(taker, Taker::Partition(assignment, _) if !front.core.is_open(assignment)) {
+        if matches!(taker, PollKind::Partition(assignment, _) if !front.core.is_open(assignment)) {
             return Attempt::Done(Err(ClientError::Closed));
         }
         if let Some(panic) = front.panic.take() {
@@ -148,7 +148,7 @@ impl Consumer {
             return Attempt::Calling;
         }
         let was_polling = front.core.is_all_processed();
-        let continues = matches!(taker, Taker::Stream) && front.core.continue_poll(now);
+        let continues = matches!(taker, PollKind::Stream) && front.core.continue_poll(now);
         if !continues {
             front.core.poll_begun(now);
         }
@@ -156,7 +156,7 @@ impl Consumer {
             front.advance();
         }
         let lost = front.core.take_lost().map(|lost| Ok(Some(Polled::Rebalance(lost))));
-        let taken = match lost.unwrap_or_else(|| front.core.interruption(!matches!(taker, Taker::Partition(..)))) {
+        let taken = match lost.unwrap_or_else(|| front.core.interruption(!matches!(taker, PollKind::Partition(..)))) {
             Ok(Some(Polled::Rebalance(rebalance))) => {
                 front.is_calling = true;
                 return Attempt::Call(rebalance);
@@ -175,7 +175,7 @@ impl Consumer {
         }
         match taken {
             Ok(Some(taken)) => Attempt::Done(Ok(taken)),
-            Ok(None) => Attempt::Wait(self.patience, None),
+            Ok(None) => Attempt::Wait(self.wake_interval, None),
             Err(error) => match front.delay_of(now.instant, &error) {
                 Some(delay) => Attempt::Wait(delay, Some(error)),
                 None => Attempt::Done(Err(error)),

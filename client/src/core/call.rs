@@ -145,8 +145,8 @@ impl Calls {
             let name = api_of(&call.request).map_or("request", |(_, name)| name);
             // Prefer the broker's error code as the cause: it is more useful than a connection error.
             let has_code = call.last_error.as_ref().is_some_and(|error| error.code().is_some());
-            let trouble = if has_code { None } else { cluster.trouble() };
-            let error = match trouble.or(call.last_error) {
+            let problem = if has_code { None } else { cluster.problem() };
+            let error = match problem.or(call.last_error) {
                 Some(error @ (ClientError::NoBroker { .. } | ClientError::NotKafka { .. })) => error,
                 cause => ClientError::timeout(name, cause),
             };

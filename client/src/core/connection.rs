@@ -58,7 +58,7 @@ const REBALANCE_WAIT: Duration = Duration::from_secs(3);
 
 /// The result of handling a received frame.
 #[derive(Debug)]
-pub(crate) enum Arrival {
+pub(crate) enum FrameOutcome {
     /// The connection is ready.
     Ready,
     /// Send these bytes to continue the handshake: another ApiVersions, a login, or a request for the cluster id.
@@ -146,7 +146,7 @@ impl Connection {
 
     /// Whether another request can be sent: the connection is ready, is not throttled, needs no new login, and has
     /// fewer than `limit` requests in flight.
-    pub(crate) fn has_room(&self, now: Instant, limit: usize) -> bool {
+    pub(crate) fn has_capacity(&self, now: Instant, limit: usize) -> bool {
         self.is_ready() && self.in_flight() < limit && self.throttled_until <= now && !self.is_session_ending(now)
     }
 
@@ -281,7 +281,7 @@ impl Connection {
     ///
     /// # Errors
     /// The frame is invalid, and the connection must be closed.
-    pub(crate) fn frame(&mut self, now: Instant, frame: Bytes) -> Result<Arrival> {
+    pub(crate) fn frame(&mut self, now: Instant, frame: Bytes) -> Result<FrameOutcome> {
         let mut head = frame.get(..4).ok_or_else(|| ClientError::protocol("response", "shorter than its header"))?;
         let correlation_id = head.get_i32();
         let expected = self.in_flight.pop_front();
@@ -297,10 +297,10 @@ impl Connection {
             self.throttle(now, Duration::from_millis(millis.unsigned_abs().into()));
         }
         match (expected.request, body) {
-            (Some(request), body) => Ok(Arrival::Answer(request, Box::new(body))),
+            (Some(request), body) => Ok(FrameOutcome::Answer(request, Box::new(body))),
             (None, Ok(ResponseKind::ApiVersions(versions))) => self.negotiated(now, expected.version, &versions),
             (None, Ok(ResponseKind::Metadata(metadata))) => self.identified(metadata.cluster_id.as_deref()),
-            (None, Ok(response)) => Ok(Arrival::Login(Box::new(response))),
+            (None, Ok(response)) => Ok(FrameOutcome::Login(Box::new(response))),
             (None, Err(error)) => Err(error),
         }
     }
@@ -310,34 +310,36 @@ impl Connection {
         now: Instant,
         requested: i16,
         versions: &kafka_protocol::messages::ApiVersionsResponse,
-    ) -> Result<Arrival> {
+    ) -> Result<FrameOutcome> {
         match ErrorCode::from_code(versions.error_code) {
             ErrorCode::None if self.logs_in => {
                 self.state = State::LoggingIn(ApiVersions::read(versions));
-                Ok(Arrival::LoginDue)
+                Ok(FrameOutcome::LoginDue)
             }
             ErrorCode::None => self.identify(now, ApiVersions::read(versions)),
-            ErrorCode::UnsupportedVersion if requested > 0 => Ok(Arrival::Renegotiate(self.request_versions(now, 0)?)),
+            ErrorCode::UnsupportedVersion if requested > 0 => {
+                Ok(FrameOutcome::Renegotiate(self.request_versions(now, 0)?))
+            }
             code => Err(ClientError::broker("ApiVersions", code)),
         }
     }
 
     /// Asks for the broker's cluster id if it must be checked, and otherwise makes the connection ready.
-    fn identify(&mut self, now: Instant, versions: ApiVersions) -> Result<Arrival> {
+    fn identify(&mut self, now: Instant, versions: ApiVersions) -> Result<FrameOutcome> {
         if self.expected_cluster.is_some()
             && let Some(version) = versions.choose(ApiKey::Metadata, i16::MAX)
         {
             self.state = State::Identifying(versions);
             let request = RequestKind::Metadata(MetadataRequest::default().with_topics(Some(Vec::new())));
-            return self.encode(now, request, version, None, self.setup_deadline).map(Arrival::Renegotiate);
+            return self.encode(now, request, version, None, self.setup_deadline).map(FrameOutcome::Renegotiate);
         }
         self.state = State::Ready(versions);
-        Ok(Arrival::Ready)
+        Ok(FrameOutcome::Ready)
     }
 
     /// Makes the connection ready, unless the broker's cluster id `found` differs from the expected one. A missing or
     /// empty id is accepted.
-    fn identified(&mut self, found: Option<&str>) -> Result<Arrival> {
+    fn identified(&mut self, found: Option<&str>) -> Result<FrameOutcome> {
         if let (Some(expected), Some(found)) = (&self.expected_cluster, found)
             && !found.is_empty()
             && found != &**expected
@@ -348,7 +350,7 @@ impl Connection {
         if let State::Identifying(versions) = &mut self.state {
             self.state = State::Ready(std::mem::take(versions));
         }
-        Ok(Arrival::Ready)
+        Ok(FrameOutcome::Ready)
     }
 
     /// Removes all in-flight requests after the connection has ended. Returns their ids, so that the caller can fail
@@ -359,12 +361,12 @@ impl Connection {
 
     /// Returns when the broker will count as unresponsive, unless it sends something first.
     ///
-    /// On a ready connection, that is `patience` after the oldest request's response is due. Otherwise it is `patience`
+    /// On a ready connection, that is `timeout` after the oldest request's response is due. Otherwise it is `timeout`
     /// after the connection attempt began. No response is due while the broker throttles the connection.
-    pub(crate) fn silent_at(&self, patience: Duration) -> Instant {
+    pub(crate) fn silent_at(&self, timeout: Duration) -> Instant {
         match self.first() {
-            _ if !self.is_ready() => self.begun.after(patience),
-            Some(first) => first.sent.max(self.last_heard).max(self.throttled_until).after(first.waits).after(patience),
+            _ if !self.is_ready() => self.begun.after(timeout),
+            Some(first) => first.sent.max(self.last_heard).max(self.throttled_until).after(first.waits).after(timeout),
             None => Instant::NEVER,
         }
     }
@@ -388,7 +390,7 @@ impl Connection {
         (self.first().is_none() && self.is_ready() && self.last_used.after(idle) <= now).then_some("idle")
     }
 
-    /// Returns the next time at which the result of [`Connection::expired`] or [`Connection::has_room`] can change.
+    /// Returns the next time at which the result of [`Connection::expired`] or [`Connection::has_capacity`] can change.
     pub(crate) fn deadline(&self, now: Instant, idle: Duration) -> Instant {
         let expiry = match self.first() {
             _ if !self.is_ready() => self.setup_deadline,
@@ -457,7 +459,7 @@ mod tests {
     fn ready() -> Connection {
         let mut connection = Connection::new(at(0), Arc::from("b:1"), text("c"), SECOND);
         connection.opened(at(0)).expect("open");
-        assert!(matches!(connection.frame(at(0), answer(0, &versions(0, 3))), Ok(Arrival::Ready)));
+        assert!(matches!(connection.frame(at(0), answer(0, &versions(0, 3))), Ok(FrameOutcome::Ready)));
         connection
     }
 
@@ -475,9 +477,9 @@ mod tests {
         let mut connection = Connection::new(at(0), Arc::from("b:1"), text("c"), SECOND);
         connection.opened(at(0)).expect("open");
         let again = connection.frame(at(0), answer(0, &versions(35, 0))).expect("understood");
-        let Arrival::Renegotiate(bytes) = again else { panic!("{again:?}") };
+        let FrameOutcome::Renegotiate(bytes) = again else { panic!("{again:?}") };
         assert_eq!(bytes[6..8], [0, 0], "version 0");
-        assert!(matches!(connection.frame(at(0), answer(1, &versions(0, 0))), Ok(Arrival::Ready)));
+        assert!(matches!(connection.frame(at(0), answer(1, &versions(0, 0))), Ok(FrameOutcome::Ready)));
     }
 
     #[test]
@@ -487,9 +489,9 @@ mod tests {
             let request = RequestKind::Heartbeat(HeartbeatRequest::default());
             connection.send(at(0), RequestId(id), request, SECOND, true).expect("send");
         }
-        assert!(!connection.has_room(at(0), 2) && connection.has_room(at(0), 3));
+        assert!(!connection.has_capacity(at(0), 2) && connection.has_capacity(at(0), 3));
         let first = connection.frame(at(0), answer(1, &[0, 27])).expect("in order");
-        let Arrival::Answer(RequestId(10), body) = first else { panic!("{first:?}") };
+        let FrameOutcome::Answer(RequestId(10), body) = first else { panic!("{first:?}") };
         assert!(matches!(*body, Ok(ResponseKind::Heartbeat(body)) if body.error_code == 27));
         assert!(connection.frame(at(0), answer(7, &[0, 0])).is_err(), "wrong correlation id");
     }

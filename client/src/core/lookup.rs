@@ -24,7 +24,7 @@ use crate::wire::text;
 
 /// Metadata may be stale, so a lookup waits for this many refreshes before it reports that a topic or partition does
 /// not exist.
-const DENIALS: u64 = 3;
+const METADATA_ATTEMPTS: u64 = 3;
 
 /// Identity of a lookup within one client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -32,7 +32,7 @@ pub struct LookupId(pub u64);
 
 /// The operation to perform on one partition. All partitions of a lookup must use the same variant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ask {
+pub(crate) enum LookupOperation {
     /// Look up the offset for this ListOffsets timestamp (-2 means earliest, -1 latest).
     Offset(i64),
     /// Look up the end of this leader epoch (KIP-320).
@@ -41,13 +41,13 @@ pub(crate) enum Ask {
     Delete(Offset),
 }
 
-/// The results by partition. For [`Ask::Delete`] the offset is the new log start offset. For [`Ask::EpochEnd`] the
-/// result holds a leader epoch and that epoch's end offset.
-pub(crate) type Told = BTreeMap<TopicPartition, Result<FoundOffset>>;
+/// The results by partition. For [`LookupOperation::Delete`] the offset is the new log start offset. For
+/// [`LookupOperation::EpochEnd`] the result holds a leader epoch and that epoch's end offset.
+pub(crate) type LookupResults = BTreeMap<TopicPartition, Result<FoundOffset>>;
 
 #[derive(Debug)]
 struct Item {
-    ask: Ask,
+    ask: LookupOperation,
     running: Option<RequestId>,
     retry_at: Instant,
     attempts: u32,
@@ -57,7 +57,7 @@ struct Item {
 #[derive(Debug)]
 struct Lookup {
     items: BTreeMap<TopicPartition, Item>,
-    told: Told,
+    told: LookupResults,
     isolation: Isolation,
     deadline: Instant,
     /// Version of the metadata at the start of the lookup.
@@ -69,7 +69,7 @@ struct Lookup {
 pub(crate) struct Lookups {
     lookups: BTreeMap<LookupId, Lookup>,
     running: BTreeMap<RequestId, LookupId>,
-    done: VecDeque<(LookupId, Told)>,
+    done: VecDeque<(LookupId, LookupResults)>,
     next_id: u64,
 }
 
@@ -78,7 +78,7 @@ impl Lookups {
     pub(crate) fn begin(
         &mut self,
         cluster: &Cluster,
-        asks: impl IntoIterator<Item = (TopicPartition, Ask)>,
+        asks: impl IntoIterator<Item = (TopicPartition, LookupOperation)>,
         isolation: Isolation,
         deadline: Instant,
     ) -> LookupId {
@@ -87,7 +87,7 @@ impl Lookups {
         let item = |ask| Item { ask, running: None, retry_at: Instant::ZERO, attempts: 0, last_error: None };
         let items = asks.into_iter().map(|(partition, ask)| (partition, item(ask))).collect();
         let metadata_version = cluster.metadata.version;
-        self.lookups.insert(id, Lookup { items, told: Told::new(), isolation, deadline, metadata_version });
+        self.lookups.insert(id, Lookup { items, told: LookupResults::new(), isolation, deadline, metadata_version });
         id
     }
 
@@ -105,7 +105,7 @@ impl Lookups {
     }
 
     /// Returns the next finished lookup.
-    pub(crate) fn poll(&mut self) -> Option<(LookupId, Told)> {
+    pub(crate) fn poll(&mut self) -> Option<(LookupId, LookupResults)> {
         self.done.pop_front()
     }
 
@@ -192,7 +192,7 @@ impl Lookup {
                 continue;
             }
             cluster.metadata.want(now, &partition.topic);
-            match locate(cluster, partition, cluster.metadata.version >= self.metadata_version + DENIALS) {
+            match locate(cluster, partition, cluster.metadata.version >= self.metadata_version + METADATA_ATTEMPTS) {
                 Ok(Some(leader)) => leaders.entry(leader).or_default().push(partition.clone()),
                 // The leader is unknown, so request metadata. `by_leader` runs again after the response.
                 Ok(None) if cluster.metadata.asking.is_none() => cluster.metadata.look_again(),
@@ -213,7 +213,7 @@ impl Lookup {
 
     /// Builds one request for `partitions`, which have the same leader.
     fn request(&self, cluster: &Cluster, partitions: &[TopicPartition]) -> Option<RequestKind> {
-        let mut topics: BTreeMap<&Arc<str>, Vec<(i32, LeaderEpoch, Ask)>> = BTreeMap::new();
+        let mut topics: BTreeMap<&Arc<str>, Vec<(i32, LeaderEpoch, LookupOperation)>> = BTreeMap::new();
         for partition in partitions {
             let epoch = cluster.metadata.leader(&partition.topic, partition.partition).map_or(-1, |(_, epoch)| epoch);
             let ask = self.items.get(partition)?.ask;
@@ -222,9 +222,9 @@ impl Lookup {
         let name = |topic: &Arc<str>| TopicName(text(topic));
         let first = self.items.get(partitions.first()?)?.ask;
         Some(match first {
-            Ask::Offset(_) => {
+            LookupOperation::Offset(_) => {
                 let row = |(partition, epoch, ask)| {
-                    let timestamp = if let Ask::Offset(timestamp) = ask { timestamp } else { -1 };
+                    let timestamp = if let LookupOperation::Offset(timestamp) = ask { timestamp } else { -1 };
                     ListOffsetsPartition::default()
                         .with_partition_index(partition)
                         .with_current_leader_epoch(epoch)
@@ -242,9 +242,9 @@ impl Lookup {
                         .with_topics(topics.collect()),
                 )
             }
-            Ask::EpochEnd(_) => {
+            LookupOperation::EpochEnd(_) => {
                 let row = |(partition, epoch, ask)| {
-                    let wanted = if let Ask::EpochEnd(wanted) = ask { wanted } else { -1 };
+                    let wanted = if let LookupOperation::EpochEnd(wanted) = ask { wanted } else { -1 };
                     OffsetForLeaderPartition::default()
                         .with_partition(partition)
                         .with_current_leader_epoch(epoch)
@@ -257,9 +257,9 @@ impl Lookup {
                 let request = OffsetForLeaderEpochRequest::default().with_replica_id((-1).into());
                 RequestKind::OffsetForLeaderEpoch(request.with_topics(topics.collect()))
             }
-            Ask::Delete(_) => {
+            LookupOperation::Delete(_) => {
                 let row = |(partition, _, ask)| {
-                    let offset = if let Ask::Delete(offset) = ask { offset } else { 0 };
+                    let offset = if let LookupOperation::Delete(offset) = ask { offset } else { 0 };
                     DeleteRecordsPartition::default().with_partition_index(partition).with_offset(offset)
                 };
                 let topics = topics.into_iter().map(|(topic, rows)| {
@@ -302,12 +302,12 @@ impl Lookup {
     fn give_up(&mut self, cluster: &Cluster) {
         for (partition, item) in std::mem::take(&mut self.items) {
             let what = match item.ask {
-                Ask::Offset(_) => "ListOffsets",
-                Ask::EpochEnd(_) => "OffsetForLeaderEpoch",
-                Ask::Delete(_) => "DeleteRecords",
+                LookupOperation::Offset(_) => "ListOffsets",
+                LookupOperation::EpochEnd(_) => "OffsetForLeaderEpoch",
+                LookupOperation::Delete(_) => "DeleteRecords",
             };
             let leader_error = cluster.leader_error(&partition.topic, partition.partition);
-            let cause = cluster.trouble().or(leader_error).or(item.last_error);
+            let cause = cluster.problem().or(leader_error).or(item.last_error);
             self.told.insert(partition, Err(ClientError::timeout(what, cause)));
         }
     }

@@ -62,13 +62,13 @@ impl Store {
         acquired.ok_or_else(|| ClientError::timeout("acquiring the lock", None))
     }
 
-    /// Acquires a lock, or returns `None` if it still has a holder after `patience`.
+    /// Acquires a lock, or returns `None` if it still has a holder after `timeout`.
     ///
     /// # Errors
     /// The errors of [`Store::acquire`].
-    pub async fn acquire_within(&self, lock: LockConfig, patience: Duration) -> Result<Option<Lock>> {
+    pub async fn acquire_within(&self, lock: LockConfig, timeout: Duration) -> Result<Option<Lock>> {
         let begun = self.host.instant();
-        let left = || patience.saturating_sub(self.host.instant() - begun);
+        let left = || timeout.saturating_sub(self.host.instant() - begun);
         loop {
             let wait = left();
             let acquired = match self.host.call(|core, now| core.acquire(now, lock.clone(), wait)).await {

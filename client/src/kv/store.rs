@@ -11,15 +11,15 @@ use super::front::{KvFront, OTHER_REPLY};
 use super::{Entry, Page, Query, StoreConfig, Write};
 use crate::admin::NewTopic;
 use crate::core::Random;
-use crate::core::cluster::Goal;
+use crate::core::cluster::BootstrapGoal;
 use crate::core::kv::{Reply, StoreCore, TOPIC_SETTINGS};
 use crate::error::Result;
-use crate::finding::PATIENCE;
+use crate::finding::CONNECT_TIMEOUT;
 use crate::net::{Host, seed};
 use crate::security::Secured;
 
 /// The most reads and writes in the state machine. Others wait for their turn.
-const TURNS: usize = 128;
+const MAX_IN_FLIGHT: usize = 128;
 
 /// The client of a key-value store. Clones share their connections, and up to 64 calls are in flight at a time.
 #[derive(Clone)]
@@ -67,8 +67,8 @@ impl Secured<StoreConfig> {
         let mut core = StoreCore::new(self.config.clone(), Random::new(seed()))?;
         core.awaits_topic = awaits_topic;
         let host = Host::start(KvFront { core, waiting: BTreeMap::new() }, &self.config.client, &self.security)?;
-        host.find(Goal::Broker, PATIENCE).await?;
-        let store = Store { host, settings: Arc::new(self), turns: Arc::new(Semaphore::new(TURNS)) };
+        host.find(BootstrapGoal::Broker, CONNECT_TIMEOUT).await?;
+        let store = Store { host, settings: Arc::new(self), turns: Arc::new(Semaphore::new(MAX_IN_FLIGHT)) };
         store.summary().await?;
         Ok(store)
     }

@@ -15,7 +15,7 @@ use crate::wire::FrameReader;
 pub(super) type Report = Box<dyn FnOnce(&mut Cluster, Instant)>;
 
 /// A client without the type of its core, so that the tasks are compiled once for all kinds of clients.
-pub(super) trait Driven: Send + Sync {
+pub(super) trait DynClient: Send + Sync {
     /// Tells the core that `connection` is established, and registers its writer task `writing`. Returns a frame
     /// reader, or `None` if the core has closed the connection in the meantime.
     fn connected(self: Arc<Self>, connection: ConnectionId, writing: &JoinHandle<()>) -> Option<FrameReader>;
@@ -36,9 +36,9 @@ pub(super) trait Driven: Send + Sync {
 }
 
 /// Advances the state machine at its deadlines, until `host` is dropped or shut down.
-pub(super) async fn keep_time(host: Weak<dyn Driven>, timer: Arc<Notify>) {
+pub(super) async fn keep_time(host: Weak<dyn DynClient>, timer: Arc<Notify>) {
     // `tick` consumes the strong reference, so this task does not keep the client alive while it sleeps.
-    while let Some(at) = host.upgrade().and_then(Driven::tick) {
+    while let Some(at) = host.upgrade().and_then(DynClient::tick) {
         tokio::select! {
             () = timer.notified() => {}
             () = tokio::time::sleep_until(at) => {}

@@ -10,30 +10,30 @@ use millrace_types::Now;
 use super::{Front, Host, Inner};
 
 /// The time after which an application that always finds records lets the other tasks of its thread run.
-const TURN: Duration = Duration::from_millis(2);
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A locked client, which advances only on request.
-pub(crate) struct Locked<'a, F: Front> {
+pub(crate) struct LockedClient<'a, F: Front> {
     host: &'a Arc<Host<F>>,
     inner: MutexGuard<'a, Inner<F>>,
     pub(crate) now: Now,
 }
 
 impl<F: Front> Host<F> {
-    pub(crate) fn locked(self: &Arc<Self>) -> Locked<'_, F> {
+    pub(crate) fn locked(self: &Arc<Self>) -> LockedClient<'_, F> {
         let mut inner = self.lock();
         let now = self.clock.after(&mut inner.read);
-        Locked { host: self, inner, now }
+        LockedClient { host: self, inner, now }
     }
 }
 
-impl<F: Front> Locked<'_, F> {
+impl<F: Front> LockedClient<'_, F> {
     pub(crate) fn advance(&mut self) {
         self.host.carry_out(&mut self.inner, self.now);
     }
 }
 
-impl<F: Front> Deref for Locked<'_, F> {
+impl<F: Front> Deref for LockedClient<'_, F> {
     type Target = F;
 
     fn deref(&self) -> &F {
@@ -41,7 +41,7 @@ impl<F: Front> Deref for Locked<'_, F> {
     }
 }
 
-impl<F: Front> DerefMut for Locked<'_, F> {
+impl<F: Front> DerefMut for LockedClient<'_, F> {
     fn deref_mut(&mut self) -> &mut F {
         &mut self.inner.front
     }
@@ -53,15 +53,15 @@ thread_local! {
     static TURN_ENDS: Cell<Option<(std::time::Instant, bool)>> = const { Cell::new(None) };
 }
 
-impl<F: Front> Locked<'_, F> {
+impl<F: Front> LockedClient<'_, F> {
     /// Whether to [`yield_turn`] now. Heartbeats need the same thread, and tokio's own budget counts calls, not time.
     pub(crate) fn is_turn_over(&self) -> bool {
         let now = self.host.clock.start + Duration::from_micros(self.now.instant.as_micros());
         let (ends, yields) = match TURN_ENDS.get() {
             Some((ends, yields)) if now < ends => return yields,
-            Some((_, false)) => (now + TURN, true),
+            Some((_, false)) => (now + YIELD_INTERVAL, true),
             // No call has come back from its yield, so they were all cancelled.
-            _ => (now + TURN, false),
+            _ => (now + YIELD_INTERVAL, false),
         };
         TURN_ENDS.set(Some((ends, yields)));
         yields

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
-use super::driven::Driven;
+use super::driven::DynClient;
 use crate::core::login::Task;
 use crate::error::{ClientError, Result};
 use crate::security::Sasl;
@@ -19,7 +19,7 @@ pub(crate) fn entropy() -> Result<[u8; 32]> {
 }
 
 /// Starts `task`, and passes its result to the state machine later. A token must arrive within `limit`.
-pub(super) fn spawn_task(host: Weak<dyn Driven>, task: Task, sasl: Sasl, limit: Duration) {
+pub(super) fn spawn_task(host: Weak<dyn DynClient>, task: Task, sasl: Sasl, limit: Duration) {
     match task {
         Task::Stretch(stretch) => drop(tokio::task::spawn_blocking(move || {
             let salted = stretch.run();

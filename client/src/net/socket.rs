@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::driven::Driven;
+use super::driven::DynClient;
 use super::{diagnose, tls};
 use crate::core::ConnectionId;
 use crate::error::ClientError;
@@ -19,14 +19,14 @@ use crate::resolve::resolve;
 use crate::wire::FrameReader;
 
 /// A connection that the broker closes within this time may have the wrong security protocol.
-const EARLY: Duration = Duration::from_secs(2);
+const EARLY_CLOSE_WINDOW: Duration = Duration::from_secs(2);
 
 /// The time for which a failed write on a TLS connection stays unreported. An alert with the reason may be waiting to
 /// be read.
 const ALERT_WAIT: Duration = Duration::from_millis(100);
 
 /// The interval at which the core learns that a long frame is still arriving.
-const PROGRESS: Duration = Duration::from_millis(100);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A listener, and the way to connect to it.
 pub(super) struct Endpoint {
@@ -62,7 +62,7 @@ impl Endpoint {
 
 /// One connection of a client.
 pub(super) struct Socket {
-    pub(super) host: Weak<dyn Driven>,
+    pub(super) host: Weak<dyn DynClient>,
     pub(super) id: ConnectionId,
     pub(super) endpoint: Endpoint,
 }
@@ -111,7 +111,7 @@ impl Socket {
             Err(error) => return error,
         };
         let refusal = match received {
-            _ if start.elapsed() > EARLY => None,
+            _ if start.elapsed() > EARLY_CLOSE_WINDOW => None,
             0 if self.endpoint.tls.is_none() => diagnose::needs_tls(&self.endpoint).await,
             // Some versions of Kafka refuse a client of TLS 1.3 without an alert.
             0 => Some(self.endpoint.broken(
@@ -164,7 +164,7 @@ impl Socket {
                 *received += 1;
                 self.host.upgrade().ok_or(ClientError::Closed)?.received(self.id, frame);
             }
-            if *received == before && told_at.elapsed() >= PROGRESS {
+            if *received == before && told_at.elapsed() >= PROGRESS_INTERVAL {
                 told_at = Instant::now();
                 self.host.upgrade().ok_or(ClientError::Closed)?.receiving(self.id);
             }

@@ -44,9 +44,9 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The first failure of a record whose [`Delivery`] was dropped without returning it.
 #[derive(Debug, Default)]
-pub(super) struct Unseen(Mutex<Option<ClientError>>);
+pub(super) struct UnobservedFailure(Mutex<Option<ClientError>>);
 
-impl Unseen {
+impl UnobservedFailure {
     pub(super) fn take(&self) -> Result<()> {
         lock(&self.0).take().map_or(Ok(()), Err)
     }
@@ -59,7 +59,7 @@ pub(super) struct Outcome {
     partition: i32,
     result: OnceLock<BatchOutcome>,
     waiting: Mutex<Waiting>,
-    unseen: Arc<Unseen>,
+    unseen: Arc<UnobservedFailure>,
 }
 
 #[derive(Debug, Default)]
@@ -71,7 +71,7 @@ struct Waiting {
 }
 
 impl Outcome {
-    pub(super) fn new(record: &ProducerRecord, appended: &Appended, unseen: &Arc<Unseen>) -> Arc<Self> {
+    pub(super) fn new(record: &ProducerRecord, appended: &Appended, unseen: &Arc<UnobservedFailure>) -> Arc<Self> {
         let (topic, partition, unseen) = (Arc::clone(&record.topic), appended.partition, Arc::clone(unseen));
         Arc::new(Self { topic, partition, result: OnceLock::new(), waiting: Mutex::default(), unseen })
     }

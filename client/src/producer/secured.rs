@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::{Producer, TransactionalProducer};
 use crate::config::{Partitioner, ProducerConfig, TransactionConfig};
 use crate::core::Random;
-use crate::core::cluster::Goal;
+use crate::core::cluster::BootstrapGoal;
 use crate::core::producer::ProducerCore;
 use crate::error::Result;
-use crate::finding::PATIENCE;
+use crate::finding::CONNECT_TIMEOUT;
 use crate::net::seed;
 use crate::security::Secured;
 
@@ -32,16 +32,16 @@ impl Secured<ProducerConfig> {
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect(self) -> Result<Producer> {
-        self.connect_within(PATIENCE).await
+        self.connect_within(CONNECT_TIMEOUT).await
     }
 
     /// Creates a producer like [`Producer::connect_within`].
     ///
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
-    pub async fn connect_within(self, patience: Duration) -> Result<Producer> {
+    pub async fn connect_within(self, timeout: Duration) -> Result<Producer> {
         let producer = self.connect_lazy()?;
-        producer.host.find(Goal::Broker, patience).await?;
+        producer.host.find(BootstrapGoal::Broker, timeout).await?;
         Ok(producer)
     }
 
@@ -59,7 +59,7 @@ impl Secured<ProducerConfig> {
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect_transactional(self, transactions: TransactionConfig) -> Result<TransactionalProducer> {
         let transactional = self.connect_lazy_transactional(transactions)?;
-        transactional.producer.host.find(Goal::Broker, PATIENCE).await?;
+        transactional.producer.host.find(BootstrapGoal::Broker, CONNECT_TIMEOUT).await?;
         transactional.init().await?;
         Ok(transactional)
     }

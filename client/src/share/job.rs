@@ -8,7 +8,7 @@ use futures_util::Stream;
 use super::{ShareConsumer, ShareFront, Shared};
 use crate::core::share::ShareCore;
 use crate::error::{ClientError, Result};
-use crate::finding::LONGEST;
+use crate::finding::MAX_WAIT;
 use crate::model::share::{Acknowledgement, ShareRecord};
 use crate::net::Host;
 
@@ -64,7 +64,7 @@ impl std::fmt::Debug for Job {
 impl Shared {
     async fn recv(&self) -> Result<Job> {
         loop {
-            if let Some(record) = self.take(LONGEST, ShareCore::next_job).await? {
+            if let Some(record) = self.take(MAX_WAIT, ShareCore::next_job).await? {
                 return Ok(Job { record, decision: Acknowledgement::Release, host: Arc::clone(&self.host) });
             }
         }

@@ -6,7 +6,7 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_types::ErrorCode;
 
 use crate::answer::{Answer, Cause, Failure};
-use crate::patience::Patience;
+use crate::retry_budget::RetryBudget;
 
 struct Code {
     code: ErrorCode,
@@ -25,13 +25,13 @@ impl Cause for Code {
 /// routed calls are safe to repeat.
 pub async fn routed<'a, T>(
     send: &dyn Fn(RoutedCall) -> LocalBoxFuture<'a, RoutedAnswer>,
-    patience: Patience<'_>,
+    retry_budget: RetryBudget<'_>,
     call: RoutedCall,
     refusals: &[ErrorCode],
     decode: fn(Bytes) -> Option<T>,
 ) -> Answer<T, ErrorCode> {
     let unknown = |code| Failure::Unknown(Code { code, is_final: false });
-    let answer = patience.write(true, async || match send(call.clone()).await {
+    let answer = retry_budget.write(true, async || match send(call.clone()).await {
         RoutedAnswer::Data(body) => decode(body).ok_or_else(|| unknown(ErrorCode::CorruptMessage)),
         RoutedAnswer::Failed(code) if refusals.contains(&code) => Err(Failure::Refused(Code { code, is_final: true })),
         RoutedAnswer::Failed(code) => Err(unknown(code)),

@@ -9,7 +9,7 @@ use millrace_client::core::raw::Target;
 use millrace_types::Now;
 
 /// The most requests or calls that one step has in flight.
-const IN_FLIGHT: usize = 24;
+const MAX_IN_FLIGHT: usize = 24;
 
 /// Real or virtual time.
 pub trait Clock {
@@ -32,7 +32,7 @@ pub async fn together<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F:
     let mut futures = futures.into_iter().peekable();
     let mut outputs = Vec::new();
     while futures.peek().is_some() {
-        outputs.extend(join_all(futures.by_ref().take(IN_FLIGHT)).await);
+        outputs.extend(join_all(futures.by_ref().take(MAX_IN_FLIGHT)).await);
     }
     outputs
 }

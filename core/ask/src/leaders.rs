@@ -11,10 +11,10 @@ use uuid::Uuid;
 
 use crate::answer::{Answer, Failure};
 use crate::host::Brokers;
-use crate::patience::Patience;
+use crate::retry_budget::RetryBudget;
 
 /// A topic's name and a partition's index.
-pub type Place<'a> = (&'a str, i32);
+pub type PartitionName<'a> = (&'a str, i32);
 
 /// The leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,36 +29,36 @@ pub struct Leader {
 
 /// The way to the leaders of one cluster. A request names a partition at most once, and gets its answers in that order.
 #[derive(Clone, Copy)]
-pub struct Ask<'a> {
+pub struct LeaderClient<'a> {
     /// Carries the requests.
     pub brokers: &'a dyn Brokers,
     /// Finds the leader of a topic's partition, before each attempt.
     pub leaders: &'a dyn Fn(&str, i32) -> Option<Leader>,
     /// The time in which a failed partition is tried again.
-    pub patience: Patience<'a>,
+    pub retry_budget: RetryBudget<'a>,
 }
 
 /// The partitions of one request, at least one: the position of each among the places, and its leader.
-pub(crate) type Led = [(usize, Leader)];
+pub(crate) type LeaderPartitions = [(usize, Leader)];
 
 /// Takes a partition's outcome from a response. The reader keeps the value of a success if this returns its position.
-pub(crate) type Settle<'a> = dyn FnMut(Place<'_>, Answer<()>) -> Option<usize> + 'a;
+pub(crate) type TakeOutcome<'a> = dyn FnMut(PartitionName<'_>, Answer<()>) -> Option<usize> + 'a;
 
 /// One kind of request. It has no type parameter, so that the rounds are compiled once.
-pub(crate) struct Exchange<'a> {
+pub(crate) struct PartitionRequest<'a> {
     pub(crate) api: &'static str,
-    pub(crate) places: &'a [Place<'a>],
+    pub(crate) places: &'a [PartitionName<'a>],
     pub(crate) is_idempotent: bool,
     /// The most partitions in one request.
     pub(crate) most: usize,
-    pub(crate) build: &'a dyn Fn(&Led) -> RequestKind,
-    pub(crate) read: &'a mut dyn FnMut(ResponseKind, &mut Settle<'_>),
+    pub(crate) build: &'a dyn Fn(&LeaderPartitions) -> RequestKind,
+    pub(crate) read: &'a mut dyn FnMut(ResponseKind, &mut TakeOutcome<'_>),
 }
 
-impl Ask<'_> {
-    pub(crate) fn run<'a>(&'a self, exchange: Exchange<'a>) -> LocalBoxFuture<'a, Vec<Answer<()>>> {
+impl LeaderClient<'_> {
+    pub(crate) fn run<'a>(&'a self, exchange: PartitionRequest<'a>) -> LocalBoxFuture<'a, Vec<Answer<()>>> {
         Box::pin(async move {
-            let Exchange { api, places, is_idempotent, most, build, read } = exchange;
+            let PartitionRequest { api, places, is_idempotent, most, build, read } = exchange;
             let (mut answers, mut open) = (vec![Ok(()); places.len()], Vec::from_iter(0..places.len()));
             loop {
                 let mut note = |at: usize, answer: Answer<()>| {
@@ -96,7 +96,7 @@ impl Ask<'_> {
                     }
                 }
                 open.retain(|at| answers[*at].as_ref().is_err_and(|failure| failure.allows_retry(is_idempotent)));
-                if open.is_empty() || !self.patience.pause().await {
+                if open.is_empty() || !self.retry_budget.pause().await {
                     return answers;
                 }
             }
@@ -106,9 +106,9 @@ impl Ask<'_> {
     /// Sends one leader its requests in turn, up to the first that gets no response.
     async fn send(
         &self,
-        led: &Led,
+        led: &LeaderPartitions,
         most: usize,
-        build: &dyn Fn(&Led) -> RequestKind,
+        build: &dyn Fn(&LeaderPartitions) -> RequestKind,
     ) -> (Vec<ResponseKind>, Option<ClientError>) {
         let mut responses = Vec::new();
         for some in led.chunks(most) {

@@ -18,7 +18,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp};
 
 use crate::answer::{Answer, Failure};
-use crate::leaders::{Ask, Exchange, Leader, Led, Place, Settle};
+use crate::leaders::{Leader, LeaderClient, LeaderPartitions, PartitionName, PartitionRequest, TakeOutcome};
 
 /// The special timestamp for the high watermark, or for the last stable offset of committed records.
 pub const LATEST: Timestamp = -1;
@@ -75,12 +75,12 @@ pub struct Produced {
     pub throttle_time_ms: i32,
 }
 
-impl<'a> Ask<'a> {
+impl<'a> LeaderClient<'a> {
     /// Returns the offset and the timestamp of the first record at or after `timestamp`, or -1 for both. The places of
     /// a topic must be adjacent.
     pub fn list_offsets(
         self,
-        places: &'a [Place<'a>],
+        places: &'a [PartitionName<'a>],
         timestamp: Timestamp,
         is_committed: bool,
     ) -> LocalBoxFuture<'a, Vec<Answer<(Offset, Timestamp)>>> {
@@ -90,7 +90,7 @@ impl<'a> Ask<'a> {
                 let row = ListOffsetsPartition::default().with_partition_index(places[*at].1);
                 row.with_current_leader_epoch(leader.epoch).with_timestamp(timestamp)
             };
-            let build = &|led: &Led| {
+            let build = &|led: &LeaderPartitions| {
                 let topics = led.chunk_by(|one, next| places[one.0].0 == places[next.0].0).map(|same| {
                     let topic = ListOffsetsTopic::default().with_name(text(places[same[0].0].0).into());
                     topic.with_partitions(same.iter().map(row).collect())
@@ -98,7 +98,7 @@ impl<'a> Ask<'a> {
                 let request = ListOffsetsRequest::default().with_replica_id(CONSUMER).with_topics(topics.collect());
                 RequestKind::ListOffsets(request.with_isolation_level(is_committed.into()))
             };
-            let read = &mut |response, settle: &mut Settle<'_>| {
+            let read = &mut |response, settle: &mut TakeOutcome<'_>| {
                 let ResponseKind::ListOffsets(response) = response else { return };
                 for topic in &response.topics {
                     for row in &topic.partitions {
@@ -110,7 +110,7 @@ impl<'a> Ask<'a> {
                 }
             };
             let most = if matches!(timestamp, EARLIEST | LATEST) { usize::MAX } else { TIMES_MAX };
-            fill(self.run(Exchange { api, places, is_idempotent: true, most, build, read }).await, found)
+            fill(self.run(PartitionRequest { api, places, is_idempotent: true, most, build, read }).await, found)
         })
     }
 
@@ -124,14 +124,14 @@ impl<'a> Ask<'a> {
         Box::pin(async move {
             let (api, mut found) = ("OffsetForLeaderEpoch", vec![-1; count]);
             let places = &Vec::from_iter((0..).take(count).map(|partition| (topic, partition)));
-            let build = &|led: &Led| {
+            let build = &|led: &LeaderPartitions| {
                 let row = OffsetForLeaderPartition::default().with_leader_epoch(epoch);
                 let rows = led.iter().map(|(at, _)| row.clone().with_partition(places[*at].1)).collect();
                 let topic = OffsetForLeaderTopic::default().with_topic(text(topic).into()).with_partitions(rows);
                 let request = OffsetForLeaderEpochRequest::default().with_replica_id(CONSUMER);
                 RequestKind::OffsetForLeaderEpoch(request.with_topics(vec![topic]))
             };
-            let read = &mut |response, settle: &mut Settle<'_>| {
+            let read = &mut |response, settle: &mut TakeOutcome<'_>| {
                 let ResponseKind::OffsetForLeaderEpoch(response) = response else { return };
                 for row in response.topics.iter().flat_map(|topic| &topic.partitions) {
                     if let Some(at) = settle((topic, row.partition), check(api, row.error_code)) {
@@ -139,7 +139,10 @@ impl<'a> Ask<'a> {
                     }
                 }
             };
-            fill(self.run(Exchange { api, places, is_idempotent: true, most: usize::MAX, build, read }).await, found)
+            fill(
+                self.run(PartitionRequest { api, places, is_idempotent: true, most: usize::MAX, build, read }).await,
+                found,
+            )
         })
     }
 
@@ -156,7 +159,7 @@ impl<'a> Ask<'a> {
                     .with_last_fetched_epoch(reads[*at].last_epoch)
                     .with_partition_max_bytes(reads[*at].max_bytes)
             };
-            let build = &|led: &Led| {
+            let build = &|led: &LeaderPartitions| {
                 let topic = FetchTopic::default().with_topic(text(topic).into()).with_topic_id(led[0].1.topic_id);
                 let request = FetchRequest::default()
                     .with_max_wait_ms(limits.wait.as_millis() as i32)
@@ -165,7 +168,7 @@ impl<'a> Ask<'a> {
                     .with_isolation_level(limits.is_committed.into());
                 RequestKind::Fetch(request.with_topics(vec![topic.with_partitions(led.iter().map(row).collect())]))
             };
-            let read = &mut |response, settle: &mut Settle<'_>| {
+            let read = &mut |response, settle: &mut TakeOutcome<'_>| {
                 let ResponseKind::Fetch(response) = response else { return };
                 throttle_time_ms = response.throttle_time_ms.max(throttle_time_ms);
                 if response.error_code != 0 {
@@ -177,7 +180,8 @@ impl<'a> Ask<'a> {
                     }
                 }
             };
-            let answers = self.run(Exchange { api, places, is_idempotent: true, most: usize::MAX, build, read }).await;
+            let answers =
+                self.run(PartitionRequest { api, places, is_idempotent: true, most: usize::MAX, build, read }).await;
             Fetched { answers: fill(answers, found), throttle_time_ms }
         })
     }
@@ -192,13 +196,13 @@ impl<'a> Ask<'a> {
             let row = |(at, _): &(usize, Leader)| {
                 PartitionProduceData::default().with_index(batches[*at].0).with_records(Some(batches[*at].1.clone()))
             };
-            let build = &|led: &Led| {
+            let build = &|led: &LeaderPartitions| {
                 let topic = TopicProduceData::default().with_name(text(topic).into()).with_topic_id(led[0].1.topic_id);
                 let topics = vec![topic.with_partition_data(led.iter().map(row).collect())];
                 let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(wait.as_millis() as i32);
                 RequestKind::Produce(request.with_transactional_id(None).with_topic_data(topics))
             };
-            let read = &mut |response, settle: &mut Settle<'_>| {
+            let read = &mut |response, settle: &mut TakeOutcome<'_>| {
                 let ResponseKind::Produce(response) = response else { return };
                 throttle_time_ms = response.throttle_time_ms.max(throttle_time_ms);
                 for row in response.responses.iter().flat_map(|topic| &topic.partition_responses) {
@@ -214,7 +218,8 @@ impl<'a> Ask<'a> {
             };
             let has_producer = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|header| header.producer_id >= 0);
             let is_idempotent = batches.iter().all(|(_, batch)| has_producer(batch));
-            let answers = self.run(Exchange { api, places, is_idempotent, most: usize::MAX, build, read }).await;
+            let answers =
+                self.run(PartitionRequest { api, places, is_idempotent, most: usize::MAX, build, read }).await;
             Produced { answers: fill(answers, found), blamed, throttle_time_ms }
         })
     }

@@ -16,7 +16,7 @@ use millrace_types::ErrorCode::{self, *};
 use millrace_types::{BrokerId, Now};
 
 use crate::Failure::{Refused, Unknown};
-use crate::{Answer, Ask, Brokers, Clock, FetchLimits, LATEST, Leader, Patience, Read, routed, text};
+use crate::{Answer, Brokers, Clock, FetchLimits, LATEST, Leader, LeaderClient, Read, RetryBudget, routed, text};
 
 const TIME: Duration = Duration::from_secs(2);
 const DONE: ErrorCode = ErrorCode::None;
@@ -42,8 +42,12 @@ impl World {
         self.script[self.asked.borrow().len().min(self.script.len()) - 1]
     }
 
-    fn asker(&self) -> Ask<'_> {
-        Ask { brokers: self, leaders: &|_, partition| Some(leader(partition % 2)), patience: Patience::new(self, TIME) }
+    fn asker(&self) -> LeaderClient<'_> {
+        LeaderClient {
+            brokers: self,
+            leaders: &|_, partition| Some(leader(partition % 2)),
+            retry_budget: RetryBudget::new(self, TIME),
+        }
     }
 }
 
@@ -108,7 +112,7 @@ fn only_failed_partitions_are_asked_again_and_at_their_new_leader() {
         0 => Some(leader(partition % 2)),
         micros => (micros >= 100_000).then(|| leader(5)),
     };
-    let listed = Ask { leaders, ..world.asker() }.list_offsets(&[("t", 0), ("t", 1), ("t", 2)], LATEST, false);
+    let listed = LeaderClient { leaders, ..world.asker() }.list_offsets(&[("t", 0), ("t", 1), ("t", 2)], LATEST, false);
     assert_eq!(listed.now_or_never().unwrap(), [Ok((0, 0)), Ok((5, 1)), Ok((0, 2))]);
     assert_eq!(world.asked.take(), [0, 0, 100]);
 }
@@ -116,7 +120,7 @@ fn only_failed_partitions_are_asked_again_and_at_their_new_leader() {
 #[test]
 fn lookups_by_time_are_split_and_end_at_a_lost_request() {
     let (world, places) = (World::new(&[DONE, LOST]), Vec::from_iter((0..300).map(|at| ("t", 2 * at))));
-    let listed = Ask { patience: Patience::NONE, ..world.asker() }.list_offsets(&places, 1, false);
+    let listed = LeaderClient { retry_budget: RetryBudget::NONE, ..world.asker() }.list_offsets(&places, 1, false);
     assert_eq!((listed.now_or_never().unwrap().iter().flatten().count(), world.asked.take().len()), (128, 2));
 }
 
@@ -136,9 +140,9 @@ fn a_write_in_doubt_is_repeated_only_if_it_is_idempotent_and_is_never_refused() 
         let answers = world.asker().produce("t", &batches, TIME).now_or_never().unwrap().answers;
         assert_eq!((&only(answers), world.asked.take().len()), (&expected, requests), "{script:?}");
 
-        let once = Ask { patience: Patience::NONE, ..world.asker() };
+        let once = LeaderClient { retry_budget: RetryBudget::NONE, ..world.asker() };
         let attempt = async || once.produce("t", &batches, TIME).await.answers.remove(0);
-        let answer = Patience::new(&world, TIME).write(is_idempotent, attempt).now_or_never().unwrap();
+        let answer = RetryBudget::new(&world, TIME).write(is_idempotent, attempt).now_or_never().unwrap();
         assert_eq!((only(vec![answer]), world.asked.take().len()), (expected, requests), "{script:?}");
     }
 }
@@ -174,7 +178,8 @@ fn a_routed_call_is_done_only_with_readable_data() {
             DONE => ready(RoutedAnswer::Data(body.into())).boxed_local(),
             code => ready(RoutedAnswer::Failed(code)).boxed_local(),
         };
-        let answer = routed(&send, Patience::new(&world, TIME), call, &[PolicyViolation], |body| body.first().copied());
+        let answer =
+            routed(&send, RetryBudget::new(&world, TIME), call, &[PolicyViolation], |body| body.first().copied());
         assert_eq!(answer.now_or_never(), Some(expected), "{script:?}");
     }
 }

@@ -13,7 +13,7 @@ use crate::format::SavedGroup;
 use crate::host::Host;
 
 /// The most groups in one request.
-const GROUPS_AT_ONCE: usize = 200;
+const GROUPS_PER_REQUEST: usize = 200;
 
 pub(crate) type Groups = BTreeMap<String, SavedGroup>;
 
@@ -42,7 +42,7 @@ async fn gather_from(host: &dyn Host, coordinator: BrokerId, groups: &mut Groups
     let other = || "it has sent another response".to_owned();
     let ResponseKind::ListGroups(listed) = ask(ListGroupsRequest::default().into()).await? else { return Err(other()) };
     let mut result = check(listed.error_code);
-    for listed in listed.groups.chunks(GROUPS_AT_ONCE) {
+    for listed in listed.groups.chunks(GROUPS_PER_REQUEST) {
         let all_topics = OffsetFetchRequestGroup::default().with_topics(None);
         let wanted = listed.iter().map(|group| all_topics.clone().with_group_id(group.group_id.clone())).collect();
         let ResponseKind::OffsetFetch(fetched) = ask(OffsetFetchRequest::default().with_groups(wanted).into()).await?

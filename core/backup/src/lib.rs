@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backup_folder;
 mod error;
 mod format;
 mod groups;
@@ -13,15 +14,14 @@ mod host;
 pub mod mutation;
 pub mod point;
 pub mod restore;
-mod shelf;
 mod writer;
 
 use futures_util::future::{LocalBoxFuture, join};
 
+pub use backup_folder::{BackupFolder, taken_at};
 pub use error::Error;
 pub use format::{Backup, SavedEnd, SavedGroup, SavedTopic};
 pub use host::{Host, Work};
-pub use shelf::{Shelf, taken_at};
 
 /// Takes backups and restore points for as long as it is polled.
 pub fn run(host: &dyn Host) -> LocalBoxFuture<'_, ()> {

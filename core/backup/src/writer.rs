@@ -9,24 +9,24 @@ use millrace_metadata::security::UserCredential;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+use crate::backup_folder::{self, BackupFolder};
 use crate::error::{Error, Result};
 use crate::format::Backup;
 use crate::groups::{self, Groups};
 use crate::host::Host;
-use crate::shelf::{self, Shelf};
 
 /// The time between two looks at the metadata.
-pub(crate) const POLL: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause before the next backup after a failure, or if the metadata has changed. No restore finds a new topic
 /// before that backup.
-pub(crate) const SOON: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The least time between two warnings.
-pub(crate) const QUIET: Duration = Duration::from_mins(1);
+pub(crate) const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The name of the backup that this broker has put last, and the values from which it was made.
-type Written = (String, (Backup, Vec<UserCredential>, Option<Arc<KeyRing>>));
+type LastBackup = (String, (Backup, Vec<UserCredential>, Option<Arc<KeyRing>>));
 
 pub(crate) fn interval(image: &Image) -> Duration {
     Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs())
@@ -39,14 +39,15 @@ pub(crate) async fn run(host: &dyn Host) {
     let (mut written, mut saved_epoch, mut tried, mut quiet_until) = (None, None, None::<Instant>, Instant::ZERO);
     let mut failing_since = None;
     loop {
-        host.sleep(POLL.min(interval)).await;
+        host.sleep(POLL_INTERVAL.min(interval)).await;
         let (image, now) = (directory.image(), host.now().instant);
         // A purge waits for the backup that names it.
-        let is_named = |folder| written.as_ref().is_some_and(|(_, (last, ..)): &Written| last.purges.contains(folder));
+        let is_named =
+            |folder| written.as_ref().is_some_and(|(_, (last, ..)): &LastBackup| last.purges.contains(folder));
         let pause = match saved_epoch {
             Some(epoch) if epoch == image.epoch() => interval,
             _ if !image.tiering().purges.keys().all(is_named) => Duration::ZERO,
-            _ => SOON.min(interval),
+            _ => RETRY_DELAY.min(interval),
         };
         let is_due = image.tiering().is_used() && tried.is_none_or(|at| now.since(at) >= pause);
         if is_due && directory.store().is_verified() && host.is_executor() {
@@ -54,10 +55,11 @@ pub(crate) async fn run(host: &dyn Host) {
             (tried, saved_epoch) = (Some(now), result.is_ok().then(|| image.epoch()));
             // A coordinator that moves fails a single backup, which is no reason for an alarm.
             failing_since = failing_since.or(Some(now)).filter(|_| result.is_err());
-            let lasting = result.as_ref().err().filter(|_| failing_since.is_some_and(|at| now.since(at) >= QUIET));
+            let lasting =
+                result.as_ref().err().filter(|_| failing_since.is_some_and(|at| now.since(at) >= WARNING_INTERVAL));
             directory.store().set_backup_failure(lasting.map(Error::to_string));
             if let Some(cause) = result.err().filter(|_| quiet_until <= now) {
-                quiet_until = now.after(QUIET);
+                quiet_until = now.after(WARNING_INTERVAL);
                 tracing::warn!(%cause, "the backup of the metadata and the group offsets is out of date; retrying");
             }
         } else if is_due && failing_since.take().is_some() {
@@ -66,23 +68,24 @@ pub(crate) async fn run(host: &dyn Host) {
     }
 }
 
-async fn back_up(host: &dyn Host, image: &Image, written: &mut Option<Written>) -> Result<()> {
-    let mut paths = Shelf::Backups.list(host, image).await?;
+async fn back_up(host: &dyn Host, image: &Image, written: &mut Option<LastBackup>) -> Result<()> {
+    let mut paths = BackupFolder::Backups.list(host, image).await?;
     let (mut groups, gathered) = gather(host, image).await;
     // The groups of a coordinator that does not answer keep their previous offsets.
     if let Some(newest) = paths.last().filter(|_| gathered.is_err()) {
-        groups = shelf::read(host, newest).await?.unwrap_or_default().groups.into_iter().chain(groups).collect();
+        groups =
+            backup_folder::read(host, newest).await?.unwrap_or_default().groups.into_iter().chain(groups).collect();
     }
     let (credentials, keys) = (image.security().credentials().cloned().collect(), host.keys().map(|(keys, _)| keys));
     let values = (Backup::of(image, groups), credentials, keys);
     if written.as_ref().is_none_or(|(path, earlier)| paths.last() != Some(path) || *earlier != values) {
         let taken_at = host.now().wall;
-        let path = Shelf::Backups.put(host, image, Backup { taken_at, ..values.0.clone() }, taken_at).await?;
+        let path = BackupFolder::Backups.put(host, image, Backup { taken_at, ..values.0.clone() }, taken_at).await?;
         host.directory().store().allow_purges(Some(values.0.purges.iter().cloned().collect()));
         paths.push(path.clone());
         *written = Some((path, values));
     }
-    shelf::prune(host, &mut paths).await.and(gathered)
+    backup_folder::prune(host, &mut paths).await.and(gathered)
 }
 
 async fn gather(host: &dyn Host, image: &Image) -> (Groups, Result<()>) {

@@ -22,8 +22,8 @@ pub(crate) use self::campaigns::ELECTIONS;
 pub use self::campaigns::{Campaigns, Granted};
 pub use self::contacts::{Contact, Contacts};
 pub use self::hints::{Hint, Hints};
-pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, Leaderless};
-pub use self::observed::{Gossiped, GossipedLoad, Liveness, Observed, Progress};
+pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, LeaderlessPartitions};
+pub use self::observed::{GossipState, GossipedLoad, Liveness, ObservedState, Progress};
 pub use self::space::size;
 
 /// The leader of a partition, as far as this broker knows.
@@ -43,10 +43,10 @@ pub struct Directory {
     image: ArcSwap<Image>,
     partitions: RwLock<HashMap<TopicPartition, Arc<PartitionView>>>,
     hints: Hints,
-    leaderless: Leaderless,
+    leaderless: LeaderlessPartitions,
     campaigns: Mutex<Campaigns>,
     contacts: Contacts,
-    observed: Observed,
+    observed: ObservedState,
     space: Arc<DiskSpace>,
     store: Arc<StoreHealth>,
     generation: Generation,
@@ -61,10 +61,10 @@ impl Directory {
             image: ArcSwap::from_pointee(image),
             partitions: RwLock::default(),
             hints: Hints::new(generation.clone()),
-            leaderless: Leaderless::default(),
+            leaderless: LeaderlessPartitions::default(),
             campaigns: Mutex::new(Campaigns::new(ELECTIONS)),
             contacts: Contacts::default(),
-            observed: Observed::default(),
+            observed: ObservedState::default(),
             space: Arc::default(),
             store: Arc::default(),
             generation,
@@ -92,7 +92,7 @@ impl Directory {
 
     /// The latest gossip about each broker, and the progress of cluster operations such as drains and rebalances.
     #[must_use]
-    pub const fn observed(&self) -> &Observed {
+    pub const fn observed(&self) -> &ObservedState {
         &self.observed
     }
 
@@ -110,7 +110,7 @@ impl Directory {
 
     /// The partitions whose leaders are being elected, and the requests that wait for those elections.
     #[must_use]
-    pub const fn leaderless(&self) -> &Leaderless {
+    pub const fn leaderless(&self) -> &LeaderlessPartitions {
         &self.leaderless
     }
 

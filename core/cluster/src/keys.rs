@@ -17,7 +17,7 @@ use millrace_mutation::mutation;
 use millrace_types::Secret;
 use sha2::Sha256;
 
-pub use datagram::{ClusterTag, MAX_DATAGRAM, NONCE_LENGTH, SEAL_LENGTH, Unopened, nonce_of};
+pub use datagram::{ClusterTag, DatagramError, MAX_DATAGRAM, NONCE_LENGTH, SEAL_LENGTH, nonce_of};
 pub use replay::{Freshness, ReplayGuard};
 pub use text::{KeyFileError, MAX_KEYS};
 

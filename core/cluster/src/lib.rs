@@ -18,7 +18,7 @@ pub mod sessions;
 pub mod trust;
 
 pub use directory::{
-    Campaigns, Contact, Contacts, Directory, Gossiped, GossipedLoad, Granted, Leader, Liveness, Observed, Progress,
-    size,
+    Campaigns, Contact, Contacts, Directory, GossipState, GossipedLoad, Granted, Leader, Liveness, ObservedState,
+    Progress, size,
 };
 pub use frame::Frame;

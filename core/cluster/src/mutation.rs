@@ -11,8 +11,8 @@ pub enum Mutation {
     IgnoreHistory,
     /// A restored copy of a data directory ends the session of its running original.
     CopyDisplacesOriginal,
-    /// A hello is accepted although its data directory lacks beats that the receiver has heard.
-    IgnoreBeats,
+    /// A hello is accepted although its data directory lacks WAL heartbeats that the receiver has heard.
+    IgnoreWalHeartbeats,
     /// A session begins before the peer's incarnation and nonce are stored durably.
     UpBeforeDurable,
     /// A connection from an older attempt may replace the connection from a newer attempt.
@@ -35,10 +35,10 @@ pub enum Mutation {
     QueueWithoutBound,
     /// Send queues are bounded by the number of messages instead of their memory.
     BoundByNumber,
-    /// The connection for followers that are far behind (the catch-up shard) has no rate limit.
+    /// The connection for followers that are far behind (the catch-up channel) has no rate limit.
     IgnoreQuota,
     /// Membership U2: a message for a subsystem that is new in this release is sent to a broker of the previous one.
-    SendUnknownPlane,
+    SendUnknownSubsystem,
     /// Membership P6: a broker is replaced as lost although the cause looks like a network partition: gossip still
     /// reaches it, or a whole rack or a third of the brokers is unreachable.
     HealInCut,
@@ -65,8 +65,8 @@ pub enum Mutation {
     FoundUnnamed,
     /// Membership J9: a broker gives up a cluster that has topics.
     YieldWithTopics,
-    /// Membership J10: a knock (a request between brokers without a session) needs no proof of the cluster key.
-    KnockWithoutKey,
+    /// Membership J10: a discovery request needs no proof of the cluster key.
+    DiscoveryWithoutKey,
     /// Membership G7: a request from outside any session may change the address of a broker that is still reachable.
     MoveReachable,
     /// Transactions T3: a topic counts as deleted as soon as it is missing in this broker's metadata, which may be

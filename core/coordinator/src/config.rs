@@ -65,7 +65,7 @@ pub struct ShareSettings {
     /// Whether a record waits until all earlier ones of its key are finished.
     pub is_ordered: bool,
     /// Whether a record that is given up gets a dead letter (KIP-1191).
-    pub has_letters: bool,
+    pub has_dead_letters: bool,
 }
 
 /// Kafka's `group.consumer.*` settings, for groups that use the consumer protocol (KIP-848).
@@ -176,7 +176,7 @@ impl Default for GroupConfig {
                 backoff: Duration::ZERO,
                 max_backoff: Duration::from_secs(300),
                 is_ordered: false,
-                has_letters: false,
+                has_dead_letters: false,
             },
         }
     }

@@ -20,7 +20,7 @@ pub struct Import {
 
 /// The result of an [`Import`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Imported {
+pub struct ImportResult {
     /// The partitions that keep their offset, because the group has committed it here, or is about to.
     pub kept: Vec<TopicPartition>,
 }
@@ -38,7 +38,7 @@ pub struct HeldImports {
 
 /// The offset that an import finds in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum ExistingOffset {
     Nothing,
     /// The group has committed an offset here.
     Commit,
@@ -49,7 +49,7 @@ pub(crate) enum Found {
     },
 }
 
-impl Found {
+impl ExistingOffset {
     /// Whether this is an import from before the epoch `read_in`. One of the same epoch may be the later read.
     pub(crate) const fn is_older(self, read_in: u64) -> bool {
         matches!(self, Self::Import { epoch, .. } if epoch < read_in)

@@ -41,12 +41,12 @@ mod work;
 
 pub use catalog::{AdoptedTopic, Catalog};
 pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
-pub use import::{HeldImports, Import, Imported};
-pub use outcome::{Outcome, Record, TransactionalWrite, Written};
+pub use import::{HeldImports, Import, ImportResult};
+pub use outcome::{Outcome, Record, TransactionalWrite, WriteResult};
 pub use pattern::Pattern;
 pub use request::share::{
-    Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, Planned, ShareCall, ShareHeartbeat,
-    ShareOrigin, ShareRequest, StartOffsets, Verdict,
+    AckType, Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, QueueOffer, ShareCall,
+    ShareHeartbeat, ShareOrigin, ShareRequest, StartOffsets,
 };
 pub use request::{
     CommitInTransaction, CommitOffset, CommitOffsets, CommitTopic, ConsumerHeartbeat, DeleteOffsets, FetchOffsets,
@@ -57,10 +57,10 @@ pub use response::share::{
     ShareResponse, ShareTopic,
 };
 pub use response::{
-    AssignedTopic, CommittedTopic, ConsumerBeat, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,
+    AssignedTopic, CommittedTopic, ConsumerHeartbeatResult, DescribedConsumer, DescribedConsumerGroup, DescribedGroup,
     DescribedMember, FetchedOffset, FetchedOffsets, FetchedTopic, GroupResponse, JoinedGroup, JoinedMember, LeftGroup,
     LeftMember, ListedGroup, Refusal, SyncedGroup,
 };
 pub use shard::{CheckpointCursor, GroupShard, ReplayError};
-pub use share::{Cause, DeadJob, LetterCall, Letters, QueueStats};
-pub use state::{ConsumerState, DelayRoom, GroupState, GroupType, SharePosition};
+pub use share::{Cause, DeadJob, DeadLetterCall, DeadLetters, QueueStats};
+pub use state::{ConsumerState, DelayCapacity, GroupState, GroupType, SharePosition};

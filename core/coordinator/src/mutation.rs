@@ -64,10 +64,10 @@ pub enum Mutation {
     CountLostDelivery,
     /// Share groups D12: the end of a connection also releases the locks that its member has taken over another one.
     CloseReleasesAllLocks,
-    /// Queues Q1: a job that is given up is finished without its letter.
+    /// Queues Q1: a job that is given up is finished without its dead letter.
     DropDeadJob,
-    /// Queues Q1: a job is finished although the append of its letter has failed.
-    TrustFailedLetter,
+    /// Queues Q1: a job is finished although the append of its dead letter has failed.
+    TrustFailedDeadLetter,
     /// Queues Q3: a released job is delivered again at once.
     RetryAtOnce,
     /// Queues Q4: a delayed job is delivered together with the first due one of its page.
@@ -80,7 +80,7 @@ pub enum Mutation {
     OvertakeDelayed,
     /// Queues Q5: a new coordinator delivers before it has learned the keys of the jobs in flight.
     ForgetKeys,
-    /// Queues Q6: a coordinator whose metadata is behind drops the order and the letters of a group.
+    /// Queues Q6: a coordinator whose metadata is behind drops the order and the dead letters of a group.
     TrustOldSettings,
     /// Queues Q7: a job of an ordered group is delivered again while a worker that is out of reach may still run it.
     OvertakeLostWorker,

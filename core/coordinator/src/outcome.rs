@@ -95,7 +95,7 @@ impl TransactionalWrite {
 
 /// The result of a [`TransactionalWrite`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Written {
+pub enum WriteResult {
     /// The batch was appended, and is committed.
     Committed,
     /// The log already had this marker, so nothing was appended.

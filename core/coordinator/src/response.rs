@@ -9,7 +9,7 @@ use bytes::Bytes;
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
 
 use crate::config::Assignor;
-use crate::import::{HeldImports, Imported};
+use crate::import::{HeldImports, ImportResult};
 use crate::state::{ConsumerState, GroupState, GroupType};
 
 /// The response to a [`GroupRequest`](crate::GroupRequest): the variant of the same name, or [`GroupResponse::Failed`].
@@ -31,7 +31,7 @@ pub enum GroupResponse {
     /// request's connection.
     Superseded,
     /// The offsets of an import are committed.
-    Import(Imported),
+    Import(ImportResult),
     /// The groups that hold imports.
     ListImports(Vec<HeldImports>),
     /// `OffsetFetch`.
@@ -43,7 +43,7 @@ pub enum GroupResponse {
     /// `DescribeGroups`: in the order of the request.
     Describe(Vec<DescribedGroup>),
     /// `ConsumerGroupHeartbeat`.
-    ConsumerHeartbeat(Result<ConsumerBeat, Refusal>),
+    ConsumerHeartbeat(Result<ConsumerHeartbeatResult, Refusal>),
     /// `ConsumerGroupDescribe`: in the order of the request.
     DescribeConsumerGroups(Vec<Result<DescribedConsumerGroup, Refusal>>),
     /// The response to a request about share groups.
@@ -242,7 +242,7 @@ impl From<ErrorCode> for Refusal {
 
 /// The response to a heartbeat of the consumer protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConsumerBeat {
+pub struct ConsumerHeartbeatResult {
     /// The member id.
     pub member_id: Arc<str>,
     /// The member epoch.

@@ -131,7 +131,7 @@ pub enum SharePosition {
 
 /// How much memory for delayed jobs a broker has left, or has left for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub enum DelayRoom {
+pub enum DelayCapacity {
     /// Enough.
     #[default]
     Ample,

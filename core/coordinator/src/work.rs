@@ -65,7 +65,7 @@ impl Usage {
 
 /// How much more the members of a shard may use before the shard reaches its limits.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Room {
+pub(crate) struct ShardCapacity {
     pub(crate) members: usize,
     pub(crate) bytes: usize,
 }
@@ -73,17 +73,17 @@ pub(crate) struct Room {
 /// The context that a shard passes to a group for one call: the current time, the settings, the timers and the outcome
 /// to fill in.
 #[derive(Debug)]
-pub(crate) struct Work<'a> {
+pub(crate) struct GroupContext<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a GroupConfig,
     pub(crate) catalog: &'a dyn Catalog,
     /// The shard's room at the start of the call.
-    pub(crate) room: Room,
+    pub(crate) room: ShardCapacity,
     pub(crate) timers: &'a mut Timers<Timer>,
     pub(crate) out: &'a mut Outcome,
 }
 
-impl Work<'_> {
+impl GroupContext<'_> {
     pub(crate) fn set_timer(&mut self, timer: Timer, delay: Duration) {
         self.timers.set(timer, self.now.instant.after(delay));
     }

@@ -406,7 +406,7 @@ mod tests {
             let directory = millrace_types::DirectoryId::from_u128(directory);
             let again = Broker { directory, incarnation, rack: rack.map(str::to_owned), ..broker(1) };
             one(&mut image, Change::RegisterBroker(again)).unwrap();
-            let mut replay = crate::Replay::new(crate::Local::default());
+            let mut replay = crate::Replay::new(crate::LocalState::default());
             crate::snapshot_records(&image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
             assert_eq!(replay.finish().unwrap().start_of(id), image.start_of(id), "a snapshot keeps the number");
             image.start_of(id).unwrap()
@@ -435,7 +435,7 @@ mod tests {
         apply(&mut before, &Entry::new(vec![Change::RegisterBroker(wiped)])).expect("applies");
         assert_eq!(directories(&before), first);
         let records = crate::snapshot_records(&before).expect("written");
-        let mut replay = crate::Replay::new(crate::Local::default());
+        let mut replay = crate::Replay::new(crate::LocalState::default());
         for bytes in &records {
             replay.feed(bytes).expect("read");
         }

@@ -22,7 +22,7 @@ pub struct Ballot {
 
 /// An acceptor's Paxos state (promised ballot and accepted entry) for the first slot that it has not seen decided.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Cell {
+pub struct AcceptorState {
     /// The slot.
     pub slot: u64,
     /// The lowest ballot that the acceptor still accepts. `None` if it has made no promise and accepts any ballot.

@@ -13,16 +13,16 @@ use crate::chain::ChainHash;
 use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::{FEATURE_LEVEL, Feature, Membership, returned_directory};
-use crate::named::{Colliding, Identified, Named};
+use crate::named::{ByCollidingName, ById, ByName};
 use crate::security::Security;
-use crate::shards::Shards;
+use crate::shards::ShardedSet;
 use crate::tiering::Tiering;
 use crate::topic::Topic;
 
 /// The part of an image that is not replicated: the local broker's id and startup configuration, from which its
 /// effective settings are computed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Local {
+pub struct LocalState {
     /// The broker that holds the image.
     pub broker: Option<BrokerId>,
     /// The configuration with which the broker was started.
@@ -32,7 +32,7 @@ pub struct Local {
     pub release_level: u16,
 }
 
-impl Default for Local {
+impl Default for LocalState {
     fn default() -> Self {
         Self { broker: None, config: BrokerConfig::default(), release_level: FEATURE_LEVEL }
     }
@@ -70,14 +70,14 @@ pub struct Image {
     pub(crate) adoption: Arc<Adoption>,
     /// Our id of each topic whose public id is that of its source.
     pub(crate) by_source_id: Arc<BTreeMap<TopicId, TopicId>>,
-    by_name: Shards<Named>,
-    by_id: Shards<Identified>,
+    by_name: ShardedSet<ByName>,
+    by_id: ShardedSet<ById>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
-    collisions: Shards<Colliding>,
+    collisions: ShardedSet<ByCollidingName>,
     pub(crate) configs: Arc<DynamicConfigs>,
     pub(crate) client_metrics: Arc<ClientMetrics>,
     pub(crate) group_configs: Arc<GroupConfigs>,
-    local: Arc<Local>,
+    local: Arc<LocalState>,
     /// The brokers that the local broker cannot reach. Set only while it plans a command, and not part of the
     /// replicated state.
     unreachable: Arc<BTreeSet<BrokerId>>,
@@ -87,7 +87,7 @@ pub struct Image {
 impl Image {
     /// The image of epoch 0: no cluster, no broker, no topic.
     #[must_use]
-    pub fn new(local: Local) -> Self {
+    pub fn new(local: LocalState) -> Self {
         let configs = DynamicConfigs::default();
         let defaults = Arc::new(Defaults::resolve(&layers(&configs, &local)));
         Self {
@@ -104,9 +104,9 @@ impl Image {
             tiering: Arc::default(),
             adoption: Arc::default(),
             by_source_id: Arc::default(),
-            by_name: Shards::new(),
-            by_id: Shards::new(),
-            collisions: Shards::new(),
+            by_name: ShardedSet::new(),
+            by_id: ShardedSet::new(),
+            collisions: ShardedSet::new(),
             configs: Arc::new(configs),
             client_metrics: Arc::default(),
             group_configs: Arc::default(),
@@ -243,13 +243,13 @@ impl Image {
     /// The topic named `name`.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.by_name.get(Named::hash(name), name).map(|named| &named.0)
+        self.by_name.get(ByName::hash(name), name).map(|named| &named.0)
     }
 
     /// The topic with this id.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
-        self.by_id.get(Identified::hash(id), &id).map(|identified| &identified.0)
+        self.by_id.get(ById::hash(id), &id).map(|identified| &identified.0)
     }
 
     /// All topics, sorted by name. Each call sorts them again.
@@ -308,7 +308,7 @@ impl Image {
 
     /// The local broker's id and startup configuration.
     #[must_use]
-    pub fn local(&self) -> &Local {
+    pub fn local(&self) -> &LocalState {
         &self.local
     }
 
@@ -316,8 +316,8 @@ impl Image {
     /// Always `None` if `name` contains neither character.
     #[must_use]
     pub fn colliding(&self, name: &str) -> Option<&Arc<str>> {
-        if Colliding::is_possible(name) {
-            let key = Colliding(Arc::from(name));
+        if ByCollidingName::is_possible(name) {
+            let key = ByCollidingName(Arc::from(name));
             self.collisions.get(key.hash(), &key).map(|colliding| &colliding.0)
         } else {
             None
@@ -326,10 +326,10 @@ impl Image {
 
     /// Removes a topic.
     pub(crate) fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
-        let Identified(topic) = self.by_id.take(Identified::hash(id), &id)?;
-        self.by_name.take(Named::hash(&topic.name), &*topic.name);
-        if Colliding::is_possible(&topic.name) {
-            let key = Colliding(Arc::clone(&topic.name));
+        let ById(topic) = self.by_id.take(ById::hash(id), &id)?;
+        self.by_name.take(ByName::hash(&topic.name), &*topic.name);
+        if ByCollidingName::is_possible(&topic.name) {
+            let key = ByCollidingName(Arc::clone(&topic.name));
             self.collisions.take(key.hash(), &key);
         }
         Some(topic)
@@ -339,12 +339,12 @@ impl Image {
     pub(crate) fn put(&mut self, mut topic: Topic) {
         topic.settings.origin = topic.origin();
         let topic = Arc::new(topic);
-        if Colliding::is_possible(&topic.name) {
-            let key = Colliding(Arc::clone(&topic.name));
+        if ByCollidingName::is_possible(&topic.name) {
+            let key = ByCollidingName(Arc::clone(&topic.name));
             self.collisions.replace(key.hash(), key);
         }
-        self.by_name.replace(Named::hash(&topic.name), Named(Arc::clone(&topic)));
-        self.by_id.replace(Identified::hash(topic.id), Identified(topic));
+        self.by_name.replace(ByName::hash(&topic.name), ByName(Arc::clone(&topic)));
+        self.by_id.replace(ById::hash(topic.id), ById(topic));
     }
 
     /// Recomputes the policy after a change of the brokers or the feature level. Older releases drop it from the
@@ -378,7 +378,7 @@ impl Image {
             return;
         }
         let mut changed = Vec::new();
-        for Identified(topic) in self.by_id.iter() {
+        for ById(topic) in self.by_id.iter() {
             let settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &layers);
             let settings = TopicSettings { origin: topic.origin(), ..settings };
             if settings != topic.settings {
@@ -399,7 +399,7 @@ impl Image {
         if self.by_name.len() != self.by_id.len() {
             return Err(format!("{} topics by name, {} by id", self.by_name.len(), self.by_id.len()));
         }
-        let ambiguous = self.by_id.iter().filter(|one| Colliding::is_possible(&one.0.name)).count();
+        let ambiguous = self.by_id.iter().filter(|one| ByCollidingName::is_possible(&one.0.name)).count();
         if ambiguous != self.collisions.len() {
             return Err(format!("{ambiguous} names can collide, {} are in the index", self.collisions.len()));
         }
@@ -437,7 +437,7 @@ impl Image {
     }
 }
 
-fn layers<'a>(configs: &'a DynamicConfigs, local: &'a Local) -> Layers<'a> {
+fn layers<'a>(configs: &'a DynamicConfigs, local: &'a LocalState) -> Layers<'a> {
     // An offline tool has no broker id. The id -1 matches no broker, so no per-broker dynamic configuration applies.
     Layers::of(configs, local.broker.unwrap_or(BrokerId(-1)), &local.config)
 }
@@ -467,7 +467,7 @@ pub(crate) mod tests {
     /// The image of broker 1 in a cluster of the brokers 1 to `brokers`.
     pub(crate) fn image(brokers: i32, config: &[(&str, &str)]) -> Image {
         let config = BrokerConfig::new(config.iter().copied()).unwrap();
-        let mut image = Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() });
+        let mut image = Image::new(LocalState { broker: Some(BrokerId(1)), config, ..LocalState::default() });
         let mut changes = vec![Change::Genesis { cluster_id: "cluster".to_owned(), acceptors: Vec::new(), level: 0 }];
         changes.extend((1..=brokers).map(|id| Change::RegisterBroker(broker(id))));
         crate::apply(&mut image, &Entry::new(changes)).unwrap();

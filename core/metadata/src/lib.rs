@@ -47,7 +47,7 @@ mod topic_ids;
 
 pub use acceptor_choice::acceptor_count;
 pub use apply::{ApplyError, apply, apply_encoded};
-pub use ballot::{Ballot, Cell, Value};
+pub use ballot::{AcceptorState, Ballot, Value};
 pub use broker::{Broker, BrokerRole, Endpoint, PeerAddress};
 pub use chain::ChainHash;
 pub use command::{
@@ -57,11 +57,13 @@ pub use command::{
 };
 pub use entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
 pub use identity::{Acceptor, Proposal, Proposer};
-pub use image::{ClientMetrics, GroupConfigs, Image, Local};
+pub use image::{ClientMetrics, GroupConfigs, Image, LocalState};
 pub use name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
 pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome};
 pub use placement::{Placement, place};
-pub use plan::{Carried, Carrier, Omitted, Planned, check_end, check_link, kinds, outdated_brokers, plan};
+pub use plan::{
+    CommandPlan, CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link, kinds, outdated_brokers, plan,
+};
 pub use reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
 pub use record::{Replay, ReplayError, Restored, entry_record, snapshot_records};
 pub use redundancy::{ShortTopic, short_topics};

@@ -13,84 +13,84 @@ use crate::topic::Topic;
 
 /// Wraps a topic so that it is compared by id only.
 #[derive(Debug, Clone)]
-pub(crate) struct Identified(pub(crate) Arc<Topic>);
+pub(crate) struct ById(pub(crate) Arc<Topic>);
 
-impl Identified {
+impl ById {
     /// The hash of a topic id.
     pub(crate) fn hash(id: TopicId) -> u64 {
         shards::hash(id.0.into_bytes().into_iter())
     }
 }
 
-impl Borrow<TopicId> for Identified {
+impl Borrow<TopicId> for ById {
     fn borrow(&self) -> &TopicId {
         &self.0.id
     }
 }
 
-impl Ord for Identified {
+impl Ord for ById {
     fn cmp(&self, other: &Self) -> Ordering {
         self.0.id.cmp(&other.0.id)
     }
 }
 
-impl PartialOrd for Identified {
+impl PartialOrd for ById {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Identified {
+impl PartialEq for ById {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Identified {}
+impl Eq for ById {}
 
 /// Wraps a topic so that it is compared by name only.
 #[derive(Debug, Clone)]
-pub(crate) struct Named(pub(crate) Arc<Topic>);
+pub(crate) struct ByName(pub(crate) Arc<Topic>);
 
-impl Named {
+impl ByName {
     /// The hash of a name.
     pub(crate) fn hash(name: &str) -> u64 {
         shards::hash(name.bytes())
     }
 }
 
-impl Borrow<str> for Named {
+impl Borrow<str> for ByName {
     fn borrow(&self) -> &str {
         &self.0.name
     }
 }
 
-impl Ord for Named {
+impl Ord for ByName {
     fn cmp(&self, other: &Self) -> Ordering {
         self.0.name.cmp(&other.0.name)
     }
 }
 
-impl PartialOrd for Named {
+impl PartialOrd for ByName {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Named {
+impl PartialEq for ByName {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Named {}
+impl Eq for ByName {}
 
 /// Wraps a topic name so that colliding names compare equal. Metric names replace `.` by `_`, so `a.b` and `a_b`
 /// collide.
 #[derive(Debug, Clone)]
-pub(crate) struct Colliding(pub(crate) Arc<str>);
+pub(crate) struct ByCollidingName(pub(crate) Arc<str>);
 
-impl Colliding {
+impl ByCollidingName {
     /// Whether the topic name contains `.` or `_`, and so can collide with another topic name.
     pub(crate) fn is_possible(name: &str) -> bool {
         name.contains(['.', '_'])
@@ -106,22 +106,22 @@ impl Colliding {
     }
 }
 
-impl Ord for Colliding {
+impl Ord for ByCollidingName {
     fn cmp(&self, other: &Self) -> Ordering {
         self.unified().cmp(other.unified())
     }
 }
 
-impl PartialOrd for Colliding {
+impl PartialOrd for ByCollidingName {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Colliding {
+impl PartialEq for ByCollidingName {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Colliding {}
+impl Eq for ByCollidingName {}

@@ -72,16 +72,16 @@ fn is_avoided(image: &Image, broker: BrokerId) -> bool {
 }
 
 /// A broker and its rack.
-type Racked<'a> = (BrokerId, Option<&'a str>);
+type RackedBroker<'a> = (BrokerId, Option<&'a str>);
 
 /// The brokers that can hold witnesses, and the rack of each broker.
 #[derive(Debug)]
 pub(crate) struct Witnesses<'a> {
     image: &'a Image,
     /// The witness-only brokers, which are the first choice for witnesses.
-    dedicated: Vec<Racked<'a>>,
+    dedicated: Vec<RackedBroker<'a>>,
     /// The data brokers, if `witness.placement` allows witnesses on them.
-    others: Vec<Racked<'a>>,
+    others: Vec<RackedBroker<'a>>,
 }
 
 impl<'a> Witnesses<'a> {
@@ -107,7 +107,7 @@ impl<'a> Witnesses<'a> {
     pub(crate) fn choose(&self, replicas: &[BrokerId], taken: &[BrokerId], turn: usize) -> Option<BrokerId> {
         let racks: Vec<Option<&str>> =
             replicas.iter().filter_map(|id| self.image.broker(*id)).map(|broker| broker.rack.as_deref()).collect();
-        let choose = |brokers: &[Racked<'a>]| {
+        let choose = |brokers: &[RackedBroker<'a>]| {
             let free: Vec<_> = brokers.iter().copied().filter(|(id, _)| is_free(*id, taken)).collect();
             let apart: Vec<_> = free.iter().copied().filter(|(_, rack)| is_apart(*rack, &racks)).collect();
             in_turn(if apart.is_empty() { &free } else { &apart }, turn)
@@ -118,7 +118,7 @@ impl<'a> Witnesses<'a> {
 
 /// The brokers that hold witnesses and no replicas.
 #[mutation(PassOverDedicated => Vec::new())]
-fn dedicated_brokers(image: &Image) -> Vec<Racked<'_>> {
+fn dedicated_brokers(image: &Image) -> Vec<RackedBroker<'_>> {
     by_alternating_racks(image.staying_brokers().filter(|broker| !broker.holds_data()))
 }
 
@@ -149,24 +149,24 @@ fn is_apart(rack: Option<&str>, racks: &[Option<&str>]) -> bool {
 
 /// Picks one of `brokers` round-robin, by the counter `turn`.
 #[mutation(WitnessOnFirst => brokers.first().map(|(id, _)| *id))]
-fn in_turn(brokers: &[Racked<'_>], turn: usize) -> Option<BrokerId> {
+fn in_turn(brokers: &[RackedBroker<'_>], turn: usize) -> Option<BrokerId> {
     brokers.get(turn % brokers.len().max(1)).map(|(id, _)| *id)
 }
 
 /// Picks the broker for the next follower. The search through `order` starts after index `leader`, skips `shift`
 /// brokers, and takes the first broker that is not in `chosen`. A rack without a replica is preferred.
-fn follower(order: &[Racked<'_>], leader: usize, shift: usize, chosen: &[BrokerId]) -> BrokerId {
+fn follower(order: &[RackedBroker<'_>], leader: usize, shift: usize, chosen: &[BrokerId]) -> BrokerId {
     let brokers = order.len();
     // List all brokers except the leader, rotated by `shift`, so that no shift can land on the leader.
     let ring = (0..brokers - 1).map(|step| order[(leader + 1 + (shift + step) % (brokers - 1)) % brokers]);
     let racks: Vec<Option<&str>> = order.iter().filter(|(id, _)| chosen.contains(id)).map(|(_, rack)| *rack).collect();
-    let free: Vec<Racked<'_>> = ring.filter(|(id, _)| !chosen.contains(id)).collect();
+    let free: Vec<RackedBroker<'_>> = ring.filter(|(id, _)| !chosen.contains(id)).collect();
     let fresh = free.iter().find(|(_, rack)| rack.is_none() || !racks.contains(rack));
     fresh.or_else(|| free.first()).map_or(order[leader].0, |(id, _)| *id)
 }
 
 /// The brokers in an order in which neighbours are on different racks, as far as possible.
-fn by_alternating_racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Vec<Racked<'a>> {
+fn by_alternating_racks<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Vec<RackedBroker<'a>> {
     let mut racks: std::collections::BTreeMap<Option<&str>, Vec<BrokerId>> = std::collections::BTreeMap::new();
     for broker in brokers {
         racks.entry(broker.rack.as_deref()).or_default().push(broker.id);

@@ -17,11 +17,11 @@ use serde_json::value::RawValue;
 
 use crate::adoption::AdoptionChange;
 use crate::apply::{ApplyError, adoption, apply_change, apply_encoded};
-use crate::ballot::{Ballot, Cell, Value};
+use crate::ballot::{AcceptorState, Ballot, Value};
 use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::entry::{Change, Entry, EntryError, TopicRecord};
-use crate::image::{Image, Local};
+use crate::image::{Image, LocalState};
 use crate::membership::{Membership, MembershipChange};
 use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
@@ -111,7 +111,7 @@ pub struct Restored {
     /// The encoded entries that follow the snapshot, each with the chain hash at its epoch.
     pub tail: Vec<(Value, ChainHash)>,
     /// The ballots that this acceptor has promised and accepted for the next, still undecided entry.
-    pub cell: Option<Cell>,
+    pub cell: Option<AcceptorState>,
     /// The count and total size in bytes of the records since the last snapshot.
     pub unsnapshotted: (usize, usize),
 }
@@ -199,7 +199,7 @@ pub(crate) fn encoded_entry_record(encoded: &[u8], after: &Image) -> Result<Vec<
 }
 
 /// Encodes an acceptor's promised and accepted ballots as a journal record.
-pub(crate) fn cell_record(cell: &Cell) -> Result<Vec<u8>, EntryError> {
+pub(crate) fn cell_record(cell: &AcceptorState) -> Result<Vec<u8>, EntryError> {
     let accepted = match &cell.accepted {
         Some((ballot, value)) => Some(AcceptedBody { ballot: *ballot, changes: serde_json::from_slice(value)? }),
         None => None,
@@ -326,7 +326,7 @@ pub struct Replay {
     image: Image,
     number: usize,
     snapshot: Option<Pending>,
-    cell: Option<Cell>,
+    cell: Option<AcceptorState>,
     /// The entries after the snapshot, as they were written.
     tail: Vec<(Value, ChainHash)>,
     /// The count and total size in bytes of the records since the last snapshot.
@@ -345,7 +345,7 @@ struct Pending {
 impl Replay {
     /// A replay that has read no record yet.
     #[must_use]
-    pub fn new(local: Local) -> Self {
+    pub fn new(local: LocalState) -> Self {
         Self {
             image: Image::new(local),
             number: 0,
@@ -373,7 +373,7 @@ impl Replay {
             Record::Part(body) => self.part(number, &body),
             Record::Cell(body) => {
                 let accepted = body.accepted.map(|one| (one.ballot, Value::from(one.changes.get().as_bytes())));
-                self.cell = Some(Cell { slot: body.slot, promised: body.promised, accepted });
+                self.cell = Some(AcceptorState { slot: body.slot, promised: body.promised, accepted });
                 Ok(())
             }
         }

@@ -13,12 +13,12 @@ const SHARDS: usize = 64;
 /// A set whose elements are distributed over shards by their hashes. The caller passes the hash, which must be the same
 /// for equal elements.
 #[derive(Debug, Clone)]
-pub(crate) struct Shards<T> {
+pub(crate) struct ShardedSet<T> {
     shards: Vec<Arc<BTreeSet<T>>>,
     len: usize,
 }
 
-impl<T: Ord + Clone> Shards<T> {
+impl<T: Ord + Clone> ShardedSet<T> {
     /// The empty set.
     pub(crate) fn new() -> Self {
         Self { shards: vec![Arc::default(); SHARDS], len: 0 }
@@ -86,7 +86,7 @@ mod tests {
     proptest! {
         #[test]
         fn it_behaves_like_a_set(operations in proptest::collection::vec((any::<bool>(), 0..300_u16), 0..400)) {
-            let mut shards = Shards::new();
+            let mut shards = ShardedSet::new();
             let mut model = BTreeSet::new();
             let mut kept = Vec::new();
             for (put, number) in operations {
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn elements_are_spread_over_the_shards() {
-        let mut shards = Shards::new();
+        let mut shards = ShardedSet::new();
         for number in 0..10_000 {
             shards.replace(of(number), number);
         }

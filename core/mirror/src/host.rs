@@ -12,7 +12,7 @@ use millrace_types::BrokerId;
 use crate::report::Reports;
 
 /// This cluster, from one of its brokers.
-pub trait Here: Clock {
+pub trait LocalCluster: Clock {
     /// This broker's metadata.
     fn image(&self) -> Arc<Image>;
 

@@ -1,6 +1,6 @@
 //! Follows another Kafka cluster at the same offsets, and takes its place (`docs/internals/adoption.md`).
 //!
-//! Nothing here has a socket, clock or thread. The [`follower`] is a core. The other jobs are long sequences of
+//! Nothing here has a socket, clock or thread. The [`fetcher`] is a core. The other jobs are long sequences of
 //! requests, so they are async functions over the traits of [`host`], which the simulator polls in its own order.
 //! Their futures are boxed, so that they are compiled here and not in each host.
 
@@ -8,7 +8,7 @@ mod change;
 pub mod compare;
 pub mod error;
 pub mod executor;
-pub mod follower;
+pub mod fetcher;
 pub mod host;
 pub mod job;
 pub mod mutation;

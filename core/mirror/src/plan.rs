@@ -6,16 +6,16 @@ use millrace_client::ClientConfig;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Link, MirrorTopic};
 use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, CLEANUP_POLICY, DELETE_RETENTION_MS};
 use millrace_metadata::security::Authorizer;
-use millrace_metadata::{Carrier, check_link};
+use millrace_metadata::{SettingsCopier, check_link};
 use millrace_types::acl::{Acl, Operation};
 
 use crate::change::scope::{Scope, compile, mirrors, ordinary, returned};
 pub use crate::change::topics::LeftOut;
 use crate::change::{propose, security, topics};
 use crate::error::{Error, Result, lines, some_of};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::readiness::access::{self, Access};
-use crate::readiness::{Condition, Step, Tally, Unmet, records, setup, space};
+use crate::readiness::{CheckResults, Condition, FailedCondition, Step, records, setup, space};
 use crate::source::{self, Cluster, End};
 
 /// With a lower `delete.retention.ms`, a first copy may well stop as stale (rule E8).
@@ -51,7 +51,7 @@ pub struct Plan {
     /// The topics that match the pattern, and are left out as a vendor's or by the operator.
     pub excluded: Vec<String>,
     /// The conditions of a promotion that do not hold now, as far as a running source shows them.
-    pub unmet: Vec<Unmet>,
+    pub unmet: Vec<FailedCondition>,
     /// The settings that do not apply here.
     pub left_out: Vec<LeftOut>,
     /// The SCRAM users that need a password here before a promotion.
@@ -108,7 +108,7 @@ pub fn check_addresses(addresses: &[String]) -> Result<()> {
 /// Reads the source, and lists the effects of a link to it.
 pub fn plan<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     topics: Selection<'a>,
 ) -> LocalBoxFuture<'a, Result<Plan>> {
     Box::pin(async move {
@@ -117,7 +117,7 @@ pub fn plan<'a>(
         let cluster = source::cluster_with_operations(source).await?;
         let link = link("plan", &["plan".to_owned()], topics, &cluster.id);
         check_link(&here.image(), &link)?;
-        let (scope, mut tally) = (Scope::new(here, &link)?, Tally::new(Step::Plan, &[]));
+        let (scope, mut checks) = (Scope::new(here, &link)?, CheckResults::new(Step::Plan, &[]));
         let (names, selects) = (scope.followed(&cluster), compile(pattern, &link.left_out())?);
         let is_excluded = |name: &&str| matching.matches(name) && !selects.matches(name) && !scope.follows(name);
         let mut plan = Plan {
@@ -128,24 +128,28 @@ pub fn plan<'a>(
             not_carried: NOT_CARRIED.map(str::to_owned).into(),
             ..Plan::default()
         };
-        let mut errors = plan.add_topics(source, here, &scope, &cluster, &names, &mut tally).await?;
+        let mut errors = plan.add_topics(source, here, &scope, &cluster, &names, &mut checks).await?;
         let (groups, unread) = source::groups_in_use(source, &cluster, &names).await;
         plan.groups = groups.iter().filter(|group| !group.offsets.is_empty()).count();
         errors.extend(unread);
-        plan.add_access(&scope, access::look(source, &scope, &cluster, &names, &groups, &mut tally).await, &mut tally);
-        let quotas = setup::of_cluster(&mut tally, Condition::Source, source::quotas(source).await);
+        plan.add_access(
+            &scope,
+            access::look(source, &scope, &cluster, &names, &groups, &mut checks).await,
+            &mut checks,
+        );
+        let quotas = setup::of_cluster(&mut checks, Condition::Source, source::quotas(source).await);
         plan.quotas = quotas.flatten().map_or(0, |all| all.len());
-        open_transactions(source, &cluster, &names, &mut tally).await;
+        open_transactions(source, &cluster, &names, &mut checks).await;
         let kept: Vec<_> = mirrors(&scope.image).into_iter().filter(|topic| scope.has_adopted(topic)).collect();
         if !kept.is_empty() {
-            records::known(&kept, &here.reports().await, &mut tally);
+            records::known(&kept, &here.reports().await, &mut checks);
             let stays: Vec<&str> =
                 kept.iter().map(|topic| &*topic.name).filter(|name| !selects.matches(name)).collect();
             let text = "a mirror outlasts its pattern: `millrace topic delete` removes";
             plan.warnings.extend((!stays.is_empty()).then(|| format!("{text} {}", some_of(&stays))));
         }
-        errors.extend(tally.errors(Condition::Permissions));
-        plan.unmet = tally.unmet();
+        errors.extend(checks.errors(Condition::Permissions));
+        plan.unmet = checks.unmet();
         let (forbidden, others): (Vec<_>, Vec<_>) =
             errors.iter().partition(|error| matches!(error, Error::Forbidden(..)));
         plan.missing_permissions = lines(forbidden);
@@ -171,7 +175,7 @@ pub fn plan<'a>(
 /// Creates or changes the link, unless its plan has an obstacle.
 pub fn start<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     name: &'a str,
     addresses: &'a [String],
     topics: Selection<'a>,
@@ -192,14 +196,14 @@ fn link(name: &str, addresses: &[String], topics: Selection<'_>, cluster_id: &st
 }
 
 /// One look cannot tell a transaction that hangs from one that is about to end, so it names both.
-async fn open_transactions(source: &dyn Brokers, cluster: &Cluster, names: &[&str], tally: &mut Tally<'_>) {
+async fn open_transactions(source: &dyn Brokers, cluster: &Cluster, names: &[&str], checks: &mut CheckResults<'_>) {
     let high = source::ends(source, cluster, names, End::High).await;
     let stable = source::ends(source, cluster, names, End::Stable).await;
     for name in names {
         for number in (0..).take(cluster.topics.get(*name).map_or(0, |topic| topic.leaders.len())) {
             let ends = high.of(name, number).and_then(|high| Ok((stable.of(name, number)?, high)));
-            let open = tally.ok(Condition::Source, ends).filter(|(stable, high)| stable < high);
-            tally.add(Condition::OpenTransactions, open.map(|(at, _)| format!("{name}-{number} from offset {at}")));
+            let open = checks.ok(Condition::Source, ends).filter(|(stable, high)| stable < high);
+            checks.add(Condition::OpenTransactions, open.map(|(at, _)| format!("{name}-{number} from offset {at}")));
         }
     }
 }
@@ -226,15 +230,15 @@ impl Plan {
     async fn add_topics(
         &mut self,
         source: &dyn Brokers,
-        here: &dyn Here,
+        here: &dyn LocalCluster,
         scope: &Scope,
         cluster: &Cluster,
         names: &[&str],
-        tally: &mut Tally<'_>,
+        checks: &mut CheckResults<'_>,
     ) -> Result<Vec<Error>> {
         let mut wanted = topics::read(source, &scope.image, cluster, names).await?;
-        let (carrier, mut errors) = (Carrier::new(&scope.image), std::mem::take(&mut wanted.errors));
-        setup::of_topics(&wanted, tally);
+        let (carrier, mut errors) = (SettingsCopier::new(&scope.image), std::mem::take(&mut wanted.errors));
+        setup::of_topics(&wanted, checks);
         let is_unreadable = |name: &str| cluster.topics.get(name).is_some_and(|topic| topic.forbids(Operation::Read));
         let unreadable = names.iter().filter(|name| is_unreadable(name));
         errors.extend(unreadable.map(|name| Error::Forbidden(Operation::Read, format!("topic {name}"))));
@@ -251,7 +255,7 @@ impl Plan {
         self.warnings.extend(may_become_stale(&wanted.topics));
         let sizes = space::sizes(source, cluster, &wanted.tiered).await.map_err(|error| errors.push(error));
         let sizes = sizes.unwrap_or_default();
-        space::look(here, &scope.image, &wanted, &sizes, tally).await;
+        space::look(here, &scope.image, &wanted, &sizes, checks).await;
         let row = |&name: &&str| PlannedTopic {
             name: name.to_owned(),
             partitions: cluster.topics.get(name).map_or(0, |topic| topic.leaders.len()),
@@ -263,13 +267,13 @@ impl Plan {
         Ok(errors)
     }
 
-    fn add_access(&mut self, scope: &Scope, access: Access, tally: &mut Tally<'_>) {
+    fn add_access(&mut self, scope: &Scope, access: Access, checks: &mut CheckResults<'_>) {
         self.missing_users = access.missing_users;
         let (config, Some(acls)) = (&scope.image.local().config, access.acls) else {
-            return tally.add(Condition::Fence, ["the link's user may not read the source's ACLs".to_owned()]);
+            return checks.add(Condition::Fence, ["the link's user may not read the source's ACLs".to_owned()]);
         };
         let has_authorizer = acls.is_some();
-        tally.add(Condition::Fence, access::against_fence(access.config.as_ref(), has_authorizer));
+        checks.add(Condition::Fence, access::against_fence(access.config.as_ref(), has_authorizer));
         let acls: Vec<Acl> = acls.into_iter().flatten().filter(security::followed_acls(scope)).collect();
         self.acls = acls.len();
         let fences = acls.iter().filter(|acl| **acl == security::fence_acl(&acl.resource_name, FenceAcl::DenyWrite));

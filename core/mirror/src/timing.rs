@@ -10,7 +10,7 @@ pub struct Timing {
     /// The time for which the source's ends must stand still before a promotion (rule E13).
     pub still: Duration,
     /// The time beyond `still` for which the check of a promotion waits for a condition.
-    pub patience: Duration,
+    pub retry_budget: Duration,
     /// The pause before a promotion looks again.
     pub poll: Duration,
     /// The longest time between two notes that a compacted mirror is level (rule E8).
@@ -24,7 +24,7 @@ impl Default for Timing {
         Self {
             round: Duration::from_secs(5),
             still: Duration::from_secs(10),
-            patience: Duration::from_secs(4),
+            retry_budget: Duration::from_secs(4),
             poll: Duration::from_millis(100),
             note: Duration::from_secs(3600),
             markers: Duration::from_secs(8),

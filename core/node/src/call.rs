@@ -5,7 +5,7 @@ use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse}
 use millrace_coordinator::{GroupRequest, GroupResponse, HeldImports, JobCounts, ShareResponse};
 use millrace_metadata::{Command, CommandResult};
 use millrace_replica::{PartitionAnswer, PartitionOp};
-use millrace_tier::point::{Paused, PointAnswer};
+use millrace_tier::point::{PausedCoordinator, PointAnswer};
 use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
 
 /// A call of one core to another.
@@ -65,7 +65,7 @@ impl Answer {
             Self::Group(GroupResponse::ListImports(held)) => RoutedAnswer::Data(HeldImports::encode(&held)),
             Self::Partition(PartitionAnswer::Point(answer)) => RoutedAnswer::Data(answer.encode()),
             Self::Transaction(TransactionResponse::Paused { epoch, stamp, missing }) => {
-                RoutedAnswer::Data(PointAnswer::Paused(Paused { epoch, stamp, missing }).encode())
+                RoutedAnswer::Data(PointAnswer::Paused(PausedCoordinator { epoch, stamp, missing }).encode())
             }
             Self::Partition(PartitionAnswer::MarkerCommitted { .. } | PartitionAnswer::Produced { .. })
             | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,

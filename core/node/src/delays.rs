@@ -6,13 +6,13 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use millrace_coordinator::DelayRoom;
+use millrace_coordinator::DelayCapacity;
 use millrace_types::{Instant, TopicPartition};
 use parking_lot::Mutex;
 
 /// How long a coordinator's report of its room holds. Each fetch renews or ends it, so this matters once a group has no
 /// workers, or is reset or deleted.
-const REPORT: Duration = Duration::from_secs(30);
+const REPORT_TTL: Duration = Duration::from_secs(30);
 
 /// The state that the coordinators and the connections of a broker share.
 #[derive(Debug)]
@@ -20,7 +20,7 @@ pub(crate) struct Delays {
     bound: usize,
     used: AtomicUsize,
     /// The groups that lack room in a partition of this broker, and the end of each report.
-    crowded: Mutex<BTreeMap<GroupInPartition, (DelayRoom, Instant)>>,
+    crowded: Mutex<BTreeMap<GroupInPartition, (DelayCapacity, Instant)>>,
 }
 
 type GroupInPartition = (TopicPartition, Arc<str>);
@@ -30,11 +30,11 @@ impl Delays {
         Self { bound, used: AtomicUsize::new(0), crowded: Mutex::default() }
     }
 
-    pub(crate) fn room(&self) -> DelayRoom {
+    pub(crate) fn room(&self) -> DelayCapacity {
         match self.bound.saturating_sub(self.used.load(Relaxed)) {
-            0 => DelayRoom::Full,
-            left if left < self.bound / 8 => DelayRoom::Scarce,
-            _ => DelayRoom::Ample,
+            0 => DelayCapacity::Full,
+            left if left < self.bound / 8 => DelayCapacity::Scarce,
+            _ => DelayCapacity::Ample,
         }
     }
 
@@ -46,17 +46,17 @@ impl Delays {
     }
 
     /// Notes the room that a group has for the delayed jobs of a partition.
-    pub(crate) fn report(&self, whose: GroupInPartition, room: DelayRoom, now: Instant) {
+    pub(crate) fn report(&self, whose: GroupInPartition, room: DelayCapacity, now: Instant) {
         let mut crowded = self.crowded.lock();
-        if room == DelayRoom::Ample {
+        if room == DelayCapacity::Ample {
             crowded.remove(&whose);
-        } else if crowded.insert(whose, (room, now.after(REPORT))).is_none() {
+        } else if crowded.insert(whose, (room, now.after(REPORT_TTL))).is_none() {
             crowded.retain(|_, (_, until)| now < *until);
         }
     }
 
     /// The least room that a group has in `partition`.
-    pub(crate) fn room_in(&self, partition: TopicPartition, now: Instant) -> DelayRoom {
+    pub(crate) fn room_in(&self, partition: TopicPartition, now: Instant) -> DelayCapacity {
         let crowded = self.crowded.lock();
         let reports = crowded.range((partition, Arc::default())..).take_while(|((other, _), _)| *other == partition);
         reports.filter(|(_, (_, until))| now < *until).map(|(_, (room, _))| *room).max().unwrap_or_default()

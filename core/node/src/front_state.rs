@@ -19,7 +19,7 @@ use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
 use crate::producer_ids::ProducerIds;
 use crate::quota::Quotas;
-use crate::registered::Registered;
+use crate::registered::RegisteredSchemas;
 use crate::responses::Responses;
 use crate::settings::Settings;
 
@@ -40,7 +40,7 @@ pub struct FrontState {
     /// The memory for the keys of conditional appends.
     pub key_memory: Arc<KeyMemory>,
     /// The schemas that topics with validation take.
-    pub registered: Registered,
+    pub registered: RegisteredSchemas,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
     /// The limit of delayed jobs.
@@ -81,7 +81,7 @@ impl FrontState {
             directory,
             settings,
             fetch_sessions,
-            registered: Registered::default(),
+            registered: RegisteredSchemas::default(),
             share_sessions: Arc::default(),
             process: seed >> 1,
             producer_ids,

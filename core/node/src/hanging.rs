@@ -61,12 +61,12 @@ pub(crate) struct HangingTransactions {
     first_seen: BTreeMap<(TopicPartition, ProducerId, Offset), Instant>,
     /// The transactions of the latest search that were open for too long, and are not examined yet.
     overdue: VecDeque<(TopicPartition, OpenTransaction)>,
-    inquiry: Option<Inquiry>,
+    inquiry: Option<TransactionCheck>,
 }
 
 /// The examination of one transaction.
 #[derive(Debug)]
-struct Inquiry {
+struct TransactionCheck {
     view: Arc<PartitionView>,
     topic: Arc<str>,
     transaction: OpenTransaction,
@@ -113,7 +113,12 @@ impl HangingTransactions {
     }
 
     /// Asks all coordinators about `transaction`, if this broker leads its partition and it is still open.
-    fn ask(&self, at: TopicPartition, transaction: OpenTransaction, out: &mut Vec<HangingEffect>) -> Option<Inquiry> {
+    fn ask(
+        &self,
+        at: TopicPartition,
+        transaction: OpenTransaction,
+        out: &mut Vec<HangingEffect>,
+    ) -> Option<TransactionCheck> {
         let image = self.directory.image();
         let view = self.directory.partition(&at).filter(|view| view.leader_epoch().is_some())?;
         let token = view.verification_token(TransactionFlow::V1);
@@ -125,7 +130,7 @@ impl HangingTransactions {
             let call = RoutedCall::FindTransaction { coordinator, producer_id, topic, partition };
             out.push(HangingEffect::Call(Call::Routed(call)));
         }
-        Some(Inquiry { view, topic, transaction, token, unanswered: coordinators, is_disowned: true })
+        Some(TransactionCheck { view, topic, transaction, token, unanswered: coordinators, is_disowned: true })
     }
 
     fn answered(&mut self, now: Instant, answer: RoutedAnswer, out: &mut Vec<HangingEffect>) {
@@ -149,7 +154,7 @@ impl HangingTransactions {
     }
 }
 
-impl Inquiry {
+impl TransactionCheck {
     /// Returns the call that writes the abort marker.
     ///
     /// The partition refuses the marker if the producer has written to it since the coordinators were asked. Those

@@ -98,7 +98,7 @@ pub enum Mutation {
     /// Adoption E7: the search for hanging transactions examines mirrors.
     AbortMirroredTransaction,
     /// Queues Q2: dead letters are written although the ACLs deny that to the user who has configured them.
-    WriteLettersForAnybody,
+    WriteDeadLettersForAnybody,
     /// Queues Q4: a fetch returns batches of a scheduled topic that are not due.
     FetchBeforeDue,
 }

@@ -20,7 +20,7 @@ const START_BITS: u32 = 20;
 /// numbers the additional ranges that brokers reserve.
 const START_END: u64 = 1 << (START_BITS - 1);
 /// A broker reserves its next range when fewer ids are left. Coordinators cannot wait for a range, so they use these.
-const RESERVE: u64 = 1 << 16;
+const REFILL_THRESHOLD: u64 = 1 << 16;
 /// Width of the broker id field: the remaining bits of a positive `i64`. Every broker id in a cluster fits.
 const BROKER_BITS: u32 = 63 - START_BITS - COUNTER_BITS;
 /// The bit that the mask of every cluster has. Earlier releases have no mask, and set this bit only after 262,144
@@ -72,7 +72,7 @@ impl ProducerIds {
 
     /// Whether the broker should reserve another range of ids in the metadata log (transactions T7).
     pub(crate) fn is_nearly_used_up(&self) -> bool {
-        self.left.lock().as_ref().is_some_and(|left| left.end - left.start < RESERVE)
+        self.left.lock().as_ref().is_some_and(|left| left.end - left.start < REFILL_THRESHOLD)
     }
 
     /// Continues with the additional range that the metadata log has reserved for this process under `number`.

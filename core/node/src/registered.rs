@@ -11,9 +11,9 @@ const KEPT_MAX: usize = 16_384;
 
 /// The confirmations of one broker, with the number of times that they were forgotten.
 #[derive(Debug, Default)]
-pub struct Registered(RwLock<(u64, BTreeSet<SchemaUse>)>);
+pub struct RegisteredSchemas(RwLock<(u64, BTreeSet<SchemaUse>)>);
 
-impl Registered {
+impl RegisteredSchemas {
     pub(crate) fn has(&self, used: &SchemaUse) -> bool {
         self.0.read().1.contains(used)
     }
@@ -68,7 +68,7 @@ mod tests {
     fn a_confirmation_from_before_a_change_is_not_kept_and_their_number_is_bounded() {
         let used =
             |id| SchemaUse { id: SchemaId::Number(id), part: Part::Key, strategy: Strategy::Topic, topic: "t".into() };
-        let registered = Registered::default();
+        let registered = RegisteredSchemas::default();
         let before = registered.generation();
         registered.forget();
         registered.confirm(before, [used(1)].into_iter());

@@ -9,7 +9,7 @@ use crate::front_state::FrontState;
 
 /// The reason why a read or a search has no result.
 #[derive(Debug)]
-pub enum Unread {
+pub enum RemoteReadError {
     /// The log refuses it.
     Failed(ReadError),
     /// It must be repeated after a download.
@@ -19,7 +19,7 @@ pub enum Unread {
     },
 }
 
-impl From<ReadError> for Unread {
+impl From<ReadError> for RemoteReadError {
     fn from(error: ReadError) -> Self {
         Self::Failed(error)
     }
@@ -54,7 +54,7 @@ impl BothTiers<'_> {
     /// those of [`millrace_storage::LogView::read_records`].
     ///
     /// # Errors
-    /// See [`Unread`].
+    /// See [`RemoteReadError`].
     #[inline]
     pub fn read(
         &mut self,
@@ -63,7 +63,7 @@ impl BothTiers<'_> {
         max_bytes: usize,
         at_least_one: bool,
         committed_only: bool,
-    ) -> Result<(Slice, Vec<AbortedTransaction>), Unread> {
+    ) -> Result<(Slice, Vec<AbortedTransaction>), RemoteReadError> {
         let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
         loop {
             let local = if committed_only {
@@ -86,7 +86,7 @@ impl BothTiers<'_> {
     }
 
     /// Continues a search by timestamp below `upto`.
-    pub(crate) fn search(&mut self, search: &mut Search, upto: Offset) -> Result<ByTime, Unread> {
+    pub(crate) fn search(&mut self, search: &mut Search, upto: Offset) -> Result<ByTime, RemoteReadError> {
         let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
         // The local search comes first. A segment that leaves the disk meanwhile is then searched in the store.
         let local = match search.since() {
@@ -103,7 +103,7 @@ impl BothTiers<'_> {
 
     #[cold]
     #[inline(never)]
-    fn remote<T>(&mut self, read: impl FnOnce(&RemoteLog<'_>) -> Result<T, Miss>) -> Result<T, Unread> {
+    fn remote<T>(&mut self, read: impl FnOnce(&RemoteLog<'_>) -> Result<T, Miss>) -> Result<T, RemoteReadError> {
         let (image, partition, log) = (self.front.directory.image(), self.view.partition, &self.view.log);
         let (offsets, tiered) = (log.log_start()..log.local_start(), log.tiered());
         // If the folder is gone, the replica is about to raise its log start offset (rule B15).
@@ -117,7 +117,7 @@ impl BothTiers<'_> {
         read(&RemoteLog { consumer, partition, folder, restored_in, offsets, tiered, epoch_at }).map_err(|miss| {
             awaited.extend(miss.awaited);
             *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));
-            Unread::Remote { has_failed: miss.has_failed }
+            RemoteReadError::Remote { has_failed: miss.has_failed }
         })
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Many clients that start or reconnect together ask for the same thousands of partitions within a second. One such
 //! response takes tens of milliseconds to build, and a copy for each client would take gigabytes. So only one thread at
-//! a time builds the response for a cache key ([`Question`]), and the broker keeps the result. The cached response
+//! a time builds the response for a cache key ([`CacheKey`]), and the broker keeps the result. The cached response
 //! serves all requests that arrived before its build started. If it depends only on the `Directory` (metadata and
 //! leaders), it also serves later requests until the `Directory` changes.
 
@@ -23,7 +23,7 @@ use crate::wire::{Frame, WireError};
 const KEPT_BYTES: usize = 32 << 20;
 
 /// The maximum number of responses that are cached.
-const KEPT: usize = 64;
+const MAX_CACHED: usize = 64;
 
 /// The number of build locks. Responses whose cache keys map to the same lock are built one after the other.
 const LOCKS: usize = 16;
@@ -31,7 +31,7 @@ const LOCKS: usize = 16;
 /// The cache key: everything that a response depends on, apart from the broker's state. Equal keys have equal
 /// responses.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Question {
+pub(crate) struct CacheKey {
     /// Key of the API.
     pub(crate) api: i16,
     /// Version of the request.
@@ -47,15 +47,15 @@ pub(crate) struct Question {
 /// The moment at which a request arrived, by two measures. `moment` is the cache's logical clock, and `generation` is
 /// the change counter of the `Directory`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Asked {
+pub(crate) struct ArrivalTime {
     moment: u64,
     generation: u64,
 }
 
 /// A cached response.
 #[derive(Debug)]
-struct Kept {
-    question: Question,
+struct CachedResponse {
+    question: CacheKey,
     body: Frame,
     /// The logical time at which the build of this response started.
     begun: u64,
@@ -66,13 +66,13 @@ struct Kept {
     used: bool,
 }
 
-impl Kept {
+impl CachedResponse {
     fn size(&self) -> usize {
         self.question.request.len() + self.body.len()
     }
 
     /// Whether this cached response matches `question` and is at least as recent as the request.
-    fn answers(&self, question: &Question, asked: Asked) -> bool {
+    fn answers(&self, question: &CacheKey, asked: ArrivalTime) -> bool {
         let fresh = self.begun > asked.moment || self.generation.is_some_and(|built| built >= asked.generation);
         fresh && self.question == *question
     }
@@ -82,7 +82,7 @@ impl Kept {
 #[derive(Debug)]
 pub(crate) struct Responses {
     max_bytes: usize,
-    kept: Mutex<VecDeque<Kept>>,
+    kept: Mutex<VecDeque<CachedResponse>>,
     /// A logical clock that orders request arrivals and the starts of response builds.
     moment: AtomicU64,
     building: [Mutex<()>; LOCKS],
@@ -97,12 +97,12 @@ impl Responses {
 
     /// Stamps an arriving request with the current logical time. `generation` is the current change counter of the
     /// `Directory`.
-    pub(crate) fn ask(&self, generation: u64) -> Asked {
-        Asked { moment: self.next_moment(), generation }
+    pub(crate) fn ask(&self, generation: u64) -> ArrivalTime {
+        ArrivalTime { moment: self.next_moment(), generation }
     }
 
     /// Returns the cached response for `question`, if it is recent enough.
-    pub(crate) fn find(&self, question: &Question, asked: Asked) -> Option<Frame> {
+    pub(crate) fn find(&self, question: &CacheKey, asked: ArrivalTime) -> Option<Frame> {
         let mut kept = self.kept.lock();
         let found = kept.iter_mut().find(|kept| kept.answers(question, asked))?;
         found.used = true;
@@ -116,8 +116,8 @@ impl Responses {
     /// state.
     pub(crate) fn find_or_build(
         &self,
-        question: &Question,
-        asked: Asked,
+        question: &CacheKey,
+        asked: ArrivalTime,
         generation: impl FnOnce() -> Option<u64>,
         build: impl FnOnce() -> Result<Frame, WireError>,
     ) -> Result<Frame, WireError> {
@@ -130,7 +130,7 @@ impl Responses {
         // requests that arrive after such a change must treat this response as stale.
         let (begun, generation) = (self.next_moment(), generation());
         let body = build()?;
-        self.keep(Kept { question: question.clone(), body: body.clone(), begun, generation, used: true });
+        self.keep(CachedResponse { question: question.clone(), body: body.clone(), begun, generation, used: true });
         Ok(body)
     }
 
@@ -139,12 +139,12 @@ impl Responses {
         self.kept.lock().retain_mut(|kept| std::mem::take(&mut kept.used));
     }
 
-    fn keep(&self, new: Kept) {
+    fn keep(&self, new: CachedResponse) {
         let mut kept = self.kept.lock();
         kept.retain(|old| old.question != new.question);
         kept.push_back(new);
-        let mut bytes: usize = kept.iter().map(Kept::size).sum();
-        while kept.len() > 1 && (bytes > self.max_bytes || kept.len() > KEPT) {
+        let mut bytes: usize = kept.iter().map(CachedResponse::size).sum();
+        while kept.len() > 1 && (bytes > self.max_bytes || kept.len() > MAX_CACHED) {
             bytes -= kept.pop_front().map_or(0, |old| old.size());
         }
     }
@@ -158,8 +158,8 @@ impl Responses {
 mod tests {
     use super::*;
 
-    fn question(request: usize) -> Question {
-        Question { api: 3, version: 12, listener: "L".into(), viewer: None, request: request.to_string().into() }
+    fn question(request: usize) -> CacheKey {
+        CacheKey { api: 3, version: 12, listener: "L".into(), viewer: None, request: request.to_string().into() }
     }
 
     fn body(len: usize) -> Frame {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     /// Whether a response had to be built.
-    fn builds(responses: &Responses, question: &Question, asked: Asked, generation: Option<u64>) -> bool {
+    fn builds(responses: &Responses, question: &CacheKey, asked: ArrivalTime, generation: Option<u64>) -> bool {
         let mut built = false;
         let build = || {
             built = true;
@@ -180,11 +180,11 @@ mod tests {
     #[test]
     fn one_response_answers_all_questions_asked_before_it_was_built() {
         let responses = Responses::within(usize::MAX);
-        let crowd: Vec<Asked> = (0..300).map(|_| responses.ask(5)).collect();
-        let built = crowd.iter().filter(|asked| builds(&responses, &question(1), **asked, None)).count();
+        let many: Vec<ArrivalTime> = (0..300).map(|_| responses.ask(5)).collect();
+        let built = many.iter().filter(|asked| builds(&responses, &question(1), **asked, None)).count();
         assert_eq!(built, 1);
         assert!(builds(&responses, &question(1), responses.ask(5), None), "a later question needs a newer response");
-        assert!(builds(&responses, &question(2), crowd[0], None), "another question needs a response of its own");
+        assert!(builds(&responses, &question(2), many[0], None), "another question needs a response of its own");
     }
 
     #[test]
@@ -207,11 +207,11 @@ mod tests {
             let asked = responses.ask(1);
             responses.find_or_build(&question(number), asked, || Some(1), || Ok(body(len))).expect("built");
             let kept = responses.kept.lock();
-            (kept.len(), kept.iter().map(Kept::size).sum::<usize>())
+            (kept.len(), kept.iter().map(CachedResponse::size).sum::<usize>())
         };
         for number in 0..200 {
             let (count, bytes) = keep(number, KEPT_BYTES / 50);
-            assert!(count <= KEPT && bytes <= KEPT_BYTES, "{count} with {bytes} bytes");
+            assert!(count <= MAX_CACHED && bytes <= KEPT_BYTES, "{count} with {bytes} bytes");
         }
         assert_eq!(keep(200, 2 * KEPT_BYTES).0, 1, "a response larger than the bound is cached alone");
         responses.sweep();

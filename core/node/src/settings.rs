@@ -65,7 +65,7 @@ pub struct Settings {
     /// How long the preferred leader must be in sync before it requests leadership
     /// (`leader.imbalance.check.interval.seconds`). `None` when automatic leader rebalancing is off
     /// (`auto.leader.rebalance.enable`).
-    pub leader_patience: Option<Duration>,
+    pub leader_timeout: Option<Duration>,
     /// Settings of the group coordinators.
     pub group: GroupSettings,
     /// Settings of groups that use the consumer protocol (`group.consumer.*`).
@@ -189,7 +189,7 @@ impl Settings {
             replica_fetchers: u8::try_from(config.get(NUM_REPLICA_FETCHERS)).unwrap_or(u8::MAX),
             replica_fetch_max_bytes: size(REPLICA_FETCH_MAX_BYTES),
             peer_session_timeout: millis(PEER_SESSION_TIMEOUT_MS),
-            leader_patience: config
+            leader_timeout: config
                 .get(AUTO_LEADER_REBALANCE_ENABLE)
                 .then(|| millis(LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS) * 1_000),
             socket_request_max_bytes: size(SOCKET_REQUEST_MAX_BYTES),
@@ -257,7 +257,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use millrace_metadata::config::DynamicConfigs;
-    use millrace_metadata::{Change, Entry, Local, apply};
+    use millrace_metadata::{Change, Entry, LocalState, apply};
 
     use super::*;
 
@@ -268,7 +268,7 @@ mod tests {
         assert_eq!(settings.limits.max_connections(), 7);
         assert_eq!(settings.connections_max_idle, None);
         let config = BrokerConfig::new([("max.connections", "7")]).unwrap();
-        let mut image = Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() });
+        let mut image = Image::new(LocalState { broker: Some(BrokerId(1)), config, ..LocalState::default() });
         settings.refresh(&image);
         assert_eq!(settings.limits.max_connections(), 7);
         let overrides = [("max.connections", "9"), ("max.connections.per.ip", "0")];

@@ -5,16 +5,16 @@ use std::time::Duration;
 use millrace_metadata::config::REMOTE_BACKUP_INTERVAL_MS;
 use millrace_metadata::{Broker, Image};
 use millrace_replica::PartitionView;
-use millrace_tier::{PointStatus, Trouble};
+use millrace_tier::{PointStatus, TieringProblem};
 use millrace_types::{Instant, TopicPartition};
 
 use crate::front_state::FrontState;
 
 /// Uploads count as stalled when a sealed segment has waited this long, even if no call has failed.
-const LATE: Duration = Duration::from_secs(15 * 60);
+const STALL_THRESHOLD: Duration = Duration::from_secs(15 * 60);
 
 /// How long a failed remote read is reported.
-const READ_FAILURE_LIFE: Duration = Duration::from_secs(60);
+const READ_FAILURE_TTL: Duration = Duration::from_secs(60);
 
 /// Whether the cluster uses its store, and this broker is no mere witness.
 pub(crate) fn needs_store(image: &Image) -> bool {
@@ -24,7 +24,7 @@ pub(crate) fn needs_store(image: &Image) -> bool {
 /// The cause of a remote read that has failed lately.
 #[must_use]
 pub fn read_failure(reader: &millrace_tier::Reader, now: Instant) -> Option<String> {
-    reader.stats().last_failure.filter(|(at, _)| now.since(*at) < READ_FAILURE_LIFE).map(|(_, cause)| cause)
+    reader.stats().last_failure.filter(|(at, _)| now.since(*at) < READ_FAILURE_TTL).map(|(_, cause)| cause)
 }
 
 /// The uploads of a partition that this broker leads.
@@ -41,7 +41,7 @@ pub struct Uploads {
     /// The number of objects that may have records which the log lacks.
     pub unexplained: u64,
     /// The reason why the uploads are stalled.
-    pub trouble: Option<String>,
+    pub problem: Option<String>,
     /// The reason why expired objects stay in the store.
     pub sweep_failure: Option<String>,
 }
@@ -56,8 +56,8 @@ impl Uploads {
             let minutes = lag.as_secs() / 60;
             format!("a segment has waited for {minutes} minutes, because the store is slow or a transaction is open")
         };
-        let (trouble, sweep_failure) = match &status.trouble {
-            Some(Trouble::Sweep(cause)) => (None, Some(cause.clone())),
+        let (problem, sweep_failure) = match &status.problem {
+            Some(TieringProblem::Sweep(cause)) => (None, Some(cause.clone())),
             other => (other.as_ref().map(ToString::to_string), None),
         };
         Some(Self {
@@ -67,7 +67,7 @@ impl Uploads {
             lag_bytes: status.waiting_bytes,
             lag,
             sweep_failure,
-            trouble: trouble.or_else(|| (lag >= LATE).then(late)),
+            problem: problem.or_else(|| (lag >= STALL_THRESHOLD).then(late)),
         })
     }
 }
@@ -90,7 +90,7 @@ pub struct TierTotals {
     /// The partitions whose uploads are stalled.
     pub stalled: Vec<TopicPartition>,
     /// The reason why segments stay on the disk: a store that is not verified, or the first stalled partition.
-    pub trouble: Option<String>,
+    pub problem: Option<String>,
     /// The reason why a purge or a sweep does not advance.
     pub purge_failure: Option<String>,
     /// The cause of a remote read that has failed lately.
@@ -110,7 +110,7 @@ impl TierTotals {
         if !needs_store(&image) {
             return all;
         }
-        (all.trouble, all.purge_failure) = (directory.store().doubt(), directory.store().purge_failure());
+        (all.problem, all.purge_failure) = (directory.store().doubt(), directory.store().purge_failure());
         let interval = Duration::from_millis(image.local().config.get(REMOTE_BACKUP_INTERVAL_MS).unsigned_abs());
         all.points = (directory.store().points(), PointStatus::limit(interval));
         all.backup_failure = all.points.0.overdue(now, interval).or_else(|| directory.store().backup_failure());
@@ -124,8 +124,8 @@ impl TierTotals {
             all.unexplained += uploads.unexplained;
             all.lag_bytes += uploads.lag_bytes;
             all.lag = all.lag.max(uploads.lag);
-            all.stalled.extend(uploads.trouble.is_some().then_some(view.partition));
-            all.trouble = all.trouble.or(uploads.trouble);
+            all.stalled.extend(uploads.problem.is_some().then_some(view.partition));
+            all.problem = all.problem.or(uploads.problem);
             all.purge_failure = all.purge_failure.or(uploads.sweep_failure);
         }
         all

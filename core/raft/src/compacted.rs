@@ -14,8 +14,9 @@ pub struct Compacted {
     pub compared: Offset,
     /// The log may lack tombstones and transaction markers below this offset.
     pub purged: Offset,
-    /// Counts the removals of tombstones and markers since the process started. It also rises when a removal leaves
-    /// `purged` unchanged. Two reads below `purged` fit together only if this count was the same for both.
+    /// Counts the removals of tombstones and transaction markers since the process started. It also rises when a
+    /// removal leaves `purged` unchanged. Two reads below `purged` fit together only if this count was the same for
+    /// both.
     pub removals: u64,
 }
 

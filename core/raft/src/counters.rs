@@ -6,7 +6,7 @@ use crate::identity::ReplicaKey;
 
 /// Why a replica asks for votes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Begin {
+pub enum ElectionReason {
     /// The partition never had a leader, as far as the replica knows.
     First,
     /// The previous leader has named this replica as its successor.
@@ -15,7 +15,7 @@ pub enum Begin {
     NoLeader,
 }
 
-impl Begin {
+impl ElectionReason {
     /// The reason as text for logs.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -29,7 +29,7 @@ impl Begin {
 
 /// Why a leadership has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
+pub enum ResignReason {
     /// Too few voters are reachable.
     NoMajority,
     /// Too many voters may have lost records. The voters with intact logs are too few for a majority, so nothing
@@ -45,7 +45,7 @@ pub enum End {
     Superseded,
 }
 
-impl End {
+impl ResignReason {
     /// The reason as text for logs.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -79,16 +79,16 @@ pub struct Counters {
     /// How often this replica has dropped all its records in order to fetch the log again.
     pub log_resets: u64,
     /// Why this replica started its latest election.
-    pub began: Option<Begin>,
+    pub began: Option<ElectionReason>,
     /// Why this replica last stopped being the leader.
-    pub ended: Option<End>,
+    pub ended: Option<ResignReason>,
     /// This replica's `(high watermark, log end offset)` when it last won a unanimous election (rule R13). The records
     /// between the two offsets were kept; acknowledged records beyond the log end offset may be lost.
     pub recovered: Option<(Offset, Offset)>,
 }
 
 impl Counters {
-    pub(crate) const fn asked_for_votes(&mut self, why: Begin) {
+    pub(crate) const fn asked_for_votes(&mut self, why: ElectionReason) {
         self.began = Some(why);
     }
 
@@ -104,7 +104,7 @@ impl Counters {
         self.recovered = recovered.or(self.recovered);
     }
 
-    pub(crate) const fn leadership_ended(&mut self, why: End) {
+    pub(crate) const fn leadership_ended(&mut self, why: ResignReason) {
         self.leaderships_ended += 1;
         self.ended = Some(why);
     }

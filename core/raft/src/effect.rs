@@ -102,7 +102,7 @@ pub enum Effect {
         /// The new local start and log end offset.
         tail: Tiered,
         /// The epochs that begin on the way.
-        markers: Vec<EpochStart>,
+        epoch_markers: Vec<EpochStart>,
     },
     /// Delete the records below `start`, because another replica has deleted them. [`crate::Event::LogStart`] reports
     /// that the deletion is durable; a follower does not fetch until then.

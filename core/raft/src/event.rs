@@ -110,9 +110,9 @@ pub enum Event {
     Force(Configuration),
     /// The topic's settings changed.
     Configure(Settings),
-    /// Sets whether this replica is unfit to lead: its disk hangs or is full, its log is corrupt, or its broker is
+    /// Sets whether this replica is ineligible to lead: its disk hangs or is full, its log is corrupt, or its broker is
     /// about to stop.
-    Unfit(bool),
+    Ineligible(bool),
     /// A write or flush failed. The replica drops out of the consensus until the process restarts.
     Poisoned,
     /// The process is about to stop: hand leadership over at once.

@@ -50,8 +50,8 @@ impl Raft {
                 let end = *upto;
                 self.take_response(end, response, out);
             }
-            FetchBody::Records { markers, spans, .. } => {
-                let (from, end) = (self.state.log.end(), self.state.log.end_with(markers, spans));
+            FetchBody::Records { epoch_markers, spans, .. } => {
+                let (from, end) = (self.state.log.end(), self.state.log.end_with(epoch_markers, spans));
                 if end == from {
                     return self.take_response(end, response, out);
                 }
@@ -59,10 +59,10 @@ impl Raft {
                 out.push(Effect::Append { from, upto: end });
             }
             FetchBody::Tail { tail, .. } if self.state.is_witness() || tail.offset <= self.state.log.end() => {}
-            FetchBody::Tail { tail, markers } => {
+            FetchBody::Tail { tail, epoch_markers } => {
                 self.state.copying.begin(Some((response.epoch, response.compacted)));
-                self.state.log.begin_skip(markers.clone());
-                out.push(Effect::Skip { tail: *tail, markers: markers.clone() });
+                self.state.log.begin_skip(epoch_markers.clone());
+                out.push(Effect::Skip { tail: *tail, epoch_markers: epoch_markers.clone() });
             }
             FetchBody::Diverging { epoch, end } => {
                 let to = self.state.log.common_prefix(*epoch, *end).offset;
@@ -122,8 +122,8 @@ impl Raft {
     /// Applies the epochs and offsets of a fetch response once its records are appended. `end` is the new log end
     /// offset.
     fn take_response(&mut self, end: Offset, response: FetchResponse, out: &mut Vec<Effect>) {
-        let FetchBody::Records { markers, .. } = &response.body else { return };
-        self.state.extend_log(end, markers, out);
+        let FetchBody::Records { epoch_markers, .. } = &response.body else { return };
+        self.state.extend_log(end, epoch_markers, out);
         let Role::Follower(follower) = &mut self.role else { return };
         if response.epoch != self.state.epoch() {
             return;
@@ -143,8 +143,8 @@ impl State {
         response.position != self.log.position() || response.incarnation != self.me().incarnation
     }
 
-    /// Whether the response has records from a log that may have removed other tombstones or markers than the log from
-    /// which this replica has copied so far.
+    /// Whether the response has records from a log that may have removed other tombstones or transaction markers than
+    /// the log from which this replica has copied so far.
     fn changes_source(&self, response: &FetchResponse) -> bool {
         let (source, end) = (response.compacted, self.log.end());
         let is_other = match self.copying.since(self.epoch(), end) {
@@ -181,8 +181,8 @@ impl State {
     /// The end of the records on which compaction may have relied. A truncation below it could leave a key without its
     /// value, so the whole log is copied again (compaction K13). Only a recovery gives up such records.
     ///
-    /// Any committed record counts, since markers above the compared offset decide the transactions below it. A restart
-    /// forgets the high watermark, so all records from before a forced recovery count too.
+    /// Any committed record counts, since transaction markers above the compared offset decide the transactions below
+    /// it. A restart forgets the high watermark, so all records from before a forced recovery count too.
     #[mutation(TruncateCompacted => 0)]
     fn needed_by_compaction(&self) -> Offset {
         match self.copying.own().compared {
@@ -206,18 +206,18 @@ impl State {
         self.is_witness() && !known.is_witness(self.key())
     }
 
-    /// Advances the log end offset to `end`, and writes the new epoch starts among `markers` to the write-ahead log. A
-    /// witness stores no records, so it also writes its end offset to the write-ahead log.
-    fn extend_log(&mut self, end: Offset, markers: &[EpochStart], out: &mut Vec<Effect>) {
+    /// Advances the log end offset to `end`, and writes the new epoch starts among `epoch_markers` to the write-ahead
+    /// log. A witness stores no records, so it also writes its end offset to the write-ahead log.
+    fn extend_log(&mut self, end: Offset, epoch_markers: &[EpochStart], out: &mut Vec<Effect>) {
         let witness_end = Some(end).filter(|end| self.is_witness() && *end > self.log.end());
-        let begun = self.log.extend(end, markers);
-        let epochs = begun.iter().map(|marker| Record::Epoch(*marker));
+        let begun = self.log.extend(end, epoch_markers);
+        let epochs = begun.iter().map(|epoch_marker| Record::Epoch(*epoch_marker));
         let records: Vec<Record> = epochs.chain(witness_end.map(Record::WitnessEnd)).collect();
         if !records.is_empty() {
             self.writes.write(records, out);
         }
         if let Some(latest) = begun.last() {
-            self.writes.then(Continuation::Markers(latest.epoch));
+            self.writes.then(Continuation::EpochMarkers(latest.epoch));
         }
         if let Some(end) = witness_end {
             self.writes.then(Continuation::WitnessEnd(end));

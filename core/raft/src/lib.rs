@@ -49,7 +49,7 @@
 //! 10. *Serve clients.* [`Effect::HighWatermark`] releases the requests that wait for it. Answer ListOffsets for the
 //!     latest offset, load coordinators and delete records only when [`Raft::latest`] returns an offset. Refuse
 //!     `acks=all` when [`Raft::admission`] says that too few replicas are in sync.
-//! 11. *Compact.* Compact only committed records, and remove tombstones and markers only below
+//! 11. *Compact.* Compact only committed records, and remove tombstones and transaction markers only below
 //!     [`Raft::removal_limit`]. Deliver [`Event::Compacted`] before the first fetch and after each change. Send no
 //!     records below [`Compacted::purged`] if the count of removals has changed since the response was built. A
 //!     follower stores the offsets of [`FetchResponse::compacted`] durably before it appends the records. It delivers
@@ -110,7 +110,7 @@ mod voting;
 
 pub use compacted::{Compacted, Prefix};
 pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
-pub use counters::{Begin, Counters, End};
+pub use counters::{Counters, ElectionReason, ResignReason};
 pub use effect::{Effect, Record};
 pub use event::Event;
 pub use identity::{ReplicaInstance, ReplicaKey};

@@ -173,16 +173,16 @@ pub struct FetchRequest {
     pub acknowledged: Acknowledged,
     /// Whether the follower may have lost records that it had acknowledged. Its acknowledgements do not count then.
     pub recovering: bool,
-    /// Whether the follower is unfit to lead, for example because its disk hangs or its log is corrupt. The leader does
-    /// not transfer leadership to an unfit follower (rule R18).
-    pub unfit: bool,
+    /// Whether the follower is ineligible to lead, for example because its disk hangs or its log is corrupt. The leader
+    /// does not transfer leadership to an ineligible follower (rule R18).
+    pub ineligible: bool,
     /// The id of the follower's current configuration. The follower has already made that configuration durable.
     pub configuration: ConfigurationId,
     /// The follower's high watermark.
     pub high_watermark: Offset,
     /// The follower's log start offset.
     pub log_start: Offset,
-    /// Set while the follower copies a log from which tombstones or markers are removed. It is the leader's
+    /// Set while the follower copies a log from which tombstones or transaction markers are removed. It is the leader's
     /// [`Compacted::removals`] at the time when the copy began or resumed under that leader.
     pub copying: Option<u64>,
     /// The follower's [`Compacted::compared`] if that is above its log end offset, and otherwise 0.
@@ -238,8 +238,8 @@ pub struct FetchResponse {
     /// How far the leader's log is compacted. It is the default for a follower that has fetched the whole compacted
     /// part.
     pub compacted: Compacted,
-    /// Whether the follower must keep all tombstones and markers, because a member is copying the log. That copy can
-    /// then go on if this follower becomes the leader.
+    /// Whether the follower must keep all tombstones and transaction markers, because a member is copying the log. That
+    /// copy can then go on if this follower becomes the leader.
     pub keeps_tombstones: bool,
     /// The tiered offset, if the leader has confirmed one that the follower does not know (rule B6).
     pub tiered: Option<Tiered>,
@@ -260,7 +260,7 @@ pub enum FetchBody {
         /// log) gets no records and uses this offset as its log end offset.
         upto: Offset,
         /// Epochs that begin within the response, those without records included.
-        markers: Vec<EpochStart>,
+        epoch_markers: Vec<EpochStart>,
         /// The offset ranges and epochs of the received records. The follower's host fills this in.
         spans: Vec<Span>,
     },
@@ -272,8 +272,8 @@ pub enum FetchBody {
         /// The offset at which `epoch` ends in the leader's log.
         end: Offset,
     },
-    /// The leader has deleted records that the follower lacks, or compaction has removed tombstones or markers that the
-    /// follower lacks. The follower resets its log to `start`, as after a Raft snapshot.
+    /// The leader has deleted records that the follower lacks, or compaction has removed tombstones or transaction
+    /// markers that the follower lacks. The follower resets its log to `start`, as after a Raft snapshot.
     Reset {
         /// The follower's new log start offset.
         start: Offset,
@@ -286,25 +286,25 @@ pub enum FetchBody {
         /// The follower's new local start and log end offset, and the folder with the records below it.
         tail: Tiered,
         /// The epochs that begin among the skipped records.
-        markers: Vec<EpochStart>,
+        epoch_markers: Vec<EpochStart>,
     },
 }
 
 impl FetchBody {
-    /// The markers that the body has.
+    /// The epoch markers that the body has.
     #[must_use]
-    pub fn markers(&self) -> &[EpochStart] {
+    pub fn epoch_markers(&self) -> &[EpochStart] {
         match self {
-            Self::Records { markers, .. } | Self::Tail { markers, .. } => markers,
+            Self::Records { epoch_markers, .. } | Self::Tail { epoch_markers, .. } => epoch_markers,
             Self::Reset { below, .. } => below.as_slice(),
             Self::NotLeader | Self::Diverging { .. } => &[],
         }
     }
 
-    /// Like [`FetchBody::markers`], for changing them.
-    pub fn markers_mut(&mut self) -> &mut [EpochStart] {
+    /// Like [`FetchBody::epoch_markers`], for changing them.
+    pub fn epoch_markers_mut(&mut self) -> &mut [EpochStart] {
         match self {
-            Self::Records { markers, .. } | Self::Tail { markers, .. } => markers,
+            Self::Records { epoch_markers, .. } | Self::Tail { epoch_markers, .. } => epoch_markers,
             Self::Reset { below, .. } => below.as_mut_slice(),
             Self::NotLeader | Self::Diverging { .. } => &mut [],
         }
@@ -338,7 +338,7 @@ impl FetchResponse {
 
     /// Removes the records, epoch starts and leader's offsets from the response, but keeps the configuration.
     pub(crate) fn with_members_alone(self) -> Self {
-        let body = FetchBody::Records { upto: self.position.offset, markers: Vec::new(), spans: Vec::new() };
+        let body = FetchBody::Records { upto: self.position.offset, epoch_markers: Vec::new(), spans: Vec::new() };
         Self { body, compacted: Compacted::default(), tiered: None, ..self.without_log() }
     }
 
@@ -352,9 +352,9 @@ impl FetchResponse {
     /// Lowers the end of the records served to `end`. The leader's host calls it when it has read fewer records than
     /// `upto` allows; the rest is left for the next fetch.
     pub fn limit(&mut self, end: Offset) {
-        if let FetchBody::Records { upto, markers, .. } = &mut self.body {
+        if let FetchBody::Records { upto, epoch_markers, .. } = &mut self.body {
             *upto = (*upto).min(end);
-            markers.retain(|marker| marker.start <= end);
+            epoch_markers.retain(|epoch_marker| epoch_marker.start <= end);
         }
     }
 }

@@ -11,8 +11,8 @@ pub enum Mutation {
     AdoptEpochBeforeLog,
     /// R1: votes are granted to candidates with shorter logs.
     VoteForAnyPosition,
-    /// R2: log comparisons in elections ignore epochs that have a start marker but no records yet.
-    VoteWithoutMarkers,
+    /// R2: log comparisons in elections ignore epochs that have an epoch marker but no records yet.
+    VoteWithoutEpochMarkers,
     /// R3: a vote is sent before it is durable.
     VoteBeforeWrite,
     /// R3: a replica votes a second time in the same epoch.
@@ -21,8 +21,8 @@ pub enum Mutation {
     ConfigureBeforeWrite,
     /// R4: the leader counts acknowledgements of an earlier epoch.
     CountEarlierEpoch,
-    /// R4: a replica acknowledges the start of an epoch before its marker is durable.
-    CountMarkerBeforeWrite,
+    /// R4: a replica acknowledges the start of an epoch before its epoch marker is durable.
+    CountEpochMarkerBeforeWrite,
     /// R4: records are acknowledged before they are flushed.
     CountBeforeFlush,
     /// R5: a follower accepts a stale fetch response, meant for an earlier log position.
@@ -38,8 +38,8 @@ pub enum Mutation {
     TruncateToLeadersEnd,
     /// R8: records are appended before a truncation is durable.
     AppendBeforeTruncation,
-    /// R8: the host appends records before the start markers of their epoch and all earlier epochs are durable.
-    AppendBeforeMarkers,
+    /// R8: the host appends records before the epoch markers of their epoch and all earlier epochs are durable.
+    AppendBeforeEpochMarkers,
     /// R8: a truncation made by log recovery at startup is not written to the write-ahead log.
     ForgetRecoveryTruncation,
     /// R25: a follower that lacks a response of its stream does not ask for a new one.
@@ -145,7 +145,7 @@ pub enum Mutation {
     /// R16: a replica grants pre-votes although its leader is alive.
     PreVoteAgainstLeader,
     /// R16: the election timeout does not grow after elections without a winner.
-    NoPatience,
+    NoTimeout,
     /// R16: after granting a vote, all voters wait equally long before they start an election of their own.
     WaitAlike,
     /// R13: in an unclean recovery, a majority elects a leader without waiting for the other voters, which may hold
@@ -172,7 +172,7 @@ pub enum Mutation {
     /// R18: a leader still accepts records during a leadership transfer.
     AppendWhileHandingOver,
     /// R18: a leader hands over to a replica that has asked not to lead.
-    TransferToUnfit,
+    TransferToIneligible,
     /// R19: a leader reports its latest offset before the start of its epoch is committed.
     ReportLatestEarly,
     /// R20: a replica accepts messages addressed to another data directory of its broker.
@@ -238,12 +238,12 @@ impl Mutation {
     pub const ALL: &'static [Self] = &[
         Self::AdoptEpochBeforeLog,
         Self::VoteForAnyPosition,
-        Self::VoteWithoutMarkers,
+        Self::VoteWithoutEpochMarkers,
         Self::VoteBeforeWrite,
         Self::VoteTwice,
         Self::ConfigureBeforeWrite,
         Self::CountEarlierEpoch,
-        Self::CountMarkerBeforeWrite,
+        Self::CountEpochMarkerBeforeWrite,
         Self::CountBeforeFlush,
         Self::TakeStaleAnswer,
         Self::DivergeBeforeReset,
@@ -251,7 +251,7 @@ impl Mutation {
         Self::TruncationKeepsEpochs,
         Self::TruncateToLeadersEnd,
         Self::AppendBeforeTruncation,
-        Self::AppendBeforeMarkers,
+        Self::AppendBeforeEpochMarkers,
         Self::IgnoreGap,
         Self::RestartForOldStream,
         Self::StreamWithoutWindow,
@@ -303,7 +303,7 @@ impl Mutation {
         Self::JoinUnaware,
         Self::LearnAsWitness,
         Self::PreVoteAgainstLeader,
-        Self::NoPatience,
+        Self::NoTimeout,
         Self::WaitAlike,
         Self::GiveUpAtOnce,
         Self::HurryFirstElection,
@@ -316,7 +316,7 @@ impl Mutation {
         Self::IgnoreBegin,
         Self::TransferEarly,
         Self::AppendWhileHandingOver,
-        Self::TransferToUnfit,
+        Self::TransferToIneligible,
         Self::ReportLatestEarly,
         Self::IgnoreDirectory,
         Self::FetchBeforeStart,

@@ -7,9 +7,9 @@ use millrace_types::{LeaderEpoch, Offset};
 
 /// The end of a log: its last epoch and its log end offset, compared in this order (rule R1).
 ///
-/// Each epoch begins with a start marker, which takes no offset. The epoch counts as part of the log once the log has
-/// that marker, even if the epoch has no records. Two logs with the same last epoch agree on all records below that
-/// epoch's marker. Of two such logs, the one with the greater offset is more recent.
+/// Each epoch begins with an epoch marker, which takes no offset. The epoch counts as part of the log once the log has
+/// that epoch marker, even if the epoch has no records. Two logs with the same last epoch agree on all records below
+/// that epoch's marker. Of two such logs, the one with the greater offset is more recent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Position {
     /// Epoch of the last entry of the epoch cache; 0 without one.
@@ -18,7 +18,7 @@ pub struct Position {
     pub offset: Offset,
 }
 
-/// An epoch and the offset at which it begins. This marker takes no offset in the log.
+/// An epoch and the offset at which it begins. This epoch marker takes no offset in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EpochStart {
     /// The epoch, 1 or greater.
@@ -33,7 +33,7 @@ pub struct EpochStart {
 /// The prefix of its log that a replica holds as durably as the topic requires (rule R4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Acknowledged {
-    /// The last epoch whose start marker is durable. The markers of all earlier epochs are durable too.
+    /// The last epoch whose epoch marker is durable. The epoch markers of all earlier epochs are durable too.
     pub epoch: LeaderEpoch,
     /// Everything below this offset is durable.
     pub offset: Offset,

@@ -5,7 +5,7 @@ use std::ops::Range;
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
 
-use crate::counters::End;
+use crate::counters::ResignReason;
 use crate::effect::{Effect, Record};
 use crate::event::Event;
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -58,7 +58,7 @@ impl Raft {
             self.assert_invariants();
         } else {
             out.truncate(first_effect);
-            self.resign(now, End::Disk, None, out);
+            self.resign(now, ResignReason::Disk, None, out);
             self.deadline = Instant::NEVER;
         }
     }
@@ -100,13 +100,13 @@ impl Raft {
             Event::Cut => self.cut(out),
             Event::Force(configuration) => self.force(configuration, out),
             Event::Configure(settings) => self.state.configure(settings),
-            Event::Unfit(is_unfit) => {
-                self.state.set_unfit(is_unfit);
-                // A follower fetches again now, because the fetch request tells the leader whether it is unfit.
+            Event::Ineligible(is_ineligible) => {
+                self.state.set_ineligible(is_ineligible);
+                // A follower fetches again now, because the fetch request tells the leader whether it is ineligible.
                 self.refetch();
             }
             Event::Poisoned => self.state.poison(),
-            Event::Resign => self.resign(now, End::Stopped, None, out),
+            Event::Resign => self.resign(now, ResignReason::Stopped, None, out),
         }
         if self.violation().is_none() {
             self.settle(now, out);
@@ -121,7 +121,7 @@ impl Raft {
                 Continuation::Start => self.state.started(),
                 Continuation::Send { to, message } => self.state.send(to, *message, out),
                 Continuation::SelfVote(epoch) => self.own_vote_durable(now, epoch, out),
-                Continuation::Markers(epoch) => self.state.log.epochs_durable(epoch),
+                Continuation::EpochMarkers(epoch) => self.state.log.epochs_durable(epoch),
                 Continuation::Configure(configuration) => self.configured(configuration, out),
                 Continuation::Truncate => self.state.truncation_written(out),
                 Continuation::Volatile(is_volatile) => self.state.log.volatile_written(is_volatile),
@@ -157,7 +157,7 @@ impl Raft {
     /// Performs any work that has become due, such as timeouts and role changes. Runs after every event.
     fn settle(&mut self, now: Instant, out: &mut Vec<Effect>) {
         if !self.state.may_lead() {
-            self.resign(now, End::Disk, None, out);
+            self.resign(now, ResignReason::Disk, None, out);
         }
         if self.state.takes_part() {
             self.state.follow_flush_mode(out);
@@ -217,7 +217,7 @@ impl Raft {
             self.state.election.leader_found();
         }
         if from == RoleKind::Leader && to == RoleKind::Unattached {
-            self.state.counters.leadership_ended(End::Superseded);
+            self.state.counters.leadership_ended(ResignReason::Superseded);
         }
         self.role = next;
     }

@@ -61,8 +61,8 @@ pub struct Settings {
     pub lag_max: Duration,
     /// How long a leadership transfer may take before the leader abandons it. Appends are refused in the meantime.
     pub transfer_timeout: Duration,
-    /// How long compaction keeps tombstones and markers for a member that is behind and gets no further.
-    pub copy_patience: Duration,
+    /// How long compaction keeps tombstones and transaction markers for a member that is behind and gets no further.
+    pub copy_timeout: Duration,
     /// How long the high watermark of a busy partition may wait for records that carry it to the followers.
     pub watermark_delay: Duration,
     /// The bytes of records that a leader sends to a follower ahead of its fetches. With 0 there are no streams.
@@ -83,7 +83,7 @@ impl Default for Settings {
             provisional: Duration::from_millis(500),
             lag_max: Duration::from_secs(10),
             transfer_timeout: Duration::from_secs(1),
-            copy_patience: Duration::from_secs(30),
+            copy_timeout: Duration::from_secs(30),
             watermark_delay: Duration::ZERO,
             stream_window: 8 << 20,
         }

@@ -297,8 +297,8 @@ impl Raft {
         self.state.log.learned_tiered(self.epoch())
     }
 
-    /// Whether the log is empty because the leader has removed tombstones or markers above `offset`, where the log may
-    /// have ended before (compaction K9). A majority then holds more than this replica has dropped.
+    /// Whether the log is empty because the leader has removed tombstones or transaction markers above `offset`, where
+    /// the log may have ended before (compaction K9). A majority then holds more than this replica has dropped.
     #[must_use]
     pub fn is_reset_for_purge(&self, offset: Offset) -> bool {
         self.state.log.end() == self.state.log.start() && offset < self.state.copying.source_purged()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant};
 
-use crate::counters::{Begin, End};
+use crate::counters::{ElectionReason, ResignReason};
 use crate::effect::{Effect, Record};
 use crate::identity::ReplicaKey;
 use crate::message::{EndEpoch, Message};
@@ -57,9 +57,9 @@ impl Raft {
     /// Starts an election with a pre-vote round. `transfer` is the leader that named this replica as successor, if any.
     pub(crate) fn campaign(&mut self, now: Instant, transfer: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         self.state.counters.asked_for_votes(match transfer {
-            Some(_) => Begin::HandedOver,
-            None if self.state.election.was_never_led() => Begin::First,
-            None => Begin::NoLeader,
+            Some(_) => ElectionReason::HandedOver,
+            None if self.state.election.was_never_led() => ElectionReason::First,
+            None => ElectionReason::NoLeader,
         });
         let until = now.after(self.state.election_timeout());
         self.transition(Role::Prospective(Prospective::new(until, &self.state)));
@@ -98,25 +98,31 @@ impl Raft {
     ) {
         let state = &mut self.state;
         let epoch = state.epoch();
-        let marker = state.log.begin_epoch(epoch, state.epoch_nonce(now));
+        let epoch_marker = state.log.begin_epoch(epoch, state.epoch_nonce(now));
         let members = state.members.take_over(epoch);
-        state.writes.write(vec![Record::Epoch(marker), Record::Configuration(members.clone())], out);
-        state.writes.then(Continuation::Markers(epoch));
+        state.writes.write(vec![Record::Epoch(epoch_marker), Record::Configuration(members.clone())], out);
+        state.writes.then(Continuation::EpochMarkers(epoch));
         state.writes.then(Continuation::Configure(members.clone()));
         let is_unanimous = !electors.is_empty();
-        state.counters.elected(is_unanimous.then_some((state.log.high_watermark(), marker.start)));
+        state.counters.elected(is_unanimous.then_some((state.log.high_watermark(), epoch_marker.start)));
         if is_unanimous && state.is_recovering() {
             state.recovery.end();
             out.push(Effect::Recovered);
         }
-        let leader = Leader::new(now, marker.start, &members, electors, state);
+        let leader = Leader::new(now, epoch_marker.start, &members, electors, state);
         self.transition(Role::Leader(Box::new(leader)));
         self.settle_role(now, out);
     }
 
     /// Resigns as leader, and sends `EndEpoch` (KIP-595 EndQuorumEpoch) with the preferred successors. Does nothing
     /// unless this replica leads.
-    pub(crate) fn resign(&mut self, now: Instant, why: End, successor: Option<ReplicaKey>, out: &mut Vec<Effect>) {
+    pub(crate) fn resign(
+        &mut self,
+        now: Instant,
+        why: ResignReason,
+        successor: Option<ReplicaKey>,
+        out: &mut Vec<Effect>,
+    ) {
         let (Role::Leader(leader), state) = (&self.role, &mut self.state) else { return };
         let successors = leader.next_leaders(successor, state);
         for to in state.configuration().members().filter(|key| *key != state.key()) {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::conditional::{Query, Refusal};
 use millrace_storage::{AppendError, ProducerSummary};
-use millrace_tier::point::{PointAnswer, Want};
+use millrace_tier::point::{ManifestRequest, PointAnswer};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, Offset, Timestamp, VerificationToken};
 
 /// Identifies a connection within the broker process. The broker's internal clients also get an id.
@@ -126,7 +126,7 @@ pub enum PartitionOp {
     /// [`PartitionAnswer::Point`] once that end is committed and a majority has confirmed the leader.
     Measure,
     /// Upload the records of a restore point, and keep their manifest. Answered at once with [`PartitionAnswer::Point`].
-    Anchor(Box<Want>),
+    Anchor(Box<ManifestRequest>),
     /// Statistics about the replica: sizes, producers.
     Describe,
 }

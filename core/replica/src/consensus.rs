@@ -15,8 +15,8 @@ pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Setti
     let Replication { min_in_sync, ack_policy, unclean_recovery, lag_max, .. } = replication;
     // A replica gets as much time to go on reading as a consumer does.
     let retention = log.compaction.map_or(0, |config| u64::try_from(config.delete_retention_ms).unwrap_or(0));
-    let copy_patience = timing.copy_patience.max(Duration::from_millis(retention));
-    Settings { ack_policy, min_in_sync, flush, unclean_recovery, lag_max, copy_patience, ..*timing }
+    let copy_timeout = timing.copy_timeout.max(Duration::from_millis(retention));
+    Settings { ack_policy, min_in_sync, flush, unclean_recovery, lag_max, copy_timeout, ..*timing }
 }
 
 /// With `flush.messages=1`, records are flushed before they are acknowledged. With a higher value they are acknowledged

@@ -199,7 +199,7 @@ pub enum ReplicaEffect {
         /// The token of the `Force` event.
         token: u64,
         /// The forced configuration, or the reason of the refusal.
-        result: Result<Forced, ForceRefusal>,
+        result: Result<ForceResult, ForceRefusal>,
     },
     /// Wake the replica at this moment; replaces the timer asked for before.
     Timer(Instant),
@@ -212,11 +212,11 @@ pub enum ReplicaEffect {
 
 /// How long a partition must be without a leader before a configuration may be forced. This leaves enough time for an
 /// ordinary election to succeed.
-pub const FORCE_PATIENCE: Duration = Duration::from_secs(10);
+pub const FORCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of forcing a configuration, with the log offsets of the replica that handled the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Forced {
+pub struct ForceResult {
     /// The generation number of the forced configuration. Each forced configuration raises it, and supersedes all
     /// configurations with a lower number.
     pub generation: u32,
@@ -243,8 +243,8 @@ pub enum ForceRefusal {
     /// The partition has a leader.
     #[error("broker {0} leads the partition: nothing is lost")]
     Led(BrokerId),
-    /// The partition has been without a leader for less than `FORCE_PATIENCE`.
-    #[error("the partition has had no leader for {} ms only: an election may still help; ask again after {} s", .0.as_millis(), FORCE_PATIENCE.as_secs())]
+    /// The partition has been without a leader for less than `FORCE_TIMEOUT`.
+    #[error("the partition has had no leader for {} ms only: an election may still help; ask again after {} s", .0.as_millis(), FORCE_TIMEOUT.as_secs())]
     Recent(Duration),
     /// A broker listed in the request is not a data voter.
     #[error("broker {0} has no replica with a vote and records")]

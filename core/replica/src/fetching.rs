@@ -16,11 +16,11 @@ use crate::state::State;
 
 /// Up to so many bytes, a response is appended with one write, and the next fetch waits for its flush. After more, the
 /// follower fetches at once, which opens the window of its stream or asks for the next records.
-const LITTLE: usize = 32 << 10;
+const SMALL_RESPONSE_BYTES: usize = 32 << 10;
 
 /// The follower's fetch state: the response being processed, and when to fetch again.
 #[derive(Debug)]
-pub(crate) struct Fetching {
+pub(crate) struct FetchState {
     /// The records of the response.
     records: Option<Bytes>,
     /// Whether to fetch again as soon as the WAL writes are durable that the records wait for.
@@ -31,13 +31,13 @@ pub(crate) struct Fetching {
     refetch_at: Instant,
 }
 
-impl Default for Fetching {
+impl Default for FetchState {
     fn default() -> Self {
         Self { records: None, refetch_after_write: false, held: None, refetch_at: Instant::NEVER }
     }
 }
 
-impl Fetching {
+impl FetchState {
     /// Keeps the records of a fetch response, and writes their offset ranges and epochs into the response for Raft.
     /// Returns false if the response must be dropped.
     ///
@@ -60,7 +60,7 @@ impl Fetching {
             self.records = (state.lifecycle.phase() == Phase::Running && !waits).then_some(records);
             return self.records.is_some();
         }
-        let FetchBody::Records { markers, spans, .. } = &mut response.body else { return true };
+        let FetchBody::Records { epoch_markers, spans, .. } = &mut response.body else { return true };
         if !records.is_empty() && state.lifecycle.phase() != Phase::Running {
             // A stopping replica drops fetched records. It stops only once its log is fully flushed, which would never
             // happen if new records kept arriving.
@@ -76,14 +76,17 @@ impl Fetching {
             return false;
         }
         let latest = state.log.stored().epoch_cache().latest();
-        let first_new = markers.iter().find(|marker| marker.epoch > latest).map(|marker| marker.start);
+        let first_new = epoch_markers
+            .iter()
+            .find(|epoch_marker| epoch_marker.epoch > latest)
+            .map(|epoch_marker| epoch_marker.start);
         let upto = first_new.into_iter().chain(resumable_end(&records, &state.log)).min();
         *spans = spans_of(&records, upto.unwrap_or(Offset::MAX), &state.log);
         self.records = Some(records);
         true
     }
 
-    /// Keeps a response that [`Fetching::take_records`] has refused, if it only waits for WAL writes.
+    /// Keeps a response that [`FetchState::take_records`] has refused, if it only waits for WAL writes.
     ///
     /// Every copy of a compacted log has such writes, and so has each epoch of a backlog. Fetching the records again
     /// would stall the copy, because the leader's broker takes an early second response to the same fetch for a
@@ -130,7 +133,7 @@ impl Fetching {
     ) -> (Event, Result<(), LogFailed>) {
         let before = log.stored().log_end();
         let mut records = self.records.take().unwrap_or_default();
-        let is_little = records.len() <= LITTLE;
+        let is_little = records.len() <= SMALL_RESPONSE_BYTES;
         let wanted = Batches(records.clone()).take_while(|(header, _)| header.last_offset() < upto);
         let (count, bytes) = wanted.fold((0, 0), |(count, bytes), (_, batch)| (count + 1, bytes + batch.len()));
         records.truncate(bytes);

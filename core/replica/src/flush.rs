@@ -11,7 +11,7 @@ use millrace_types::{Instant, Now, Offset};
 
 /// Tracks the flushes that are not answered yet.
 #[derive(Debug, Default)]
-pub(crate) struct Flushing {
+pub(crate) struct PendingFlushes {
     /// The end of the last of them. They are answered in order, and an answer stands for the earlier ones too.
     awaited: Option<Offset>,
     /// Whether that is the flush of a start. It must not share its fate with newer records (`FlushWork::rewritten`).
@@ -22,7 +22,7 @@ pub(crate) struct Flushing {
     is_wanted: bool,
 }
 
-impl Flushing {
+impl PendingFlushes {
     pub(crate) const fn is_running(&self) -> bool {
         self.awaited.is_some()
     }

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use millrace_raft::{Configuration, ConfigurationId, Event, Voter};
 use millrace_types::{BrokerId, Instant, Now};
 
-use crate::event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect};
+use crate::event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect};
 use crate::lifecycle::Phase;
 use crate::state::State;
 
@@ -64,7 +64,7 @@ impl Force {
         }
         if let Some(since) = self.leaderless_since {
             let leaderless = now.instant.since(since);
-            if leaderless < FORCE_PATIENCE {
+            if leaderless < FORCE_TIMEOUT {
                 return Err(ForceRefusal::Recent(leaderless));
             }
         } else if let Some(leader) = raft.leader() {
@@ -92,7 +92,7 @@ impl Force {
         let generation = configuration.id.generation;
         let Some((token, _)) = self.asked.take_if(|(_, asked)| generation >= *asked) else { return };
         let log = state.log.stored();
-        let forced = Forced {
+        let forced = ForceResult {
             generation,
             voters: configuration.voters.iter().map(|voter| voter.key.broker).collect(),
             log_start: log.log_start(),

@@ -10,7 +10,7 @@ use millrace_types::{LeaderEpoch, Offset, TopicPartition, restoration_of};
 
 /// Whether a broker hosts a data replica or the witness of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum ReplicaKind {
     /// A replica.
     Replica,
     /// The witness: a voter that stores epochs and offsets, but no records.
@@ -83,13 +83,13 @@ impl HardState {
     /// Only a directory or a configuration tells the two kinds apart for certain, and a witness may store an epoch
     /// before its configuration. Such a state is of the part that the metadata has `assigned`.
     #[must_use]
-    pub fn part(&self, me: ReplicaKey, has_directory: bool, assigned: Option<Part>) -> Option<Part> {
+    pub fn part(&self, me: ReplicaKey, has_directory: bool, assigned: Option<ReplicaKind>) -> Option<ReplicaKind> {
         match &self.configuration {
-            _ if self.witness_end.is_some() => Some(Part::Witness),
-            Some(known) if known.is_witness(me) => Some(Part::Witness),
-            _ if has_directory => Some(Part::Replica),
-            Some(_) => (!self.is_retired(me)).then_some(Part::Replica),
-            None => self.describes_log().then_some(assigned.unwrap_or(Part::Replica)),
+            _ if self.witness_end.is_some() => Some(ReplicaKind::Witness),
+            Some(known) if known.is_witness(me) => Some(ReplicaKind::Witness),
+            _ if has_directory => Some(ReplicaKind::Replica),
+            Some(_) => (!self.is_retired(me)).then_some(ReplicaKind::Replica),
+            None => self.describes_log().then_some(assigned.unwrap_or(ReplicaKind::Replica)),
         }
     }
 
@@ -128,14 +128,14 @@ impl HardState {
     /// The partition may have got other voters since the copy was taken. In any other outdated configuration, a voter
     /// that knows better denies its vote (rule R22).
     #[mutation(LeadByRestoredConfiguration)]
-    pub(crate) fn doubt_sole_vote(&mut self, me: ReplicaInstance, assigned: &raft::Configuration) {
+    pub(crate) fn distrust_sole_vote(&mut self, me: ReplicaInstance, assigned: &raft::Configuration) {
         if self.recovering && restoration_of(me.incarnation) > 0 && !assigned.is_alone(me.key) {
             self.configuration.take_if(|known| known.is_alone(me.key));
         }
     }
 
     /// Completes an epoch and its start offset with the stored nonce.
-    pub(crate) fn marker(&self, epoch_start: (LeaderEpoch, Offset)) -> EpochStart {
+    pub(crate) fn epoch_marker(&self, epoch_start: (LeaderEpoch, Offset)) -> EpochStart {
         let (epoch, start) = epoch_start;
         EpochStart { epoch, start, nonce: self.nonces.get(&epoch).copied().unwrap_or(0) }
     }
@@ -153,7 +153,7 @@ impl HardState {
             log_start: log.log_start(),
             log_end: log.log_end(),
             flushed: log.flushed_offset(),
-            epochs: known.map(|known| self.marker(*known)).collect(),
+            epochs: known.map(|known| self.epoch_marker(*known)).collect(),
             high_watermark: log.local_start(),
             volatile: self.volatile,
             recovering: self.recovering || recovery.suffix_lost || recovery.corruption.is_some(),
@@ -217,8 +217,14 @@ pub(crate) fn record(tp: TopicPartition, record: &raft::Record) -> Option<wal::R
 
 /// Returns the WAL record with the nonce of the epoch that `record` begins, if any. It follows the other WAL records.
 pub(crate) fn nonce(tp: TopicPartition, record: &raft::Record) -> Option<wal::Record> {
-    let (raft::Record::Epoch(marker) | raft::Record::Reset { below: Some(marker), .. }) = record else { return None };
-    (marker.nonce != 0).then_some(wal::Record::EpochNonce { tp, epoch: marker.epoch, nonce: marker.nonce })
+    let (raft::Record::Epoch(epoch_marker) | raft::Record::Reset { below: Some(epoch_marker), .. }) = record else {
+        return None;
+    };
+    (epoch_marker.nonce != 0).then_some(wal::Record::EpochNonce {
+        tp,
+        epoch: epoch_marker.epoch,
+        nonce: epoch_marker.nonce,
+    })
 }
 
 #[cfg(test)]

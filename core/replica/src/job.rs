@@ -7,8 +7,9 @@ use std::fmt;
 
 use bytes::Bytes;
 use millrace_storage::{
-    BatchSearch, DiskError, FirstBatches, GapDone, GapJob, LogError, Pass, PassResult, PrepareJob, Prepared,
-    SetAsideJob, SnapshotJob, StorageJob, TailJob, TruncationDone, TruncationJob, UpkeepJob, UpkeepResult, WarmJob,
+    BatchSearch, CorruptRangeDone, CorruptRangeJob, DiskError, FirstBatches, IntegrityJob, IntegrityResult, LogError,
+    Pass, PassResult, PrepareJob, Prepared, SetAsideJob, SnapshotJob, StorageJob, TailJob, TruncationDone,
+    TruncationJob, WarmJob,
 };
 use millrace_tier::{Pack, Packed, Ticket};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
@@ -21,9 +22,9 @@ pub enum JobResult {
     /// Space for future appends was allocated, or sealed segments were finished.
     Prepared(Prepared),
     /// A sealed segment was checked, repaired, or read for another replica's repair.
-    Upkeep(UpkeepResult),
-    /// Work on the gap of the log has ended.
-    Gap(GapDone),
+    Integrity(IntegrityResult),
+    /// Work on the corrupt range of the log has ended.
+    CorruptRange(CorruptRangeDone),
     /// A step of compaction has run.
     Compacted(PassResult),
     /// A truncation of the log has ended, successfully or not.
@@ -67,12 +68,12 @@ impl DiskJob {
         growth.map(|job| part("allocate ahead", job)).into_iter().chain(others)
     }
 
-    pub(crate) fn upkeep(job: UpkeepJob) -> Self {
-        Self::new("upkeep", move || JobResult::Upkeep(job.run()))
+    pub(crate) fn integrity(job: IntegrityJob) -> Self {
+        Self::new("integrity", move || JobResult::Integrity(job.run()))
     }
 
-    pub(crate) fn gap(job: GapJob) -> Self {
-        Self { is_background: true, ..Self::new("repair a gap", move || JobResult::Gap(job.run())) }
+    pub(crate) fn corrupt_range(job: CorruptRangeJob) -> Self {
+        Self { is_background: true, ..Self::new("repair a corrupt range", move || JobResult::CorruptRange(job.run())) }
     }
 
     /// The next step of `pass`. `now` is the wall-clock time.

@@ -19,7 +19,7 @@ pub(crate) struct Change {
 }
 
 /// Publishes the current leader to the read view, and returns what changed. This replica publishes itself as the leader
-/// only once its epoch's start marker and all earlier records are durable.
+/// only once its epoch's marker and all earlier records are durable.
 pub(crate) fn publish(state: &State) -> Change {
     let (view, raft) = (&state.view, &state.raft);
     let epoch = raft.epoch();

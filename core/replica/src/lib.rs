@@ -22,14 +22,14 @@
 //! | `requests.rs` | requests of clients: produces, deletions, watches, and the events that they wait for |
 //! | `log.rs`, `flush.rs` | the log and everything that writes to it: appends, flushes, truncations, retention, hard state |
 //! | `fetching.rs`, `serving.rs` | a follower's and a leader's side of a fetch |
-//! | `leadership.rs`, `fitness.rs` | publishing the leader; whether another replica should lead |
+//! | `leadership.rs`, `eligibility.rs` | publishing the leader; whether another replica should lead |
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
 //! | `reservation.rs`, `space.rs` | a replica without a vote copies only while the broker's disk keeps its reserve |
 //! | `keys/` | the key index of a topic with conditional appends, its leases, and the check of conditions |
 //! | `adoption.rs` | whether the leader of an adopted topic copies or takes writes |
 //! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
-//! | `upkeep.rs` | the search for corrupt records, and their repair from other replicas |
-//! | `gap.rs` | the repair of corrupt records at which the start had to stop, before the replica takes part |
+//! | `integrity.rs` | the search for corrupt records, and their repair from other replicas |
+//! | `corrupt_range.rs` | the repair of corrupt records at which the start had to stop, before the replica takes part |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
 //!
@@ -42,13 +42,14 @@ mod adoption;
 mod call;
 mod consensus;
 mod core;
+mod corrupt_range;
+mod eligibility;
 mod event;
 mod fetching;
-mod fitness;
 mod flush;
 mod force;
-mod gap;
 mod hard_state;
+mod integrity;
 mod job;
 mod keys;
 mod leadership;
@@ -59,7 +60,7 @@ pub mod mutation;
 mod replica;
 mod requests;
 mod reservation;
-mod room;
+mod send_budget;
 mod serving;
 mod settings;
 mod space;
@@ -70,20 +71,19 @@ pub mod testing;
 mod tests;
 mod tiering;
 mod traffic;
-mod upkeep;
 mod view;
 mod windows;
 mod witness;
 
 pub use self::core::Core;
 pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo, SourceBatches};
-pub use event::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEffect, ReplicaEvent, TargetVoters};
-pub use hard_state::{HardState, Part};
+pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, ReplicaEvent, TargetVoters};
+pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
 pub use keys::{KeyMemory, Loaded};
 pub use millrace_raft::{Invariant, InvariantViolation};
 pub use replica::{Replica, ReplicaParts};
-pub use room::{ROOM_BOUND, Room};
+pub use send_budget::{SEND_BUDGET_BYTES, SendBudget};
 pub use settings::{MAX_BATCH, Replication, log_config};
 pub use space::{DiskSpace, SpaceReport};
 pub use traffic::TrafficCounter;

@@ -37,16 +37,16 @@ use millrace_protocol::conditional::KeyedBatch;
 use millrace_storage::{AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob};
 use millrace_types::{Instant, LeaderEpoch, Marker, Now, Offset, VerificationToken};
 
-use self::compaction::Compacting;
+use self::compaction::CompactionState;
 use self::disk_health::DiskHealth;
 use self::recovery::Findings;
 use self::retention::Retention;
 use self::set_aside::SettingAside;
-use self::truncation::Truncating;
+use self::truncation::PendingTruncation;
 use self::writes::Writes;
 pub(crate) use self::writes::Written;
 use crate::event::ReplicaEffect;
-use crate::flush::Flushing;
+use crate::flush::PendingFlushes;
 use crate::job::DiskJob;
 use crate::view::PartitionView;
 
@@ -78,11 +78,11 @@ pub(crate) struct LogWriter {
     log: Log,
     view: Arc<PartitionView>,
     writes: Writes,
-    flushing: Flushing,
-    truncating: Truncating,
+    flushing: PendingFlushes,
+    truncating: PendingTruncation,
     setting_aside: Option<Box<SettingAside>>,
     retention: Retention,
-    compacting: Compacting,
+    compacting: CompactionState,
     health: DiskHealth,
     findings: Findings,
 }
@@ -101,11 +101,11 @@ impl LogWriter {
             log,
             view,
             writes: Writes::default(),
-            flushing: Flushing::default(),
-            truncating: Truncating::default(),
+            flushing: PendingFlushes::default(),
+            truncating: PendingTruncation::default(),
             setting_aside: None,
             retention: Retention::new(check_interval),
-            compacting: Compacting::default(),
+            compacting: CompactionState::default(),
             health: DiskHealth::default(),
             findings: Findings::new(recovery, lacks_epochs),
         }

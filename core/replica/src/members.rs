@@ -43,7 +43,7 @@ enum Step {
 }
 
 /// The leader's view of the members, used to choose the next membership change.
-struct Known<'a> {
+struct MemberView<'a> {
     members: &'a Configuration,
     me: ReplicaKey,
     /// `min.insync.replicas`.
@@ -87,7 +87,7 @@ impl Members {
         }
         let members = state.raft.configuration();
         let (is_reachable, has_caught_up) = (|key| state.raft.is_reachable(key), |key| state.raft.has_caught_up(key));
-        let known = || Known {
+        let known = || MemberView {
             members,
             me: state.raft.me().key,
             min_in_sync,
@@ -132,8 +132,8 @@ impl Members {
 
     /// Chooses the next membership change. Replicas join one at a time, each as a learner first. The number of voters
     /// never exceeds that of the target by more than one.
-    fn step(&self, known: &Known<'_>) -> Step {
-        let Known { members, is_reachable, .. } = known;
+    fn step(&self, known: &MemberView<'_>) -> Step {
+        let MemberView { members, is_reachable, .. } = known;
         if self.target.voters.is_empty() {
             return Step::None;
         }
@@ -217,7 +217,7 @@ impl Members {
     /// enlarges the majority. A voter that is merely unreachable may return with all its records. Such a voter is
     /// removed after the promotion. Removing it first could leave only two voters, and two voters lose their majority
     /// if one disk fails.
-    fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Change {
+    fn promote(&self, key: ReplicaKey, leaving: &[Voter], known: &MemberView<'_>) -> Change {
         match self.goes_before(key, leaving, known).filter(|_| can_spare_voter(known)) {
             Some(voter) => Change::RemoveVoter(voter.key),
             None => Change::AddVoter(Voter { key, role: VoterRole::Data }),
@@ -226,7 +226,7 @@ impl Members {
 
     /// The voter that must be removed before the learner `key` is promoted, if any.
     #[mutation(GrowFirst => None)]
-    fn goes_before(&self, key: ReplicaKey, leaving: &[Voter], known: &Known<'_>) -> Option<Voter> {
+    fn goes_before(&self, key: ReplicaKey, leaving: &[Voter], known: &MemberView<'_>) -> Option<Voter> {
         let is_lost = |voter: &&Voter| {
             voter.role == VoterRole::Data && self.is_replaced(voter) && !(known.is_reachable)(voter.key)
         };
@@ -237,7 +237,7 @@ impl Members {
 
     /// Returns the step that removes one of the `leaving` voters, preferring an unreachable voter. If only the leader
     /// is left to remove, the step is a handover to a voter in the target.
-    fn remove_one(&self, leaving: Vec<Voter>, known: &Known<'_>) -> Step {
+    fn remove_one(&self, leaving: Vec<Voter>, known: &MemberView<'_>) -> Step {
         let (unreachable, reachable): (Vec<Voter>, Vec<Voter>) =
             leaving.into_iter().partition(|voter| !(known.is_reachable)(voter.key));
         let others = reachable.iter().rev().find(|voter| !must_hand_over(voter, known));
@@ -252,19 +252,19 @@ impl Members {
 /// Whether records need as many copies with one data voter less. The number is capped at the data voters, so the leader
 /// would otherwise acknowledge records with fewer copies than `min.insync.replicas` until the promotion.
 #[mutation(DipBelowMinimum => true)]
-fn can_spare_voter(known: &Known<'_>) -> bool {
+fn can_spare_voter(known: &MemberView<'_>) -> bool {
     known.members.data_voters().count() > known.min_in_sync
 }
 
 /// Returns a learner that has caught up and can be promoted to voter.
 #[mutation(VacateEarly => known.members.learners.first().copied())]
-fn ready_learner(known: &Known<'_>) -> Option<ReplicaKey> {
+fn ready_learner(known: &MemberView<'_>) -> Option<ReplicaKey> {
     known.members.learners.iter().copied().find(|key| (known.has_caught_up)(*key))
 }
 
 /// Whether `voter` is the leader, which cannot remove itself and must transfer leadership first.
 #[mutation(LeaveWithoutHandingOver => false)]
-fn must_hand_over(voter: &Voter, known: &Known<'_>) -> bool {
+fn must_hand_over(voter: &Voter, known: &MemberView<'_>) -> bool {
     voter.key == known.me
 }
 
@@ -308,7 +308,7 @@ mod tests {
         let is_reachable = |key: ReplicaKey| !unreachable.contains(&key.broker.0);
         loop {
             let successors = members.data_voters().filter(|key| *key != me && is_reachable(*key)).collect();
-            let known = Known {
+            let known = MemberView {
                 members: &members,
                 me,
                 min_in_sync,
@@ -430,7 +430,7 @@ mod tests {
         let mut members = Configuration::first(on(&[1]));
         let step = |subject: &Members, members: &Configuration| {
             let (is_reachable, has_caught_up) = (&|_| true, &|_| false);
-            subject.step(&Known {
+            subject.step(&MemberView {
                 members,
                 me: key(1, 1),
                 min_in_sync: 1,

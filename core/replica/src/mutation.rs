@@ -17,18 +17,18 @@ pub enum Mutation {
     AcknowledgeDuplicateAtOnce,
     /// A log is truncated at the corruption before the write-ahead log records that the replica is recovering.
     TruncateBeforeRecovering,
-    /// A log is truncated at its gap without a wait for the replicas that may lend the records (rule W8).
-    TruncateAtGap,
-    /// A replica with a gap says that it lacks the records behind it (rule W8).
-    DenyBehindGap,
-    /// A replica gives its gap up without lending the records behind it (rule W8).
-    KeepBehindGap,
-    /// Only committed records are lent, so a gap cannot be repaired without a leader (rule W8).
-    LendOnlyCommitted,
+    /// A log is truncated at its corrupt range without a wait for the replicas that may supply the records (rule W8).
+    TruncateAtCorruptRange,
+    /// A replica with a corrupt range says that it lacks the records behind it (rule W8).
+    DenyBehindCorruptRange,
+    /// A replica gives its corrupt range up without serving the records behind it (rule W8).
+    KeepBehindCorruptRange,
+    /// Only committed records are served, so a corrupt range cannot be repaired without a leader (rule W8).
+    ReadOnlyCommittedForRepair,
     /// A leader waits with a repair until the corrupt range is committed (rule W8).
     RepairOnlyCommitted,
     /// A replica whose last flushed batch was corrupt counts as if it had lost nothing after it (rule R11).
-    TrustEndOfGap,
+    TrustEndOfCorruptRange,
     /// Records from sealed segments are sent to a follower without verifying their checksums.
     ServeUnchecked,
     /// A replica with a corrupt log keeps leading, or still runs for leader.
@@ -106,11 +106,11 @@ pub enum Mutation {
     /// A corrupt range of a compacted log is borrowed alone, whatever tombstones either replica has removed.
     BorrowAnyRange,
     /// The repair of a compacted log mixes the records of replicas that have removed different tombstones.
-    BorrowFromAnyLender,
+    RepairFromAnySource,
     /// Borrowed records count as compacted.
     StayCleanAfterRepair,
-    /// Compaction exchanges segments before the WAL record about the removed records is durable (compaction K8).
-    ExchangeBeforeItsRecord,
+    /// Compaction swaps segments before the WAL record about the removed records is durable (compaction K8).
+    SwapBeforeItsRecord,
     /// The conditions of a retried batch are checked again (rule C2).
     CheckBeforeDuplicates,
     /// A read or a refusal is sent before the records that it rests on are committed (rule C3).

@@ -1,6 +1,6 @@
 //! The state machine of a replica: dispatches each event to the component that handles it.
 
-mod before_gap;
+mod before_corrupt_range;
 mod invariants;
 mod promotion;
 mod raft_effects;
@@ -11,21 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_raft::{Configuration, Event, Raft, ReplicaInstance, Settings};
-use millrace_storage::{DiskError, GapWork, Log, LogConfig, Recovery};
+use millrace_storage::{CorruptRangeWork, DiskError, Log, LogConfig, Recovery};
 use millrace_tier::{StoreHealth, Uploader};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
-use self::invariants::Before;
+use self::invariants::StateBefore;
 use crate::adoption::Adoption;
 use crate::call::{PartitionAnswer, PartitionOp, ReplyTo};
 use crate::consensus;
 use crate::core::Core;
+use crate::corrupt_range::CorruptRangeRepair;
+use crate::eligibility::Eligibility;
 use crate::event::{ReplicaEffect, ReplicaEvent};
-use crate::fetching::Fetching;
-use crate::fitness::Fitness;
+use crate::fetching::FetchState;
 use crate::force::Force;
-use crate::gap::GapRepair;
 use crate::hard_state::HardState;
+use crate::integrity::IntegrityTasks;
 use crate::job::JobResult;
 use crate::keys::KeyMemory;
 use crate::lifecycle::{Lifecycle, Phase};
@@ -33,13 +34,12 @@ use crate::log::{LogWriter, Written};
 use crate::members::Members;
 use crate::requests::{Next, Requests};
 use crate::reservation::Reservation;
-use crate::room::Room;
-use crate::serving::Serving;
+use crate::send_budget::SendBudget;
+use crate::serving::DelayedResponses;
 use crate::settings::Replication;
 use crate::space::DiskSpace;
 use crate::state::State;
 use crate::tiering::Tiering;
-use crate::upkeep::Upkeep;
 use crate::view::PartitionView;
 
 /// The arguments for creating a replica.
@@ -67,7 +67,7 @@ pub struct ReplicaParts {
     /// The Raft timeouts, including `peer.session.timeout.ms`. The topic's settings override the other fields.
     pub timing: Settings,
     /// Tracks the bytes queued for each other broker, for backpressure on fetch responses.
-    pub room: Arc<Room>,
+    pub send_budget: Arc<SendBudget>,
     /// The free space of the broker's disk, which its copies share.
     pub space: Arc<DiskSpace>,
     /// Whether the broker's remote store is that of the cluster.
@@ -82,15 +82,15 @@ pub struct Replica {
     /// The state shared by the components below.
     state: State,
     requests: Requests,
-    fetching: Fetching,
+    fetching: FetchState,
     reservation: Reservation,
-    serving: Serving,
-    upkeep: Upkeep,
-    gap: Option<Box<GapRepair>>,
+    serving: DelayedResponses,
+    integrity: IntegrityTasks,
+    corrupt_range: Option<Box<CorruptRangeRepair>>,
     /// Only replicas with tiered storage pay for it.
     tiering: Option<Box<Tiering>>,
     store: Arc<StoreHealth>,
-    fitness: Fitness,
+    eligibility: Eligibility,
     members: Members,
     force: Force,
     replication: Replication,
@@ -111,10 +111,11 @@ impl Replica {
         let ReplicaParts { partition, log, recovery, me, mut hard_state, first, replication, timing, .. } = parts;
         // The cut outlasts a configuration that is dropped here.
         let first = Configuration { cut: hard_state.configuration.as_ref().and_then(|known| known.cut), ..first };
-        hard_state.doubt_sole_vote(me, &first);
+        hard_state.distrust_sole_vote(me, &first);
         let view = Arc::new(PartitionView::new(partition, log.view()));
-        let repair = |found| Box::new(GapRepair::new(found, hard_state.clone(), first.clone(), log.size_bytes()));
-        let gap = recovery.corruption.clone().map(repair);
+        let repair =
+            |found| Box::new(CorruptRangeRepair::new(found, hard_state.clone(), first.clone(), log.size_bytes()));
+        let corrupt_range = recovery.corruption.clone().map(repair);
         let restored = hard_state.restored(&log, &recovery, first);
         let settings = consensus::settings(log.config(), replication, &timing);
         let lacks_epochs = hard_state.epochs != log.epoch_cache().entries();
@@ -128,14 +129,14 @@ impl Replica {
                 key_memory: parts.key_memory,
             },
             requests: Requests::default(),
-            fetching: Fetching::default(),
+            fetching: FetchState::default(),
             reservation: Reservation::new(parts.space),
-            serving: Serving::new(parts.fetch_max_bytes, parts.room),
-            upkeep: Upkeep::default(),
-            gap,
+            serving: DelayedResponses::new(parts.fetch_max_bytes, parts.send_budget),
+            integrity: IntegrityTasks::default(),
+            corrupt_range,
             tiering: None,
             store: parts.store,
-            fitness: Fitness::default(),
+            eligibility: Eligibility::default(),
             members: Members::default(),
             force: Force::default(),
             replication,
@@ -195,7 +196,7 @@ impl Replica {
     /// has no successor.
     #[must_use]
     pub fn has_handed_over(&self) -> bool {
-        self.fitness.has_left(&self.state)
+        self.eligibility.has_left(&self.state)
     }
 
     /// When the follower retries its fetch after a failed append.
@@ -245,16 +246,16 @@ impl Replica {
             ReplicaEvent::Target(target) => self.members.set_target(target),
             ReplicaEvent::Retire(retires) => self.state.lifecycle.set_retires(retires),
             ReplicaEvent::Change(change) => self.deliver_running(now, Event::Change(change), out),
-            ReplicaEvent::Force { token, .. } if self.repairs_gap() && !self.state.is_alone() => {
-                self.force_past_gap(token, out)
+            ReplicaEvent::Force { token, .. } if self.repairs_corrupt_range() && !self.state.is_alone() => {
+                self.force_past_corrupt_range(token, out)
             }
             ReplicaEvent::Force { token, voters } => {
                 if let Some(event) = self.force.request(now, token, &voters, &self.state, out) {
                     self.deliver(now, event, out);
                 }
             }
-            ReplicaEvent::ProcessHangs(hangs) => self.fitness.process_hangs(hangs),
-            ReplicaEvent::Leave => self.fitness.leave(),
+            ReplicaEvent::ProcessHangs(hangs) => self.eligibility.process_hangs(hangs),
+            ReplicaEvent::Leave => self.eligibility.leave(),
             ReplicaEvent::Stop => self.stop(now, out),
         }
     }
@@ -298,16 +299,16 @@ impl Replica {
     fn job_done(&mut self, now: Now, result: JobResult, out: &mut Vec<ReplicaEffect>) {
         match result {
             JobResult::Prepared(prepared) => self.state.log.allocated(prepared),
-            JobResult::Upkeep(result) => {
-                if let Err(failed) = self.upkeep.done(now, result, &mut self.state, out) {
+            JobResult::Integrity(result) => {
+                if let Err(failed) = self.integrity.done(now, result, &mut self.state, out) {
                     self.give_up(failed, out);
                 }
             }
-            JobResult::Gap(done) => self.gap_done(now, done, out),
+            JobResult::CorruptRange(done) => self.corrupt_range_done(now, done, out),
             JobResult::Compacted(result) => {
                 let removal_limit = self.removal_limit();
                 if let Some(offset) = self.state.log.pass_done(now, result, removal_limit, out) {
-                    self.upkeep.check_later(offset);
+                    self.integrity.check_later(offset);
                 }
             }
             JobResult::Truncated(done) => match self.state.log.truncated(now, done, out) {
@@ -318,7 +319,7 @@ impl Replica {
             JobResult::Searched(epoch, found) => self.requests.searched(epoch, found, &mut self.state, out),
             JobResult::SetAside(result) => self.state.log.set_aside_done(now, result, out),
             JobResult::Packed(ticket, packed) => {
-                packed.corrupt_at().into_iter().for_each(|offset| self.upkeep.check_later(offset));
+                packed.corrupt_at().into_iter().for_each(|offset| self.integrity.check_later(offset));
                 if let Some(uploader) = self.uploader() {
                     uploader.packed(ticket, packed);
                 }
@@ -337,13 +338,13 @@ impl Replica {
             }
             JobResult::KeysLoaded(loaded) => {
                 // The load fails again until the repair is done, and each further check would delay that repair.
-                if let Some(offset) = loaded.unreadable_at().filter(|_| !self.upkeep.is_repairing()) {
-                    self.upkeep.check_later(offset);
+                if let Some(offset) = loaded.unreadable_at().filter(|_| !self.integrity.is_repairing()) {
+                    self.integrity.check_later(offset);
                 }
                 self.requests.keys_loaded(now, &loaded);
             }
             JobResult::Warmed { token } => {
-                if let Some(served) = self.serving.warmed(token, &self.state, &mut self.upkeep, out) {
+                if let Some(served) = self.serving.warmed(token, &self.state, &mut self.integrity, out) {
                     self.deliver(now, served, out);
                 }
             }
@@ -374,8 +375,12 @@ impl Replica {
             Ok(Written::Copied) => self.refetch_if_written(now, out),
             Ok(Written::Truncated { end }) => self.deliver_running(now, Event::TruncationDone { end }, out),
             Ok(Written::TruncateToCorruption) => self.start_truncated(now, out),
-            Ok(Written::BeforeGap) if self.state.is_alone() => self.work_on_gap(now, GapWork::GiveUp, out),
-            Ok(Written::BeforeGap) => self.gap.iter_mut().for_each(|gap| gap.resume(now.instant, false)),
+            Ok(Written::BeforeCorruptRange) if self.state.is_alone() => {
+                self.work_on_corrupt_range(now, CorruptRangeWork::GiveUp, out)
+            }
+            Ok(Written::BeforeCorruptRange) => {
+                self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.resume(now.instant, false))
+            }
             Ok(Written::LogStart { start }) => {
                 self.raise_log_start(now, start, out);
                 self.requests.log_start_durable(token);
@@ -403,7 +408,7 @@ impl Replica {
     fn configure(&mut self, now: Now, log: LogConfig, replication: Replication, out: &mut Vec<ReplicaEffect>) {
         self.state.log.configure(log);
         self.replication = replication;
-        self.gap.iter_mut().for_each(|gap| gap.wake(now.instant));
+        self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
         if matches!(self.state.lifecycle.phase(), Phase::Opened | Phase::Running | Phase::Stopping) {
             self.deliver(now, Event::Configure(self.settings()), out);
         }
@@ -415,7 +420,7 @@ impl Core for Replica {
     type Effect = ReplicaEffect;
 
     fn step(&mut self, now: Now, event: ReplicaEvent, out: &mut Vec<ReplicaEffect>) {
-        let (before, first_effect) = (Before::of(&self.state), out.len());
+        let (before, first_effect) = (StateBefore::of(&self.state), out.len());
         self.route(now, event, out);
         if self.state.reported_violation(&before).is_none() {
             self.settle(now, out);

@@ -34,8 +34,8 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 
 use self::conditional::Conditional;
 use self::deletions::{Deletions, TO_HIGH_WATERMARK};
-use self::early::Early;
-use self::held::Held;
+use self::early::EarlyWrites;
+use self::held::HeldAnswers;
 use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
@@ -48,7 +48,7 @@ use crate::state::State;
 ///
 /// The client's timeout limits only the wait for other replicas. If it also limited the wait for the local disk, the
 /// client would resend records that the log already has.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(30);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The follow-up that the replica must perform after a request.
 #[derive(Debug, PartialEq, Eq)]
@@ -97,9 +97,9 @@ pub(crate) struct Requests {
     /// Whether a storage thread searches for the first remaining batches of open transactions.
     is_searching: bool,
     watchers: Watchers,
-    early: Early,
+    early: EarlyWrites,
     /// The ends of restore points.
-    measured: Held,
+    measured: HeldAnswers,
     /// Only replicas with conditional appends pay for it.
     conditional: Option<Box<Conditional>>,
 }
@@ -190,8 +190,8 @@ impl Requests {
         out: &mut Vec<ReplicaEffect>,
     ) {
         // On a sole replica, the request waits only for the local disk. So it may wait for at least
-        // `FLUSH_PATIENCE`, even if the client's timeout is shorter. The same holds for a produce.
-        let deadline = if state.is_alone() { deadline.max(now.instant.after(FLUSH_PATIENCE)) } else { deadline };
+        // `FLUSH_TIMEOUT`, even if the client's timeout is shorter. The same holds for a produce.
+        let deadline = if state.is_alone() { deadline.max(now.instant.after(FLUSH_TIMEOUT)) } else { deadline };
         let before = if before == TO_HIGH_WATERMARK { state.raft.latest().unwrap_or(before) } else { before };
         if before <= state.high_watermark() && before > 0 && self.deletable(before, state) < before {
             self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
@@ -253,7 +253,7 @@ impl Requests {
                 Reply::Records { log_append_time: appended.log_append_time }
             },
             bytes,
-            deadline: if waits_for_others { deadline } else { deadline.max(now.instant.after(FLUSH_PATIENCE)) },
+            deadline: if waits_for_others { deadline } else { deadline.max(now.instant.after(FLUSH_TIMEOUT)) },
         };
         match acks {
             Acks::None => produced(&waiting, state, out),
@@ -273,7 +273,7 @@ impl Requests {
     /// Queues a write until the election or leadership transfer ends. The new leader is not known yet. A client that
     /// was refused now would not know where to go, and would retry in vain.
     fn keep_early(&mut self, now: Now, from: ReplyTo, op: PartitionOp, out: &mut Vec<ReplicaEffect>) {
-        if let Err(from) = self.early.push(from, op, now.instant.after(FLUSH_PATIENCE)) {
+        if let Err(from) = self.early.push(from, op, now.instant.after(FLUSH_TIMEOUT)) {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
         }
     }

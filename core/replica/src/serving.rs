@@ -3,8 +3,8 @@
 //! A response waits in two cases:
 //!
 //! - Its records are not in memory. A storage thread reads them in first, as for consumers.
-//! - Too much data is queued for the follower's broker, see [`Room`]. The limit is lower for out-of-sync followers.
-//!   The streams to that broker have a limit of their own, see [`Windows`].
+//! - Too much data is queued for the follower's broker, see [`SendBudget`]. The limit is lower for out-of-sync
+//!   followers. The streams to that broker have a limit of their own, see [`Windows`].
 //!
 //! A delayed response is dropped if the epoch changes in the meantime, since the log may then hold different records.
 //! To the follower this looks like a lost message.
@@ -21,10 +21,10 @@ use millrace_storage::{LogError, ReadError};
 use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
+use crate::integrity::IntegrityTasks;
 use crate::job::DiskJob;
-use crate::room::Room;
+use crate::send_budget::SendBudget;
 use crate::state::State;
-use crate::upkeep::Upkeep;
 use crate::windows::Windows;
 
 /// How long to wait before checking a full send queue again.
@@ -35,7 +35,7 @@ const MAX_WARM_ROUNDS: usize = 2;
 
 /// The delayed fetch responses: at most one per follower, since a stream goes on only after [`Event::Served`].
 #[derive(Debug)]
-pub(crate) struct Serving {
+pub(crate) struct DelayedResponses {
     /// The maximum bytes of records per response (`replica.fetch.max.bytes`). A single batch may exceed this limit.
     max_bytes: usize,
     pub(crate) windows: Windows,
@@ -66,11 +66,11 @@ impl Response {
     }
 }
 
-impl Serving {
-    pub(crate) const fn new(max_bytes: usize, room: Arc<Room>) -> Self {
+impl DelayedResponses {
+    pub(crate) const fn new(max_bytes: usize, send_budget: Arc<SendBudget>) -> Self {
         Self {
             max_bytes,
-            windows: Windows::new(room),
+            windows: Windows::new(send_budget),
             warming: BTreeMap::new(),
             last_token: 0,
             crowded: BTreeMap::new(),
@@ -89,7 +89,7 @@ impl Serving {
         now: Now,
         response: Response,
         state: &State,
-        upkeep: &mut Upkeep,
+        integrity: &mut IntegrityTasks,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Event> {
         let to = response.to;
@@ -97,13 +97,13 @@ impl Serving {
         self.warming.retain(|_, waiting| waiting.to != to);
         self.crowded.remove(&to);
         self.windows.follow(&state.raft);
-        let (room, in_sync) = (&self.windows.room, || state.raft.in_sync_full().contains(&to));
-        let is_full = room.is_full(to.broker, false) && (room.is_full(to.broker, true) || !in_sync());
+        let (send_budget, in_sync) = (&self.windows.send_budget, || state.raft.in_sync_full().contains(&to));
+        let is_full = send_budget.is_full(to.broker, false) && (send_budget.is_full(to.broker, true) || !in_sync());
         if is_full || self.windows.is_closed(to.broker, state.raft.streams_backlog(to)) {
             self.crowded.insert(to, (now.instant.after(ROOM_PAUSE), response));
             return None;
         }
-        self.respond(response, state, upkeep, out)
+        self.respond(response, state, integrity, out)
     }
 
     /// Returns the next response whose wait for room is over, and that can still be served.
@@ -118,12 +118,12 @@ impl Serving {
         &mut self,
         token: u64,
         state: &State,
-        upkeep: &mut Upkeep,
+        integrity: &mut IntegrityTasks,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Event> {
         let mut response = self.warming.remove(&token).filter(|response| response.is_valid(state))?;
         response.rounds += 1;
-        self.respond(response, state, upkeep, out)
+        self.respond(response, state, integrity, out)
     }
 
     /// Sends the response `token`, which lets a follower begin at the tail, with its producer snapshot. After a failure
@@ -159,7 +159,7 @@ impl Serving {
         &mut self,
         response: Response,
         state: &State,
-        upkeep: &mut Upkeep,
+        integrity: &mut IntegrityTasks,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Event> {
         if let FetchBody::Tail { tail, .. } = response.response.body {
@@ -188,10 +188,10 @@ impl Serving {
             // The records have left the disk since the response was built. The next fetch gets the tail, or a reset.
             Err(ReadError::Remote) => (Bytes::new(), from),
             Err(ReadError::OutOfRange { start, .. }) if from < start => (Bytes::new(), from),
-            Err(error) => not_read(from, &error, state, upkeep),
+            Err(error) => not_read(from, &error, state, integrity),
         };
-        let (records, end) = upkeep.intact_part(from, records, end, state.log.stored());
-        if end == from && upkeep.is_corrupt() {
+        let (records, end) = integrity.intact_part(from, records, end, state.log.stored());
+        if end == from && integrity.is_corrupt() {
             // No intact record could be read, so leave the fetch unanswered. The follower fetches again each time this
             // leader repeats `BeginEpoch` (rule R17). That goes on until the records are repaired or another replica
             // leads.
@@ -232,10 +232,10 @@ fn rest_of_filler(records: &[u8], from: Offset) -> Option<(Bytes, Offset)> {
 
 /// Handles a failed read: the follower gets no records and fetches again. Schedules a check if the read has found new
 /// corruption.
-fn not_read(from: Offset, error: &ReadError, state: &State, upkeep: &mut Upkeep) -> (Bytes, Offset) {
+fn not_read(from: Offset, error: &ReadError, state: &State, integrity: &mut IntegrityTasks) -> (Bytes, Offset) {
     tracing::error!(partition = %state.partition(), from, %error, "records for a follower cannot be read");
-    if matches!(error, ReadError::Quarantined { .. }) && !upkeep.is_corrupt() {
-        upkeep.check_later(from);
+    if matches!(error, ReadError::Quarantined { .. }) && !integrity.is_corrupt() {
+        integrity.check_later(from);
     }
     (Bytes::new(), from)
 }

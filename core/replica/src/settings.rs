@@ -141,7 +141,7 @@ impl Replication {
 mod tests {
     use std::collections::BTreeMap;
 
-    use millrace_metadata::Local;
+    use millrace_metadata::LocalState;
     use millrace_metadata::config::BrokerConfig;
     use millrace_types::BrokerId;
 
@@ -153,7 +153,7 @@ mod tests {
 
     fn image(config: &[(&str, &str)]) -> Image {
         let config = BrokerConfig::new(config.iter().copied()).unwrap();
-        Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() })
+        Image::new(LocalState { broker: Some(BrokerId(1)), config, ..LocalState::default() })
     }
 
     fn logs(image: &Image, overrides: &[(&str, &str)]) -> LogConfig {

@@ -26,10 +26,10 @@ const MAX_NAMED: usize = 256;
 /// The space on the disk that holds the data directory. Cores must not block on the disk, so the host refreshes the
 /// figures at an interval.
 #[derive(Debug, Default)]
-pub struct DiskSpace(Mutex<Figures>);
+pub struct DiskSpace(Mutex<SpaceUsage>);
 
 #[derive(Debug, Default)]
-struct Figures {
+struct SpaceUsage {
     /// The size of the disk; 0 before the first refresh.
     total: u64,
     /// The free bytes at the last refresh, less those that copies have appended since.
@@ -64,7 +64,7 @@ pub struct SpaceReport {
     pub named: Vec<(TopicPartition, u64)>,
 }
 
-impl Figures {
+impl SpaceUsage {
     /// By default a tenth of a small disk, 1 GiB of a medium one, and a hundredth of a large one.
     fn reserve(&self) -> u64 {
         self.reserve.unwrap_or_else(|| (self.total / 10).min(GIB).max(self.total / 100))
@@ -95,14 +95,14 @@ impl Figures {
 }
 
 impl DiskSpace {
-    fn lock(&self) -> MutexGuard<'_, Figures> {
+    fn lock(&self) -> MutexGuard<'_, SpaceUsage> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Publishes the disk's total and free space, in bytes.
     pub fn refresh(&self, total: u64, free: u64) {
-        let mut figures = self.lock();
-        (figures.total, figures.free) = (total, free);
+        let mut stats = self.lock();
+        (stats.total, stats.free) = (total, free);
     }
 
     /// Sets the bytes that copies leave free. `None` selects them by the size of the disk.
@@ -119,19 +119,19 @@ impl DiskSpace {
     /// Bytes that can still be written; `None` before the first refresh.
     #[must_use]
     pub fn free(&self) -> Option<u64> {
-        let figures = self.lock();
-        (figures.total > 0).then_some(figures.free)
+        let stats = self.lock();
+        (stats.total > 0).then_some(stats.free)
     }
 
     /// The space for copies; `None` before the first refresh.
     #[must_use]
     pub fn report(&self) -> Option<SpaceReport> {
-        let figures = self.lock();
-        (figures.total > 0).then(|| SpaceReport {
-            room: figures.room(),
-            reserve: figures.reserve(),
-            waiting: figures.waiting.len() as u64,
-            named: figures.waiting.iter().take(MAX_NAMED).map(|(partition, bytes)| (*partition, *bytes)).collect(),
+        let stats = self.lock();
+        (stats.total > 0).then(|| SpaceReport {
+            room: stats.room(),
+            reserve: stats.reserve(),
+            waiting: stats.waiting.len() as u64,
+            named: stats.waiting.iter().take(MAX_NAMED).map(|(partition, bytes)| (*partition, *bytes)).collect(),
         })
     }
 
@@ -163,42 +163,42 @@ impl DiskSpace {
     }
 
     pub(crate) fn end(&self, partition: TopicPartition) {
-        let mut figures = self.lock();
-        figures.set_claim(partition, None);
-        figures.copies.remove(&partition);
-        figures.waiting.remove(&partition);
+        let mut stats = self.lock();
+        stats.set_claim(partition, None);
+        stats.copies.remove(&partition);
+        stats.waiting.remove(&partition);
     }
 
     /// Whether a copy should learn its size before it appends `next` bytes. Many copies that cannot end could otherwise
     /// use the room up with their first records. On a disk with ample room, no copy is delayed for this.
     pub(crate) fn needs_size(&self, partition: TopicPartition, next: u64) -> bool {
-        let figures = self.lock();
-        let is_unknown = figures.copies.get(&partition).is_some_and(|demand| demand.size.is_none());
-        is_unknown && figures.total > 0 && next > figures.room() / AMPLE
+        let stats = self.lock();
+        let is_unknown = stats.copies.get(&partition).is_some_and(|demand| demand.size.is_none());
+        is_unknown && stats.total > 0 && next > stats.room() / AMPLE
     }
 
     /// Claims the bytes that a copy lacks. Its log has `held` bytes, and it is about to append `next` more. Returns
     /// false if they do not fit. The copy then counts as waiting.
     pub(crate) fn claim(&self, partition: TopicPartition, held: u64, next: u64) -> bool {
-        let mut figures = self.lock();
-        let before = figures.set_claim(partition, None);
+        let mut stats = self.lock();
+        let before = stats.set_claim(partition, None);
         let lacking = before.size.unwrap_or(0).saturating_sub(held).max(next);
-        let fits = figures.fits(lacking, before.claim.is_some());
+        let fits = stats.fits(lacking, before.claim.is_some());
         if fits {
-            figures.set_claim(partition, Some(lacking));
-            figures.waiting.remove(&partition);
+            stats.set_claim(partition, Some(lacking));
+            stats.waiting.remove(&partition);
         } else {
-            figures.waiting.insert(partition, lacking);
+            stats.waiting.insert(partition, lacking);
         }
         fits
     }
 
     /// Notes that a copy appends `bytes` of its claim. A fast copy could otherwise fill the disk between two refreshes.
     pub(crate) fn spend(&self, partition: TopicPartition, bytes: u64) {
-        let mut figures = self.lock();
-        let claim = figures.set_claim(partition, None).claim;
-        figures.set_claim(partition, claim.map(|claim| claim.saturating_sub(bytes)));
-        figures.free = figures.free.saturating_sub(bytes);
+        let mut stats = self.lock();
+        let claim = stats.set_claim(partition, None).claim;
+        stats.set_claim(partition, claim.map(|claim| claim.saturating_sub(bytes)));
+        stats.free = stats.free.saturating_sub(bytes);
     }
 }
 

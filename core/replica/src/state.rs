@@ -59,9 +59,9 @@ impl State {
         self.view.leader_epoch().is_some()
     }
 
-    /// Whether the replica has yet to start, because its log has a gap.
+    /// Whether the replica has yet to start, because its log has a corrupt range.
     pub(crate) fn awaits_repair(&self) -> bool {
-        self.lifecycle.phase() == Phase::Opened && self.log.stored().gap().is_some()
+        self.lifecycle.phase() == Phase::Opened && self.log.stored().corrupt_range().is_some()
     }
 
     /// Whether a write that arrives now should wait: this replica may lead soon.

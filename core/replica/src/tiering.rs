@@ -7,8 +7,10 @@ use std::time::Duration;
 use millrace_raft::Tiers;
 use millrace_storage::wal::TierState;
 use millrace_storage::{Log, LogError};
-use millrace_tier::point::{PointAnswer, Want};
-use millrace_tier::{EpochMark, Manifest, Scene, StoreHealth, TierStatus, Trouble, UploadEffect, Uploader};
+use millrace_tier::point::{ManifestRequest, PointAnswer};
+use millrace_tier::{
+    EpochMark, Manifest, StoreHealth, TierStatus, TieringProblem, UploadContext, UploadEffect, Uploader,
+};
 use millrace_types::{Instant, Now, Offset, TierSettings, Tiered, restore_epoch};
 
 use crate::event::ReplicaEffect;
@@ -69,7 +71,7 @@ impl Tiering {
     }
 
     /// Takes the request of a restore point to the uploader (rule B20).
-    pub(crate) fn anchor(&mut self, mut want: Box<Want>, state: &mut State) -> PointAnswer {
+    pub(crate) fn anchor(&mut self, mut want: Box<ManifestRequest>, state: &mut State) -> PointAnswer {
         let (log, extent) = (state.log.stored(), &mut want.extent);
         let last = state.view.log.epoch_at(extent.end - 1);
         if log.log_end() < extent.end || last.zip(extent.last_epoch).is_some_and(|(own, measured)| own != measured) {
@@ -87,9 +89,9 @@ impl Tiering {
             state.log.want_flush();
         }
         uploader.and_then(|uploader| uploader.anchor(want)).unwrap_or_else(|| {
-            let trouble = state.view.tier_status().and_then(|status| status.trouble.clone());
+            let problem = state.view.tier_status().and_then(|status| status.problem.clone());
             let usual = if is_open { "a transaction is open" } else { "its records are being uploaded" };
-            PointAnswer::Waiting(trouble.map_or_else(|| usual.to_owned(), |trouble| trouble.to_string()))
+            PointAnswer::Waiting(problem.map_or_else(|| usual.to_owned(), |problem| problem.to_string()))
         })
     }
 
@@ -178,9 +180,9 @@ impl Tiering {
         let marks = || raft.epochs().map(|one| EpochMark { epoch: one.epoch, start: one.start, nonce: one.nonce });
         let (is_compacting, check_interval) = (state.log.is_compacting(), state.log.check_interval());
         let (epochs, recovered) = (&|| marks().collect(), restore_epoch(raft.newest_generation()));
-        let scene = Scene { now, log, settings, epochs, deleted, recovered, is_compacting, check_interval };
+        let context = UploadContext { now, log, settings, epochs, deleted, recovered, is_compacting, check_interval };
         let mut effects = Vec::new();
-        self.deadline = self.deadline.min(self.uploader.get_or_insert_with(new).advance(&scene, &mut effects));
+        self.deadline = self.deadline.min(self.uploader.get_or_insert_with(new).advance(&context, &mut effects));
         for effect in effects {
             match effect {
                 UploadEffect::Call(ticket, lane, request) => out.push(ReplicaEffect::Store { ticket, lane, request }),
@@ -244,10 +246,10 @@ impl Tiering {
         }
         let (log, tiered, uploader) = (state.log.stored(), state.log.tier_state().tiered, self.uploader.as_deref());
         let from = if settings.copies { tiered.offset_in(settings.folder) } else { Offset::MAX };
-        let trouble = self.store.doubt().map(Trouble::Store).or_else(|| uploader?.trouble());
+        let problem = self.store.doubt().map(TieringProblem::Store).or_else(|| uploader?.problem());
         let offsets = [from, log.log_start(), log.sealed_end()];
         let is_shown = self.shown.replace(offsets) == Some(offsets);
-        if is_shown && state.view.tier_status().is_some_and(|status| status.trouble == trouble) {
+        if is_shown && state.view.tier_status().is_some_and(|status| status.problem == problem) {
             return;
         }
         let (manifest, waiting) = (uploader.and_then(Uploader::confirmed), log.sealed_from(from));
@@ -258,7 +260,7 @@ impl Tiering {
             unexplained: uploader.map_or(0, Uploader::unexplained),
             waiting_bytes: waiting.map_or(0, |(bytes, _)| bytes),
             waiting_since: waiting.map(|(_, at)| Instant::from_micros(now.instant.as_micros().saturating_sub(ago(at)))),
-            trouble,
+            problem,
         }));
     }
 }

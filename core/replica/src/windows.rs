@@ -6,18 +6,18 @@ use millrace_mutation::mutation;
 use millrace_raft::Raft;
 use millrace_types::BrokerId;
 
-use crate::room::Room;
+use crate::send_budget::SendBudget;
 
 /// The bytes that are charged for each follower.
 #[derive(Debug)]
 pub(crate) struct Windows {
-    pub(crate) room: Arc<Room>,
+    pub(crate) send_budget: Arc<SendBudget>,
     charged: Vec<(BrokerId, usize)>,
 }
 
 impl Windows {
-    pub(crate) const fn new(room: Arc<Room>) -> Self {
-        Self { room, charged: Vec::new() }
+    pub(crate) const fn new(send_budget: Arc<SendBudget>) -> Self {
+        Self { send_budget, charged: Vec::new() }
     }
 
     /// Lets the charges follow the streams of `raft`.
@@ -32,13 +32,13 @@ impl Windows {
     /// slow as with one response for each fetch.
     #[mutation(StreamBeyondBudget => false)]
     pub(crate) fn is_closed(&self, broker: BrokerId, is_backlog: bool) -> bool {
-        self.charged.iter().any(|(other, _)| *other == broker) && self.room.is_streamed_full(broker, is_backlog)
+        self.charged.iter().any(|(other, _)| *other == broker) && self.send_budget.is_streamed_full(broker, is_backlog)
     }
 
     fn replace(&mut self, charged: Vec<(BrokerId, usize)>) {
-        charged.iter().for_each(|(broker, bytes)| self.room.charge(*broker, *bytes));
+        charged.iter().for_each(|(broker, bytes)| self.send_budget.charge(*broker, *bytes));
         let before = std::mem::replace(&mut self.charged, charged);
-        before.into_iter().for_each(|(broker, bytes)| self.room.refund(broker, bytes));
+        before.into_iter().for_each(|(broker, bytes)| self.send_budget.refund(broker, bytes));
     }
 }
 

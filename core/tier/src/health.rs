@@ -32,7 +32,7 @@ pub struct PointStatus {
     /// A command waits for a point from this time or later.
     pub wanted: Option<Timestamp>,
     /// The reason why the last attempt has failed, or why the present one waits.
-    pub trouble: Option<String>,
+    pub problem: Option<String>,
 }
 
 impl PointStatus {
@@ -45,14 +45,14 @@ impl PointStatus {
 
     /// Notes a point that had `age` at the time `at`.
     pub fn found(&mut self, at: Instant, age: Duration) {
-        (self.since, self.exists, self.trouble) = (self.since.and(Some((at, age))), true, None);
+        (self.since, self.exists, self.problem) = (self.since.and(Some((at, age))), true, None);
         self.is_unknown = false;
     }
 
-    /// Notes that the store does not list the points. After `patience` the age counts as above its limit, so that no
+    /// Notes that the store does not list the points. After `timeout` the age counts as above its limit, so that no
     /// restart hides an old point.
-    pub fn miss(&mut self, now: Instant, patience: Duration, interval: Duration) {
-        if !self.exists && !self.is_unknown && self.age(now).is_some_and(|age| age >= patience) {
+    pub fn miss(&mut self, now: Instant, timeout: Duration, interval: Duration) {
+        if !self.exists && !self.is_unknown && self.age(now).is_some_and(|age| age >= timeout) {
             (self.since, self.is_unknown) = (Some((now, Self::limit(interval) + Duration::from_secs(1))), true);
         }
     }
@@ -73,7 +73,7 @@ impl PointStatus {
     #[must_use]
     pub fn overdue(&self, now: Instant, interval: Duration) -> Option<String> {
         let minutes = self.age(now).filter(|age| *age > Self::limit(interval))?.as_secs() / 60;
-        let cause = self.trouble.as_deref().unwrap_or("the store is slow");
+        let cause = self.problem.as_deref().unwrap_or("the store is slow");
         Some(if self.is_unknown {
             format!("the age of the newest restore point is unknown: {cause}")
         } else {

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::store::{Failure, Listed, Outcome, Request, Response, StoreError};
+use crate::store::{Failure, ListedObject, Outcome, Request, Response, StoreError};
 
 /// A store without faults.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ impl MemoryStore {
                 let later = self.objects.range::<String, _>((Bound::Excluded(from), Bound::Unbounded));
                 let mut inside = later
                     .take_while(|(path, _)| path.starts_with(folder))
-                    .map(|(path, bytes)| Listed { path: path.clone(), size: bytes.len() as u64 });
+                    .map(|(path, bytes)| ListedObject { path: path.clone(), size: bytes.len() as u64 });
                 let objects = inside.by_ref().take(self.page_len).collect();
                 return Ok(Response::Page { objects, has_more: inside.next().is_some() });
             }

@@ -20,7 +20,7 @@ impl Name {
         self.counter == 0
     }
 
-    /// The name at the end of `path`, unless a stranger has put the object there.
+    /// The name at the end of `path`, unless an outsider has put the object there.
     #[must_use]
     pub fn of(path: &str) -> Option<Self> {
         let last = path.rsplit('/').next()?;
@@ -39,9 +39,9 @@ impl fmt::Display for Name {
 
 /// The place of one partition in its topic's folder.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place(String);
+pub struct PartitionPath(String);
 
-impl Place {
+impl PartitionPath {
     /// The place of `partition` in `folder`, which ends with a slash.
     #[must_use]
     pub fn new(folder: &str, partition: i32) -> Self {

@@ -18,14 +18,14 @@ pub enum PointCall {
     /// Asks for the end of the log. The leader answers when that is committed, and a majority has confirmed it.
     Measure,
     /// Asks for a manifest that stays. The leader answers at once, so the caller repeats this until it has one.
-    Anchor(Box<Want>),
+    Anchor(Box<ManifestRequest>),
 }
 
 /// The answer to a [`PointCall`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PointAnswer {
     /// The state of a transaction coordinator.
-    Paused(Paused),
+    Paused(PausedCoordinator),
     /// The state of a log.
     Measured(Extent),
     /// The manifest is not there yet, for this reason.
@@ -38,7 +38,7 @@ pub enum PointAnswer {
 
 /// The state of a transaction coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Paused {
+pub struct PausedCoordinator {
     /// The epoch that it leads.
     pub epoch: LeaderEpoch,
     /// It has begun the markers of no transaction between two answers with the same epoch and stamp.
@@ -68,7 +68,7 @@ pub struct Extent {
 
 /// The manifest that a restore point needs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Want {
+pub struct ManifestRequest {
     /// The log that it must have.
     pub extent: Extent,
     /// The lowest offset that a group of the point has yet to read, or `Offset::MAX`.
@@ -79,9 +79,11 @@ pub struct Want {
     pub taker: BrokerId,
 }
 
-fields!(Stored, Paused { epoch, stamp, missing }, Want { extent, needed, published, taker });
+fields!(Stored, PausedCoordinator { epoch, stamp, missing }, ManifestRequest { extent, needed, published, taker });
 fields!(Stored, Extent { broker, epoch, start, stable, end, last_epoch, tiered });
-millrace_types::layout!(Stored, Box<Want>, |want, out| out.put(&**want), |from, name| from.get(name).map(Self::new));
+millrace_types::layout!(Stored, Box<ManifestRequest>, |want, out| out.put(&**want), |from, name| from
+    .get(name)
+    .map(Self::new));
 kinds!(Stored, PointCall { 0 => Pause(millis), 1 => Measure, 2 => Anchor(want) });
 kinds!(Stored, PointAnswer {
     0 => Paused(state), 1 => Measured(extent), 2 => Waiting(cause), 3 => Anchored(anchor), 4 => Overtaken,

@@ -17,12 +17,12 @@ pub struct TierStatus {
     /// Since when the oldest of them has waited under this leader.
     pub waiting_since: Option<Instant>,
     /// The reason why uploads or deletions do not advance.
-    pub trouble: Option<Trouble>,
+    pub problem: Option<TieringProblem>,
 }
 
 /// The reason why uploads or deletions do not advance.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Trouble {
+pub enum TieringProblem {
     /// The store fails, is not that of the cluster, or returns a corrupt manifest.
     #[error("{0}")]
     Store(String),

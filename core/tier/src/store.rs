@@ -28,7 +28,7 @@ pub enum Request {
 
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedObject {
     /// The path, relative to the store's root.
     pub path: String,
     /// The size in bytes.
@@ -45,7 +45,7 @@ pub enum Response {
     /// A page of a listing.
     Page {
         /// The objects. There is at least one if more follow.
-        objects: Vec<Listed>,
+        objects: Vec<ListedObject>,
         /// Whether more objects may follow.
         has_more: bool,
     },

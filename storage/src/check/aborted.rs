@@ -1,4 +1,4 @@
-//! Compares the aborted transactions in a segment's index file (the sidecar) with the markers in the segment.
+//! Compares the aborted transactions in a segment's index file with the markers in the segment.
 
 use std::collections::BTreeMap;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use millrace_types::Offset;
 
-use super::segment::{Scanned, scan_segment};
+use super::segment::{SegmentScan, scan_segment};
 use super::{Finding, LogCheck, Severity};
 use crate::disk::{Disk, DiskError};
 use crate::producer_state::decode_snapshot;
@@ -42,7 +42,7 @@ impl Files {
     }
 
     /// Scans every segment, except those that lie entirely below the log start offset `start`.
-    pub(super) fn scan(&self, disk: &Arc<dyn Disk>, dir: &Path, start: Offset) -> Result<Vec<Scanned>, DiskError> {
+    pub(super) fn scan(&self, disk: &Arc<dyn Disk>, dir: &Path, start: Offset) -> Result<Vec<SegmentScan>, DiskError> {
         let bases: Vec<Offset> = self.logs.iter().copied().collect();
         let mut scanned = Vec::with_capacity(bases.len());
         for (at, base) in bases.iter().enumerate() {

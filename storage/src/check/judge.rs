@@ -4,15 +4,15 @@ use std::path::Path;
 
 use millrace_types::Offset;
 
-use super::segment::{Scanned, Sidecar};
+use super::segment::{IndexFileState, SegmentScan};
 use super::{Finding, LogCheck, Severity};
 use crate::corruption::Corruption;
-use crate::recovery::{Known, Recovery};
+use crate::recovery::{Recovery, RecoveryInput};
 use crate::segment::{FileKind, file_name};
 
 /// Adds a finding for each problem that `recovery` reports. `known` is recovery's input from the write-ahead log, such
 /// as the flushed offset.
-pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &Known, recovery: &Recovery) {
+pub(super) fn recovery(check: &mut LogCheck, dir: &Path, known: &RecoveryInput, recovery: &Recovery) {
     let end = check.end;
     for segment in &recovery.corrupt_segments {
         let next_start = "keeps the segment, checks all of it, replaces corrupt records by those of other \
@@ -80,7 +80,7 @@ fn damage(corruption: &Corruption, next_start: String) -> Finding {
 
 /// Adds findings for problems that only the full scan of the segments shows. Recovery misses them because it does not
 /// verify all flushed records.
-pub(super) fn segments(check: &mut LogCheck, known: &Known, recovery: &Recovery, segments: &[Scanned]) {
+pub(super) fn segments(check: &mut LogCheck, known: &RecoveryInput, recovery: &Recovery, segments: &[SegmentScan]) {
     // Recovery has already reported all problems at or above this offset.
     let judged = if recovery.corruption.is_some() { known.flushed.unwrap_or(0) } else { check.end };
     for segment in segments.iter().filter(|segment| segment.base < judged) {
@@ -104,24 +104,24 @@ pub(super) fn segments(check: &mut LogCheck, known: &Known, recovery: &Recovery,
             });
         }
         if segment.following.is_some_and(|following| following <= judged) {
-            check.findings.extend(sidecar(segment));
+            check.findings.extend(index_file(segment));
         }
     }
 }
 
-/// Returns a finding if the index file (sidecar) of a sealed segment is missing, unreadable or wrong.
-fn sidecar(segment: &Scanned) -> Option<Finding> {
+/// Returns a finding if the index file of a sealed segment is missing, unreadable or wrong.
+fn index_file(segment: &SegmentScan) -> Option<Finding> {
     let rebuilt = "reads the segment and writes the file again";
-    let (severity, what, next_start) = match &segment.sidecar {
-        Sidecar::Good => return None,
-        Sidecar::Missing => (Severity::Recovery, "the index of a sealed segment is missing", rebuilt),
-        Sidecar::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
-        // The segment ends too early, so it is corrupt. Advise keeping the sidecar, which records the size and offset
-        // range that the segment should have.
-        Sidecar::Wrong(why) if segment.following.is_some_and(|following| segment.next < following) => {
+    let (severity, what, next_start) = match &segment.index_file {
+        IndexFileState::Good => return None,
+        IndexFileState::Missing => (Severity::Recovery, "the index of a sealed segment is missing", rebuilt),
+        IndexFileState::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
+        // The segment ends too early, so it is corrupt. Advise keeping the index file, which records the size and
+        // offset range that the segment should have.
+        IndexFileState::Wrong(why) if segment.following.is_some_and(|following| segment.next < following) => {
             (Severity::Corruption, why.as_str(), "relies on it; keep the file, since its segment is corrupt")
         }
-        Sidecar::Wrong(why) => {
+        IndexFileState::Wrong(why) => {
             (Severity::Corruption, why.as_str(), "trusts it; remove the file, and the next start writes it again")
         }
     };

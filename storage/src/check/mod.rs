@@ -13,9 +13,9 @@ use millrace_types::{Now, Offset, TopicPartition};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::error::LogError;
-use crate::exchange::{NOTE, finish_interrupted};
 use crate::log::Log;
-use crate::recovery::Known;
+use crate::recovery::RecoveryInput;
+use crate::swap::{NOTE, finish_interrupted};
 use files::Files;
 
 /// How bad a finding is.
@@ -72,7 +72,7 @@ pub fn check_log(
     dir: &Path,
     tp: TopicPartition,
     config: &LogConfig,
-    known: &Known,
+    known: &RecoveryInput,
     now: Now,
 ) -> Result<LogCheck, LogError> {
     let home = config.home(disk, dir, tp);

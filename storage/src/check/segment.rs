@@ -1,4 +1,4 @@
-//! Reads a whole segment and compares it with its index file, the sidecar.
+//! Reads a whole segment and compares it with its index file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,13 +8,13 @@ use millrace_types::Offset;
 
 use super::aborted::AbortMarkers;
 use crate::disk::{Disk, DiskError};
-use crate::index::{Index, Summary, decode_sidecar};
-use crate::recovery::{Bad, Epochs, Expected, scan};
+use crate::index::{Index, Summary, decode_index_file};
+use crate::recovery::{Epochs, InvalidBytes, ScanParameters, scan};
 use crate::segment::{Content, FileKind, file_name, read_whole};
 
 /// The result of reading a segment.
 #[derive(Debug)]
-pub(super) struct Scanned {
+pub(super) struct SegmentScan {
     /// The file.
     pub(super) file: PathBuf,
     pub(super) base: Offset,
@@ -25,34 +25,34 @@ pub(super) struct Scanned {
     /// The offset after the last good batch.
     pub(super) next: Offset,
     /// The invalid bytes after the last good batch, if any.
-    pub(super) bad: Option<Bad>,
-    pub(super) sidecar: Sidecar,
+    pub(super) bad: Option<InvalidBytes>,
+    pub(super) index_file: IndexFileState,
 }
 
-/// The state of the index sidecar of a segment.
+/// The state of the index file of a segment.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Sidecar {
-    /// The sidecar matches the segment.
+pub(super) enum IndexFileState {
+    /// The index file matches the segment.
     Good,
-    /// The segment has no sidecar.
+    /// The segment has no index file.
     Missing,
-    /// The sidecar cannot be read.
+    /// The index file cannot be read.
     Unreadable(String),
-    /// The sidecar is readable but contradicts the segment.
+    /// The index file is readable but contradicts the segment.
     Wrong(String),
 }
 
-/// Compares a segment's index file (sidecar) with the segment's batches, one batch at a time.
+/// Compares a segment's index file with the segment's batches, one batch at a time.
 struct Comparison {
     summary: Summary,
     index: Index,
-    /// Number of the sidecar's index entries that have matched a batch so far.
+    /// Number of the index file's index entries that have matched a batch so far.
     matched: usize,
     content: Content,
 }
 
 impl Comparison {
-    /// Compares the segment's next batch, which starts at `base_offset`, with the next index entry of the sidecar.
+    /// Compares the segment's next batch, which starts at `base_offset`, with the next index entry of the index file.
     fn compare(&mut self, base_offset: Offset) {
         let Some(entry) = self.index.entries().get(self.matched) else { return };
         let here = u64::from(entry.position) == self.content.used()
@@ -61,13 +61,13 @@ impl Comparison {
         self.matched += usize::from(here);
     }
 
-    /// Whether the segment has batches without a max timestamp in their header, but its sidecar does not record that.
-    /// Earlier versions of Millrace wrote such sidecars.
+    /// Whether the segment has batches without a max timestamp in their header, but its index file does not record
+    /// that. Earlier versions of Millrace wrote such index files.
     fn leaves_out_times(&self) -> bool {
         self.content.is_estimated() && !self.summary.estimated
     }
 
-    fn verdict(mut self, markers: AbortMarkers) -> Sidecar {
+    fn verdict(mut self, markers: AbortMarkers) -> IndexFileState {
         let aborted = std::mem::take(&mut self.summary.aborted);
         let found = self.content.summary();
         if self.leaves_out_times() {
@@ -78,40 +78,45 @@ impl Comparison {
                 let Summary { base, next, used, max_timestamp, epochs, .. } = summary;
                 format!("offsets {base} to {next}, {used} bytes, max timestamp {max_timestamp}, epochs {epochs:?}")
             };
-            return Sidecar::Wrong(format!("the index has {}; the segment has {}", of(&self.summary), of(&found)));
+            return IndexFileState::Wrong(format!(
+                "the index has {}; the segment has {}",
+                of(&self.summary),
+                of(&found)
+            ));
         }
         match self.index.entries().get(self.matched) {
-            Some(entry) => Sidecar::Wrong(format!("no such batch begins at position {}", entry.position)),
-            None => markers.contradiction(&aborted).map_or(Sidecar::Good, Sidecar::Wrong),
+            Some(entry) => IndexFileState::Wrong(format!("no such batch begins at position {}", entry.position)),
+            None => markers.contradiction(&aborted).map_or(IndexFileState::Good, IndexFileState::Wrong),
         }
     }
 }
 
-/// Scans the segment with base offset `base` and compares it with its sidecar. `following` is the base offset of the
+/// Scans the segment with base offset `base` and compares it with its index file. `following` is the base offset of the
 /// next segment, or `None` for the last segment.
 pub(super) fn scan_segment(
     disk: &Arc<dyn Disk>,
     dir: &Path,
     base: Offset,
     following: Option<Offset>,
-    has_sidecar: bool,
-) -> Result<Scanned, DiskError> {
+    has_index_file: bool,
+) -> Result<SegmentScan, DiskError> {
     let path = dir.join(file_name(base, FileKind::Log));
     let bytes = read_whole(disk, &path)?;
     let mut content = Content::new(base, u32::MAX);
     let mut comparison = None;
-    let mut sidecar = Sidecar::Missing;
-    if has_sidecar {
-        match decode_sidecar(&read_whole(disk, &dir.join(file_name(base, FileKind::Index)))?) {
+    let mut index_file = IndexFileState::Missing;
+    if has_index_file {
+        match decode_index_file(&read_whole(disk, &dir.join(file_name(base, FileKind::Index)))?) {
             Ok((summary, index)) => {
                 comparison = Some(Comparison { summary, index, matched: 0, content: Content::new(base, u32::MAX) });
             }
-            Err(error) => sidecar = Sidecar::Unreadable(error.to_string()),
+            Err(error) => index_file = IndexFileState::Unreadable(error.to_string()),
         }
     }
     let epochs = Epochs::default();
     let (upto, why, file) = (Offset::MAX, "", None);
-    let expected = Expected { offset: base, epoch: 0, epochs, trusted_below: base, whole_tail: false, upto, why, file };
+    let expected =
+        ScanParameters { offset: base, epoch: 0, epochs, trusted_below: base, whole_tail: false, upto, why, file };
     let mut markers = AbortMarkers::default();
     let found = scan(&bytes, expected, |header| {
         let position = usize::try_from(content.used()).unwrap_or(0);
@@ -122,10 +127,10 @@ pub(super) fn scan_segment(
             comparison.content.add(header);
         }
     });
-    // A corrupt segment cannot show whether its index file (sidecar) is right, so the sidecar then counts as good.
+    // A corrupt segment cannot show whether its index file is right, so the file then counts as good.
     if let Some(comparison) = comparison {
-        sidecar = if found.bad.is_some() { Sidecar::Good } else { comparison.verdict(markers) };
+        index_file = if found.bad.is_some() { IndexFileState::Good } else { comparison.verdict(markers) };
     }
     let (position, next) = (content.used(), content.next());
-    Ok(Scanned { file: path, base, following, position, next, bad: found.bad, sidecar })
+    Ok(SegmentScan { file: path, base, following, position, next, bad: found.bad, index_file })
 }

@@ -25,10 +25,10 @@ fn config() -> LogConfig {
 }
 
 /// Returns a disk with a flushed log of ten batches of about 1000 bytes, three per segment, and the log's hard state.
-fn written() -> (SimDisk, Known) {
+fn written() -> (SimDisk, RecoveryInput) {
     let disk = SimDisk::new(1, FaultPlan::default());
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
-    let (mut log, _) = Log::open(&shared, Path::new(DIR), tp(), config(), &Known::default(), now()).unwrap();
+    let (mut log, _) = Log::open(&shared, Path::new(DIR), tp(), config(), &RecoveryInput::default(), now()).unwrap();
     for sequence in 0..10 {
         let batch = BatchBuilder::new(WALL, Codec::None).push(None, Some(&[1; 1000])).producer(5, 0, sequence);
         let batch = batch.build().unwrap();
@@ -39,7 +39,7 @@ fn written() -> (SimDisk, Known) {
     }
     let work = log.take_flush().unwrap();
     work.run().unwrap();
-    let known = Known { flushed: Some(work.upto), clean: true, ..Known::default() };
+    let known = RecoveryInput { flushed: Some(work.upto), clean: true, ..RecoveryInput::default() };
     (disk, known)
 }
 
@@ -58,7 +58,7 @@ fn contents(disk: &SimDisk) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Checks the log. Asserts that the check changed nothing and that recovery ends the log where the check expects it.
-fn check(disk: &SimDisk, known: &Known) -> LogCheck {
+fn check(disk: &SimDisk, known: &RecoveryInput) -> LogCheck {
     let before = contents(disk);
     let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::new(disk.clone())));
     let check = check_log(&overlay, Path::new(DIR), tp(), &config(), known, now()).unwrap();
@@ -99,7 +99,7 @@ fn a_torn_tail_would_be_truncated() {
 fn a_flipped_bit_above_the_flushed_offset_would_be_truncated() {
     let (disk, known) = written();
     disk.flip_bit(&file(9, "log"), 200, 1).unwrap();
-    let finding = only(check(&disk, &Known { flushed: Some(9), ..known }));
+    let finding = only(check(&disk, &RecoveryInput { flushed: Some(9), ..known }));
     assert_eq!((finding.severity, finding.position, finding.offset), (Severity::Recovery, Some(0), Some(9)));
     assert!(finding.what.contains("checksum"), "{}", finding.what);
 }
@@ -115,7 +115,7 @@ fn a_flipped_bit_below_the_flushed_offset_is_corruption() {
     // Recovery does read the last segment after a machine crash.
     let (disk, known) = written();
     disk.flip_bit(&file(9, "log"), 200, 1).unwrap();
-    let finding = only(check(&disk, &Known { clean: false, ..known }));
+    let finding = only(check(&disk, &RecoveryInput { clean: false, ..known }));
     assert_eq!((finding.severity, finding.file, finding.offset), (Severity::Corruption, file(9, "log"), Some(9)));
     assert!(finding.next_start.contains("truncates nothing"), "{}", finding.next_start);
 }
@@ -123,14 +123,14 @@ fn a_flipped_bit_below_the_flushed_offset_is_corruption() {
 #[test]
 fn records_above_the_flushed_offset_would_be_flushed() {
     let (disk, known) = written();
-    let finding = only(check(&disk, &Known { flushed: Some(9), ..known }));
+    let finding = only(check(&disk, &RecoveryInput { flushed: Some(9), ..known }));
     assert_eq!((finding.severity, finding.offset), (Severity::Recovery, Some(9)));
 }
 
 #[test]
 fn records_after_a_failed_flush_would_be_truncated() {
     let (disk, known) = written();
-    let findings = check(&disk, &Known { flushed: Some(9), suspect: true, ..known }).findings;
+    let findings = check(&disk, &RecoveryInput { flushed: Some(9), suspect: true, ..known }).findings;
     let [missing, finding] = &findings[..] else { panic!("{findings:?}") };
     assert_eq!((missing.severity, missing.offset), (Severity::Recovery, Some(9)));
     assert_eq!((finding.severity, &finding.file, finding.position), (Severity::Recovery, &file(9, "log"), Some(0)));
@@ -138,7 +138,7 @@ fn records_after_a_failed_flush_would_be_truncated() {
 }
 
 #[test]
-fn sidecars_are_compared_with_their_segments() {
+fn index_files_are_compared_with_their_segments() {
     let (disk, known) = written();
     disk.remove_file(&file(0, "index")).unwrap();
     let finding = only(check(&disk, &known));
@@ -150,23 +150,25 @@ fn sidecars_are_compared_with_their_segments() {
 
     let (disk, known) = written();
     let bytes = contents(&disk).into_iter().find(|(name, _)| *name == format!("{:020}.index", 3)).unwrap().1;
-    let (mut summary, index) = crate::index::decode_sidecar(&bytes).unwrap();
+    let (mut summary, index) = crate::index::decode_index_file(&bytes).unwrap();
     summary.max_timestamp += 1;
-    let bytes = crate::index::encode_sidecar(&summary, &index);
+    let bytes = crate::index::encode_index_file(&summary, &index);
     disk.open(&file(3, "index"), 0).unwrap().write_at(0, &[&bytes]).unwrap();
     let finding = only(check(&disk, &known));
     assert_eq!((finding.severity, finding.file), (Severity::Corruption, file(3, "index")));
 }
 
 #[test]
-fn a_sidecar_that_states_the_end_of_a_corrupt_segment_is_to_be_kept() {
+fn an_index_file_that_states_the_end_of_a_corrupt_segment_is_to_be_kept() {
     let (disk, known) = written();
     let log = disk.open(&file(3, "log"), 0).unwrap();
     log.zero(0..log.len()).unwrap();
     let findings = check(&disk, &known).findings;
-    let sidecar =
-        findings.iter().find(|finding| finding.file == file(3, "index")).expect("the sidecar of the missing records");
-    assert!(sidecar.next_start.contains("keep the file"), "{findings:?}");
+    let index_file = findings
+        .iter()
+        .find(|finding| finding.file == file(3, "index"))
+        .expect("the index file of the missing records");
+    assert!(index_file.next_start.contains("keep the file"), "{findings:?}");
 }
 
 #[test]

@@ -11,11 +11,11 @@ use super::key_map::{KeyMap, LastOffsets};
 use super::mapping::Work;
 use super::plan::{Backlog, Plan};
 use super::reader::{Batch, Records};
-use super::transactions::{Aborted, Remains, Unfinished};
+use super::transactions::{Aborted, RemainingBatches, Unfinished};
 
 /// The decision about a batch.
 #[derive(Debug)]
-pub(super) enum Verdict {
+pub(super) enum BatchRetention {
     /// The batch stays as it is.
     Keep,
     /// These bytes take the batch's place.
@@ -69,43 +69,43 @@ impl Filter {
     }
 
     /// Decides about the next batch. `aborted` lists the aborted transactions of its segment.
-    pub(super) fn judge(&mut self, batch: &Batch, aborted: &Aborted, plan: &Plan, work: &mut Work) -> Verdict {
+    pub(super) fn judge(&mut self, batch: &Batch, aborted: &Aborted, plan: &Plan, work: &mut Work) -> BatchRetention {
         let header = &batch.header;
         if header.is_filler() || header.base_offset >= self.mapped.end {
-            return Verdict::Keep;
+            return BatchRetention::Keep;
         }
         if header.base_offset >= self.mapped.start && self.last_offsets.is_none() {
             self.last_offsets = Some(self.map.take_offsets());
         }
         if header.is_control() {
             // Kafka's cleaner leaves control batches without their record. They end no transaction here.
-            return if header.records == 0 { Verdict::Drop } else { self.judge_marker(batch, plan) };
+            return if header.records == 0 { BatchRetention::Drop } else { self.judge_marker(batch, plan) };
         }
         let verdict = self.judge_data(batch, aborted.holds(header), plan, work);
-        self.unfinished.add(header, !matches!(verdict, Verdict::Drop));
+        self.unfinished.add(header, !matches!(verdict, BatchRetention::Drop));
         verdict
     }
 
-    fn judge_marker(&mut self, batch: &Batch, plan: &Plan) -> Verdict {
+    fn judge_marker(&mut self, batch: &Batch, plan: &Plan) -> BatchRetention {
         let (header, offset) = (&batch.header, batch.header.last_offset());
         let remains = self.unfinished.end(header);
-        if remains == Remains::Batches || self.is_last_of_producer(header) {
-            return Verdict::Keep;
+        if remains == RemainingBatches::Batches || self.is_last_of_producer(header) {
+            return BatchRetention::Keep;
         }
         let is_needed = plan.ends_log(offset);
-        if remains == Remains::Nothing && !is_needed && self.purges(header, offset, plan) {
+        if remains == RemainingBatches::Nothing && !is_needed && self.purges(header, offset, plan) {
             self.removed += 1;
-            return Verdict::Drop;
+            return BatchRetention::Drop;
         }
         let horizon = self.postpone(header, offset, is_needed, plan);
         let plain = header.plain_records(&batch.bytes, plan.max_decompressed);
         match plain.as_ref().ok().and_then(|plain| batch.parse(plain)) {
             Some(records) => self.rewrite(header, records, 0, horizon),
-            None => Verdict::Keep,
+            None => BatchRetention::Keep,
         }
     }
 
-    fn judge_data(&mut self, batch: &Batch, is_aborted: bool, plan: &Plan, work: &mut Work) -> Verdict {
+    fn judge_data(&mut self, batch: &Batch, is_aborted: bool, plan: &Plan, work: &mut Work) -> BatchRetention {
         let (header, last) = (&batch.header, batch.header.last_offset());
         let is_obsolete = last < self.mapped.end
             && self.last_offsets.as_mut().is_some_and(|offsets| !offsets.has_any(header.base_offset, last));
@@ -116,7 +116,7 @@ impl Filter {
         work.decompressed += plain.as_ref().map_or(plan.max_decompressed, |plain| plain.len()) as u64;
         let Some(records) = plain.as_ref().ok().and_then(|plain| batch.parse(plain)) else {
             self.has_unreadable = true;
-            return Verdict::Keep;
+            return BatchRetention::Keep;
         };
         let needed = plan.ends_log(last).then_some(records.last_delta);
         let (mut kept, horizon) =
@@ -215,33 +215,33 @@ impl Filter {
         kept: impl Iterator<Item = RawRecord<'a>>,
         removed: u64,
         horizon: Option<Timestamp>,
-    ) -> Verdict {
+    ) -> BatchRetention {
         if removed == 0 && (horizon.is_none() || horizon == header.delete_horizon()) {
-            return Verdict::Keep;
+            return BatchRetention::Keep;
         }
         match header.rewritten(kept, horizon) {
             Ok(bytes) => {
                 self.removed += removed;
-                Verdict::Replace(bytes)
+                BatchRetention::Replace(bytes)
             }
             Err(error) => {
                 // The batch keeps records that should go, so the tombstones of their keys must stay too.
                 tracing::warn!(%error, offset = header.base_offset, "cannot rewrite a batch; it is not compacted");
                 self.has_skipped = true;
-                Verdict::Keep
+                BatchRetention::Keep
             }
         }
     }
 
     /// Decides about a data batch of which no record stays.
-    fn without_records(&mut self, header: &BatchHeader) -> Verdict {
+    fn without_records(&mut self, header: &BatchHeader) -> BatchRetention {
         self.removed += u64::from(header.records.unsigned_abs());
         if !self.is_recent(header) {
-            Verdict::Drop
+            BatchRetention::Drop
         } else if header.records == 0 {
-            Verdict::Keep
+            BatchRetention::Keep
         } else {
-            Verdict::Replace(header.emptied().to_vec())
+            BatchRetention::Replace(header.emptied().to_vec())
         }
     }
 

@@ -6,26 +6,26 @@ use std::sync::Arc;
 use millrace_protocol::HEADER_LEN;
 use millrace_types::{LeaderEpoch, Offset};
 
-use super::filter::{Filter, Verdict};
+use super::filter::{BatchRetention, Filter};
 use super::mapping::Work;
 use super::plan::Plan;
 use super::reader::{Batch, Reader, Stop};
 use super::transactions::Aborted;
-use crate::exchange::Exchange;
 use crate::segment::{Segment, Walk};
+use crate::swap::Swap;
 
 /// The first change in a segment, while the batches before it are copied.
 #[derive(Debug)]
 struct FirstChange {
     earlier: Reader,
     batch: Batch,
-    verdict: Verdict,
+    verdict: BatchRetention,
 }
 
 /// Consecutive segments that are being rewritten.
 #[derive(Debug)]
 pub(super) struct Group {
-    pub(super) exchange: Exchange,
+    pub(super) swap: Swap,
     /// Whether batches are written. A single segment is only read until its first change, since it may have none.
     pub(super) is_writing: bool,
     first_change: Option<FirstChange>,
@@ -42,13 +42,13 @@ pub(super) struct Group {
 impl Group {
     /// Begins to rewrite `segments`. Returns `None` if there are none.
     pub(super) fn new(segments: Vec<Arc<Segment>>, plan: &Plan) -> Result<Option<Self>, Stop> {
-        let exchange = Exchange::new(plan.permit.clone(), segments.clone(), plan.segment_bytes);
+        let swap = Swap::new(plan.permit.clone(), segments.clone(), plan.segment_bytes);
         let mut later = segments.into_iter();
         let Some(segment) = later.next() else { return Ok(None) };
         let (reader, aborted) = (Reader::new(segment.clone(), plan.start), Aborted::of(&segment, &plan.view)?);
         let is_writing = later.len() > 0;
         Ok(Some(Self {
-            exchange,
+            swap,
             is_writing,
             first_change: None,
             has_begun: false,
@@ -62,7 +62,7 @@ impl Group {
 
     /// The offset after the group's last segment.
     pub(super) fn end(&self) -> Offset {
-        self.exchange.offsets().end
+        self.swap.offsets().end
     }
 
     /// Does one step's work. Returns whether all batches are done and the new files, if any, are flushed.
@@ -78,7 +78,7 @@ impl Group {
                 let verdict = filter.judge(&batch, &self.aborted, plan, work);
                 if self.is_writing {
                     self.write(&batch, &verdict, work)?;
-                } else if !matches!(verdict, Verdict::Keep) {
+                } else if !matches!(verdict, BatchRetention::Keep) {
                     self.is_writing = true;
                     let earlier = Reader::new(self.segment.clone(), plan.start);
                     self.first_change = Some(FirstChange { earlier, batch, verdict });
@@ -88,7 +88,7 @@ impl Group {
                 self.aborted = Aborted::of(&segment, &plan.view)?;
                 self.segment = segment;
             } else {
-                self.exchange.stage()?;
+                self.swap.stage()?;
                 return Ok(true);
             }
         }
@@ -118,27 +118,25 @@ impl Group {
         };
         work.read += batch.bytes.len() as u64;
         self.first_change = Some(change);
-        self.write(&batch, &Verdict::Keep, work)
+        self.write(&batch, &BatchRetention::Keep, work)
     }
 
-    fn write(&mut self, batch: &Batch, verdict: &Verdict, work: &mut Work) -> Result<(), Stop> {
+    fn write(&mut self, batch: &Batch, verdict: &BatchRetention, work: &mut Work) -> Result<(), Stop> {
         for (offsets, epoch) in std::mem::take(&mut self.deleted) {
-            self.exchange.push_gap(offsets, epoch)?;
+            self.swap.push_gap(offsets, epoch)?;
         }
         let header = &batch.header;
         let bytes: &[u8] = match verdict {
-            Verdict::Keep if !header.is_filler() => &batch.bytes,
-            Verdict::Replace(bytes) => bytes,
-            Verdict::Keep | Verdict::Drop => {
-                return Ok(self
-                    .exchange
-                    .push_gap(header.base_offset..header.last_offset() + 1, header.leader_epoch)?);
+            BatchRetention::Keep if !header.is_filler() => &batch.bytes,
+            BatchRetention::Replace(bytes) => bytes,
+            BatchRetention::Keep | BatchRetention::Drop => {
+                return Ok(self.swap.push_gap(header.base_offset..header.last_offset() + 1, header.leader_epoch)?);
             }
         };
         work.written += bytes.len() as u64;
-        self.exchange.push(bytes)?;
+        self.swap.push(bytes)?;
         if let Some(aborted) = self.aborted.ended_by(header) {
-            self.exchange.add_aborted(aborted);
+            self.swap.add_aborted(aborted);
         }
         Ok(())
     }

@@ -10,8 +10,8 @@ use super::key_map::{KeyHash, KeyMap};
 use super::plan::Plan;
 use super::reader::{Batch, Reader, Stop};
 use super::transactions::Aborted;
-use crate::exchange::WRITE_BUFFER;
 use crate::segment::Segment;
+use crate::swap::WRITE_BUFFER;
 
 /// The work that a pass has done in one step.
 #[derive(Debug, Default)]

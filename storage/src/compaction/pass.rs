@@ -12,9 +12,9 @@ use super::mapping::{Mapping, Work};
 use super::plan::{Backlog, Plan};
 use super::reader::Stop;
 use crate::cleaner::Ticket;
-use crate::custody::Permit;
 use crate::producer_state::{list_snapshots, rebuild};
 use crate::segment::Segment;
+use crate::segment_lock::Permit;
 use crate::wal::CompactionState;
 
 /// A pass under way. It holds the broker's turn for compaction until it is dropped.
@@ -40,7 +40,7 @@ struct Rewriting {
     filter: Filter,
     groups: VecDeque<Vec<Arc<Segment>>>,
     current: Option<Group>,
-    /// Whether the files of `current` are complete, so that the next step exchanges them.
+    /// Whether the files of `current` are complete, so that the next step swaps them.
     is_staged: bool,
 }
 
@@ -49,7 +49,7 @@ struct Rewriting {
 pub enum PassResult {
     /// Run the next step this long after the start of the previous one, to stay within the byte rate.
     Paused(Box<Pass>, Duration),
-    /// New segments are ready. Call [`Log::approve_exchange`](crate::Log::approve_exchange) before the next step.
+    /// New segments are ready. Call [`Log::approve_swap`](crate::Log::approve_swap) before the next step.
     Staged(Box<Pass>),
     /// The pass is over. Call [`Log::end_pass`](crate::Log::end_pass).
     Ended(Box<PassEnd>),
@@ -79,7 +79,7 @@ impl Pass {
         Box::new(Self { cleaned: plan.dirty.start, plan, phase: Phase::Planned, ticket })
     }
 
-    /// Reads up to about 1 MiB, or exchanges the files that are ready. `now` is the wall-clock time. This may block on
+    /// Reads up to about 1 MiB, or swaps the files that are ready. `now` is the wall-clock time. This may block on
     /// disk I/O.
     #[must_use]
     pub fn step(mut self: Box<Self>, now: Timestamp) -> PassResult {
@@ -105,8 +105,8 @@ impl Pass {
         drop(self.end(Some(Stop::Late)));
     }
 
-    /// The state that must be durable before the staged files are exchanged. Its purged offset is 0 if they lack no
-    /// tombstone or marker. Returns `None` if the log has changed, so that they cannot be exchanged.
+    /// The state that must be durable before the staged files are swapped. Its purged offset is 0 if they lack no
+    /// tombstone or marker. Returns `None` if the log has changed, so that they cannot be swapped.
     pub(crate) fn staged_state(&self) -> Option<CompactionState> {
         let Phase::Rewriting(rewriting) = &self.phase else { return None };
         let Filter { mapped, purged, backlog, .. } = &rewriting.filter;
@@ -147,7 +147,7 @@ impl Pass {
         let mut end = PassEnd { corrupt_at: None, permit, cleaned: self.cleaned, backlog: None, horizon: None };
         if let Phase::Rewriting(rewriting) = std::mem::replace(&mut self.phase, Phase::Planned) {
             let Rewriting { filter, current, .. } = *rewriting;
-            current.into_iter().for_each(|group| group.exchange.discard());
+            current.into_iter().for_each(|group| group.swap.discard());
             let has_more = filter.mapped.end < self.plan.dirty.end;
             end.horizon = filter.backlog.horizon;
             end.backlog = (stop.is_none() && !filter.has_skipped).then(|| filter.backlog.with_more(has_more));
@@ -208,7 +208,7 @@ impl Rewriting {
         let Some(mut group) = self.current.take() else { return Ok(Progress::Finished) };
         let end = group.end();
         if std::mem::take(&mut self.is_staged) {
-            if !group.exchange.commit()? {
+            if !group.swap.commit()? {
                 return Err(Stop::Late);
             }
             plan.permit.renew();
@@ -219,7 +219,7 @@ impl Rewriting {
                 // Later segments may shrink more, and so free the space that this group needs (compaction K12).
                 Err(Stop::Disk(error)) if error.is_full() => {
                     tracing::warn!(partition = %plan.partition, %error, "no space to compact a segment; skipping it");
-                    group.exchange.discard();
+                    group.swap.discard();
                     self.filter.has_skipped = true;
                 }
                 result => {

@@ -9,14 +9,14 @@ use millrace_protocol::RecordIter;
 use millrace_types::{Offset, Timestamp, TopicPartition};
 
 use crate::config::{CompactionConfig, LogConfig};
-use crate::custody::Permit;
 use crate::epoch_cache::EpochCache;
 use crate::index::NO_MAX;
 use crate::segment::Segment;
+use crate::segment_lock::Permit;
 use crate::view::LogView;
 use crate::wal::CompactionState;
 
-/// Maximum number of segments that are merged into one. All of them are mapped at once during the exchange.
+/// Maximum number of segments that are merged into one. All of them are mapped at once during the swap.
 const MAX_GROUP: usize = 128;
 
 /// The work that a pass has left for a later one. It tells when that pass can achieve something.

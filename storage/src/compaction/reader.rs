@@ -12,8 +12,8 @@ use millrace_types::Offset;
 
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
+use crate::integrity::verify;
 use crate::segment::Segment;
-use crate::upkeep::verify;
 
 /// Bytes that are read at once.
 const READ: u64 = 256 << 10;

@@ -37,7 +37,7 @@ impl Aborted {
 
 /// The batches that a transaction has when the pass reaches its marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Remains {
+pub(super) enum RemainingBatches {
     /// It had none when the pass began.
     Nothing,
     /// This pass has removed the last ones.
@@ -49,20 +49,20 @@ pub(super) enum Remains {
 /// The transactions of which the pass has seen a batch, but not yet the marker. A log limits its open transactions,
 /// which bounds this map.
 #[derive(Debug, Default)]
-pub(super) struct Unfinished(BTreeMap<ProducerId, Remains>);
+pub(super) struct Unfinished(BTreeMap<ProducerId, RemainingBatches>);
 
 impl Unfinished {
     /// Notes a data batch, and whether it stays in the log.
     #[mutation(MarkerBeforeItsBatches)]
     pub(super) fn add(&mut self, header: &BatchHeader, stays: bool) {
         if header.is_transactional() {
-            let remains = self.0.entry(header.producer_id).or_insert(Remains::JustRemoved);
-            *remains = if stays { Remains::Batches } else { *remains };
+            let remains = self.0.entry(header.producer_id).or_insert(RemainingBatches::JustRemoved);
+            *remains = if stays { RemainingBatches::Batches } else { *remains };
         }
     }
 
     /// Ends the transaction of the marker's producer.
-    pub(super) fn end(&mut self, marker: &BatchHeader) -> Remains {
-        self.0.remove(&marker.producer_id).unwrap_or(Remains::Nothing)
+    pub(super) fn end(&mut self, marker: &BatchHeader) -> RemainingBatches {
+        self.0.remove(&marker.producer_id).unwrap_or(RemainingBatches::Nothing)
     }
 }

@@ -255,7 +255,7 @@ pub(crate) fn install_fault_handler() -> io::Result<()> {
 
 /// Maximum time that the SIGBUS handler waits for standard error to become writable (it may be a full pipe), in
 /// milliseconds.
-const PATIENCE: libc::c_int = 1000;
+const TIMEOUT: libc::c_int = 1000;
 
 /// Writes `text` to standard error, ignoring failures. Gives up if standard error stays blocked, so that a stuck reader
 /// of the pipe cannot keep the process from exiting.
@@ -264,7 +264,7 @@ fn write_stderr(text: &[u8]) {
     // SAFETY: `poll` and `write` are async-signal-safe; `poll` is given one valid entry, and `write` reads `text.len()`
     // bytes from a valid slice.
     unsafe {
-        if libc::poll(&raw mut room, 1, PATIENCE) == 1 {
+        if libc::poll(&raw mut room, 1, TIMEOUT) == 1 {
             libc::write(libc::STDERR_FILENO, text.as_ptr().cast(), text.len());
         }
     }

@@ -14,7 +14,7 @@ use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
 use super::handle::Gate;
-use super::job::Done;
+use super::job::JobCallback;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
 use crate::disk::{DiskError, FileRef};
@@ -70,7 +70,7 @@ impl GroupCommit {
         }
     }
 
-    fn commit(&self, group: Vec<(TopicPartition, FlushWork, (Done, u64))>) {
+    fn commit(&self, group: Vec<(TopicPartition, FlushWork, (JobCallback, u64))>) {
         let start = Instant::now();
         let works: Vec<_> = group.iter().map(|(tp, work, _)| (*tp, work)).collect();
         let result = self.journal.flush_group(&works, |files| {

@@ -7,9 +7,9 @@ use crossbeam_channel::{Sender, TrySendError};
 use parking_lot::Mutex;
 
 use super::group::FlushMessage;
-use super::job::{Done, FlushJob, QueueFull, StorageJob};
+use super::job::{FlushJob, JobCallback, QueueFull, StorageJob};
 use super::stats::StorageStats;
-use super::threads::Running;
+use super::threads::RunningThreads;
 use super::waiting::WaitingFlushes;
 use super::wal::WalMessage;
 use crate::disk::DiskError;
@@ -28,7 +28,7 @@ pub(super) struct Gate {
     closed: bool,
     tickets: u64,
     /// The flushes for the next group, each with its ticket.
-    pub(super) flushes: WaitingFlushes<(Done, u64)>,
+    pub(super) flushes: WaitingFlushes<(JobCallback, u64)>,
 }
 
 /// The queues of the storage threads.
@@ -42,7 +42,7 @@ pub(super) struct Queues {
     pub(super) background: Sender<JobMessage>,
     pub(super) stats: Arc<StorageStats>,
     pub(super) journal: SharedJournal,
-    pub(super) running: Mutex<Option<Running>>,
+    pub(super) running: Mutex<Option<RunningThreads>>,
 }
 
 /// Sends jobs to the storage threads. Clones share the threads, which end with [`StorageHandle::stop`] or when the last
@@ -91,7 +91,7 @@ impl StorageHandle {
     ///
     /// # Errors
     /// [`QueueFull`]: the records are dropped, `done` is not called.
-    pub fn write_wal(&self, records: Vec<wal::Record>, done: Done) -> Result<(), QueueFull> {
+    pub fn write_wal(&self, records: Vec<wal::Record>, done: JobCallback) -> Result<(), QueueFull> {
         let message = |ticket| WalMessage::Write { records, done, ticket };
         self.send("write-ahead log", &self.0.wal_writes, &self.0.stats.wal_writes_waiting, message)
     }

@@ -9,7 +9,7 @@ use crate::disk::DiskError;
 use crate::flush_work::FlushWork;
 
 /// Called once, on a storage thread, with the result of a job.
-pub type Done = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
+pub type JobCallback = Box<dyn FnOnce(Result<(), DiskError>) + Send>;
 
 /// A partition's request to make its records durable.
 pub struct FlushJob {
@@ -18,7 +18,7 @@ pub struct FlushJob {
     /// The files to flush.
     pub work: FlushWork,
     /// Called with the result.
-    pub done: Done,
+    pub done: JobCallback,
 }
 
 impl fmt::Debug for FlushJob {

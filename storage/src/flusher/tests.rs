@@ -104,7 +104,7 @@ impl Stage {
         Arc::new(Gated { inner: self.dirty_file(name), began, go })
     }
 
-    fn done(&self, number: i32) -> Done {
+    fn done(&self, number: i32) -> JobCallback {
         let report = self.report.clone();
         Box::new(move |result| report.send((number, result)).unwrap())
     }
@@ -445,7 +445,7 @@ fn the_threads_work_over_a_real_disk() {
         for (partition, file) in (0..).zip(&files) {
             file.write_at(upto as u64, &[b"x"]).unwrap();
             let report = report.clone();
-            let done: Done = Box::new(move |result| report.send(result).unwrap());
+            let done: JobCallback = Box::new(move |result| report.send(result).unwrap());
             let work = FlushWork::of_file(Arc::clone(file), upto);
             threads.handle().flush(FlushJob { tp: tp(partition), work, done }).unwrap();
         }

@@ -49,7 +49,7 @@ pub struct StorageThreads {
 }
 
 /// The threads to join at a stop.
-pub(super) struct Running {
+pub(super) struct RunningThreads {
     flush: Vec<JoinHandle<()>>,
     wal: JoinHandle<()>,
     disk: Vec<JoinHandle<()>>,
@@ -107,7 +107,7 @@ impl StorageThreads {
             let (queue, stats) = (background_queue.clone(), Arc::clone(&stats));
             background_threads.push(spawn(&format!("background-{number}"), move || run_background(&queue, &stats))?);
         }
-        let running = Running { flush, wal, disk, background: background_threads, shared_wal };
+        let running = RunningThreads { flush, wal, disk, background: background_threads, shared_wal };
         let (journal, running) = (options.journal, Mutex::new(Some(running)));
         let queues =
             Queues { gate, flushes, flush_capacity: capacity, wal_writes, jobs, background, stats, journal, running };
@@ -129,7 +129,7 @@ impl StorageThreads {
     }
 }
 
-impl Running {
+impl RunningThreads {
     /// Stops each thread before the threads that it hands work to: first the disk and background threads, then the
     /// group commit, then the WAL thread.
     pub(super) fn stop(self, queues: &Queues) -> Result<(), DiskError> {

@@ -12,7 +12,7 @@ use crossbeam_channel::{Receiver, Sender, TrySendError, select_biased};
 use millrace_types::{Offset, TopicPartition};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::job::Done;
+use super::job::JobCallback;
 use super::stats::StorageStats;
 use crate::disk::DiskError;
 use crate::wal::{Record, Wal};
@@ -22,13 +22,13 @@ const MAX_WRITES: usize = 16_384;
 
 /// A message in the queue of the WAL thread.
 pub(super) enum WalMessage {
-    Write { records: Vec<Record>, done: Done, ticket: u64 },
+    Write { records: Vec<Record>, done: JobCallback, ticket: u64 },
     Stop,
 }
 
 /// A truncation or removal of a partition's log. It invalidates the flushed offsets of earlier flush jobs.
 #[derive(Clone, Copy)]
-struct Voided {
+struct VoidedLog {
     ticket: u64,
     removed: bool,
 }
@@ -46,7 +46,7 @@ struct Inner {
     wal: Wal,
     /// The latest truncation or removal of each partition. An entry is needed only until all flush jobs that were sent
     /// before that truncation or removal have finished.
-    voided: BTreeMap<TopicPartition, Voided>,
+    voided: BTreeMap<TopicPartition, VoidedLog>,
     /// The error of the first group flush that failed.
     failure: Option<DiskError>,
     /// Whether the warning that the WAL has no space for flushed offsets has been logged.
@@ -226,9 +226,14 @@ impl SharedWal {
         }
     }
 
-    fn commit(&self, mut inner: MutexGuard<'_, Inner>, writes: Vec<(Vec<Record>, Done, u64)>, flushed: FlushedOffsets) {
-        let mut appended: Vec<Done> = Vec::with_capacity(writes.len());
-        let mut refused: Vec<(Done, DiskError)> = Vec::new();
+    fn commit(
+        &self,
+        mut inner: MutexGuard<'_, Inner>,
+        writes: Vec<(Vec<Record>, JobCallback, u64)>,
+        flushed: FlushedOffsets,
+    ) {
+        let mut appended: Vec<JobCallback> = Vec::with_capacity(writes.len());
+        let mut refused: Vec<(JobCallback, DiskError)> = Vec::new();
         // `voided` serves to discard flushed offsets from before a truncation or removal. With no flush under way and
         // no offset pending, its entries are no longer needed.
         if flushed.is_empty()
@@ -271,7 +276,7 @@ impl SharedWal {
                 Record::Forget { tp } => (*tp, true),
                 _ => continue,
             };
-            inner.voided.insert(tp, Voided { ticket, removed });
+            inner.voided.insert(tp, VoidedLog { ticket, removed });
         }
         inner.wal.write(records)?;
         if !records.is_empty() {

@@ -140,21 +140,21 @@ pub(super) fn open(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Op
         }
     };
     let report = found.report(generation);
-    let Found { file, header, scan, .. } = found;
+    let JournalContents { file, header, scan, .. } = found;
     let writer = Writer::new(file, generation, header.snapshot_end, scan.end);
     Ok(Opened { writer, next_sequence: scan.next_sequence, records: scan.records, report })
 }
 
 /// The contents of a journal's file.
-pub(super) struct Found {
+pub(super) struct JournalContents {
     file: FileRef,
     header: Header,
     pub(super) scan: Scan,
-    beyond: Beyond,
+    beyond: TailScan,
     torn: bool,
 }
 
-impl Found {
+impl JournalContents {
     pub(super) fn report(&self, generation: u64) -> JournalReport {
         JournalReport {
             created: false,
@@ -199,7 +199,7 @@ impl Found {
 
 /// Reads the file of `generation` without modifying it. Fails if a record that is known to have been durable is
 /// invalid.
-pub(super) fn read(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Found, JournalError> {
+pub(super) fn read(disk: &dyn Disk, names: &Names, generation: u64) -> Result<JournalContents, JournalError> {
     let path = names.file(generation);
     let file = disk.open(&path, 0)?;
     let len = usize::try_from(file.len()).unwrap_or(usize::MAX);
@@ -216,12 +216,12 @@ pub(super) fn read(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Fo
     if scan.end < header.snapshot_end || scan.snapshot_records != header.snapshot_records {
         return Err(corrupt(scan.end, "a record of the snapshot fails its checksum"));
     }
-    let beyond = Beyond::search(&bytes, generation, scan.end);
+    let beyond = TailScan::search(&bytes, generation, scan.end);
     if beyond.proves_corruption_at(scan.end) {
         return Err(corrupt(scan.end, "a record that was durable fails its checksum"));
     }
     let torn = beyond.end.is_some() || Frame::has_tag(&bytes, generation, scan.end);
-    Ok(Found { file, header, scan, beyond, torn })
+    Ok(JournalContents { file, header, scan, beyond, torn })
 }
 
 /// The good frames from the start of a file up to the first bad one.
@@ -263,14 +263,14 @@ impl Scan {
 }
 
 /// The result of searching the rest of a journal file for valid frames, after the first invalid frame.
-struct Beyond {
+struct TailScan {
     /// The highest durable position recorded in a frame after the bad one; 0 if there is none.
     durable: u64,
     /// The end position of the last complete frame.
     end: Option<u64>,
 }
 
-impl Beyond {
+impl TailScan {
     fn search(bytes: &[u8], generation: u64, from: u64) -> Self {
         let mut beyond = Self { durable: 0, end: None };
         let tag = tag(generation).to_le_bytes();

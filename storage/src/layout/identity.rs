@@ -58,7 +58,7 @@ struct CleanMarker {
 pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Identity, bool), DataDirError> {
     match joining::affiliation(disk)? {
         Affiliation::Bound(identity) | Affiliation::Removed(identity) => return Ok((identity, false)),
-        Affiliation::Blank(_) => joining::remove(disk, JOINING)?,
+        Affiliation::Unformatted(_) => joining::remove(disk, JOINING)?,
         Affiliation::Empty => {}
     }
     let NewIdentity { directory_id, cluster_id } = new;

@@ -1,13 +1,13 @@
 //! The states that a data directory goes through as its broker joins and leaves a cluster (membership J1, J9).
 //!
 //! ```text
-//! empty -> blank (joining.json) -> bound (directory.json) -> removed (removed.json)
+//! empty -> unformatted (joining.json) -> bound (directory.json) -> removed (removed.json)
 //!            ^---- a false start ----'  ^---- a return ----'
 //! ```
 //!
-//! A blank directory has an id but no cluster; a bound one belongs to a cluster. In a false start, a broker has founded
-//! a cluster alone and then finds another cluster to join. It then deletes the first cluster's data, and its directory
-//! is blank again.
+//! An unformatted directory has an id but no cluster; a bound one belongs to a cluster. In a false start, a broker has
+//! founded a cluster alone and then finds another cluster to join. It then deletes the first cluster's data, and its
+//! directory is unformatted again.
 //!
 //! Each step takes effect with the atomic write of one file. [`affiliation`] completes a step that a crash has
 //! interrupted.
@@ -25,9 +25,9 @@ use crate::shared_journal::JOURNAL_DIR;
 pub(super) const JOINING: &str = "joining.json";
 const REMOVED: &str = "removed.json";
 
-/// The state of a blank directory: one that has an id, but belongs to no cluster yet.
+/// The state of an unformatted directory: one that has an id, but belongs to no cluster yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Blank {
+pub struct Unformatted {
     /// Identity of the directory.
     pub directory_id: DirectoryId,
     /// This broker's vote for the founder, the broker that will create the cluster. The value is the founder's
@@ -66,7 +66,7 @@ pub enum Affiliation {
     /// No broker has used the directory.
     Empty,
     /// The directory has an id, and belongs to no cluster yet.
-    Blank(Blank),
+    Unformatted(Unformatted),
     /// The directory belongs to a cluster.
     Bound(Identity),
     /// The cluster has removed the broker of this directory.
@@ -77,7 +77,7 @@ pub enum Affiliation {
 struct JoiningFile {
     format_version: u64,
     #[serde(flatten)]
-    blank: Blank,
+    unformatted: Unformatted,
     /// Set when the directory leaves its cluster to join another one. Holds the directory id that it had in the old
     /// cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -105,12 +105,12 @@ pub fn affiliation(disk: &dyn Disk) -> Result<Affiliation, DataDirError> {
         if let Some(held) = names::held(disk)? {
             return Err(DataDirError::LostIdentity { file: IDENTITY, held });
         }
-        return Ok(joining.map_or(Affiliation::Empty, |file| Affiliation::Blank(file.blank)));
+        return Ok(joining.map_or(Affiliation::Empty, |file| Affiliation::Unformatted(file.unformatted)));
     };
     match joining {
         Some(file) if file.replaces == Some(identity.directory_id) => {
             remove_cluster(disk)?;
-            return Ok(Affiliation::Blank(file.blank));
+            return Ok(Affiliation::Unformatted(file.unformatted));
         }
         Some(_) => remove(disk, JOINING)?,
         None => {}
@@ -120,12 +120,12 @@ pub fn affiliation(disk: &dyn Disk) -> Result<Affiliation, DataDirError> {
     Ok(if is_removed { Affiliation::Removed(identity) } else { Affiliation::Bound(identity) })
 }
 
-/// Durably stores `blank` in a directory that belongs to no cluster yet.
+/// Durably stores `unformatted` in a directory that belongs to no cluster yet.
 ///
 /// # Errors
 /// [`DiskError`].
-pub fn store_blank(disk: &dyn Disk, blank: Blank) -> Result<(), DiskError> {
-    identity::write(disk, JOINING, &JoiningFile { format_version: VERSION, blank, replaces: None })
+pub fn store_unformatted(disk: &dyn Disk, unformatted: Unformatted) -> Result<(), DiskError> {
+    identity::write(disk, JOINING, &JoiningFile { format_version: VERSION, unformatted, replaces: None })
 }
 
 /// Durably records that the directory `directory_id`, which had no cluster, now belongs to the cluster `cluster_id`.
@@ -143,10 +143,10 @@ pub fn bind(disk: &dyn Disk, directory_id: DirectoryId, cluster_id: String, join
 ///
 /// # Errors
 /// [`DiskError`].
-pub fn give_up_cluster(disk: &dyn Disk, old: DirectoryId, new: DirectoryId) -> Result<Blank, DiskError> {
-    let blank = Blank { directory_id: new, names: None };
-    identity::write(disk, JOINING, &JoiningFile { format_version: VERSION, blank, replaces: Some(old) })?;
-    remove_cluster(disk).map(|()| blank)
+pub fn give_up_cluster(disk: &dyn Disk, old: DirectoryId, new: DirectoryId) -> Result<Unformatted, DiskError> {
+    let unformatted = Unformatted { directory_id: new, names: None };
+    identity::write(disk, JOINING, &JoiningFile { format_version: VERSION, unformatted, replaces: Some(old) })?;
+    remove_cluster(disk).map(|()| unformatted)
 }
 
 /// Durably notes that the cluster has removed the broker of the directory `directory_id`. Its data stays.

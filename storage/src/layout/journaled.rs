@@ -12,9 +12,9 @@ use super::restored::{self, Evidence};
 use super::{DataDir, WAL_DIR, partition_dir};
 use crate::disk::{Disk, DiskError, read_around_errors};
 use crate::journal::JournalError;
-use crate::recovery::{Known, is_in_log, salvage};
+use crate::recovery::{RecoveryInput, is_in_log, salvage};
 use crate::segment::{FileKind, file_name, intact_prefix, parse_file_name};
-use crate::shared_journal::{Replayed, SharedJournal, SharedJournalOptions, Surroundings, examine};
+use crate::shared_journal::{JournalContext, Replayed, SharedJournal, SharedJournalOptions, examine};
 use crate::wal::{Record, Wal};
 
 impl SharedJournal {
@@ -29,7 +29,7 @@ impl SharedJournal {
         options: SharedJournalOptions,
         random: u64,
     ) -> Result<(Self, Replayed), JournalError> {
-        Self::open_as(disk, options, random, 0, &|_| Known::default())
+        Self::open_as(disk, options, random, 0, &|_| RecoveryInput::default())
     }
 
     pub(crate) fn open_as(
@@ -37,10 +37,10 @@ impl SharedJournal {
         options: SharedJournalOptions,
         random: u64,
         incarnation: Incarnation,
-        known: &dyn Fn(TopicPartition) -> Known,
+        known: &dyn Fn(TopicPartition) -> RecoveryInput,
     ) -> Result<(Self, Replayed), JournalError> {
         let segment_path = |partition, base| partition_dir(partition).join(file_name(base, FileKind::Log));
-        let around = Surroundings { segment_path, before_file: mark_journaled, incarnation };
+        let around = JournalContext { segment_path, before_file: mark_journaled, incarnation };
         Self::replay(disk, options, random, around, &|tp, batch, header, is_last| {
             is_in_log(batch, header, &known(tp), is_last)
         })
@@ -76,21 +76,21 @@ impl DataDir {
     /// otherwise take a lost batch for a torn write, and truncate the intact ones behind it.
     #[mutation(ForgetJournaledFlushes => Ok(()))]
     pub(super) fn recall_flushes(&self, wal: &mut Wal) -> Result<(), JournalError> {
-        let is_news = |(tp, upto): &(_, _)| wal.partition(*tp).is_some_and(|state| state.flushed < Some(*upto));
+        let is_changed = |(tp, upto): &(_, _)| wal.partition(*tp).is_some_and(|state| state.flushed < Some(*upto));
         let mut ends = examine::flushed_offsets(&**self.disk(), |batches| intact_prefix(batches, 0).1)?;
         for (tp, state) in wal.partitions() {
-            if let Some(end) = self.flush_later_segments(tp, &Known::from_state(state, false))? {
+            if let Some(end) = self.flush_later_segments(tp, &RecoveryInput::from_state(state, false))? {
                 ends.entry(tp).and_modify(|known| *known = end.max(*known)).or_insert(end);
             }
         }
         let records: Vec<Record> =
-            ends.into_iter().filter(is_news).map(|(tp, upto)| Record::Flushed { tp, upto }).collect();
+            ends.into_iter().filter(is_changed).map(|(tp, upto)| Record::Flushed { tp, upto }).collect();
         Ok(wal.write(&records).and_then(|()| wal.flush())?)
     }
 
     /// Flushes a log that has intact batches in a segment above its flushed offset, and returns their end. That segment
     /// may have been flushed by itself, while only the journal had the end of the one before it.
-    fn flush_later_segments(&self, tp: TopicPartition, known: &Known) -> Result<Option<Offset>, DiskError> {
+    fn flush_later_segments(&self, tp: TopicPartition, known: &RecoveryInput) -> Result<Option<Offset>, DiskError> {
         let (disk, dir, flushed) = (self.disk(), partition_dir(tp), known.flushed.unwrap_or(0));
         let entries = match disk.list(&dir) {
             Err(error) if error.is_not_found() => return Ok(None),
@@ -100,7 +100,7 @@ impl DataDir {
         let bases: BTreeSet<Offset> = names.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect();
         let (open, mut end) = (|base| disk.open(&dir.join(file_name(base, FileKind::Log)), 0), None);
         // The epoch of a flushed batch is always in the write-ahead log.
-        let as_flushed = Known { flushed: Some(Offset::MAX), ..known.clone() };
+        let as_flushed = RecoveryInput { flushed: Some(Offset::MAX), ..known.clone() };
         for base in bases.range(flushed + 1..).filter(|_| !known.suspect && known.truncating.is_none()) {
             let bytes = read_around_errors(&open(*base)?, 0..u64::MAX)?;
             end = salvage(&bytes, *base, &as_flushed).last().map(|run| run.offsets.end).or(end);
@@ -120,7 +120,7 @@ impl DataDir {
         wal: &Wal,
     ) -> Result<(SharedJournal, Replayed), JournalError> {
         let start = &wal.starts().current;
-        let known = |tp| wal.partition(tp).map(|state| Known::from_state(state, false)).unwrap_or_default();
+        let known = |tp| wal.partition(tp).map(|state| RecoveryInput::from_state(state, false)).unwrap_or_default();
         SharedJournal::open_as(self.disk(), options, start.nonce, start.incarnation, &known)
     }
 }

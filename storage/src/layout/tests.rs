@@ -8,7 +8,7 @@ use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::joining::{Affiliation, Blank, CoFounder, Joined};
+use super::joining::{Affiliation, CoFounder, Joined, Unformatted};
 use super::*;
 use crate::disk::{CrashKind, Disk, FaultPlan, SimDisk};
 
@@ -179,10 +179,10 @@ fn steps(disk: &SimDisk) -> Vec<Affiliation> {
     let joined = Joined { broker_id: BrokerId(7), founder: id, founders };
     let identity =
         Identity { format_version: 2, directory_id: id, cluster_id: "b".into(), joined: Some(joined.clone()) };
-    let named = Blank { directory_id: id, names: Some(id) };
+    let named = Unformatted { directory_id: id, names: Some(id) };
     let steps: [&dyn Fn() -> Option<Affiliation>; 4] = [
-        &|| joining::give_up_cluster(disk, old, id).ok().map(Affiliation::Blank),
-        &|| joining::store_blank(disk, named).ok().map(|()| Affiliation::Blank(named)),
+        &|| joining::give_up_cluster(disk, old, id).ok().map(Affiliation::Unformatted),
+        &|| joining::store_unformatted(disk, named).ok().map(|()| Affiliation::Unformatted(named)),
         &|| joining::bind(disk, id, "b".into(), joined.clone()).ok().map(|()| Affiliation::Bound(identity.clone())),
         &|| joining::mark_removed(disk, id).ok().map(|()| Affiliation::Removed(identity.clone())),
     ];
@@ -218,10 +218,11 @@ fn a_crash_on_the_way_into_a_cluster_leaves_the_last_step_or_the_next() {
 }
 
 #[test]
-fn a_blank_directory_that_founds_alone_gets_a_new_id() {
+fn an_unformatted_directory_that_founds_alone_gets_a_new_id() {
     let root = tempfile::tempdir().unwrap();
     let locked = LockedDir::lock(root.path()).unwrap();
-    joining::store_blank(&**locked.disk(), Blank { directory_id: new(1).directory_id, names: None }).unwrap();
+    joining::store_unformatted(&**locked.disk(), Unformatted { directory_id: new(1).directory_id, names: None })
+        .unwrap();
     drop(locked);
     let dir = DataDir::open(root.path(), new(2)).unwrap();
     assert_eq!((dir.identity().directory_id, dir.is_fresh()), (new(2).directory_id, true));

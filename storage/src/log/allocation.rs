@@ -12,7 +12,7 @@ use millrace_types::Instant;
 
 use super::roll::GROWTH_MAX;
 use crate::disk::{DiskError, FileRef};
-use crate::segment::{Home, SPARE, Segment};
+use crate::segment::{SPARE, Segment, SegmentDirectory};
 
 /// A log that fills its active segment within this time counts as fast-growing, and its next segment file is
 /// preallocated.
@@ -26,13 +26,13 @@ const WINDOW: Duration = Duration::from_millis(100);
 const ROOM_PART: u64 = 32;
 
 /// The most bytes that a log may preallocate now.
-pub(super) fn room(home: &Home) -> u64 {
+pub(super) fn room(home: &SegmentDirectory) -> u64 {
     home.disk.space().map_or(0, |space| space.free / ROOM_PART)
 }
 
 /// How fast a log grows.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct GrowthRate {
     /// When the measurement window began, and when the last append was made.
     window: Option<(Instant, Instant)>,
     /// Bytes appended since the measurement window began.
@@ -41,7 +41,7 @@ pub(super) struct Pace {
     per_second: u64,
 }
 
-impl Pace {
+impl GrowthRate {
     /// Records an append.
     pub(super) fn appended(&mut self, bytes: u64, now: Instant) {
         let (begin, _) = self.window.unwrap_or((now, now));
@@ -91,7 +91,7 @@ impl Allocation {
     ///
     /// # Errors
     /// The disk has no room, or fails.
-    pub(super) fn run(self, home: &Home) -> Result<bool, DiskError> {
+    pub(super) fn run(self, home: &SegmentDirectory) -> Result<bool, DiskError> {
         let grow = self.grow.filter(|(segment, ..)| !segment.is_sealed());
         let fits = grow.as_ref().is_none_or(|(_, file, len)| len.saturating_sub(file.len()) <= room(home));
         if let Some((_, file, len)) = grow.filter(|_| fits) {
@@ -108,7 +108,7 @@ impl Allocation {
 ///
 /// # Errors
 /// The disk has no room, or fails.
-pub(super) fn make_spare(home: &Home, least: u64, most: u64) -> Result<u64, DiskError> {
+pub(super) fn make_spare(home: &SegmentDirectory, least: u64, most: u64) -> Result<u64, DiskError> {
     let path = home.dir.join(SPARE);
     let room = room(home);
     if least > room {
@@ -134,7 +134,7 @@ pub(super) fn give_space_back(segment: &Arc<Segment>) {
 }
 
 /// Removes the unused file that was preallocated for the next segment.
-pub(super) fn remove_spare(home: &Home) {
+pub(super) fn remove_spare(home: &SegmentDirectory) {
     if let Err(error) = home.disk.remove_if_there(&home.dir.join(SPARE)) {
         tracing::warn!(%error, "cannot remove a spare segment file; it stays until the next start");
     }
@@ -152,7 +152,7 @@ mod tests {
     #[test]
     fn the_pace_is_that_of_the_last_moments() {
         let at = |millis: u64| Instant::from_micros(millis * 1000);
-        let mut pace = Pace::default();
+        let mut pace = GrowthRate::default();
         assert_eq!((pace.last(), pace.bytes_in(SOON, at(0))), (None, 0));
         for millis in 0..=100 {
             pace.appended(1000, at(millis));

@@ -69,7 +69,7 @@ impl Log {
 
     /// Whether a batch outside of a transaction continues the sequence of its producer, and repeats no earlier batch.
     #[must_use]
-    pub fn is_due(&self, header: &BatchHeader) -> bool {
+    pub fn is_next_in_sequence(&self, header: &BatchHeader) -> bool {
         matches!(self.producers.check(header, None, self.config.max_producers), Ok(Sequence::Due))
     }
 

@@ -45,11 +45,11 @@ impl Log {
         Some(Pass::new(self.plan(now, removal_limit)?, ticket))
     }
 
-    /// Approves the exchange that `pass` has staged, and returns the WAL records that must be durable before its next
-    /// step. Call [`Log::exchange_ended`] after that step.
+    /// Approves the swap that `pass` has staged, and returns the WAL records that must be durable before its next
+    /// step. Call [`Log::swap_ended`] after that step.
     ///
     /// Returns `None` if the pass must be abandoned, because the log has changed or `removal_limit` has fallen.
-    pub fn approve_exchange(&mut self, pass: &Pass, removal_limit: Offset) -> Option<Vec<wal::Record>> {
+    pub fn approve_swap(&mut self, pass: &Pass, removal_limit: Offset) -> Option<Vec<wal::Record>> {
         let staged = pass.staged_state().filter(|staged| staged.purged <= removal_limit)?;
         self.removals |= u64::from(staged.purged > 0);
         let known = self.compacted;
@@ -63,8 +63,8 @@ impl Log {
         Some(self.flushed_record(pass.end_offset()).into_iter().chain([compacted]).collect())
     }
 
-    /// Called when the step after [`Log::approve_exchange`] has run or will never run. Other calls have no effect.
-    pub const fn exchange_ended(&mut self) {
+    /// Called when the step after [`Log::approve_swap`] has run or will never run. Other calls have no effect.
+    pub const fn swap_ended(&mut self) {
         self.removals = self.removals.next_multiple_of(2);
     }
 

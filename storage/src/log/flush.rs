@@ -12,7 +12,7 @@ use super::Log;
 use crate::disk::DiskError;
 use crate::flush_work::{FlushWork, Tail};
 use crate::poison::Poison;
-use crate::segment::{DurableName, Home, Segment};
+use crate::segment::{DurableName, Segment, SegmentDirectory};
 
 /// A log's flush progress. Records below `flushed` are durable, and records in `flushed..taken` are being flushed.
 /// Invariant: `flushed <= taken <= log end`.
@@ -126,7 +126,7 @@ impl FlushState {
         &mut self,
         end: Offset,
         epoch: LeaderEpoch,
-        home: &Home,
+        home: &SegmentDirectory,
         poison: &Poison,
     ) -> Result<Option<FlushWork>, DiskError> {
         if self.taken >= end {

@@ -7,23 +7,23 @@ mod allocation;
 mod append;
 mod committed;
 mod compaction;
+mod corrupt_range;
 mod deleted_batches;
 mod epochs;
-mod exchange;
 mod export;
 mod flush;
-mod gap;
+mod integrity;
 mod open;
 mod prepare;
 mod removal;
 mod retention;
 mod roll;
 mod set_aside;
+mod swap;
 mod tail;
 mod tiers;
 mod transactions;
 mod truncate;
-mod upkeep;
 
 use std::sync::Arc;
 
@@ -31,26 +31,26 @@ use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::compaction::Backlog;
 use crate::config::LogConfig;
-use crate::custody::Custody;
 use crate::poison::Poison;
 use crate::producer_state::ProducerState;
-use crate::segment::{Home, Segment};
+use crate::segment::{Segment, SegmentDirectory};
+use crate::segment_lock::SegmentLock;
 use crate::view::{LogView, PublishedLog};
 use crate::wal::CompactionState;
 
 pub use append::Appended;
+pub use corrupt_range::{CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork};
 pub use deleted_batches::{BatchSearch, FirstBatches};
 pub use export::{Export, ExportError};
 use flush::FlushState;
-pub use gap::{GapDone, GapJob, GapStep, GapWork};
-use prepare::Ahead;
+pub use integrity::SegmentCheck;
+use prepare::BackgroundWork;
 pub use prepare::{PrepareJob, Prepared};
 use removal::Removal;
 pub use retention::Maintenance;
 pub use set_aside::SetAsideJob;
 pub use tail::{SnapshotJob, TailJob};
 pub use truncate::{Truncation, TruncationDone, TruncationJob};
-pub use upkeep::SegmentCheck;
 
 /// The log of one partition.
 ///
@@ -62,7 +62,7 @@ pub use upkeep::SegmentCheck;
 ///   the epochs begun by [`Log::begin_epoch`].
 #[derive(Debug)]
 pub struct Log {
-    home: Home,
+    home: SegmentDirectory,
     partition: TopicPartition,
     config: LogConfig,
     published: Arc<PublishedLog>,
@@ -72,20 +72,20 @@ pub struct Log {
     producers: ProducerState,
     flush: FlushState,
     poison: Poison,
-    ahead: Ahead,
+    ahead: BackgroundWork,
     /// The log end offset when the log was opened or last truncated. Records below it were not written recently, so a
     /// read may get them from the disk instead of the page cache.
     grown_from: Offset,
     /// How far the scrub, the background check for corruption, has read this log.
-    scrub_at: upkeep::ScrubAt,
+    scrub_at: integrity::ScrubAt,
     removal: Removal,
-    custody: Custody,
+    segment_lock: SegmentLock,
     compacted: CompactionState,
     backlog: Backlog,
     committed: committed::Committed,
     /// See [`Log::removals`].
     removals: u64,
-    gap: Option<Box<gap::Gap>>,
+    corrupt_range: Option<Box<corrupt_range::CorruptRange>>,
 }
 
 impl Log {
@@ -125,11 +125,11 @@ impl Log {
         &self.config
     }
 
-    /// Replaces the settings, but keeps `journal`, `tier_sizes`, `open_segments` and `upkeep`, which all logs share.
+    /// Replaces the settings, but keeps `journal`, `tier_sizes`, `open_segments` and `integrity`, which all logs share.
     pub fn set_config(&mut self, config: LogConfig) {
         self.published.set_max_message_bytes(config.batch_limit());
-        let LogConfig { journal, tier_sizes, open_segments, upkeep, .. } = self.config.clone();
-        self.config = LogConfig { journal, tier_sizes, open_segments, upkeep, ..config };
+        let LogConfig { journal, tier_sizes, open_segments, integrity, .. } = self.config.clone();
+        self.config = LogConfig { journal, tier_sizes, open_segments, integrity, ..config };
     }
 
     fn segments(&self) -> Vec<Arc<Segment>> {

@@ -8,21 +8,21 @@ use millrace_types::{Now, Offset, TopicPartition};
 
 use super::Log;
 use super::committed::Committed;
+use super::corrupt_range::CorruptRange;
 use super::flush::FlushState;
-use super::gap::Gap;
-use super::prepare::Ahead;
+use super::prepare::BackgroundWork;
 use super::removal::Removal;
 use super::roll::GROWTH_MAX;
 use crate::compaction::Backlog;
 use crate::config::LogConfig;
-use crate::custody::Custody;
 use crate::disk::{Disk, DiskError};
 use crate::error::LogError;
-use crate::exchange::finish_interrupted;
 use crate::flush_work::FlushWork;
 use crate::poison::Poison;
-use crate::recovery::{Checksums, Known, Opened, Recovery, open};
-use crate::segment::Home;
+use crate::recovery::{Checksums, Opened, Recovery, RecoveryInput, open};
+use crate::segment::SegmentDirectory;
+use crate::segment_lock::SegmentLock;
+use crate::swap::finish_interrupted;
 use crate::view::PublishedLog;
 
 impl Log {
@@ -39,7 +39,7 @@ impl Log {
         dir: &Path,
         partition: TopicPartition,
         config: LogConfig,
-        known: &Known,
+        known: &RecoveryInput,
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
         let home = config.home(disk, dir, partition);
@@ -50,7 +50,7 @@ impl Log {
     }
 
     /// Continues with the result of another recovery. The views of the log show that from now on.
-    pub(super) fn reopen(&mut self, opened: Opened, known: &Known, now: Now) -> Result<Recovery, LogError> {
+    pub(super) fn reopen(&mut self, opened: Opened, known: &RecoveryInput, now: Now) -> Result<Recovery, LogError> {
         let (log, recovery) =
             Self::of(self.home.clone(), self.config.clone(), self.published.clone(), opened, known, now)?;
         *self = log;
@@ -58,14 +58,14 @@ impl Log {
     }
 
     fn of(
-        home: Home,
+        home: SegmentDirectory,
         config: LogConfig,
         published: Arc<PublishedLog>,
         opened: Opened,
-        known: &Known,
+        known: &RecoveryInput,
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
-        let (partition, gap) = (home.partition, Gap::of(&opened, known));
+        let (partition, corrupt_range) = (home.partition, CorruptRange::of(&opened, known));
         let mut recovery = opened.recovery;
         let latest_epoch = opened.epochs.latest();
         let Some(active) = opened.segments.last().cloned() else {
@@ -89,7 +89,7 @@ impl Log {
             published.unstable.hold(opened.start, last_marker);
             flush.ended(opened.start..last_marker, active.base());
         }
-        let mut ahead = Ahead::new(opened.unfinished);
+        let mut ahead = BackgroundWork::new(opened.unfinished);
         // If the log was growing fast before the restart, its active segment may still have much unused preallocated
         // space. Remember this, so that the space is freed once the log is no longer growing fast.
         ahead.is_generous = active.is_created()
@@ -113,12 +113,12 @@ impl Log {
             grown_from: opened.end,
             scrub_at: None,
             removal,
-            custody: Custody::default(),
+            segment_lock: SegmentLock::default(),
             compacted,
             backlog: Backlog::of(&compacted),
             committed: Committed::default(),
             removals: 0,
-            gap,
+            corrupt_range,
         };
         log.restore_transactions();
         log.restore_committed();
@@ -129,6 +129,6 @@ impl Log {
 /// An earlier replica of the partition may have left entries in the shared journal, for files of the same names. A log
 /// whose entries could not be replayed stays closed (rule F3).
 #[mutation(OpenWithEntries => Ok(()))]
-fn release_earlier(home: &Home) -> Result<(), DiskError> {
+fn release_earlier(home: &SegmentDirectory) -> Result<(), DiskError> {
     home.release(Offset::MAX)
 }

@@ -10,14 +10,14 @@ use millrace_types::{Instant, Offset};
 use parking_lot::Mutex;
 
 use super::Log;
-use super::allocation::{Allocation, Pace, SOON, WRITE_BACK, give_space_back, make_spare, remove_spare};
+use super::allocation::{Allocation, GrowthRate, SOON, WRITE_BACK, give_space_back, make_spare, remove_spare};
 use super::roll::{GROWTH_MAX, grown};
 use crate::disk::{DiskError, FileRef};
 use crate::flusher::StorageJob;
 use crate::producer_state::{ProducerState, encode_snapshot};
-use crate::segment::{FileKind, Home, Segment, file_name, write_whole};
+use crate::segment::{FileKind, Segment, SegmentDirectory, file_name, write_whole};
 
-/// A sealed segment to finish: truncate its file to the used length, write its index file (sidecar) and the producer
+/// A sealed segment to finish: truncate its file to the used length, write its index file and the producer
 /// snapshot.
 #[derive(Debug)]
 struct Seal {
@@ -42,7 +42,7 @@ struct Backlog {
 
 /// Tracks a log's pending and running background work: preallocation and finishing sealed segments.
 #[derive(Debug)]
-pub(super) struct Ahead {
+pub(super) struct BackgroundWork {
     backlog: Arc<Backlog>,
     /// The current job generation. A truncation increments it to invalidate older jobs.
     generation: u64,
@@ -53,7 +53,7 @@ pub(super) struct Ahead {
     making: Weak<()>,
     /// As `allocating`, for the job that finishes sealed segments.
     finishing: Weak<()>,
-    pub(super) pace: Pace,
+    pub(super) pace: GrowthRate,
     /// Length of the file that was allocated for the next segment, if there is one.
     pub(super) spare: Option<u64>,
     /// Whether the active segment's file may have much unused preallocated space, to be freed when the log stops
@@ -70,18 +70,18 @@ pub(super) struct SnapshotTurn(Arc<Backlog>, u64);
 
 impl SnapshotTurn {
     /// Durably writes a snapshot, unless the log was truncated since the turn was issued.
-    pub(super) fn write(&self, home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
+    pub(super) fn write(&self, home: &SegmentDirectory, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
         let generation = self.0.generation.lock();
         if *generation == self.1 { write_snapshot(home, offset, bytes) } else { Ok(()) }
     }
 }
 
-impl Ahead {
+impl BackgroundWork {
     pub(super) fn snapshot_turn(&self) -> SnapshotTurn {
         SnapshotTurn(self.backlog.clone(), self.generation)
     }
 
-    /// Creates the state and queues `unfinished`, the sealed segments that recovery found without a usable sidecar.
+    /// Creates the state and queues `unfinished`, the sealed segments that recovery found without a usable index file.
     pub(super) fn new(unfinished: Vec<Arc<Segment>>) -> Self {
         let seals = unfinished.into_iter().map(|segment| Seal { generation: 0, segment, snapshot: None }).collect();
         let backlog = Arc::new(Backlog { seals: Mutex::new(seals), ..Backlog::default() });
@@ -91,14 +91,14 @@ impl Ahead {
             allocating: Weak::new(),
             making: Weak::new(),
             finishing: Weak::new(),
-            pace: Pace::default(),
+            pace: GrowthRate::default(),
             spare: None,
             is_generous: false,
             written_back: (-1, 0),
         }
     }
 
-    /// Queues a sealed segment, so that the next job writes its sidecar and producer snapshot.
+    /// Queues a sealed segment, so that the next job writes its index file and producer snapshot.
     pub(super) fn seal(&mut self, segment: Arc<Segment>, end: Offset, producers: &ProducerState) {
         // Write a snapshot even if there are no producers, so that recovery need not replay the batches before it.
         let snapshot = Some((end, encode_snapshot(end, producers)));
@@ -117,7 +117,7 @@ impl Ahead {
     }
 
     /// Whether preallocation is worth trying. `false` from a failed preallocation until `found_room` is called.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         !self.backlog.refused.load(Ordering::Relaxed)
     }
 
@@ -133,7 +133,7 @@ impl Ahead {
 /// A job for a storage thread: it preallocates space for appends, and writes the index files and producer snapshots of
 /// sealed segments. It may block on the device.
 pub struct PrepareJob {
-    home: Home,
+    home: SegmentDirectory,
     backlog: Arc<Backlog>,
     allocation: Option<(Allocation, Arc<()>)>,
     /// The minimum and maximum length of the file to allocate for the next segment.
@@ -197,19 +197,19 @@ impl PrepareJob {
     }
 }
 
-fn finish_all(home: &Home, backlog: &Backlog) {
+fn finish_all(home: &SegmentDirectory, backlog: &Backlog) {
     loop {
         let Some(seal) = backlog.seals.lock().pop() else { return };
         let generation = backlog.generation.lock();
         if *generation == seal.generation
             && let Err(error) = finish(home, &seal)
         {
-            tracing::warn!(%error, "cannot write the sidecar or the producer snapshot of a sealed segment; will retry at startup");
+            tracing::warn!(%error, "cannot write the index file or the producer snapshot of a sealed segment; will retry at startup");
         }
     }
 }
 
-fn finish(home: &Home, seal: &Seal) -> Result<(), DiskError> {
+fn finish(home: &SegmentDirectory, seal: &Seal) -> Result<(), DiskError> {
     unless_deleted(home, seal.segment.finish_seal())?;
     match &seal.snapshot {
         Some((offset, bytes)) => write_snapshot(home, *offset, bytes),
@@ -219,13 +219,13 @@ fn finish(home: &Home, seal: &Seal) -> Result<(), DiskError> {
 
 /// Writes a producer snapshot. It must be durable, because the earlier segments and their snapshots may be deleted
 /// later.
-fn write_snapshot(home: &Home, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
+fn write_snapshot(home: &SegmentDirectory, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
     let written = write_whole(&home.disk, &home.dir, &file_name(offset, FileKind::Snapshot), bytes);
     unless_deleted(home, written.and_then(|()| home.disk.sync_dir(&home.dir)))
 }
 
 /// Ignores the failure of a write if the log's directory is gone. The partition was deleted, so nobody needs the file.
-fn unless_deleted(home: &Home, result: Result<(), DiskError>) -> Result<(), DiskError> {
+fn unless_deleted(home: &SegmentDirectory, result: Result<(), DiskError>) -> Result<(), DiskError> {
     match result {
         Err(error) if error.is_not_found() && home.disk.list(&home.dir).is_err_and(|dir| dir.is_not_found()) => Ok(()),
         result => result,
@@ -326,7 +326,7 @@ impl Log {
     /// The minimum and maximum length of the file for the next segment, if one is to be allocated.
     fn spare(&self) -> Option<(u64, u64)> {
         let now = self.ahead.pace.last().filter(|_| self.active.is_created())?;
-        let wants_one = self.ahead.spare.is_none() && self.ahead.has_room() && self.grows_fast(now);
+        let wants_one = self.ahead.spare.is_none() && self.ahead.has_capacity() && self.grows_fast(now);
         let limit = self.config.segment_limit();
         wants_one.then(|| (self.config.initial_segment_bytes.min(limit), limit))
     }
@@ -361,7 +361,7 @@ impl Log {
     }
 
     fn growth(&self) -> Option<(Arc<Segment>, FileRef, u64)> {
-        if !self.ahead.has_room() {
+        if !self.ahead.has_capacity() {
             return None;
         }
         let file = self.active.file().ok()?;
@@ -381,10 +381,11 @@ mod tests {
 
     #[test]
     fn a_snapshot_for_a_deleted_partition_is_no_failure() {
-        let home = Home { dir: "deleted".into(), ..open_log(&sim(), config()).home };
+        let home = SegmentDirectory { dir: "deleted".into(), ..open_log(&sim(), config()).home };
         assert!(write_snapshot(&home, 5, b"state").is_ok());
         assert!(
-            unless_deleted(&Home { dir: "".into(), ..home }, Err(DiskError::NotFound { path: "a".into() })).is_err()
+            unless_deleted(&SegmentDirectory { dir: "".into(), ..home }, Err(DiskError::NotFound { path: "a".into() }))
+                .is_err()
         );
     }
 }

@@ -10,13 +10,13 @@ use millrace_types::{Instant, Offset};
 use parking_lot::Mutex;
 
 use super::Log;
-use crate::custody::Custody;
 use crate::flusher::StorageJob;
-use crate::segment::{FileKind, Home, Segment, file_name};
+use crate::segment::{FileKind, Segment, SegmentDirectory, file_name};
+use crate::segment_lock::SegmentLock;
 
 /// Files of deleted segments whose deletion delay has passed.
 #[derive(Debug, Default)]
-struct Due {
+struct ExpiredFiles {
     segments: VecDeque<Arc<Segment>>,
     /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary. The snapshot is
     /// removed together with the segment that contains this offset.
@@ -30,12 +30,12 @@ pub(super) struct Removal {
     waiting: VecDeque<(Instant, Arc<Segment>)>,
     /// Files that are ready for removal. The removal job locks this for one segment at a time, and stops when the log
     /// is dropped. Leftover files are removed at the next startup, or along with the directory.
-    due: Arc<Mutex<Due>>,
+    due: Arc<Mutex<ExpiredFiles>>,
 }
 
 impl Removal {
     pub(super) fn new(odd_snapshot: Option<Offset>) -> Self {
-        let due = Due { odd_snapshot, ..Due::default() };
+        let due = ExpiredFiles { odd_snapshot, ..ExpiredFiles::default() };
         Self { due: Arc::new(Mutex::new(due)), ..Self::default() }
     }
 
@@ -48,11 +48,11 @@ impl Removal {
     /// the old file names, so the reset removes all old files itself.
     pub(super) fn void(&mut self) {
         let waiting = self.waiting.drain(..).map(|(_, segment)| segment);
-        waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| Custody::take_back(&segment));
+        waiting.chain(self.due.lock().segments.drain(..)).for_each(|segment| SegmentLock::take_back(&segment));
     }
 
     /// The job that removes the files that are due at `now`.
-    fn job(&mut self, home: &Home, now: Instant) -> Option<StorageJob> {
+    fn job(&mut self, home: &SegmentDirectory, now: Instant) -> Option<StorageJob> {
         let due = self.waiting.partition_point(|(due, _)| *due <= now);
         if due == 0 {
             return None;
@@ -69,9 +69,9 @@ impl Removal {
     }
 }
 
-impl Due {
+impl ExpiredFiles {
     /// Removes the files of the next segment in the queue. Returns whether more segments are queued.
-    fn remove_next(&mut self, home: &Home) -> bool {
+    fn remove_next(&mut self, home: &SegmentDirectory) -> bool {
         let Some(segment) = self.segments.pop_front() else { return false };
         // Also remove the producer snapshots at this segment's offsets: they are below the local start, so
         // recovery never uses them.
@@ -90,7 +90,7 @@ impl Log {
     /// Drops the sealed segments that lie entirely below the local start, including a segment that was still
     /// active when that offset was raised. Their files are removed `file.delete.delay.ms` later.
     pub(super) fn drop_below_start(&mut self, now: Instant) {
-        let dropped = self.custody.drop_below(&self.published, &self.poison, self.local_start());
+        let dropped = self.segment_lock.drop_below(&self.published, &self.poison, self.local_start());
         let Some(last) = dropped.last() else { return };
         self.flush.forget_below(last.next());
         let delay = Duration::from_millis(u64::try_from(self.config.file_delete_delay_ms).unwrap_or(0));

@@ -49,7 +49,7 @@ impl Log {
         if !self.is_readable() {
             return maintenance;
         }
-        // Count and look up in one copy of the list, since an exchange may merge segments in between.
+        // Count and look up in one copy of the list, since a swap may merge segments in between.
         let segments = self.segments();
         let deleted = self.count_deleted(&segments, now.wall, high_watermark);
         if deleted > 0 {
@@ -153,14 +153,14 @@ mod tests {
     use crate::flusher::StorageJob;
     use crate::log::Log;
     use crate::log::tests::{WALL, config, flush, names, now, open_known, sim};
-    use crate::recovery::Known;
+    use crate::recovery::RecoveryInput;
 
     #[test]
     fn producer_snapshots_are_removed_when_no_start_needs_them() {
         let disk = sim();
         let config = LogConfig { retention_ms: 1000, file_delete_delay_ms: 0, ..config() };
         let open = |start| {
-            let known = Known { log_start: Some(start), clean: true, ..Known::default() };
+            let known = RecoveryInput { log_start: Some(start), clean: true, ..RecoveryInput::default() };
             open_known(&disk, config.clone(), &known).0
         };
         let snapshots = || {

@@ -10,7 +10,7 @@ use super::allocation::{remove_spare, room};
 use crate::config::LogConfig;
 use crate::disk::{DiskError, FileRef};
 use crate::error::AppendError;
-use crate::segment::{Content, Home, Segment};
+use crate::segment::{Content, Segment, SegmentDirectory};
 
 /// Maximum number of bytes by which a segment file grows in one step.
 pub(super) const GROWTH_MAX: u64 = 64 << 20;
@@ -142,7 +142,7 @@ pub(super) fn grown(len: u64, need: u64, limit: u64) -> u64 {
 }
 
 /// Grows the file to the length that [`grown`] computes. If space is short, it grows less, and at least to `need` bytes.
-fn grow(home: &Home, file: &FileRef, need: u64, limit: u64) -> Result<(), DiskError> {
+fn grow(home: &SegmentDirectory, file: &FileRef, need: u64, limit: u64) -> Result<(), DiskError> {
     let wanted = grown(file.len(), need, limit).min(need.saturating_add(room(home)).next_multiple_of(PAGE));
     match file.allocate(wanted) {
         Err(error) if error.is_full() && need < wanted => file.allocate(need),

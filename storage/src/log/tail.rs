@@ -9,13 +9,13 @@ use super::prepare::SnapshotTurn;
 use crate::error::LogError;
 use crate::producer_state::{decode_snapshot, encode_snapshot, list_snapshots, read_snapshot, rebuild};
 use crate::recovery::remove_snapshot;
-use crate::segment::Home;
+use crate::segment::SegmentDirectory;
 use crate::view::LogView;
 
 /// Finds the producer snapshot at an offset between two batches. It may block on disk I/O.
 #[derive(Debug)]
 pub struct SnapshotJob {
-    home: Home,
+    home: SegmentDirectory,
     view: LogView,
     turn: SnapshotTurn,
     offset: Offset,
@@ -26,7 +26,7 @@ pub struct SnapshotJob {
 /// Stores another log's producer snapshot. It may block on disk I/O.
 #[derive(Debug)]
 pub struct TailJob {
-    home: Home,
+    home: SegmentDirectory,
     turn: SnapshotTurn,
     offset: Offset,
     snapshot: Bytes,
@@ -98,7 +98,7 @@ impl TailJob {
     /// # Errors
     /// The snapshot is corrupt, or the disk fails. The log is unchanged.
     pub fn run(self) -> Result<(), LogError> {
-        let Home { disk, dir, .. } = &self.home;
+        let SegmentDirectory { disk, dir, .. } = &self.home;
         decode_snapshot(self.offset, &self.snapshot).map_err(|error| LogError::Layout(error.to_string()))?;
         disk.create_dir(dir)?;
         dir.ancestors().skip(1).try_for_each(|ancestor| disk.sync_dir(ancestor))?;

@@ -1,8 +1,8 @@
 //! The log on the simulated disk: appends, rolls, disk space, flushes and corruption.
 
 mod corrupt_end;
+mod corrupt_range;
 mod deletion;
-mod gap;
 mod rewrite;
 mod set_aside;
 mod transactions;
@@ -21,7 +21,7 @@ use crate::disk::Disk;
 use crate::disk::{CrashKind, Fault, FaultPlan, Operation, SimDisk};
 use crate::error::{AppendError, LogError};
 use crate::mutation::{Mutation, assert_noticed};
-use crate::recovery::{Known, Recovery};
+use crate::recovery::{Recovery, RecoveryInput};
 use crate::view::ReadError;
 use crate::wal;
 
@@ -45,14 +45,14 @@ pub(crate) fn valid(value_len: usize, timestamp: i64) -> ValidBatches {
     ValidBatches::check(batch, &BatchLimits::default(), WALL).expect("valid")
 }
 
-pub(super) fn open_known(disk: &SimDisk, config: LogConfig, known: &Known) -> (Log, Recovery) {
+pub(super) fn open_known(disk: &SimDisk, config: LogConfig, known: &RecoveryInput) -> (Log, Recovery) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
     Log::open(&disk, Path::new(DIR), partition, config, known, now(0)).expect("opens")
 }
 
 pub(super) fn open_log(disk: &SimDisk, config: LogConfig) -> Log {
-    open_known(disk, config, &Known::default()).0
+    open_known(disk, config, &RecoveryInput::default()).0
 }
 
 pub(super) fn sim() -> SimDisk {
@@ -142,7 +142,7 @@ fn an_older_epoch_is_fenced() {
 }
 
 #[test]
-fn a_full_disk_refuses_appends_until_it_has_room() {
+fn a_full_disk_refuses_appends_until_it_has_capacity() {
     let disk = sim();
     let mut log = open_log(&disk, config());
     log.append(valid(3000, WALL), 1, now(0)).expect("appends");
@@ -272,7 +272,7 @@ fn rolled_segments_can_be_flushed_without_the_active_one() {
     assert_eq!((log.flushed_offset(), log.unflushed_records()), (99, 1));
     assert!(log.unflushed_since().is_some(), "the flush interval applies to the rest");
     let image = disk.crash(CrashKind::Power);
-    let (log, _) = open_known(&image, config(), &Known { flushed: Some(99), ..Known::default() });
+    let (log, _) = open_known(&image, config(), &RecoveryInput { flushed: Some(99), ..RecoveryInput::default() });
     assert!(log.log_end() >= 99);
 }
 
@@ -288,7 +288,7 @@ fn corruption_below_the_flushed_offset_is_reported_and_not_truncated() {
     drop(log);
     let file = Path::new(DIR).join("00000000000000000000.log");
     disk.flip_bit(&file, size + 100, 3).expect("flips");
-    let known = Known { flushed: Some(3), ..Known::default() };
+    let known = RecoveryInput { flushed: Some(3), ..RecoveryInput::default() };
     let (mut log, recovery) = open_known(&disk, config(), &known);
     let corruption = recovery.corruption.expect("corruption");
     assert_eq!((corruption.position, corruption.offset, corruption.flushed), (size, 1, 3));
@@ -317,7 +317,14 @@ fn after_a_failed_flush_a_start_truncates_to_the_flushed_offset() {
         drop(log);
         let disk = disk.crash(CrashKind::Process);
         let epochs = vec![(1, 0), (2, 1)];
-        let known = Known { flushed: Some(1), log_start: start, epochs, clean: true, suspect, ..Known::default() };
+        let known = RecoveryInput {
+            flushed: Some(1),
+            log_start: start,
+            epochs,
+            clean: true,
+            suspect,
+            ..RecoveryInput::default()
+        };
         let (log, recovery) = open_known(&disk, config(), &known);
         assert_eq!((log.log_end(), log.flushed_offset()), (1, 1));
         let tp = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
@@ -331,7 +338,8 @@ fn after_a_failed_flush_a_start_truncates_to_the_flushed_offset() {
         drop(log);
         // The truncated tail was zeroed durably, so nothing above the flushed offset reappears after a power loss.
         let image = disk.crash(CrashKind::Power);
-        let (log, recovery) = open_known(&image, config(), &Known { flushed: Some(1), ..Known::default() });
+        let (log, recovery) =
+            open_known(&image, config(), &RecoveryInput { flushed: Some(1), ..RecoveryInput::default() });
         assert_eq!((log.log_end(), recovery.truncated), (1, None));
     }
 }
@@ -353,7 +361,7 @@ fn a_failed_flush_during_a_start_loses_no_acknowledged_record() {
     drop(log);
     // `flushed: Some(0)` simulates a crash after the flush, but before the new flushed offset reached the write-ahead
     // log.
-    let known = Known { flushed: Some(0), clean: true, ..Known::default() };
+    let known = RecoveryInput { flushed: Some(0), clean: true, ..RecoveryInput::default() };
     let disk = disk.crash(CrashKind::Process);
     let (log, recovery) = open_known(&disk, config(), &known);
     let work = recovery.flush.expect("the records found are flushed");
@@ -365,7 +373,7 @@ fn a_failed_flush_during_a_start_loses_no_acknowledged_record() {
     let (log, recovery) = open_known(&disk, config(), &known);
     recovery.flush.expect("written again").run().expect("the disk works");
     assert_eq!(log.log_end(), 1);
-    let known = Known { flushed: Some(1), ..Known::default() };
+    let known = RecoveryInput { flushed: Some(1), ..RecoveryInput::default() };
     let (log, recovery) = open_known(&disk.crash(CrashKind::Power), config(), &known);
     assert_eq!((log.log_end(), recovery.corruption), (1, None));
 }
@@ -373,14 +381,14 @@ fn a_failed_flush_during_a_start_loses_no_acknowledged_record() {
 #[test]
 fn records_acknowledged_from_the_page_cache_may_be_lost_by_a_failed_flush() {
     for (clean, suspect, lost) in [(true, false, false), (true, true, true), (false, false, true)] {
-        let known = Known { volatile: true, clean, suspect, ..Known::default() };
+        let known = RecoveryInput { volatile: true, clean, suspect, ..RecoveryInput::default() };
         assert_eq!(open_known(&sim(), config(), &known).1.suffix_lost, lost);
     }
 }
 
 #[test]
 fn a_lost_directory_is_corruption() {
-    let known = Known { flushed: Some(3), ..Known::default() };
+    let known = RecoveryInput { flushed: Some(3), ..RecoveryInput::default() };
     let (log, recovery) = open_known(&sim(), config(), &known);
     assert_eq!(recovery.corruption.expect("corruption").offset, 0);
     assert!(matches!(log.view().read(0, 3, 100, true), Err(ReadError::Corrupt(_))));
@@ -409,8 +417,9 @@ fn the_real_disk_keeps_what_was_appended() {
     let root = tempfile::tempdir().expect("a directory");
     let disk: Arc<dyn Disk> = Arc::new(crate::disk::RealDisk::open(root.path()).expect("opens"));
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
-    let open = |known: &Known| Log::open(&disk, Path::new(DIR), partition, config(), known, now(0)).expect("opens");
-    let (mut log, _) = open(&Known::default());
+    let open =
+        |known: &RecoveryInput| Log::open(&disk, Path::new(DIR), partition, config(), known, now(0)).expect("opens");
+    let (mut log, _) = open(&RecoveryInput::default());
     for _ in 0..20 {
         log.append(valid(3000, WALL), 1, now(0)).expect("appends");
         if let Some(job) = log.prepare() {
@@ -419,7 +428,7 @@ fn the_real_disk_keeps_what_was_appended() {
     }
     flush(&mut log);
     drop(log);
-    let (log, recovery) = open(&Known { flushed: Some(20), ..Known::default() });
+    let (log, recovery) = open(&RecoveryInput { flushed: Some(20), ..RecoveryInput::default() });
     assert!(recovery.corruption.is_none() && recovery.truncated.is_none() && recovery.flush.is_none());
     let (view, mut from) = (log.view(), 0);
     while from < 20 {

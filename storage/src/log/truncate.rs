@@ -8,13 +8,13 @@ use millrace_types::{LeaderEpoch, Offset, Tiered};
 use super::Log;
 use crate::aborted::AbortedList;
 use crate::corruption::Corruption;
-use crate::custody::Custody;
 use crate::disk::DiskError;
 use crate::error::LogError;
 use crate::producer_state::{ProducerState, list_snapshots, rebuild};
 use crate::recovery::{flush_truncated, sync_removed, zero_from};
 use crate::recovery::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
-use crate::segment::{Content, FileKind, Home, Segment, file_name};
+use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
+use crate::segment_lock::SegmentLock;
 use crate::wal;
 
 /// A truncation that has been planned but not yet applied.
@@ -118,10 +118,10 @@ impl Log {
         Some(Truncation { records, to, epoch, kind: Kind::Corruption })
     }
 
-    /// Checks that the log can be truncated. Also cancels exchanges of segments, since the plan of a truncation is
+    /// Checks that the log can be truncated. Also cancels swaps of segments, since the plan of a truncation is
     /// valid only for the present batches.
     fn check_truncatable(&self) -> Result<(), LogError> {
-        self.custody.revoke();
+        self.segment_lock.revoke();
         if let Some(corruption) = &*self.published.corruption.load() {
             return Err(LogError::Corrupt(Box::new(Corruption::clone(corruption))));
         }
@@ -164,7 +164,7 @@ impl Log {
     pub fn begin_truncation(&mut self, truncation: Truncation) -> TruncationJob {
         let to = truncation.to;
         self.ahead.void();
-        self.custody.revoke();
+        self.segment_lock.revoke();
         self.compacted.truncate(to);
         self.committed.upto = self.committed.upto.min(to);
         // If `known` is `Some`, the job removes every segment file that is not in that list. For a corrupt log, the
@@ -186,7 +186,7 @@ impl Log {
         // A sealed segment that ends at `to` stays as it is, corrupt or not.
         let sealed = kept.last().filter(|last| last.is_sealed() && last.next() == to).cloned();
         for segment in later.iter().chain(kept.last().filter(|_| sealed.is_none())) {
-            Custody::take_back(segment);
+            SegmentLock::take_back(segment);
         }
         let (index_interval_bytes, limit) = (self.config.index_interval_bytes, self.config.segment_limit());
         let has_new_segment = kept.is_empty() || sealed.is_some();
@@ -201,7 +201,7 @@ impl Log {
         self.continue_at(&truncation);
         self.published.set_segments(kept.clone());
         self.published.corruption.store(None);
-        self.gap = None;
+        self.corrupt_range = None;
         self.grown_from = to;
         self.published.truncate_quarantine(if drops_all { Offset::MIN } else { to });
         let max_producers = self.config.max_producers;
@@ -263,7 +263,7 @@ impl Log {
             LogError::Disk(error)
         })?;
         if let Some(sealed) = sealed {
-            // Queue the sealed segment again: the truncation may have cancelled the job that writes its sidecar.
+            // Queue the sealed segment again: the truncation may have cancelled the job that writes its index file.
             self.ahead.seal(sealed, to, &self.producers);
         }
         self.restore_transactions();
@@ -275,7 +275,7 @@ impl Log {
 #[derive(Debug)]
 #[must_use = "the log is truncated when the job has run"]
 pub struct TruncationJob {
-    home: Home,
+    home: SegmentDirectory,
     truncation: Truncation,
     /// The segments that stay; the last one becomes the active one.
     kept: Vec<Arc<Segment>>,
@@ -342,7 +342,7 @@ impl TruncationJob {
         self.home.release(Offset::MAX)
     }
 
-    /// Removes, durably, every file of the later segments, the sidecar of `last`, and the producer snapshots above
+    /// Removes, durably, every file of the later segments, the index file of `last`, and the producer snapshots above
     /// `to`.
     fn remove_later(&self, to: Offset, last: Option<&Arc<Segment>>) -> Result<(), DiskError> {
         let home = &self.home;

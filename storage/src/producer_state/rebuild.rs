@@ -10,7 +10,7 @@ use millrace_types::Offset;
 use super::{ProducerState, Transition, decode_snapshot};
 use crate::aborted::AbortedList;
 use crate::disk::DiskError;
-use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_whole};
+use crate::segment::{FileKind, Segment, SegmentDirectory, file_name, parse_file_name, read_whole};
 
 /// Rebuilds the producer state at offset `upto`, a batch boundary of `segments`. `snapshots` are the offsets of
 /// the existing snapshots, sorted. If a snapshot cannot be read, an older one is used.
@@ -25,7 +25,7 @@ use crate::segment::{FileKind, Home, Segment, file_name, parse_file_name, read_w
 /// # Errors
 /// When a segment cannot be read.
 pub(crate) fn rebuild(
-    home: &Home,
+    home: &SegmentDirectory,
     segments: &[Arc<Segment>],
     upto: Offset,
     max_producers: usize,
@@ -42,7 +42,7 @@ pub(crate) fn rebuild(
 }
 
 /// Finds the aborted transactions of the segments that recovery has scanned, by a replay from the producer state at the
-/// start of each. The other segments have their lists from their sidecars. The arguments are those of [`rebuild`].
+/// start of each. The other segments have their lists from their index files. The arguments are those of [`rebuild`].
 ///
 /// Returns the producer state at `end`, if this replay has done exactly what [`rebuild`] would do for that offset.
 ///
@@ -50,7 +50,7 @@ pub(crate) fn rebuild(
 /// When a segment cannot be read.
 #[mutation(ForgetAbortedAtStart => Ok(None))]
 pub(crate) fn find_aborted(
-    home: &Home,
+    home: &SegmentDirectory,
     segments: &[Arc<Segment>],
     end: Offset,
     max_producers: usize,
@@ -97,13 +97,13 @@ fn replay(
 }
 
 /// The snapshot at `offset`, unless it is missing or corrupt.
-pub(crate) fn read_snapshot(home: &Home, offset: Offset) -> Option<Bytes> {
+pub(crate) fn read_snapshot(home: &SegmentDirectory, offset: Offset) -> Option<Bytes> {
     let path = home.dir.join(file_name(offset, FileKind::Snapshot));
     read_whole(&home.disk, &path).ok().filter(|bytes| decode_snapshot(offset, bytes).is_ok())
 }
 
 /// The offsets of all producer snapshots of a log, sorted.
-pub(crate) fn list_snapshots(home: &Home) -> Vec<Offset> {
+pub(crate) fn list_snapshots(home: &SegmentDirectory) -> Vec<Offset> {
     let entries = home.disk.list(&home.dir).unwrap_or_default();
     let snapshot = |name: &str| parse_file_name(name).filter(|(_, kind)| *kind == FileKind::Snapshot);
     // File names are zero-padded, so the listing is already sorted by offset.
@@ -111,7 +111,7 @@ pub(crate) fn list_snapshots(home: &Home) -> Vec<Offset> {
 }
 
 fn newest_snapshot(
-    home: &Home,
+    home: &SegmentDirectory,
     newest_first: impl Iterator<Item = Offset>,
     markers_from: Offset,
 ) -> (ProducerState, Offset) {

@@ -3,18 +3,18 @@
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, Offset};
 
-use super::Known;
+use super::RecoveryInput;
 use crate::epoch_cache::EpochCache;
 
 /// Validates the leader epochs of batches against the write-ahead log. A batch's checksum does not cover its epoch. If
 /// a bit flip raised the epoch unnoticed, a replica that lacks committed records could win an election.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Epochs<'a> {
-    known: Option<&'a Known>,
+    known: Option<&'a RecoveryInput>,
 }
 
 impl<'a> Epochs<'a> {
-    pub(crate) const fn new(known: &'a Known) -> Self {
+    pub(crate) const fn new(known: &'a RecoveryInput) -> Self {
         Self { known: Some(known) }
     }
 
@@ -78,13 +78,14 @@ mod tests {
     #[test]
     fn a_batch_is_of_the_known_epoch_or_of_one_whose_start_was_not_recorded() {
         let epochs = vec![(1, 0), (2, 10), (4, 20), (5, 20)];
-        let known = Known { epoch: Some(9), log_start: Some(3), flushed: Some(30), epochs, ..Known::default() };
+        let known =
+            RecoveryInput { epoch: Some(9), log_start: Some(3), flushed: Some(30), epochs, ..RecoveryInput::default() };
         let allowed = |offset| (0..12).filter(|epoch| Epochs::new(&known).allow(offset, *epoch)).collect::<Vec<_>>();
         assert_eq!(allowed(2), [0, 1], "below the log start offset");
         assert_eq!((allowed(3), allowed(9), allowed(10)), (vec![1], vec![1], vec![2]));
         assert_eq!((allowed(20), allowed(29)), (vec![5], vec![5]), "the epoch that has records");
         assert_eq!(allowed(30), [5, 6, 7, 8, 9], "behind the flushed offset, up to the latest");
-        let fresh = Known { epoch: Some(1), ..Known::default() };
+        let fresh = RecoveryInput { epoch: Some(1), ..RecoveryInput::default() };
         assert!(Epochs::new(&fresh).allow(0, 1) && !Epochs::new(&fresh).allow(0, 2));
         assert!(Epochs::default().allow(0, 7), "a log without any known epoch");
     }

@@ -8,8 +8,8 @@ use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
-use crate::exchange::is_staged;
-use crate::segment::{COMMITTED, FileKind, Home, SPARE, file_name, parse_file_name};
+use crate::segment::{COMMITTED, FileKind, SPARE, SegmentDirectory, file_name, parse_file_name};
+use crate::swap::is_staged;
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
 #[derive(Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Files {
 
 impl Files {
     /// Lists the directory and removes files that were not written completely. `None` when there is no directory.
-    pub(crate) fn list(home: &Home) -> Result<Option<Self>, DiskError> {
+    pub(crate) fn list(home: &SegmentDirectory) -> Result<Option<Self>, DiskError> {
         let entries = match home.disk.list(&home.dir) {
             Ok(entries) => entries,
             Err(error) if error.is_not_found() => return Ok(None),
@@ -51,7 +51,7 @@ impl Files {
     /// Removes the producer snapshots above `offset`, the end of the log. They describe truncated records, but would
     /// look valid once the log has grown past them. Returns whether there were any.
     #[mutation(KeepSnapshotsAboveTruncation => Ok(false))]
-    pub(super) fn remove_snapshots_above(&self, home: &Home, offset: Offset) -> Result<bool, DiskError> {
+    pub(super) fn remove_snapshots_above(&self, home: &SegmentDirectory, offset: Offset) -> Result<bool, DiskError> {
         let mut above = self.snapshots.range(offset.saturating_add(1)..).peekable();
         let has_some = above.peek().is_some();
         above.try_for_each(|snapshot| remove_snapshot(home, *snapshot))?;
@@ -63,14 +63,14 @@ fn is_temporary(name: &str) -> bool {
     name == SPARE || is_staged(name) || name.strip_suffix(".tmp").is_some_and(|name| parse_file_name(name).is_some())
 }
 
-/// Removes the file of a segment and its sidecar.
+/// Removes the file of a segment and its index file.
 pub(crate) fn remove_segment(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Result<(), DiskError> {
     disk.remove_if_there(&dir.join(file_name(base, FileKind::Index)))?;
     disk.remove_if_there(&dir.join(file_name(base, FileKind::Log)))
 }
 
 /// Durably removes the files of every segment whose base offset is not in the sorted list `known`.
-pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), DiskError> {
+pub(crate) fn remove_segments_but(home: &SegmentDirectory, known: &[Offset]) -> Result<(), DiskError> {
     let Some(files) = Files::list(home)? else { return Ok(()) };
     // Remove the last segment first, so that a crash midway leaves no new gap.
     let all: BTreeSet<Offset> = files.logs.union(&files.indexes).copied().collect();
@@ -81,12 +81,12 @@ pub(crate) fn remove_segments_but(home: &Home, known: &[Offset]) -> Result<(), D
 }
 
 /// Removes the producer snapshot at `offset`.
-pub(crate) fn remove_snapshot(home: &Home, offset: Offset) -> Result<(), DiskError> {
+pub(crate) fn remove_snapshot(home: &SegmentDirectory, offset: Offset) -> Result<(), DiskError> {
     home.disk.remove_if_there(&home.dir.join(file_name(offset, FileKind::Snapshot)))
 }
 
 /// Lists the directory and removes the producer snapshots above `offset`.
-pub(crate) fn remove_snapshots_above(home: &Home, offset: Offset) -> Result<(), DiskError> {
+pub(crate) fn remove_snapshots_above(home: &SegmentDirectory, offset: Offset) -> Result<(), DiskError> {
     match Files::list(home)? {
         Some(files) => files.remove_snapshots_above(home, offset).map(drop),
         None => Ok(()),

@@ -22,13 +22,13 @@ pub(crate) use epochs::Epochs;
 pub(crate) use files::{Files, remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 pub(crate) use open::{Checksums, Opened, open};
 pub(crate) use salvage::{is_in_log, salvage};
-pub(crate) use scan::{Bad, Expected, intact_batch, scan};
+pub(crate) use scan::{InvalidBytes, ScanParameters, intact_batch, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 
 /// The inputs of a log's recovery other than its files: the log's state from the write-ahead log, and whether unflushed
 /// writes may have been lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct RecoveryInput {
     /// Every record below this offset was made durable; bad bytes there are corruption, not a torn tail.
     pub flushed: Option<Offset>,
     /// The log start offset set by retention or `DeleteRecords`.
@@ -55,7 +55,7 @@ pub struct Known {
     pub tier: wal::TierState,
 }
 
-impl Known {
+impl RecoveryInput {
     /// Builds the recovery input from a partition's hard state.
     ///
     /// Pass `clean` as true if the previous process stopped cleanly or ran in the same boot of the operating system. If
@@ -101,11 +101,11 @@ pub struct Recovery {
     pub scanned_bytes: u64,
     /// The flush to run before everything below the log end offset counts as flushed.
     pub flush: Option<FlushWork>,
-    /// Bad bytes below the flushed offset. Nothing was truncated, and the log refuses appends until this gap is
-    /// closed ([`Log::gap_job`](crate::Log::gap_job)) or the log is truncated to it.
+    /// Bad bytes below the flushed offset. Nothing was truncated, and the log refuses appends until this corrupt range
+    /// is closed ([`Log::corrupt_range_job`](crate::Log::corrupt_range_job)) or the log is truncated to it.
     pub corruption: Option<Corruption>,
-    /// Sealed segments that have bad or missing bytes, but whose offsets and epochs are known from their sidecars. The
-    /// log accepts appends but rejects reads of these segments. Each must be checked and repaired
+    /// Sealed segments that have bad or missing bytes, but whose offsets and epochs are known from their index files.
+    /// The log accepts appends but rejects reads of these segments. Each must be checked and repaired
     /// ([`Log::check_from`](crate::Log::check_from)).
     pub corrupt_segments: Vec<Corruption>,
     /// Whether acknowledged records may be missing from the end of the log, because the page cache was lost or a flush

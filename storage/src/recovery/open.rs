@@ -12,15 +12,15 @@ use super::epochs::{Epochs, merge};
 use super::files::{Files, remove_segment};
 use super::rewrite::Rewrite;
 use super::salvage::salvage;
-use super::scan::{Bad, Expected, scan};
-use super::{Known, Recovery, TruncatedTail};
+use super::scan::{InvalidBytes, ScanParameters, scan};
+use super::{Recovery, RecoveryInput, TruncatedTail};
 use crate::config::LogConfig;
 use crate::corruption::Corruption;
 use crate::disk::{DiskError, ReadAhead, read_around_errors};
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::producer_state::{ProducerState, find_aborted, rebuild};
-use crate::segment::{Content, FileKind, Home, Segment, file_name};
+use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
 use crate::wal;
 
 /// How often a log is scanned at most, if pages of it are dropped each time.
@@ -49,14 +49,14 @@ pub(crate) struct Opened {
     pub(crate) start: Offset,
     pub(crate) end: Offset,
     pub(crate) flushed: Offset,
-    /// Sealed segments without a sidecar.
+    /// Sealed segments without an index file.
     pub(crate) unfinished: Vec<Arc<Segment>>,
     /// Whether recovery rewrote all records above the flushed offset in place, so that the next flush covers them.
     pub(crate) rewritten: bool,
     /// Offset of the producer snapshot that recovery loaded, if it is not at a segment boundary.
     pub(crate) odd_snapshot: Option<Offset>,
     /// The segment and the position in it at which the first corrupt batch belongs.
-    pub(crate) gap_place: (Offset, u64),
+    pub(crate) corrupt_range_place: (Offset, u64),
     pub(crate) recovery: Recovery,
 }
 
@@ -65,10 +65,10 @@ pub(crate) struct Opened {
 /// # Errors
 /// When the disk fails. Corruption is not an error: the records below it can be read.
 pub(crate) fn open(
-    home: &Home,
+    home: &SegmentDirectory,
     partition: TopicPartition,
     config: &LogConfig,
-    known: &Known,
+    known: &RecoveryInput,
     checksums: Checksums,
     now: Now,
 ) -> Result<Opened, LogError> {
@@ -84,10 +84,10 @@ pub(crate) fn open(
 
 /// Returns `None` if the page cache has lost a part of the scanned records.
 fn try_open(
-    home: &Home,
+    home: &SegmentDirectory,
     partition: TopicPartition,
     config: &LogConfig,
-    known: &Known,
+    known: &RecoveryInput,
     checksums: Checksums,
     now: Now,
 ) -> Result<Option<Opened>, LogError> {
@@ -95,7 +95,7 @@ fn try_open(
     let files = Files::list(home)?;
     let listed = files.is_some();
     let files = files.unwrap_or_default();
-    let mut opening = Opening {
+    let mut opening = OpeningLog {
         lens: files.lens.clone(),
         home,
         config,
@@ -143,14 +143,14 @@ pub(super) struct Tail {
     pub(super) base: Offset,
     /// Position of the first bad byte in the segment's file.
     pub(super) position: u64,
-    pub(super) bad: Bad,
+    pub(super) bad: InvalidBytes,
 }
 
 /// A log while it is being opened.
-pub(super) struct Opening<'a> {
-    pub(super) home: &'a Home,
+pub(super) struct OpeningLog<'a> {
+    pub(super) home: &'a SegmentDirectory,
     pub(super) config: &'a LogConfig,
-    pub(super) known: &'a Known,
+    pub(super) known: &'a RecoveryInput,
     checksums: Checksums,
     pub(super) now: Now,
     /// Lengths of the files by the base offsets of their segments.
@@ -171,7 +171,7 @@ pub(super) struct Opening<'a> {
     snapshots: Vec<Offset>,
 }
 
-impl Opening<'_> {
+impl OpeningLog<'_> {
     pub(super) fn flushed(&self) -> Offset {
         self.known.flushed.unwrap_or(0)
     }
@@ -244,7 +244,7 @@ impl Opening<'_> {
         segment.raise_limit(file.len());
         let bytes = file.read(0, usize::try_from(file.len()).unwrap_or(usize::MAX))?;
         let (upto, why) = self.bound();
-        let expected = Expected {
+        let expected = ScanParameters {
             offset: base,
             epoch: self.epoch,
             epochs: Epochs::new(self.known),
@@ -261,7 +261,7 @@ impl Opening<'_> {
         });
         if self.must_verify_last_batch(scan.next, following) {
             *segment.content().write() = Content::new(base, self.config.index_interval_bytes);
-            let expected = Expected { trusted_below: last_base, ..expected };
+            let expected = ScanParameters { trusted_below: last_base, ..expected };
             // The first scan may have stopped at an unreadable page, and each read of such a page can take seconds. So
             // the second scan ends where the first one did.
             let verified =
@@ -358,9 +358,9 @@ impl Opening<'_> {
     fn finish(mut self, partition: TopicPartition, start: Offset) -> Result<Opened, LogError> {
         // In a corrupt log, the last good batch may end below the log start offset. The log is then treated as empty.
         let end = self.next.max(start);
-        // A segment that was loaded from its sidecar has no index in memory, and must keep its extent.
+        // A segment that was loaded from its index file has no index in memory, and must keep its extent.
         let scanned = self.segments.last().filter(|last| last.content().read().index().is_some());
-        let gap_place = scanned.map_or((self.next, 0), |last| (last.base(), last.used()));
+        let corrupt_range_place = scanned.map_or((self.next, 0), |last| (last.base(), last.used()));
         if let Some(last) = self.segments.last() {
             last.set_sealed(false);
             self.unfinished.retain(|segment| segment.base() != last.base());
@@ -412,7 +412,7 @@ impl Opening<'_> {
             unfinished,
             rewritten,
             odd_snapshot,
-            gap_place,
+            corrupt_range_place,
             recovery,
         })
     }

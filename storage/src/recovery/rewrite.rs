@@ -8,8 +8,8 @@ use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::epochs::Epochs;
-use super::open::Opening;
-use super::scan::{Expected, scan};
+use super::open::OpeningLog;
+use super::scan::{ScanParameters, scan};
 use crate::disk::DiskError;
 use crate::segment::Segment;
 
@@ -28,7 +28,7 @@ pub(super) enum Rewrite {
     Stale,
 }
 
-impl Opening<'_> {
+impl OpeningLog<'_> {
     pub(super) fn rewrite(&self) -> Result<Rewrite, DiskError> {
         let flushed = self.flushed();
         let unflushed = self.segments.iter().filter(|segment| segment.next() > flushed && segment.used() > 0);
@@ -58,7 +58,7 @@ impl Opening<'_> {
     #[mutation(TrustRewrittenBytes => true)]
     fn is_as_scanned(&self, segment: &Segment, bytes: &[u8]) -> bool {
         let Ok(first) = BatchHeader::parse(bytes) else { return false };
-        let expected = Expected {
+        let expected = ScanParameters {
             offset: first.base_offset,
             epoch: first.leader_epoch,
             epochs: Epochs::new(self.known),

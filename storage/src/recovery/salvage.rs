@@ -9,7 +9,7 @@ use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
-use super::Known;
+use super::RecoveryInput;
 use super::scan::intact_batch;
 use crate::corruption::possible_batches;
 
@@ -23,7 +23,7 @@ pub(crate) struct Run {
 /// Returns the runs of intact batches in `bytes`, which begin with the place of the batch at offset `next`.
 ///
 /// Bad bytes from the flushed offset on are a torn tail, so the search ends there.
-pub(crate) fn salvage(bytes: &[u8], mut next: Offset, known: &Known) -> Vec<Run> {
+pub(crate) fn salvage(bytes: &[u8], mut next: Offset, known: &RecoveryInput) -> Vec<Run> {
     let (mut runs, mut at) = (Vec::<Run>::new(), 0);
     loop {
         while let Some(header) = batch_at(bytes, at, next, known) {
@@ -40,12 +40,12 @@ pub(crate) fn salvage(bytes: &[u8], mut next: Offset, known: &Known) -> Vec<Run>
     }
 }
 
-fn batch_at(bytes: &[u8], at: usize, offset: Offset, known: &Known) -> Option<BatchHeader> {
+fn batch_at(bytes: &[u8], at: usize, offset: Offset, known: &RecoveryInput) -> Option<BatchHeader> {
     intact_batch(bytes.get(at..)?, offset, known)
 }
 
 /// Returns the position and offset at which the search goes on behind the corrupt batch at `at`.
-fn resume(bytes: &[u8], at: usize, next: Offset, known: &Known) -> Option<(usize, Offset)> {
+fn resume(bytes: &[u8], at: usize, next: Offset, known: &RecoveryInput) -> Option<(usize, Offset)> {
     let header_at = |at: usize| BatchHeader::parse(bytes.get(at..)?).ok();
     let claimed = header_at(at).filter(|header| header.last_offset_delta >= 0);
     let claimed = claimed.map(|header| (at + header.size(), next + i64::from(header.last_offset_delta) + 1));
@@ -66,7 +66,7 @@ fn resume(bytes: &[u8], at: usize, next: Offset, known: &Known) -> Option<(usize
 /// A batch of the last record is known to be current only if it was flushed. It may be left from earlier use of the
 /// journal's file, and truncated, deleted or compacted since.
 #[mutation(SalvageUnflushed => true)]
-pub(crate) fn is_in_log(batch: &[u8], header: &BatchHeader, known: &Known, is_of_last: bool) -> bool {
+pub(crate) fn is_in_log(batch: &[u8], header: &BatchHeader, known: &RecoveryInput, is_of_last: bool) -> bool {
     let last = header.base_offset.saturating_add(header.last_offset_delta.into());
     let is_compacted = header.base_offset < known.compacted.compared.max(known.compacted.cleaned);
     let is_kept = !is_of_last || (!is_compacted && last >= known.local_start() && Some(last) < known.flushed);
@@ -88,7 +88,8 @@ mod tests {
     }
 
     fn found(bytes: &[u8], flushed: Offset) -> Vec<(Offset, Offset)> {
-        let known = Known { flushed: Some(flushed), epoch: Some(1), epochs: vec![(1, 0)], ..Known::default() };
+        let known =
+            RecoveryInput { flushed: Some(flushed), epoch: Some(1), epochs: vec![(1, 0)], ..RecoveryInput::default() };
         salvage(bytes, 0, &known).into_iter().map(|run| (run.offsets.start, run.offsets.end)).collect()
     }
 

@@ -6,14 +6,14 @@ use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN};
 use millrace_types::{LeaderEpoch, Offset, ProducerId};
 
-use super::Known;
+use super::RecoveryInput;
 use super::epochs::Epochs;
 use crate::disk::ReadAhead;
 
 /// The parameters of a scan: the offset and leader epochs that it expects in a segment, and how thoroughly it checks
 /// the batches.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Expected<'a> {
+pub(crate) struct ScanParameters<'a> {
     /// Base offset of the first batch.
     pub(crate) offset: Offset,
     /// The leader epoch before the segment's first batch.
@@ -32,7 +32,7 @@ pub(crate) struct Expected<'a> {
     pub(crate) file: Option<&'a ReadAhead>,
 }
 
-impl Expected<'_> {
+impl ScanParameters<'_> {
     /// Whether the device can read the bytes `rest`, which begin at file position `position`.
     fn delivers(&self, position: usize, rest: &[u8]) -> bool {
         let range = position as u64..(position + rest.len()) as u64;
@@ -43,14 +43,14 @@ impl Expected<'_> {
     ///
     /// `claimed` is the batch size in their header, or 0 if unknown. The reported size leaves out trailing zeros,
     /// unless the device cannot read `rest`.
-    fn bad(&self, position: usize, rest: &[u8], reason: String, claimed: usize) -> Bad {
+    fn bad(&self, position: usize, rest: &[u8], reason: String, claimed: usize) -> InvalidBytes {
         let last = if self.delivers(position, rest) {
             rest.iter().rposition(|byte| *byte != 0)
         } else {
             rest.len().checked_sub(1)
         };
         let extent = last.map_or(0, |last| last + 1);
-        Bad { reason, extent: extent as u64, one_torn_batch: extent <= claimed }
+        InvalidBytes { reason, extent: extent as u64, one_torn_batch: extent <= claimed }
     }
 }
 
@@ -69,12 +69,12 @@ pub(crate) struct Scan {
     /// Bytes whose checksum was verified.
     pub(crate) scanned: u64,
     /// The invalid bytes after the last good batch; `None` if only zeros follow.
-    pub(crate) bad: Option<Bad>,
+    pub(crate) bad: Option<InvalidBytes>,
 }
 
 /// Bytes that are not a valid next batch of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Bad {
+pub(crate) struct InvalidBytes {
     /// Why the bytes were rejected.
     pub(crate) reason: String,
     /// Number of bytes from the end of the last good batch to the last non-zero byte.
@@ -84,7 +84,7 @@ pub(crate) struct Bad {
 }
 
 /// Scans `bytes`, a segment from its start, and calls `each` with every good batch.
-pub(crate) fn scan(bytes: &[u8], expected: Expected<'_>, mut each: impl FnMut(&BatchHeader)) -> Scan {
+pub(crate) fn scan(bytes: &[u8], expected: ScanParameters<'_>, mut each: impl FnMut(&BatchHeader)) -> Scan {
     let mut scan = Scan { position: 0, next: expected.offset, epoch: expected.epoch, scanned: 0, bad: None };
     let mut producers = Producers::default();
     loop {
@@ -121,10 +121,18 @@ pub(crate) fn scan(bytes: &[u8], expected: Expected<'_>, mut each: impl FnMut(&B
 }
 
 /// Returns the header of the batch at the start of `bytes`, if a recovery would accept the batch at `offset`.
-pub(crate) fn intact_batch(bytes: &[u8], offset: Offset, known: &Known) -> Option<BatchHeader> {
+pub(crate) fn intact_batch(bytes: &[u8], offset: Offset, known: &RecoveryInput) -> Option<BatchHeader> {
     let (epochs, upto) = (Epochs::new(known), known.bound());
-    let expected =
-        Expected { offset, epoch: 0, epochs, trusted_below: offset, whole_tail: false, upto, why: "", file: None };
+    let expected = ScanParameters {
+        offset,
+        epoch: 0,
+        epochs,
+        trusted_below: offset,
+        whole_tail: false,
+        upto,
+        why: "",
+        file: None,
+    };
     good_batch(
         bytes,
         &mut Scan { position: 0, next: offset, epoch: 0, scanned: 0, bad: None },
@@ -139,7 +147,7 @@ pub(crate) fn intact_batch(bytes: &[u8], offset: Offset, known: &Known) -> Optio
 fn good_batch(
     rest: &[u8],
     scan: &mut Scan,
-    expected: &Expected<'_>,
+    expected: &ScanParameters<'_>,
     producers: &mut Producers,
 ) -> Result<BatchHeader, (String, usize)> {
     let header = BatchHeader::parse(rest).map_err(|error| (error.to_string(), 0))?;
@@ -181,7 +189,7 @@ fn good_batch(
 /// Whether no batch continues the one at the start of `rest`. Only a checksum can then confirm its length and its last
 /// offset.
 #[mutation(TrustLastLength => false)]
-fn is_last(rest: &[u8], header: &BatchHeader, scan: &Scan, expected: &Expected<'_>) -> bool {
+fn is_last(rest: &[u8], header: &BatchHeader, scan: &Scan, expected: &ScanParameters<'_>) -> bool {
     let size = header.size();
     let next = &rest[size..rest.len().min(size + HEADER_LEN)];
     let continues = || BatchHeader::parse(next).is_ok_and(|next| next.base_offset == header.last_offset() + 1);
@@ -242,7 +250,7 @@ mod tests {
 
     use super::*;
     use crate::mutation::{Mutation, assert_noticed};
-    use crate::recovery::Known;
+    use crate::recovery::RecoveryInput;
 
     fn batch(offset: Offset, epoch: LeaderEpoch, records: usize) -> Bytes {
         let mut builder = BatchBuilder::new(1000, Codec::None);
@@ -255,10 +263,10 @@ mod tests {
         bytes.freeze()
     }
 
-    fn expected(offset: Offset) -> Expected<'static> {
+    fn expected(offset: Offset) -> ScanParameters<'static> {
         let epochs = Epochs::default();
         let upto = Offset::MAX;
-        Expected { offset, epoch: 1, epochs, trusted_below: 0, whole_tail: true, upto, why: "", file: None }
+        ScanParameters { offset, epoch: 1, epochs, trusted_below: 0, whole_tail: true, upto, why: "", file: None }
     }
 
     fn segment() -> Vec<u8> {
@@ -296,7 +304,7 @@ mod tests {
     #[test]
     fn no_batch_above_the_bound_is_accepted() {
         for (upto, next, extent) in [(5, 5, true), (6, 5, true), (8, 8, true), (11, 8, true), (12, 12, false)] {
-            let scan = scan(&segment(), Expected { upto, why: "why", ..expected(5) }, |_| ());
+            let scan = scan(&segment(), ScanParameters { upto, why: "why", ..expected(5) }, |_| ());
             let bad = scan.bad.expect("the end is suspect even when only zeros follow");
             assert_eq!((scan.next, bad.extent > 0, bad.reason.as_str()), (next, extent, "why"), "bound {upto}");
         }
@@ -305,22 +313,22 @@ mod tests {
     #[test]
     fn every_flipped_bit_behind_the_trusted_part_is_noticed() {
         let good = segment();
-        let known = Known { epoch: Some(3), epochs: vec![(1, 0), (3, 8)], ..Known::default() };
+        let known = RecoveryInput { epoch: Some(3), epochs: vec![(1, 0), (3, 8)], ..RecoveryInput::default() };
         let noticed = |at: usize| {
             let mut bytes = good.clone();
             bytes[at] ^= 0x04;
-            let expected = Expected { epochs: Epochs::new(&known), ..expected(5) };
+            let expected = ScanParameters { epochs: Epochs::new(&known), ..expected(5) };
             scan(&bytes, expected, |_| ()).bad.is_some()
         };
-        assert!(scan(&good, Expected { epochs: Epochs::new(&known), ..expected(5) }, |_| ()).bad.is_none());
+        assert!(scan(&good, ScanParameters { epochs: Epochs::new(&known), ..expected(5) }, |_| ()).bad.is_none());
         assert_eq!((0..good.len()).find(|at| !noticed(*at)), None);
         assert_noticed(
             "every_flipped_bit_behind_the_trusted_part_is_noticed",
             &[(Mutation::AcceptAnyEpoch, || {
                 let mut bytes = segment();
                 bytes[12] ^= 0x08;
-                let known = Known { epoch: Some(3), epochs: vec![(1, 0), (3, 8)], ..Known::default() };
-                let expected = Expected { epochs: Epochs::new(&known), ..expected(5) };
+                let known = RecoveryInput { epoch: Some(3), epochs: vec![(1, 0), (3, 8)], ..RecoveryInput::default() };
+                let expected = ScanParameters { epochs: Epochs::new(&known), ..expected(5) };
                 assert!(
                     scan(&bytes, expected, |_| ()).bad.is_some_and(|bad| bad.reason.contains("leader epoch 134217729"))
                 );
@@ -328,7 +336,7 @@ mod tests {
         );
         let mut flipped = good;
         flipped[70] ^= 4;
-        let trusting = Expected { trusted_below: 7, ..expected(5) };
+        let trusting = ScanParameters { trusted_below: 7, ..expected(5) };
         assert_eq!(scan(&flipped, trusting, |_| ()).next, 12, "the checksums of flushed batches are not compared");
     }
 
@@ -343,7 +351,7 @@ mod tests {
                 let place = (at * 7919) % torn.len();
                 torn[place] ^= byte;
             }
-            let scanned = scan(&torn, Expected { whole_tail: false, ..expected(5) }, |_| ());
+            let scanned = scan(&torn, ScanParameters { whole_tail: false, ..expected(5) }, |_| ());
             assert!(scanned.position <= torn.len() && scanned.next >= 5);
         });
     }

@@ -1,4 +1,4 @@
-//! Loads a sealed segment from its index file (the sidecar), without scanning the segment.
+//! Loads a sealed segment from its index file, without scanning the segment.
 //!
 //! Only the two ends of the segment file are checked. This catches the typical ways in which disks and filesystems lose
 //! whole pages: a shortened file, a zeroed first or last page, or data from another file. Flipped bits in between are
@@ -9,23 +9,23 @@ use millrace_protocol::{BatchHeader, HEADER_LEN};
 use millrace_types::{Offset, Timestamp};
 
 use super::files::Files;
-use super::open::Opening;
+use super::open::OpeningLog;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::index::{Entry, Summary};
 use crate::producer_state::read_snapshot;
-use crate::segment::{Content, FileKind, Home, Segment, Walk, file_name, sidecar_head};
+use crate::segment::{Content, FileKind, Segment, SegmentDirectory, Walk, file_name, index_file_head};
 
 /// The batches at the end of a segment are copied for the check if they take at most this many bytes. Otherwise they
 /// are read through a mapping.
 const COPY_MAX: u64 = 4 << 20;
 
-impl Opening<'_> {
-    /// Loads the next segment from its sidecar if the segment's own file is missing, and returns whether it did.
+impl OpeningLog<'_> {
+    /// Loads the next segment from its index file if the segment's own file is missing, and returns whether it did.
     /// `following` is the base offset of the next segment file that exists.
     pub(super) fn accept_missing(&mut self, following: Offset, files: &Files) -> bool {
         let base = if self.segments.is_empty() {
-            // Find the sidecar of the segment that holds the log start offset, unless that segment is `following`.
+            // Find the index file of the segment that holds the log start offset, unless that segment is `following`.
             files.indexes.range(..=self.next).next_back().copied().filter(|base| *base < following)
         } else {
             files.indexes.get(&self.next).copied()
@@ -35,20 +35,20 @@ impl Opening<'_> {
         next > self.next && next <= self.flushed() && self.accept_sealed(base, next)
     }
 
-    /// Loads a sealed, fully flushed segment with the offsets `base..next` from its sidecar, and returns whether it
+    /// Loads a sealed, fully flushed segment with the offsets `base..next` from its index file, and returns whether it
     /// succeeded.
     ///
     /// A corrupt segment is accepted too, and repaired later, if a producer snapshot exists at `next`. Recovery can
     /// then rebuild the producer state without reading the segment.
     pub(super) fn accept_sealed(&mut self, base: Offset, next: Offset) -> bool {
         let len = self.lens.get(&base).copied().unwrap_or(0);
-        let Some(sidecar) = sidecar_head(&self.home.disk, &self.home.dir, base) else { return false };
-        let summary = sidecar.summary;
+        let Some(index_file) = index_file_head(&self.home.disk, &self.home.dir, base) else { return false };
+        let summary = index_file.summary;
         let epoch_falls = summary.epochs.first().is_some_and(|first| first.0 < self.epoch);
         if summary.base != base || summary.next != next || epoch_falls {
             return false;
         }
-        let ends = (summary.used <= len).then(|| both_ends(self.home, &summary, sidecar.last)).flatten();
+        let ends = (summary.used <= len).then(|| both_ends(self.home, &summary, index_file.last)).flatten();
         if ends.is_none() {
             if !self.can_open_without_records_below(next) {
                 return false;
@@ -83,20 +83,20 @@ impl Opening<'_> {
 /// Result of a check of the two ends of a file.
 #[derive(Debug, Clone, Copy, Default)]
 struct Ends {
-    /// The greatest timestamp in the checked batches. Set only if the sidecar's max timestamp may be too low.
+    /// The greatest timestamp in the checked batches. Set only if the index file's max timestamp may be too low.
     ///
-    /// Earlier versions of Millrace computed the sidecar's max timestamp without the batches whose headers have no max
-    /// timestamp.
+    /// Earlier versions of Millrace computed the index file's max timestamp without the batches whose headers have no
+    /// max timestamp.
     uncounted: Option<Timestamp>,
 }
 
 /// Checks both ends of a segment against its summary: the first batch header, and the batches from the last index entry
 /// on. Returns `None` on a mismatch or a disk error.
-fn both_ends(home: &Home, summary: &Summary, last: Option<Entry>) -> Option<Ends> {
+fn both_ends(home: &SegmentDirectory, summary: &Summary, last: Option<Entry>) -> Option<Ends> {
     check(home, summary, last).unwrap_or(None)
 }
 
-fn check(home: &Home, summary: &Summary, last: Option<Entry>) -> Result<Option<Ends>, DiskError> {
+fn check(home: &SegmentDirectory, summary: &Summary, last: Option<Entry>) -> Result<Option<Ends>, DiskError> {
     if summary.used == 0 {
         return Ok(Some(Ends::default()));
     }

@@ -4,10 +4,10 @@ use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use super::files::{Files, remove_segment, remove_snapshot};
-use super::open::{Opening, Tail};
-use super::scan::Bad;
+use super::open::{OpeningLog, Tail};
+use super::scan::InvalidBytes;
 use crate::disk::{DiskError, FileRef};
-use crate::segment::{FileKind, Home, file_name};
+use crate::segment::{FileKind, SegmentDirectory, file_name};
 
 /// Zeroes the file from `position` on, so that no stale batch can follow a newly appended one.
 #[mutation(TruncateWithoutZeroing => Ok(()))]
@@ -23,16 +23,16 @@ pub(crate) fn flush_truncated(file: &FileRef) -> Result<(), DiskError> {
 
 /// Syncs the directory: file removals must be durable before the next append.
 #[mutation(NoDurableTruncation => Ok(()))]
-pub(crate) fn sync_removed(home: &Home) -> Result<(), DiskError> {
+pub(crate) fn sync_removed(home: &SegmentDirectory) -> Result<(), DiskError> {
     home.disk.sync_dir(&home.dir)
 }
 
-impl Opening<'_> {
-    /// Durably truncates everything after the last valid batch, including later segments, sidecars and producer
+impl OpeningLog<'_> {
+    /// Durably truncates everything after the last valid batch, including later segments, index files and producer
     /// snapshots. `rest` holds the base offsets of the segments that were not loaded. `listed` tells whether the
     /// directory exists.
     pub(super) fn truncate(&mut self, files: &Files, rest: &[Offset], listed: bool) -> Result<(), DiskError> {
-        let Home { disk, dir, .. } = self.home;
+        let SegmentDirectory { disk, dir, .. } = self.home;
         let later: Vec<Offset> = rest.iter().copied().filter(|base| !self.has(*base)).collect();
         let mut removed = self.remove_snapshots(files)?;
         for base in later.iter().rev() {
@@ -64,7 +64,8 @@ impl Opening<'_> {
         }
         if let (Some(base), None) = (later.last(), &self.tail) {
             let reason = "later segments do not continue the log".to_owned();
-            self.tail = Some(Tail { base: *base, position: 0, bad: Bad { reason, extent: 0, one_torn_batch: false } });
+            self.tail =
+                Some(Tail { base: *base, position: 0, bad: InvalidBytes { reason, extent: 0, one_torn_batch: false } });
         }
         let removed = later.iter().filter_map(|base| self.lens.get(base)).sum::<u64>();
         if let Some(tail) = &mut self.tail {

@@ -6,7 +6,7 @@ use millrace_types::Offset;
 use parking_lot::RwLockUpgradableReadGuard;
 
 use super::{FileKind, Segment, file_name};
-use crate::aborted::Mapped;
+use crate::aborted::MappedAborts;
 use crate::disk::{DiskError, mapped_count};
 use crate::index::ABORTED_START;
 
@@ -28,7 +28,7 @@ impl Segment {
             content.aborted().bytes().len()
         };
         let file = self.disk.open(&self.dir.join(file_name(self.base, FileKind::Index)), 0);
-        match file.and_then(|file| Mapped::new(file, ABORTED_START..ABORTED_START + len)) {
+        match file.and_then(|file| MappedAborts::new(file, ABORTED_START..ABORTED_START + len)) {
             Ok(mapped) => {
                 // A truncation may have changed the list since the file was written.
                 let content = self.content.upgradable_read();

@@ -5,7 +5,7 @@ use std::ops::Range;
 use millrace_protocol::BatchHeader;
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
-use crate::aborted::{AbortedList, AbortedTransaction, Mapped};
+use crate::aborted::{AbortedList, AbortedTransaction, MappedAborts};
 use crate::index::{Entry, Index, NO_MAX, Summary};
 
 /// Whether compaction has removed all records of the batch. Its timestamp then belongs to no record, so searches by
@@ -87,7 +87,7 @@ impl Content {
     }
 
     /// Reads the aborted transactions from `mapped` from now on, which must have the same bytes.
-    pub(super) fn map_aborted(&mut self, mapped: Mapped) {
+    pub(super) fn map_aborted(&mut self, mapped: MappedAborts) {
         self.summary.aborted.use_mapped(mapped);
     }
 

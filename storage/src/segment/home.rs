@@ -11,7 +11,7 @@ use crate::shared_journal::SharedJournal;
 
 /// Where the segments of a log are stored: the disk, the log's directory, and what all logs of the disk share.
 #[derive(Debug, Clone)]
-pub(crate) struct Home {
+pub(crate) struct SegmentDirectory {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) pool: OpenSegments,
@@ -19,7 +19,7 @@ pub(crate) struct Home {
     pub(crate) journal: SharedJournal,
 }
 
-impl Home {
+impl SegmentDirectory {
     /// Drops the shared journal's entries for the segments that begin below `below`. It may take a checkpoint, so the
     /// caller must hold no lock that the log's owner needs.
     pub(crate) fn release(&self, below: Offset) -> Result<(), DiskError> {

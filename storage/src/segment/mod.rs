@@ -27,15 +27,15 @@ use crate::disk::{Disk, DiskError, FileRef};
 
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
-pub(crate) use home::Home;
+pub(crate) use home::SegmentDirectory;
 pub(crate) use names::{COMMITTED, FileKind, SPARE, file_name, parse_file_name};
 pub use open::OpenSegments;
-pub(crate) use read::{Found, Range as ReadRange};
+pub(crate) use read::{Range as ReadRange, ReadResult};
 pub use search::search_batches;
-pub(crate) use search::{Pages, Searched, Sought, Stamped};
+pub(crate) use search::{Pages, SearchResult, SearchTarget, TimestampedOffset};
 pub(crate) use walk::FileWalk;
-pub use walk::{Walk, Walked, intact_prefix};
-pub(crate) use whole_file::{read_whole, sidecar_head, write_whole};
+pub use walk::{Walk, WalkedBatch, intact_prefix};
+pub(crate) use whole_file::{index_file_head, read_whole, write_whole};
 
 /// A segment. Its owner appends to it, and any number of readers read it. Its file is closed when it is not used, see
 /// [`OpenSegments`].
@@ -67,7 +67,7 @@ pub(crate) struct Segment {
     /// Counts truncations and removals of the file. A repair of corrupt records is abandoned if the count has changed
     /// since it began. The repair holds this lock while it swaps in the repaired file.
     life: Mutex<u64>,
-    /// Counts the exchanges that have rewritten this segment's offsets since the log was opened.
+    /// Counts the swaps that have rewritten this segment's offsets since the log was opened.
     revision: AtomicU64,
     /// The wall-clock time at which the segment was created or opened. It determines the segment's age if the records
     /// have no timestamps.
@@ -76,7 +76,13 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// A segment with `content`; `created` is whether its file exists.
-    pub(crate) fn new(home: &Home, content: Content, limit: u64, created: bool, now: Timestamp) -> Arc<Self> {
+    pub(crate) fn new(
+        home: &SegmentDirectory,
+        content: Content,
+        limit: u64,
+        created: bool,
+        now: Timestamp,
+    ) -> Arc<Self> {
         let base = content.base();
         Arc::new(Self {
             disk: home.disk.clone(),

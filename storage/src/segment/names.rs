@@ -7,7 +7,7 @@ use millrace_types::Offset;
 pub(crate) enum FileKind {
     /// Record batches.
     Log,
-    /// The index sidecar of a sealed segment.
+    /// The index file of a sealed segment.
     Index,
     /// The producer state at an offset.
     Snapshot,
@@ -34,7 +34,8 @@ pub(crate) fn file_name(offset: Offset, kind: FileKind) -> String {
     format!("{offset:020}.{}", kind.extension())
 }
 
-/// Parses a file name into its offset and kind. Returns `None` unless it names a segment, sidecar or producer snapshot.
+/// Parses a file name into its offset and kind. Returns `None` unless it names a segment, index file or producer
+/// snapshot.
 pub(crate) fn parse_file_name(name: &str) -> Option<(Offset, FileKind)> {
     let (digits, extension) = name.split_once('.')?;
     if digits.len() != 20 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {

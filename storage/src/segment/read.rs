@@ -30,7 +30,7 @@ pub(crate) struct Range {
 
 /// The result of a read of a segment.
 #[derive(Debug)]
-pub(crate) enum Found {
+pub(crate) enum ReadResult {
     /// Complete batches, with the base offset of the first one and the offset after the last one. They are as they
     /// were appended if `is_cached`, since their pages have been in memory ever since.
     Batches { bytes: Bytes, first: Offset, next: Offset, is_cached: bool },
@@ -45,33 +45,38 @@ impl Segment {
     ///
     /// # Errors
     /// When the file cannot be opened or mapped.
-    pub(crate) fn read(self: &Arc<Self>, range: Range) -> Result<Found, DiskError> {
-        let Some((start, end)) = self.window(range) else { return self.warm_failed().map(|()| Found::Cold) };
+    pub(crate) fn read(self: &Arc<Self>, range: Range) -> Result<ReadResult, DiskError> {
+        let Some((start, end)) = self.window(range) else { return self.warm_failed().map(|()| ReadResult::Cold) };
         let file = self.file()?;
         let end = within(start, end, file.len());
         let touched = start.saturating_add(range.max_bytes as u64).min(end);
         let asks_kernel = self.may_be_cold(start) || touched - start > SHORT_READ;
         if asks_kernel && !file.is_resident(start..touched) {
-            self.doubt_pages();
-            return self.warm_failed().map(|()| Found::Cold);
+            self.distrust_pages();
+            return self.warm_failed().map(|()| ReadResult::Cold);
         }
         if !asks_kernel {
-            self.doubt_pages();
+            self.distrust_pages();
         }
         let is_cached = asks_kernel && start >= self.reread_below.load(Ordering::Relaxed);
         let bytes = file.read(start, usize::try_from(end - start).unwrap_or(usize::MAX))?;
-        let empty = Found::Batches { bytes: Bytes::new(), first: range.from, next: range.from, is_cached };
+        let empty = ReadResult::Batches { bytes: Bytes::new(), first: range.from, next: range.from, is_cached };
         let Some(first) = Walk::new(&bytes).find(|walked| walked.header.last_offset() >= range.from) else {
-            return Ok(if range.from < self.content().read().next() { Found::Corrupt } else { empty });
+            return Ok(if range.from < self.content().read().next() { ReadResult::Corrupt } else { empty });
         };
         if first.header.base_offset < range.from && !is_cached && !self.is_in_sequence(&bytes, range.from) {
-            return Ok(Found::Corrupt);
+            return Ok(ReadResult::Corrupt);
         }
         let (end, next) = self.extend(&bytes, start, (first.position, first.header.base_offset), range);
         if end == first.position {
             return Ok(empty);
         }
-        Ok(Found::Batches { bytes: bytes.slice(first.position..end), first: first.header.base_offset, next, is_cached })
+        Ok(ReadResult::Batches {
+            bytes: bytes.slice(first.position..end),
+            first: first.header.base_offset,
+            next,
+            is_cached,
+        })
     }
 
     /// Whether the batches up to the one that holds `offset` have consecutive offsets. `bytes` begins at the last
@@ -95,7 +100,7 @@ impl Segment {
     }
 
     /// Notes that pages may come back from the disk, also those that the kernel reads ahead.
-    pub(crate) fn doubt_pages(&self) {
+    pub(crate) fn distrust_pages(&self) {
         self.reread_below.fetch_max(self.used(), Ordering::Relaxed);
     }
 
@@ -122,7 +127,7 @@ impl Segment {
         if let Some(error) = &failure {
             tracing::warn!(%error, "cannot read a range of a segment into memory");
         }
-        self.doubt_pages();
+        self.distrust_pages();
         *self.warm_failure.lock() = failure;
     }
 
@@ -192,7 +197,7 @@ impl Segment {
     /// # Errors
     /// The file cannot be opened or mapped. A missing file is not an error and yields no batches.
     pub(crate) fn walk(self: &Arc<Self>) -> Result<FileWalk, DiskError> {
-        self.doubt_pages();
+        self.distrust_pages();
         match self.file() {
             Ok(file) => {
                 let bytes = file.read(0, usize::try_from(self.used().min(file.len())).unwrap_or(usize::MAX))?;

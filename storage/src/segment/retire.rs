@@ -1,14 +1,14 @@
-//! The end of a segment that is replaced by an exchange, and the beginning of the segments that replace it.
+//! The end of a segment that is replaced by a swap, and the beginning of the segments that replace it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Content, Home, Segment};
+use super::{Content, Segment, SegmentDirectory};
 use crate::disk::{DiskError, FileRef};
 
 impl Segment {
     /// Creates a sealed segment whose files have just replaced those of the segments `replaced`.
-    pub(crate) fn succeeding(home: &Home, content: Content, replaced: &[Arc<Self>]) -> Arc<Self> {
+    pub(crate) fn succeeding(home: &SegmentDirectory, content: Content, replaced: &[Arc<Self>]) -> Arc<Self> {
         let (used, opened_at) = (content.used(), replaced.iter().map(|old| old.opened_at()).max().unwrap_or(0));
         let segment = Self::new(home, content, used, true, opened_at);
         segment.set_sealed(true);

@@ -1,13 +1,13 @@
 //! Finishes a sealed segment by shrinking its file to the used length and writing its index to a separate file, the
-//! sidecar. Also reloads the index when a read needs it.
+//! index file. Also reloads the index when a read needs it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::whole_file::{read_whole, sidecar_head, write_whole};
+use super::whole_file::{index_file_head, read_whole, write_whole};
 use super::{Content, FileKind, FileWalk, Segment, file_name};
 use crate::disk::{DiskError, ReadAhead};
-use crate::index::{Index, decode_sidecar, encode_sidecar};
+use crate::index::{Index, decode_index_file, encode_index_file};
 
 impl Segment {
     /// Lets a sealed segment take appends again.
@@ -16,7 +16,7 @@ impl Segment {
         self.raise_limit(limit);
     }
 
-    /// Writes the sidecar, and shrinks the segment's file to its used length. The file is not shrunk if a reader may
+    /// Writes the index file, and shrinks the segment's file to its used length. The file is not shrunk if a reader may
     /// still hold bytes past that length.
     ///
     /// Does nothing if the segment has become active again. Call this on a storage thread.
@@ -24,17 +24,17 @@ impl Segment {
     /// # Errors
     /// The disk fails. The segment remains usable after the error.
     pub(crate) fn finish_seal(self: &Arc<Self>) -> Result<(), DiskError> {
-        self.write_sidecar()?;
+        self.write_index_file()?;
         if self.is_sealed() && self.is_created() {
             self.map_aborted();
         }
         Ok(())
     }
 
-    fn write_sidecar(self: &Arc<Self>) -> Result<(), DiskError> {
+    fn write_index_file(self: &Arc<Self>) -> Result<(), DiskError> {
         loop {
             if self.is_sealed() {
-                // Reload the index for the sidecar: it is dropped from memory when a sealed segment is idle.
+                // Reload the index for the index file: it is dropped from memory when a sealed segment is idle.
                 self.load_index()?;
             }
             let _indexing = self.indexing.lock();
@@ -47,8 +47,8 @@ impl Segment {
                 continue;
             };
             let summary = content.summary();
-            if sidecar_head(&self.disk, &self.dir, self.base).is_some_and(|head| head.summary == summary) {
-                // A matching sidecar already exists, so there is nothing to do.
+            if index_file_head(&self.disk, &self.dir, self.base).is_some_and(|head| head.summary == summary) {
+                // A matching index file already exists, so there is nothing to do.
                 return Ok(());
             }
             // Shrink the file only if the log was never truncated in this segment (`life() == 0`). Otherwise a reader
@@ -57,13 +57,13 @@ impl Segment {
             if self.life() == 0 {
                 self.file()?.truncate(summary.used)?;
             }
-            let bytes = encode_sidecar(&summary, index);
+            let bytes = encode_index_file(&summary, index);
             drop(content);
             return write_whole(&self.disk, &self.dir, &file_name(self.base, FileKind::Index), &bytes);
         }
     }
 
-    /// Loads the index of a sealed segment into memory, from the sidecar or by scanning the batch headers.
+    /// Loads the index of a sealed segment into memory, from the index file or by scanning the batch headers.
     ///
     /// # Errors
     /// When the segment cannot be read.
@@ -94,7 +94,8 @@ impl Segment {
         Ok(content)
     }
 
-    /// Returns the index from memory, from the sidecar, or by scanning the batch headers. The caller holds `indexing`.
+    /// Returns the index from memory, from the index file, or by scanning the batch headers. The caller holds
+    /// `indexing`.
     fn find_index(self: &Arc<Self>) -> Result<Index, DiskError> {
         let (summary, index) = {
             let content = self.content.read();
@@ -104,8 +105,8 @@ impl Segment {
             return Ok(index);
         }
         let name = self.dir.join(file_name(self.base, FileKind::Index));
-        let sidecar = read_whole(&self.disk, &name).ok().and_then(|bytes| decode_sidecar(&bytes).ok());
-        if let Some((found, index)) = sidecar
+        let index_file = read_whole(&self.disk, &name).ok().and_then(|bytes| decode_index_file(&bytes).ok());
+        if let Some((found, index)) = index_file
             && found == summary
         {
             return Ok(index);
@@ -113,8 +114,8 @@ impl Segment {
         Ok(self.rebuild()?.take_index())
     }
 
-    /// Loads an index that includes the timestamps of every batch. A sidecar from an earlier version of Millrace may
-    /// omit some; it is then rebuilt from the segment.
+    /// Loads an index that includes the timestamps of every batch. An index file from an earlier version of Millrace
+    /// may omit some; it is then rebuilt from the segment.
     ///
     /// # Errors
     /// When the segment cannot be read.
@@ -129,7 +130,7 @@ impl Segment {
             return self.load_index();
         }
         if let Err(error) = self.finish_seal() {
-            tracing::warn!(%error, "cannot rewrite a segment's index sidecar to add its missing timestamps");
+            tracing::warn!(%error, "cannot rewrite a segment's index file to add its missing timestamps");
         }
         self.load_index()
     }

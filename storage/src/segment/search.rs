@@ -8,12 +8,12 @@ use bytes::Bytes;
 use millrace_protocol::{BatchHeader, RecordIter, TimestampType};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::{Segment, Walk, Walked};
+use super::{Segment, Walk, WalkedBatch};
 use crate::disk::DiskError;
 use crate::index::NO_MAX;
 
 /// A record found by its timestamp: timestamp, offset, leader epoch.
-pub(crate) type Stamped = (Timestamp, Offset, LeaderEpoch);
+pub(crate) type TimestampedOffset = (Timestamp, Offset, LeaderEpoch);
 
 /// How a search treats pages that are not in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub(crate) enum Pages {
 
 /// The result of a search of a segment.
 #[derive(Debug)]
-pub(crate) enum Searched<T> {
+pub(crate) enum SearchResult<T> {
     /// The search is complete.
     Done(T),
     /// The search needs pages that are not in memory.
@@ -35,7 +35,7 @@ pub(crate) enum Searched<T> {
 
 /// The record to search for.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sought {
+pub(crate) struct SearchTarget {
     /// The record's timestamp must be at least this value.
     pub(crate) timestamp: Timestamp,
     /// Whether to find the record with the greatest timestamp instead of the first match. If so, `timestamp` is the
@@ -53,7 +53,7 @@ pub(crate) struct Sought {
 /// the header does not show it.
 ///
 /// The value is sized for the number of producers that write to one partition concurrently.
-const MAX_DOUBTED: usize = 8;
+const MAX_DISTRUSTED: usize = 8;
 
 impl Segment {
     /// Searches the segment for a record by timestamp.
@@ -63,9 +63,9 @@ impl Segment {
     /// that hits cold pages reports it.
     pub(crate) fn find_timestamp(
         self: &Arc<Self>,
-        sought: Sought,
+        sought: SearchTarget,
         pages: Pages,
-    ) -> Result<Searched<Option<Stamped>>, DiskError> {
+    ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
         let result = self.try_find(sought, pages);
         self.keep_failure(pages, result)
     }
@@ -78,18 +78,22 @@ impl Segment {
         self: &Arc<Self>,
         offsets: &Range<Offset>,
         pages: Pages,
-    ) -> Result<Searched<Timestamp>, DiskError> {
+    ) -> Result<SearchResult<Timestamp>, DiskError> {
         let result = self.try_max(offsets, pages);
         self.keep_failure(pages, result)
     }
 
-    fn try_find(self: &Arc<Self>, sought: Sought, pages: Pages) -> Result<Searched<Option<Stamped>>, DiskError> {
+    fn try_find(
+        self: &Arc<Self>,
+        sought: SearchTarget,
+        pages: Pages,
+    ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
         if !self.has_index(pages)? {
-            return Ok(Searched::Cold);
+            return Ok(SearchResult::Cold);
         }
         let mut at = {
             let content = self.content().read();
-            let back = if content.is_estimated() { MAX_DOUBTED } else { 0 };
+            let back = if content.is_estimated() { MAX_DISTRUSTED } else { 0 };
             content.index().map_or(0, |index| u64::from(index.before_timestamp(sought.timestamp, back).position))
         };
         // `doubted` holds the batches that may contain the record and must be decompressed. This includes batches whose
@@ -104,30 +108,30 @@ impl Segment {
                 (next.map_or_else(|| content.used(), |entry| u64::from(entry.position)), content.used())
             };
             if at >= used {
-                return Ok(Searched::Done(sought.among(&doubted)));
+                return Ok(SearchResult::Done(sought.among(&doubted)));
             }
-            let Some(bytes) = self.batches(at..end, pages)? else { return Ok(Searched::Cold) };
+            let Some(bytes) = self.batches(at..end, pages)? else { return Ok(SearchResult::Cold) };
             if let ControlFlow::Break(found) = sought.scan(&bytes, &mut doubted) {
-                return Ok(Searched::Done(found));
+                return Ok(SearchResult::Done(found));
             }
             at = end;
         }
     }
 
-    fn try_max(self: &Arc<Self>, offsets: &Range<Offset>, pages: Pages) -> Result<Searched<Timestamp>, DiskError> {
+    fn try_max(self: &Arc<Self>, offsets: &Range<Offset>, pages: Pages) -> Result<SearchResult<Timestamp>, DiskError> {
         let has_deleted = offsets.start > self.base();
         {
             let content = self.content().read();
             if !has_deleted && offsets.end >= content.next() {
-                return Ok(Searched::Done(content.max_timestamp()));
+                return Ok(SearchResult::Done(content.max_timestamp()));
             }
         }
         if !self.has_index(pages)? {
-            return Ok(Searched::Cold);
+            return Ok(SearchResult::Cold);
         }
         let (before, positions) = {
             let content = self.content().read();
-            let Some(index) = content.index() else { return Ok(Searched::Cold) };
+            let Some(index) = content.index() else { return Ok(SearchResult::Cold) };
             let (from, upto) = (self.relative(offsets.start), self.relative(offsets.end));
             let end = index.above_offset(upto).map_or_else(|| content.used(), |entry| u64::from(entry.position));
             let last = index.floor_offset(upto);
@@ -139,10 +143,10 @@ impl Segment {
             }
         };
         if positions.is_empty() {
-            return Ok(Searched::Done(before));
+            return Ok(SearchResult::Done(before));
         }
-        let Some(bytes) = self.batches(positions, pages)? else { return Ok(Searched::Cold) };
-        Ok(Searched::Done(greatest(&bytes, offsets).map_or(before, |max| max.max(before))))
+        let Some(bytes) = self.batches(positions, pages)? else { return Ok(SearchResult::Cold) };
+        Ok(SearchResult::Done(greatest(&bytes, offsets).map_or(before, |max| max.max(before))))
     }
 
     /// Whether the index is in memory. Loads it if `pages` allows disk reads.
@@ -186,9 +190,9 @@ impl Segment {
 /// Returns the timestamp, offset and leader epoch of the first record among `offsets` of `batches` that is not older
 /// than `since`. Without `since`, finds the first record with the greatest timestamp.
 #[must_use]
-pub fn search_batches(batches: &Bytes, since: Option<Timestamp>, offsets: Range<Offset>) -> Option<Stamped> {
+pub fn search_batches(batches: &Bytes, since: Option<Timestamp>, offsets: Range<Offset>) -> Option<TimestampedOffset> {
     let timestamp = since.or_else(|| greatest(batches, &offsets))?;
-    let sought = Sought { timestamp, greatest: since.is_none(), from: offsets.start, upto: offsets.end };
+    let sought = SearchTarget { timestamp, greatest: since.is_none(), from: offsets.start, upto: offsets.end };
     let mut doubted = VecDeque::new();
     sought.scan(batches, &mut doubted).break_value().unwrap_or_else(|| sought.among(&doubted))
 }
@@ -196,8 +200,8 @@ pub fn search_batches(batches: &Bytes, since: Option<Timestamp>, offsets: Range<
 /// The greatest timestamp of the records among `offsets` of `batches`. A batch that lies partly outside is
 /// decompressed, since the timestamp in its header may be that of a deleted record.
 fn greatest(batches: &Bytes, offsets: &Range<Offset>) -> Option<Timestamp> {
-    let sought = Sought { timestamp: NO_MAX, greatest: true, from: offsets.start, upto: offsets.end };
-    let newest = |one: Walked| {
+    let sought = SearchTarget { timestamp: NO_MAX, greatest: true, from: offsets.start, upto: offsets.end };
+    let newest = |one: WalkedBatch| {
         if one.header.base_offset >= sought.from && one.header.last_offset() < sought.upto {
             return Some(one.header.latest_timestamp());
         }
@@ -207,9 +211,9 @@ fn greatest(batches: &Bytes, offsets: &Range<Offset>) -> Option<Timestamp> {
     below.filter(|one| one.header.records > 0 && one.header.last_offset() >= sought.from).filter_map(newest).max()
 }
 
-impl Sought {
+impl SearchTarget {
     /// Continues a search in `bytes`. `doubted` holds the earlier batches that may contain the record.
-    fn scan(&self, bytes: &Bytes, doubted: &mut VecDeque<Bytes>) -> ControlFlow<Option<Stamped>> {
+    fn scan(&self, bytes: &Bytes, doubted: &mut VecDeque<Bytes>) -> ControlFlow<Option<TimestampedOffset>> {
         for walked in Walk::new(bytes) {
             let header = &walked.header;
             if header.base_offset >= self.upto {
@@ -222,7 +226,7 @@ impl Sought {
             if is_passed || (!is_newer && header.has_max_timestamp()) {
                 continue;
             }
-            if doubted.len() > MAX_DOUBTED {
+            if doubted.len() > MAX_DISTRUSTED {
                 doubted.pop_front();
             }
             doubted.push_back(bytes.slice(walked.position..walked.end()));
@@ -237,7 +241,7 @@ impl Sought {
     }
 
     /// Searches `batches`, which are sorted by offset, for the wanted record.
-    fn among(&self, batches: &VecDeque<Bytes>) -> Option<Stamped> {
+    fn among(&self, batches: &VecDeque<Bytes>) -> Option<TimestampedOffset> {
         let mut found = batches.iter().filter_map(|batch| self.within(batch));
         if !self.greatest {
             return found.next();
@@ -248,7 +252,7 @@ impl Sought {
     /// Searches `batch` for the wanted record. With LogAppendTime, all records of a batch have the same timestamp. For
     /// a batch that cannot be decompressed, its greatest timestamp and base offset are returned: a reader that starts
     /// there gets every matching record.
-    fn within(&self, batch: &Bytes) -> Option<Stamped> {
+    fn within(&self, batch: &Bytes) -> Option<TimestampedOffset> {
         let header = BatchHeader::parse(batch).ok()?;
         let epoch = header.leader_epoch;
         let whole_batch = (header.latest_timestamp(), header.base_offset.max(self.from), epoch);
@@ -266,6 +270,6 @@ impl Sought {
 }
 
 /// The record with the greater timestamp; the first one if they are equal.
-fn newer(one: Stamped, other: Stamped) -> Stamped {
+fn newer(one: TimestampedOffset, other: TimestampedOffset) -> TimestampedOffset {
     if other.0 > one.0 { other } else { one }
 }

@@ -7,7 +7,7 @@ use millrace_types::Offset;
 
 use super::{Content, FileKind, Segment, file_name, write_whole};
 use crate::disk::DiskError;
-use crate::index::encode_sidecar;
+use crate::index::encode_index_file;
 
 impl Segment {
     /// How often the file was truncated or removed. A repair may replace the file only if this count has not changed
@@ -28,13 +28,13 @@ impl Segment {
     /// or removed since then. Bytes already read from the old file stay valid; later reads open the new file.
     ///
     /// `content` is the new file's summary and index, if they differ from the old file's. They are written durably to
-    /// the sidecar (the index file) before the rename. A crash in between is safe: the new sidecar is also correct for
+    /// the index file before the rename. A crash in between is safe: the new index file is also correct for
     /// the readable parts of the old file.
     ///
     /// # Errors
-    /// An outer error means that writing the sidecar or renaming failed, and the old file is still in place. An inner
-    /// error means that a directory sync failed: a crash may then leave either file, and other entries in the directory
-    /// may not be durable.
+    /// An outer error means that writing the index file or renaming failed, and the old file is still in place. An
+    /// inner error means that a directory sync failed: a crash may then leave either file, and other entries in the
+    /// directory may not be durable.
     pub(crate) fn replace_file(
         &self,
         by: &Path,
@@ -46,8 +46,9 @@ impl Segment {
         if *current != life {
             return Ok(Ok(false));
         }
-        let sidecar = content.as_ref().and_then(|content| Some(encode_sidecar(&content.summary(), content.index()?)));
-        if let Some(index) = sidecar {
+        let index_file =
+            content.as_ref().and_then(|content| Some(encode_index_file(&content.summary(), content.index()?)));
+        if let Some(index) = index_file {
             write_whole(&self.disk, &self.dir, &file_name(self.base, FileKind::Index), &index)?;
             if let Err(error) = self.disk.sync_dir(&self.dir) {
                 return Ok(Err(error));

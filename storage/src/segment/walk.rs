@@ -8,14 +8,14 @@ use crate::disk::{DiskError, ReadAhead};
 
 /// A batch found while iterating over batch headers.
 #[derive(Debug, Clone, Copy)]
-pub struct Walked {
+pub struct WalkedBatch {
     /// The batch's position in the scanned bytes.
     pub position: usize,
     /// The batch's header.
     pub header: BatchHeader,
 }
 
-impl Walked {
+impl WalkedBatch {
     /// Position after the batch.
     #[must_use]
     pub fn end(&self) -> usize {
@@ -44,11 +44,11 @@ impl<'a> Walk<'a> {
 }
 
 impl Iterator for Walk<'_> {
-    type Item = Walked;
+    type Item = WalkedBatch;
 
-    fn next(&mut self) -> Option<Walked> {
+    fn next(&mut self) -> Option<WalkedBatch> {
         let header = BatchHeader::parse(self.bytes.get(self.position..)?).ok()?;
-        let walked = Walked { position: self.position, header };
+        let walked = WalkedBatch { position: self.position, header };
         self.position = walked.end();
         (self.position <= self.bytes.len()).then_some(walked)
     }
@@ -78,7 +78,7 @@ impl FileWalk {
     ///
     /// # Errors
     /// The device cannot read the payload.
-    pub(crate) fn payload(&self, walked: &Walked) -> Result<&[u8], DiskError> {
+    pub(crate) fn payload(&self, walked: &WalkedBatch) -> Result<&[u8], DiskError> {
         self.read_in(walked.position, walked.header.size())?;
         Ok(self.bytes.get(walked.position + HEADER_LEN..walked.end()).unwrap_or_default())
     }
@@ -87,7 +87,7 @@ impl FileWalk {
     ///
     /// # Errors
     /// The device cannot read its header.
-    pub(crate) fn next(&mut self) -> Result<Option<Walked>, DiskError> {
+    pub(crate) fn next(&mut self) -> Result<Option<WalkedBatch>, DiskError> {
         self.read_in(self.position, HEADER_LEN)?;
         let walked = Walk::from(&self.bytes, self.position).next();
         self.position = walked.map_or(self.position, |walked| walked.end());

@@ -7,7 +7,7 @@ use millrace_types::Offset;
 
 use super::{FileKind, file_name};
 use crate::disk::{Disk, DiskError};
-use crate::index::SidecarHead;
+use crate::index::IndexFileHead;
 
 /// Writes a small file so that it appears complete or not at all.
 ///
@@ -32,12 +32,12 @@ pub(crate) fn read_whole(disk: &Arc<dyn Disk>, path: &Path) -> Result<bytes::Byt
     file.copy(0..file.len())
 }
 
-/// Number of bytes that recovery reads at each end of a sidecar (a segment's index file).
+/// Number of bytes that recovery reads at each end of an index file.
 const END: u64 = 64 << 10;
 
-/// Reads the summary and the last index entry from the sidecar of segment `base`. Returns `None` if the sidecar is
-/// missing, unreadable or invalid.
-pub(crate) fn sidecar_head(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Option<SidecarHead> {
+/// Reads the summary and the last index entry from the index file of segment `base`. Returns `None` if the index file
+/// is missing, unreadable or invalid.
+pub(crate) fn index_file_head(disk: &Arc<dyn Disk>, dir: &Path, base: Offset) -> Option<IndexFileHead> {
     let file = disk.open(&dir.join(file_name(base, FileKind::Index)), 0).ok()?;
     let len = file.len();
     if len <= 2 * END {

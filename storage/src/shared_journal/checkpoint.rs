@@ -23,7 +23,7 @@ const ROOM_PART: u64 = 32;
 
 /// The file that takes no entries.
 #[derive(Debug, Default)]
-pub(super) struct Spare {
+pub(super) struct SpareFile {
     /// An empty file.
     ready: Option<ReusedFile>,
     /// A file whose checkpoint has not ended, and whether it may be used again.
@@ -32,7 +32,7 @@ pub(super) struct Spare {
     generation: u64,
 }
 
-impl Spare {
+impl SpareFile {
     pub(super) fn new(generation: u64) -> Self {
         Self { generation, ..Self::default() }
     }
@@ -86,7 +86,7 @@ impl SharedJournal {
 }
 
 impl Inner {
-    fn checkpoint(&self, spare: &mut Spare, goes_on: bool) -> Result<(), DiskError> {
+    fn checkpoint(&self, spare: &mut SpareFile, goes_on: bool) -> Result<(), DiskError> {
         let done = self.finish(spare).and_then(|()| {
             let next = if goes_on { self.next_file(spare) } else { None };
             self.switch(next, spare);
@@ -96,7 +96,7 @@ impl Inner {
     }
 
     /// Returns an empty file: the spare, or a new one if that is missing or much too small.
-    fn next_file(&self, spare: &mut Spare) -> Option<ReusedFile> {
+    fn next_file(&self, spare: &mut SpareFile) -> Option<ReusedFile> {
         let refused = self.current.lock().refused;
         let logs = (self.held.lock().current.len() + refused) as u64;
         let wanted = (logs * self.options.per_log).max(self.options.least).min(self.options.max_bytes / 2);
@@ -118,14 +118,14 @@ impl Inner {
         }
     }
 
-    fn create(&self, len: u64, spare: &mut Spare) -> Result<ReusedFile, DiskError> {
+    fn create(&self, len: u64, spare: &mut SpareFile) -> Result<ReusedFile, DiskError> {
         (self.around.before_file)(&*self.disk)?;
         self.disk.create_dir(Path::new(JOURNAL_DIR))?;
         let generation = spare.next_generation();
         ReusedFile::create(&*self.disk, &file_path(generation, self.around.incarnation), len, generation)
     }
 
-    fn switch(&self, next: Option<ReusedFile>, spare: &mut Spare) {
+    fn switch(&self, next: Option<ReusedFile>, spare: &mut SpareFile) {
         let mut current = self.current.lock();
         (current.refused, current.pause) = (0, if next.is_some() { 0 } else { PAUSE });
         let is_sound = !std::mem::take(&mut current.is_broken);
@@ -135,7 +135,7 @@ impl Inner {
     }
 
     /// Flushes the segments of the closed file, and empties it.
-    fn finish(&self, spare: &mut Spare) -> Result<(), DiskError> {
+    fn finish(&self, spare: &mut SpareFile) -> Result<(), DiskError> {
         let Some((mut closed, is_sound)) = spare.closed.take() else { return Ok(()) };
         let files = self.held.lock().closed.iter().map(|(key, (file, _))| (key.0, file.clone())).collect::<Vec<_>>();
         let failed = flush_segments(&files);
@@ -162,7 +162,7 @@ impl Inner {
     /// Copies the entries of the failed logs from `file` to a file of their own. They may be the only durable copy of
     /// acknowledged records (rule F4).
     #[mutation(DropFailedEntries => Ok(()))]
-    pub(super) fn keep_failed(&self, file: &FileRef, spare: &mut Spare) -> Result<(), DiskError> {
+    pub(super) fn keep_failed(&self, file: &FileRef, spare: &mut SpareFile) -> Result<(), DiskError> {
         let (failed, mut kept) = (self.held.lock().failed.clone(), Vec::new());
         let keep = |_, record: &[u8], soundness| {
             Entry::all(if matches!(soundness, Soundness::Intact | Soundness::Corrected) { record } else { &[] })

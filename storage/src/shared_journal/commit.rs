@@ -24,7 +24,7 @@ type Job<'a> = (TopicPartition, &'a FlushWork);
 
 /// The file that takes entries.
 #[derive(Debug, Default)]
-pub(super) struct Current {
+pub(super) struct ActiveFile {
     /// `None` before the first small append, and while the disk has no room.
     pub(super) file: Option<ReusedFile>,
     /// Whether a write or flush of `file` has failed.
@@ -71,7 +71,7 @@ impl Inner {
     /// Writes the entries of `group` that fit, and returns the jobs that must flush their own files.
     fn commit<'a>(&self, group: &[Job<'a>]) -> Vec<Job<'a>> {
         let mut current = self.current.lock();
-        let Current { file, is_broken, refused, pause, buffer } = &mut *current;
+        let ActiveFile { file, is_broken, refused, pause, buffer } = &mut *current;
         *pause = pause.saturating_sub(1);
         let mut file = file.as_mut().filter(|_| !*is_broken);
         let own = self.admit(group, file.as_mut().map_or(0, |file| file.room()), buffer);

@@ -60,7 +60,7 @@ impl Default for SharedJournalOptions {
 
 /// The journal's knowledge of the data directory.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Surroundings {
+pub(crate) struct JournalContext {
     /// The file of a segment, by its base offset.
     pub(crate) segment_path: fn(TopicPartition, Offset) -> PathBuf,
     /// Runs before each file of the journal is created.
@@ -78,10 +78,10 @@ pub struct SharedJournal(Option<Arc<Inner>>);
 struct Inner {
     disk: Arc<dyn Disk>,
     options: SharedJournalOptions,
-    around: Surroundings,
-    spare: Mutex<checkpoint::Spare>,
-    current: Mutex<commit::Current>,
-    held: Mutex<Held>,
+    around: JournalContext,
+    spare: Mutex<checkpoint::SpareFile>,
+    current: Mutex<commit::ActiveFile>,
+    held: Mutex<JournaledSegments>,
     bytes: AtomicU64,
     checkpoints: AtomicU64,
 }
@@ -93,7 +93,7 @@ type Segments = BTreeMap<(TopicPartition, Offset), (FileRef, Poison)>;
 
 /// The segments that have entries.
 #[derive(Debug, Default)]
-struct Held {
+struct JournaledSegments {
     current: Segments,
     /// Those of the file whose checkpoint has begun.
     closed: Segments,
@@ -104,7 +104,7 @@ struct Held {
     unflushed: BTreeSet<TopicPartition>,
 }
 
-impl Held {
+impl JournaledSegments {
     /// Whether a segment of `partition` that begins below `below` has entries.
     fn has(&self, partition: TopicPartition, below: Offset) -> bool {
         let range = (partition, Offset::MIN)..(partition, below);

@@ -12,9 +12,9 @@ use millrace_protocol::BatchHeader;
 use millrace_types::{Offset, TopicPartition};
 use parking_lot::Mutex;
 
-use super::checkpoint::{Spare, flush_segments};
+use super::checkpoint::{SpareFile, flush_segments};
 use super::entry::Entry;
-use super::{Inner, JOURNAL_DIR, SharedJournal, SharedJournalOptions, Surroundings};
+use super::{Inner, JOURNAL_DIR, JournalContext, SharedJournal, SharedJournalOptions};
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::journal::{JournalError, Soundness, read_reused};
 
@@ -40,14 +40,14 @@ impl SharedJournal {
         disk: &Arc<dyn Disk>,
         options: SharedJournalOptions,
         random: u64,
-        around: Surroundings,
+        around: JournalContext,
         is_in_log: IsInLog<'_>,
     ) -> Result<(Self, Replayed), JournalError> {
         let inner = Inner {
             disk: Arc::clone(disk),
             options,
             around,
-            spare: Mutex::new(Spare::new(random)),
+            spare: Mutex::new(SpareFile::new(random)),
             current: Mutex::default(),
             held: Mutex::default(),
             bytes: 0.into(),

@@ -12,7 +12,9 @@ use super::*;
 use crate::disk::{CrashKind, Fault, FaultPlan, Operation, SimDisk};
 use crate::log::tests::{WALL, config, now, valid};
 use crate::mutation::{Mutation, assert_noticed};
-use crate::{CompactionConfig, DataDir, JournalError, Known, Log, LogConfig, LogError, NewIdentity, UpkeepResult};
+use crate::{
+    CompactionConfig, DataDir, IntegrityResult, JournalError, Log, LogConfig, LogError, NewIdentity, RecoveryInput,
+};
 use crate::{partition_dir, remove_partition_dir};
 
 const OPTIONS: SharedJournalOptions =
@@ -67,7 +69,7 @@ impl Rig {
     fn open(&self, partition: usize) -> Result<Log, LogError> {
         let config = LogConfig { journal: self.journal.clone(), ..config() };
         let (disk, dir) = (Arc::new(self.disk.clone()) as _, partition_dir(tp(partition)));
-        Log::open(&disk, &dir, tp(partition), config, &Known::default(), now(0)).map(|(log, _)| log)
+        Log::open(&disk, &dir, tp(partition), config, &RecoveryInput::default(), now(0)).map(|(log, _)| log)
     }
 
     /// Appends a record of `bytes` to each log, and flushes all as one group.
@@ -288,7 +290,7 @@ fn flipped(
         segment.zero(kept as u64..segment.len()).unwrap();
     }
     positions.iter().for_each(|position| disk.flip_bit(file, *position, 0).unwrap());
-    let known = |_| Known { flushed: Some(flushed), ..Known::default() };
+    let known = |_| RecoveryInput { flushed: Some(flushed), ..RecoveryInput::default() };
     let (journal, replayed) = SharedJournal::open_as(&(Arc::new(disk.clone()) as _), OPTIONS, 7, 0, &known)?;
     let next = Rig { disk, journal, replayed: replayed.clone(), logs: Vec::new() };
     Ok((replayed, [0, 1].map(|at| next.open(at).unwrap().log_end())))
@@ -424,10 +426,10 @@ fn a_compacted_segment_gets_no_entries() {
     let mut rig = sealed();
     let log = &mut rig.logs[0];
     log.set_config(LogConfig { compaction: Some(CompactionConfig::default()), ..config() });
-    let mut exchange = log.begin_exchange(0..1).unwrap();
-    let end = exchange.offsets().end;
-    batches(log).iter().take(end as usize).for_each(|batch| exchange.push(batch).unwrap());
-    assert!(exchange.commit().unwrap());
+    let mut swap = log.begin_swap(0..1).unwrap();
+    let end = swap.offsets().end;
+    batches(log).iter().take(end as usize).for_each(|batch| swap.push(batch).unwrap());
+    assert!(swap.commit().unwrap());
     is_left_alone(&rig);
 }
 
@@ -437,9 +439,11 @@ fn a_repaired_segment_gets_no_entries() {
     let good = batches(&rig.logs[0]);
     rig.disk.flip_bit(&segment(0), HEADER_LEN as u64 + 20, 0).unwrap();
     let log = &mut rig.logs[0];
-    let UpkeepResult::Checked { corrupt: Some(corrupt), .. } = log.scrub().unwrap().run() else { panic!("unnoticed") };
+    let IntegrityResult::Checked { corrupt: Some(corrupt), .. } = log.scrub().unwrap().run() else {
+        panic!("unnoticed")
+    };
     let lent = good[corrupt.from as usize..corrupt.to as usize].concat();
-    assert!(matches!(crate::upkeep::tests::repair(log, &corrupt, vec![lent.into()]), UpkeepResult::Repaired));
+    assert!(matches!(crate::integrity::tests::repair(log, &corrupt, vec![lent.into()]), IntegrityResult::Repaired));
     is_left_alone(&rig);
 }
 
@@ -462,7 +466,7 @@ fn a_broken_rule_of_the_shared_journal_is_noticed() {
             (Mutation::KeepFailureToItself, a_checkpoint_and_a_flush_do_not_hide_a_failure_from_each_other),
             (Mutation::ReplayForeignFile, only_a_file_of_another_history_is_foreign),
             (Mutation::OpenWithEntries, a_partition_that_returns_gets_no_records_of_its_earlier_replica),
-            (Mutation::ExchangeWithEntries, a_compacted_segment_gets_no_entries),
+            (Mutation::SwapWithEntries, a_compacted_segment_gets_no_entries),
             (Mutation::RepairWithEntries, a_repaired_segment_gets_no_entries),
             (Mutation::DropCorruptRecord, a_corrupt_record_is_reported_and_costs_only_its_corrupt_batch),
             (Mutation::ForgetJournaledFlushes, a_corrupt_journal_tells_how_far_the_logs_were_flushed),

@@ -8,7 +8,7 @@ use millrace_types::Offset;
 use super::slice::{ReadError, Slice, WarmJob};
 use super::{LogView, Segments};
 use crate::corruption::Corruption;
-use crate::segment::{Found, ReadRange, Segment};
+use crate::segment::{ReadRange, ReadResult, Segment};
 
 impl LogView {
     /// Reads complete batches from one segment, starting with the batch that contains `from` and ending at or below
@@ -77,15 +77,15 @@ impl LogView {
         match segment.read(range)? {
             // The first batch claims to begin after `from`. A log has no gaps, so the batch's base offset must be
             // corrupt; the checksum does not cover that field. Refuse the read rather than skip records.
-            Found::Batches { bytes, first, .. } if first > from && !bytes.is_empty() => {
+            ReadResult::Batches { bytes, first, .. } if first > from && !bytes.is_empty() => {
                 Err(ReadError::Quarantined { from, to: first })
             }
-            Found::Corrupt => Err(ReadError::Quarantined { from, to: from + 1 }),
-            Found::Batches { bytes, first, next, is_cached } => {
+            ReadResult::Corrupt => Err(ReadError::Quarantined { from, to: from + 1 }),
+            ReadResult::Batches { bytes, first, next, is_cached } => {
                 let is_older = segments.last().is_some_and(|last| last.base() > segment.base());
                 Ok(Slice { bytes, first, next, is_older, is_cached, cold: None })
             }
-            Found::Cold => Ok(Slice { cold: Some(WarmJob::new(segment.clone(), range)), ..empty }),
+            ReadResult::Cold => Ok(Slice { cold: Some(WarmJob::new(segment.clone(), range)), ..empty }),
         }
     }
 }

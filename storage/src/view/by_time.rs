@@ -6,7 +6,7 @@ use super::slice::WarmJob;
 use super::{LogView, ReadError};
 use crate::disk::DiskError;
 use crate::index::NO_MAX;
-use crate::segment::{Content, Pages, Searched, Sought, Stamped};
+use crate::segment::{Content, Pages, SearchResult, SearchTarget, TimestampedOffset};
 
 /// The result of a search by timestamp.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub enum ByTime {
 
 /// The record to search for.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Wanted {
+pub(super) enum TimeQuery {
     /// The first record with this timestamp or a later one.
     From(Timestamp),
     /// The first record with the greatest timestamp.
@@ -33,7 +33,7 @@ impl LogView {
     /// # Errors
     /// See [`ReadError`].
     pub fn offset_for_timestamp(&self, timestamp: Timestamp, upto: Offset) -> Result<ByTime, ReadError> {
-        self.by_time(Wanted::From(timestamp), upto)
+        self.by_time(TimeQuery::From(timestamp), upto)
     }
 
     /// Finds the record with the greatest timestamp among the offsets below `upto`. On a tie, the first record wins.
@@ -41,29 +41,29 @@ impl LogView {
     /// # Errors
     /// See [`ReadError`].
     pub fn max_timestamp(&self, upto: Offset) -> Result<ByTime, ReadError> {
-        self.by_time(Wanted::Greatest, upto)
+        self.by_time(TimeQuery::Greatest, upto)
     }
 
-    fn by_time(&self, wanted: Wanted, upto: Offset) -> Result<ByTime, ReadError> {
+    fn by_time(&self, wanted: TimeQuery, upto: Offset) -> Result<ByTime, ReadError> {
         Ok(match self.search(wanted, upto, Pages::Resident)? {
-            Searched::Done(found) => ByTime::Found(found),
-            Searched::Cold => ByTime::Cold(WarmJob::search(self.clone(), wanted, upto)),
+            SearchResult::Done(found) => ByTime::Found(found),
+            SearchResult::Cold => ByTime::Cold(WarmJob::search(self.clone(), wanted, upto)),
         })
     }
 
     /// Searches the log's segments for the wanted record.
     pub(super) fn search(
         &self,
-        wanted: Wanted,
+        wanted: TimeQuery,
         upto: Offset,
         pages: Pages,
-    ) -> Result<Searched<Option<Stamped>>, DiskError> {
+    ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
         match wanted {
-            Wanted::From(timestamp) => self.search_from(timestamp, false, upto, pages),
-            Wanted::Greatest => match self.greatest(upto, pages)? {
-                Searched::Done(NO_MAX) => Ok(Searched::Done(None)),
-                Searched::Done(max) => self.search_from(max, true, upto, pages),
-                Searched::Cold => Ok(Searched::Cold),
+            TimeQuery::From(timestamp) => self.search_from(timestamp, false, upto, pages),
+            TimeQuery::Greatest => match self.greatest(upto, pages)? {
+                SearchResult::Done(NO_MAX) => Ok(SearchResult::Done(None)),
+                SearchResult::Done(max) => self.search_from(max, true, upto, pages),
+                SearchResult::Cold => Ok(SearchResult::Cold),
             },
         }
     }
@@ -74,9 +74,9 @@ impl LogView {
         greatest: bool,
         upto: Offset,
         pages: Pages,
-    ) -> Result<Searched<Option<Stamped>>, DiskError> {
+    ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
         let (from, upto) = (self.local_start(), upto.min(self.log_end()));
-        let sought = Sought { timestamp, greatest, from, upto };
+        let sought = SearchTarget { timestamp, greatest, from, upto };
         for segment in self.published.segments.load().iter() {
             if segment.base() >= upto {
                 break;
@@ -85,27 +85,27 @@ impl LogView {
                 continue;
             }
             match segment.find_timestamp(sought, pages)? {
-                Searched::Done(None) => {}
+                SearchResult::Done(None) => {}
                 found => return Ok(found),
             }
         }
-        Ok(Searched::Done(None))
+        Ok(SearchResult::Done(None))
     }
 
     /// The greatest timestamp of the local records below offset `upto`, or [`NO_MAX`] if there is none.
-    fn greatest(&self, upto: Offset, pages: Pages) -> Result<Searched<Timestamp>, DiskError> {
+    fn greatest(&self, upto: Offset, pages: Pages) -> Result<SearchResult<Timestamp>, DiskError> {
         let (offsets, mut max) = (self.local_start()..upto.min(self.log_end()), NO_MAX);
         // The first segment comes last: it has to be read if it has deleted records, but is seldom the newest.
         for segment in self.published.segments.load().iter().rev() {
             let overlaps = segment.base().max(offsets.start) < segment.next().min(offsets.end);
             if overlaps && segment.content().read().max_timestamp() > max {
                 match segment.max_timestamp_of(&offsets, pages)? {
-                    Searched::Done(timestamp) => max = max.max(timestamp),
-                    Searched::Cold => return Ok(Searched::Cold),
+                    SearchResult::Done(timestamp) => max = max.max(timestamp),
+                    SearchResult::Cold => return Ok(SearchResult::Cold),
                 }
             }
         }
-        Ok(Searched::Done(max))
+        Ok(SearchResult::Done(max))
     }
 }
 
@@ -114,7 +114,7 @@ impl LogView {
 const SPREAD: Timestamp = 60_000;
 
 /// Whether a segment may hold the sought record, judging by the segment's summary.
-fn may_hold(content: &Content, sought: &Sought) -> bool {
+fn may_hold(content: &Content, sought: &SearchTarget) -> bool {
     let spread = if content.is_estimated() { SPREAD } else { 0 };
     content.next() > sought.from && content.max_timestamp().saturating_add(spread) >= sought.timestamp
 }

@@ -30,12 +30,12 @@ impl LogView {
     /// Whether records are known to be corrupt.
     #[must_use]
     pub fn is_corrupt(&self) -> bool {
-        self.has_gap() || !self.quarantined().is_empty()
+        self.has_corrupt_range() || !self.quarantined().is_empty()
     }
 
     /// Whether the log ends at corrupt records for now.
     #[must_use]
-    pub fn has_gap(&self) -> bool {
+    pub fn has_corrupt_range(&self) -> bool {
         self.published.corruption.load().is_some()
     }
 

@@ -8,7 +8,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use millrace_types::{Offset, Tiered};
 use parking_lot::RwLock;
 
-use super::unstable::Unstable;
+use super::unstable::UnstableTransactions;
 use crate::corruption::Corruption;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
@@ -36,7 +36,7 @@ pub(crate) struct PublishedLog {
     tiered: RwLock<Tiered>,
     end: AtomicI64,
     high_watermark: AtomicI64,
-    pub(crate) unstable: Unstable,
+    pub(crate) unstable: UnstableTransactions,
     /// No aborted transaction spans more offsets than this, including its marker. It is 0 if there never was one. It
     /// rises before readers can see a longer transaction, and never falls.
     longest_aborted: AtomicI64,
@@ -64,7 +64,7 @@ impl PublishedLog {
             tiered: RwLock::default(),
             end: AtomicI64::new(0),
             high_watermark: AtomicI64::new(0),
-            unstable: Unstable::default(),
+            unstable: UnstableTransactions::default(),
             compared: AtomicI64::new(0),
             copied_end: AtomicI64::new(0),
             size: AtomicU64::new(0),
@@ -239,7 +239,7 @@ impl PublishedLog {
         })
     }
 
-    /// Adds an empty segment at the end of the log. An exchange may replace older segments at the same time.
+    /// Adds an empty segment at the end of the log. A swap may replace older segments at the same time.
     pub(crate) fn push_segment(&self, segment: &Arc<Segment>) {
         self.segments.rcu(|all| all.iter().chain([segment]).cloned().collect::<Segments>());
     }
@@ -256,7 +256,7 @@ impl PublishedLog {
         self.size.fetch_add(size(new).wrapping_sub(size(old)), Ordering::Relaxed);
     }
 
-    /// Replaces the list of segments. No exchange may be committed at the same time.
+    /// Replaces the list of segments. No swap may be committed at the same time.
     pub(crate) fn set_segments(&self, segments: Segments) {
         let size = segments.iter().map(|segment| segment.used()).sum();
         self.size.store(size, Ordering::Relaxed);

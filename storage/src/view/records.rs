@@ -8,7 +8,7 @@ use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_types::Offset;
 
 use super::{LogView, ReadError, Slice};
-use crate::segment::{Walk, Walked, intact_prefix};
+use crate::segment::{Walk, WalkedBatch, intact_prefix};
 
 /// Maximum number of reads by which one call skips batches without records.
 const MAX_SKIPS: usize = 256;
@@ -91,8 +91,9 @@ impl LogView {
             return slice;
         }
         let bytes = &slice.bytes;
-        let is_empty =
-            |one: &Walked| one.header.records == 0 && one.header.is_checksum_valid(&bytes[one.position..one.end()]);
+        let is_empty = |one: &WalkedBatch| {
+            one.header.records == 0 && one.header.is_checksum_valid(&bytes[one.position..one.end()])
+        };
         // An empty first batch counts as a run, since it may be the only one.
         let mut follows_empty = true;
         let run = Walk::new(bytes).find(|one| std::mem::replace(&mut follows_empty, is_empty(one)) && follows_empty);

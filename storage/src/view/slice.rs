@@ -8,7 +8,7 @@ use millrace_types::{ErrorCode, Offset};
 use thiserror::Error;
 
 use super::LogView;
-use super::by_time::Wanted;
+use super::by_time::TimeQuery;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::segment::{Pages, ReadRange, Segment};
@@ -38,7 +38,7 @@ pub struct WarmJob(Warm);
 enum Warm {
     Batches { segment: Arc<Segment>, range: ReadRange },
     Aborted { segment: Arc<Segment>, offsets: Range<Offset> },
-    Search { view: LogView, wanted: Wanted, upto: Offset },
+    Search { view: LogView, wanted: TimeQuery, upto: Offset },
 }
 
 impl WarmJob {
@@ -50,7 +50,7 @@ impl WarmJob {
         Self(Warm::Aborted { segment, offsets })
     }
 
-    pub(super) const fn search(view: LogView, wanted: Wanted, upto: Offset) -> Self {
+    pub(super) const fn search(view: LogView, wanted: TimeQuery, upto: Offset) -> Self {
         Self(Warm::Search { view, wanted, upto })
     }
 

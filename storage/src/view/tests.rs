@@ -10,9 +10,9 @@ use uuid::Uuid;
 use super::*;
 use crate::config::LogConfig;
 use crate::disk::{Disk, FaultPlan, SimDisk};
-use crate::index::encode_sidecar;
+use crate::index::encode_index_file;
 use crate::log::Log;
-use crate::recovery::Known;
+use crate::recovery::RecoveryInput;
 use crate::segment::{Content, FileKind, Segment, Walk, file_name, read_whole, write_whole};
 
 /// Forty batches of three records; record `n` has timestamp `1000 + 10 * n`.
@@ -20,7 +20,7 @@ fn log() -> Log {
     log_on(&SimDisk::new(3, FaultPlan::default()))
 }
 
-fn open(disk: &SimDisk, known: &Known, now: Now) -> Log {
+fn open(disk: &SimDisk, known: &RecoveryInput, now: Now) -> Log {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
     let config =
@@ -29,7 +29,7 @@ fn open(disk: &SimDisk, known: &Known, now: Now) -> Log {
 }
 
 fn log_on(disk: &SimDisk) -> Log {
-    let mut log = open(disk, &Known::default(), Now::default());
+    let mut log = open(disk, &RecoveryInput::default(), Now::default());
     for at in 0..40_i64 {
         let mut builder = BatchBuilder::new(1000 + 30 * at, if at % 2 == 0 { Codec::None } else { Codec::Lz4 });
         for record in 0..3 {
@@ -130,7 +130,7 @@ fn a_search_by_time_returns_the_first_record_and_its_timestamp() {
 fn a_deleted_record_never_has_the_greatest_timestamp() {
     let shapes: [fn(i64) -> i64; 3] = [|at| 1000 + at, |at| 2000 - at, |at| 1000 + at * 37 % 53];
     for time in shapes {
-        let mut log = open(&SimDisk::new(3, FaultPlan::default()), &Known::default(), Now::default());
+        let mut log = open(&SimDisk::new(3, FaultPlan::default()), &RecoveryInput::default(), Now::default());
         for base in (0..60).step_by(3) {
             let push = |batch: BatchBuilder, at| batch.push_at(time(at), None, Some(&[7; 100]));
             let batch = (base..base + 3).fold(BatchBuilder::new(time(base), Codec::None), push).build();
@@ -155,7 +155,7 @@ fn a_deleted_record_never_has_the_greatest_timestamp() {
 ///
 /// Leaders no longer store such headers, but logs written by earlier versions contain them.
 fn log_without_greatest(disk: &SimDisk, left_out: Timestamp, offsets: &Range<Offset>) -> Log {
-    let (original, mut copy) = (log(), open(disk, &Known::default(), Now::default()));
+    let (original, mut copy) = (log(), open(disk, &RecoveryInput::default(), Now::default()));
     let mut from = 0;
     while from < 120 {
         let slice = original.view().read(from, 120, 1, true).expect("reads");
@@ -206,22 +206,22 @@ fn timestamps_are_found_in_batches_that_leave_out_their_greatest() {
     }
 }
 
-/// Earlier versions of Millrace copied the max timestamps of batch headers into the index files (sidecars), even where
+/// Earlier versions of Millrace copied the max timestamps of batch headers into the index files, even where
 /// the producer had left them unset (-1).
 ///
-/// Retention and searches by time must work with such a sidecar, and the first search must rewrite it.
+/// Retention and searches by time must work with such an index file, and the first search must rewrite it.
 #[test]
-fn sidecars_with_wrong_timestamps_are_corrected_at_the_first_search() {
+fn index_files_with_wrong_timestamps_are_corrected_at_the_first_search() {
     for offsets in [0..120, 0..60, 60..120] {
         let disk = SimDisk::new(3, FaultPlan::default());
         let mut log = log_without_greatest(&disk, -1, &offsets);
         let job = log.prepare().expect("sealed segments to finish");
         log.prepared(job.run());
         for segment in log.view().segments().iter().filter(|segment| segment.is_sealed()) {
-            write_old_sidecar(&disk, segment);
+            write_old_index_file(&disk, segment);
         }
         drop(log);
-        let known = Known { flushed: Some(120), clean: true, ..Known::default() };
+        let known = RecoveryInput { flushed: Some(120), clean: true, ..RecoveryInput::default() };
         let at = |wall| Now { wall, ..Now::default() };
         let (start, _) = open(&disk, &known, at(1 << 40)).maintain(at(1 << 40), 120).start.expect("all have expired");
         assert_eq!(start, 120, "by the timestamps of their records, not by the time of the start");
@@ -231,12 +231,12 @@ fn sidecars_with_wrong_timestamps_are_corrected_at_the_first_search() {
         assert_all_are_found(&log.view(), &format!("{offsets:?}"));
         drop(log);
         let again = open(&disk, &known, at(0)).view().segments();
-        assert!(again.iter().all(|segment| segment.content().read().counts_all()), "the sidecars were rewritten");
+        assert!(again.iter().all(|segment| segment.content().read().counts_all()), "the index files were rewritten");
     }
 }
 
-/// Writes the index file (sidecar) as an earlier version would have: it trusts the max timestamp in each batch header.
-fn write_old_sidecar(disk: &SimDisk, segment: &Segment) {
+/// Writes the index file as an earlier version would have: it trusts the max timestamp in each batch header.
+fn write_old_index_file(disk: &SimDisk, segment: &Segment) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let mut content = Content::new(segment.base(), 400);
     for walked in Walk::new(&read_whole(&disk, segment.path()).expect("reads")) {
@@ -244,7 +244,7 @@ fn write_old_sidecar(disk: &SimDisk, segment: &Segment) {
         // did.
         content.add(&BatchHeader { attributes: walked.header.attributes | 8, ..walked.header });
     }
-    let bytes = encode_sidecar(&content.summary(), &content.take_index());
+    let bytes = encode_index_file(&content.summary(), &content.take_index());
     write_whole(&disk, Path::new("t-0"), &file_name(segment.base(), FileKind::Index), &bytes).expect("writes");
 }
 

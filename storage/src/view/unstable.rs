@@ -43,20 +43,20 @@ struct Transactions {
 
 /// The unstable transactions of a log. The log's owner changes them, and any thread reads them.
 #[derive(Debug)]
-pub(crate) struct Unstable {
+pub(crate) struct UnstableTransactions {
     transactions: RwLock<Transactions>,
     /// The lowest first offset of an unstable transaction, `i64::MAX` if there is none.
     first_offset: AtomicI64,
     /// The lowest marker offset in `ended`, `i64::MAX` if there is none. A log without transactions takes no lock
     /// because of it.
     next_marker: AtomicI64,
-    /// Whether `ended` still has the entry that [`Unstable::hold`] has added.
+    /// Whether `ended` still has the entry that [`UnstableTransactions::hold`] has added.
     is_held: AtomicBool,
     /// Whether all batches of an open transaction are deleted. Otherwise an append takes no lock to look for it.
     has_deleted: AtomicBool,
 }
 
-impl Default for Unstable {
+impl Default for UnstableTransactions {
     fn default() -> Self {
         let none = || AtomicI64::new(Offset::MAX);
         let (is_held, has_deleted) = (false.into(), false.into());
@@ -64,7 +64,7 @@ impl Default for Unstable {
     }
 }
 
-impl Unstable {
+impl UnstableTransactions {
     pub(crate) fn first_offset(&self) -> Offset {
         self.first_offset.load(Ordering::Acquire)
     }

@@ -27,7 +27,7 @@
 //! | 16 Compacted | `Compacted` | tp, cleaned i64, compared i64, purged i64, optional horizon i64 |
 //! | 17 Tiered | `Tiered` | tp, folder u64, tiered offset i64, local start i64 |
 //! | 128 Copied | a field of the `Compacted` before it | offset i64, epoch i32 |
-//! | 129 Beat | `Beat` | directory 16, incarnation u64, count u32 |
+//! | 129 Beat | `WalHeartbeat` | directory 16, incarnation u64, count u32 |
 //! | 130 EpochNonce | `EpochNonce` | tp, epoch i32, nonce u32 |
 
 use millrace_types::field::{Format, Kinds, Numbers, Reader, Writer};
@@ -35,7 +35,8 @@ use millrace_types::{Tiered, fields, kinds, layout};
 use thiserror::Error;
 
 use super::record::{
-    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
+    CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
+    WalHeartbeat,
 };
 
 const VERSION: u8 = 1;
@@ -44,7 +45,7 @@ const HEAD: usize = 4;
 const OPTIONAL: u8 = 128;
 /// Holds [`CompactionState::copied`]. It is a record of its own, so that releases without that field can skip it.
 const COPIED: u8 = OPTIONAL;
-const BEAT: u8 = 129;
+const WAL_HEARTBEAT: u8 = 129;
 const EPOCH_NONCE: u8 = 130;
 
 /// Names of the record kinds, as used in the file format and in errors. Kind `n` is at index `n - 1`.
@@ -122,14 +123,14 @@ kinds!(WalFormat, Record {
     15 => Reported(start),
     16 => Compacted { tp, state },
     17 => Tiered { tp, state },
-    BEAT => Beat(beat),
+    WAL_HEARTBEAT => WalHeartbeat(beat),
     EPOCH_NONCE => EpochNonce { tp, epoch, nonce },
 });
 kinds!(WalFormat, VoterRole { 0 => Data, 1 => Witness, 2 => Learner });
 fields!(WalFormat, Voter { broker, directory, role });
 fields!(WalFormat, ProcessStart { directory, incarnation, nonce, boot_id });
 fields!(WalFormat, SeenStart { broker, directory, incarnation, nonce }, ReportedStart { broker, incarnation, nonce });
-fields!(WalFormat, Beat { directory, incarnation, count });
+fields!(WalFormat, WalHeartbeat { directory, incarnation, count });
 fields!(WalFormat, TierState { tiered, local_start }, Tiered { folder, offset });
 
 layout!(
@@ -178,7 +179,7 @@ pub(super) fn decode_all(bytes: &[u8]) -> Result<Vec<Record>, DecodeError> {
         let ([kind, version], len): ([u8; 2], u16) = from.get("head").map_err(|_| DecodeError::Truncated)?;
         let mut body = Reader::<WalFormat>::new(from.take(len.into(), "body").map_err(|_| DecodeError::Truncated)?);
         let known = match kind {
-            BEAT => Some(&"Beat"),
+            WAL_HEARTBEAT => Some(&"Beat"),
             EPOCH_NONCE => Some(&"EpochNonce"),
             _ => usize::from(kind).checked_sub(1).and_then(|at| NAMES.get(at)),
         };

@@ -14,7 +14,7 @@ use millrace_types::{
 use thiserror::Error;
 
 use super::codec::{self, DecodeError};
-use super::record::{Beat, ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole};
+use super::record::{ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole, WalHeartbeat};
 use super::state::{HardState, ProcessStarts, STARTS_KEPT, State};
 use crate::disk::{Disk, DiskError};
 use crate::journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
@@ -32,7 +32,7 @@ pub struct NewStart {
     pub directory: DirectoryId,
     /// Identity of the operating system's boot.
     pub boot_id: String,
-    /// A random number drawn for this start. The beats of the previous process are put into its lower half.
+    /// A random number drawn for this start. The WAL heartbeats of the previous process are put into its lower half.
     pub nonce: u64,
 }
 
@@ -81,8 +81,8 @@ pub struct WalContents {
     pub partitions: BTreeMap<TopicPartition, HardState>,
     /// The latest known process start of other brokers, per data directory.
     pub seen: Vec<SeenStart>,
-    /// The latest beat per data directory.
-    pub beats: BTreeMap<DirectoryId, Beat>,
+    /// The latest WAL heartbeat per data directory.
+    pub wal_heartbeats: BTreeMap<DirectoryId, WalHeartbeat>,
     /// Result of reading the journal.
     pub report: JournalReport,
 }
@@ -146,7 +146,7 @@ impl Wal {
         let incarnation = restoration.map_or(next, |least| least.max(restoration_of(next) + 1) << START_BITS | 1);
         let mut records = restoration.map_or_else(Vec::new, |_| recovering(&state));
         let NewStart { directory, boot_id, nonce } = start;
-        let nonce = nonce | u64::from(state.beats_of(directory, next - 1));
+        let nonce = nonce | u64::from(state.wal_heartbeats_of(directory, next - 1));
         let current = ProcessStart { directory, incarnation, boot_id, nonce };
         let earlier = state.starts[state.starts.len().saturating_sub(STARTS_KEPT - 1)..].to_vec();
         let starts = ProcessStarts { current: current.clone(), earlier };
@@ -192,8 +192,8 @@ impl Wal {
     /// [`WalError`].
     pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<WalContents, WalError> {
         let (records, report) = Journal::inspect(disk, dir, NAME)?;
-        let State { starts, partitions, seen, beats, reported: _ } = replay(dir, &records)?;
-        Ok(WalContents { starts, partitions, seen: seen.into_values().collect(), beats, report })
+        let State { starts, partitions, seen, wal_heartbeats, reported: _ } = replay(dir, &records)?;
+        Ok(WalContents { starts, partitions, seen: seen.into_values().collect(), wal_heartbeats, report })
     }
 
     /// Appends `records`; they are durable after the next successful [`Wal::flush`].
@@ -351,10 +351,10 @@ impl Wal {
         self.state.seen.values().copied()
     }
 
-    /// The last beat that this broker has heard of a peer's process; 0 for none.
+    /// The last WAL heartbeat that this broker has heard of a peer's process; 0 for none.
     #[must_use]
-    pub fn beats_of(&self, seen: SeenStart) -> u32 {
-        self.state.beats_of(seen.directory, seen.incarnation)
+    pub fn wal_heartbeats_of(&self, seen: SeenStart) -> u32 {
+        self.state.wal_heartbeats_of(seen.directory, seen.incarnation)
     }
 
     /// The current process start and those before it.

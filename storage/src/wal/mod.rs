@@ -14,6 +14,7 @@ mod tests;
 pub use codec::DecodeError;
 pub use log::{NewStart, Wal, WalContents, WalError};
 pub use record::{
-    Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
+    CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
+    WalHeartbeat,
 };
 pub use state::{HardState, ProcessStarts};

@@ -50,7 +50,7 @@ pub struct ProcessStart {
     /// survived between them.
     pub boot_id: String,
     /// Distinguishes two copies of one data directory (rule W8). The upper half is random, and the lower
-    /// half is the last [`Beat`] of the previous process.
+    /// half is the last [`WalHeartbeat`] of the previous process.
     pub nonce: u64,
 }
 
@@ -84,15 +84,15 @@ pub struct ReportedStart {
     pub nonce: u64,
 }
 
-/// The latest beat of a process, this broker's or a peer's. A process makes each beat durable before it tells its peers,
-/// so a data directory that lacks a beat which a peer has heard was restored.
+/// The latest WAL heartbeat of a process, this broker's or a peer's. A process makes each WAL heartbeat durable before
+/// it tells its peers, so a data directory that lacks a WAL heartbeat which a peer has heard was restored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Beat {
+pub struct WalHeartbeat {
     /// The data directory of the process.
     pub directory: DirectoryId,
     /// Sequence number of the process start.
     pub incarnation: Incarnation,
-    /// The number of beats since that start.
+    /// The number of WAL heartbeats since that start.
     pub count: u32,
 }
 
@@ -282,8 +282,8 @@ pub enum Record {
     /// 32 starts, and this record preserves an older one. So losing this record matters only if the broker restarts 32
     /// times without connecting to the peer.
     Reported(ReportedStart),
-    /// A beat. It replaces the one of the same data directory.
-    Beat(Beat),
+    /// A WAL heartbeat. It replaces the one of the same data directory.
+    WalHeartbeat(WalHeartbeat),
 }
 
 impl Record {
@@ -306,7 +306,7 @@ impl Record {
             | Self::Tiered { tp, .. }
             | Self::Suspect { tp }
             | Self::Forget { tp } => Some(*tp),
-            Self::ProcessStart(_) | Self::Seen(_) | Self::Reported(_) | Self::Beat(_) => None,
+            Self::ProcessStart(_) | Self::Seen(_) | Self::Reported(_) | Self::WalHeartbeat(_) => None,
         }
     }
 }

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition, restoration_of};
 
-use super::record::{Beat, CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState};
+use super::record::{
+    CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, WalHeartbeat,
+};
 
 /// Number of recent process starts to keep.
 ///
@@ -96,8 +98,8 @@ pub(super) struct State {
     pub(super) seen: BTreeMap<DirectoryId, SeenStart>,
     /// For each peer, the latest process start of this broker that the peer has recorded.
     pub(super) reported: BTreeMap<BrokerId, ReportedStart>,
-    /// The latest beat per data directory.
-    pub(super) beats: BTreeMap<DirectoryId, Beat>,
+    /// The latest WAL heartbeat per data directory.
+    pub(super) wal_heartbeats: BTreeMap<DirectoryId, WalHeartbeat>,
 }
 
 impl State {
@@ -110,8 +112,8 @@ impl State {
             Record::Seen(seen) => {
                 self.seen.insert(seen.directory, *seen);
             }
-            Record::Beat(beat) => {
-                self.beats.insert(beat.directory, *beat);
+            Record::WalHeartbeat(wal_heartbeat) => {
+                self.wal_heartbeats.insert(wal_heartbeat.directory, *wal_heartbeat);
             }
             Record::Reported(reported) => {
                 self.reported.insert(reported.broker, *reported);
@@ -133,9 +135,12 @@ impl State {
         }
     }
 
-    /// The last beat of a process; 0 if none is known.
-    pub(super) fn beats_of(&self, directory: DirectoryId, incarnation: Incarnation) -> u32 {
-        self.beats.get(&directory).filter(|beat| beat.incarnation == incarnation).map_or(0, |beat| beat.count)
+    /// The last WAL heartbeat of a process; 0 if none is known.
+    pub(super) fn wal_heartbeats_of(&self, directory: DirectoryId, incarnation: Incarnation) -> u32 {
+        self.wal_heartbeats
+            .get(&directory)
+            .filter(|wal_heartbeat| wal_heartbeat.incarnation == incarnation)
+            .map_or(0, |wal_heartbeat| wal_heartbeat.count)
     }
 
     fn add_start(&mut self, start: &ProcessStart) {
@@ -179,7 +184,7 @@ impl State {
         };
         let seen = self.seen.values().copied().map(Record::Seen);
         let reported = self.reported.values().copied().map(Record::Reported);
-        let brokers = seen.chain(reported).chain(self.beats.values().copied().map(Record::Beat));
+        let brokers = seen.chain(reported).chain(self.wal_heartbeats.values().copied().map(Record::WalHeartbeat));
         starts(before).into_iter().chain(partitions(true)).chain(starts(after)).chain(partitions(false)).chain(brokers)
     }
 }
@@ -234,7 +239,7 @@ impl HardState {
             | Record::ProcessStart(_)
             | Record::Seen(_)
             | Record::Reported(_)
-            | Record::Beat(_) => {}
+            | Record::WalHeartbeat(_) => {}
         }
     }
 

@@ -537,7 +537,7 @@ fn the_format_is_that_of_earlier_releases() {
         Record::Reported(ReportedStart { broker, incarnation, nonce }),
         Record::Compacted { tp, state },
         Record::Tiered { tp, state: TierState { tiered, local_start: 3 } },
-        Record::Beat(Beat { directory, incarnation, count: 1 }),
+        Record::WalHeartbeat(WalHeartbeat { directory, incarnation, count: 1 }),
         Record::EpochNonce { tp, epoch: 1, nonce: 2 },
     ];
     let samples = records.chunks(1).map(encoded);

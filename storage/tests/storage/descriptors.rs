@@ -9,7 +9,7 @@ use std::sync::Arc;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec};
 use millrace_storage::Appended;
-use millrace_storage::{AppendError, Disk, Known, Log, LogConfig, RealDisk};
+use millrace_storage::{AppendError, Disk, Log, LogConfig, RealDisk, RecoveryInput};
 use millrace_support::in_own_process;
 use millrace_types::{Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
@@ -20,7 +20,7 @@ const NOW: Now = Now { instant: Instant::from_micros(0), wall: WALL };
 fn open(disk: &Arc<dyn Disk>, number: i32, config: &LogConfig) -> Log {
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(1)), number);
     let dir = format!("topics/t-{number}");
-    Log::open(disk, Path::new(&dir), partition, config.clone(), &Known::default(), NOW).unwrap().0
+    Log::open(disk, Path::new(&dir), partition, config.clone(), &RecoveryInput::default(), NOW).unwrap().0
 }
 
 fn append(log: &mut Log) -> Result<Appended, AppendError> {

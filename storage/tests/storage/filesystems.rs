@@ -13,7 +13,9 @@ use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_storage::partition_dir;
 use millrace_storage::wal::{NewStart, Wal};
 use millrace_storage::{Disk, DiskError, FaultPlan, FileRef, FlushJob, FlushWork, JournalOptions, RealDisk, SimDisk};
-use millrace_storage::{Known, Log, LogConfig, SharedJournal, SharedJournalOptions, StorageOptions, StorageThreads};
+use millrace_storage::{
+    Log, LogConfig, RecoveryInput, SharedJournal, SharedJournalOptions, StorageOptions, StorageThreads,
+};
 use millrace_support::{assert_passed, skip, skip_unless_required};
 use millrace_types::{DirectoryId, Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
@@ -115,7 +117,8 @@ fn journaled_appends_reach_the_device(place: &Path) {
     let (journal, _) = SharedJournal::open(&disk, SharedJournalOptions::default(), 1).unwrap();
     let (partition, now) = (TopicPartition::new(TopicId(Uuid::nil()), 0), Now { instant: Instant::ZERO, wall: 1 });
     let config = LogConfig { journal: journal.clone(), ..LogConfig::default() };
-    let (mut log, _) = Log::open(&disk, &partition_dir(partition), partition, config, &Known::default(), now).unwrap();
+    let (mut log, _) =
+        Log::open(&disk, &partition_dir(partition), partition, config, &RecoveryInput::default(), now).unwrap();
     for round in 0..10 {
         let batch = BatchBuilder::new(now.wall, Codec::None).push(None, Some(b"small")).build().unwrap();
         log.append(ValidBatches::check(batch, &BatchLimits::default(), now.wall).unwrap(), 1, now).unwrap();

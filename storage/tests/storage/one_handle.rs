@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use millrace_protocol::ValidBatches;
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec};
-use millrace_storage::{Disk, Known, Log, LogConfig, OpenSegments, RealDisk};
+use millrace_storage::{Disk, Log, LogConfig, OpenSegments, RealDisk, RecoveryInput};
 use millrace_types::{Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -17,7 +17,7 @@ const NOW: Now = Now { instant: Instant::from_micros(0), wall: WALL };
 
 fn open(disk: &Arc<dyn Disk>, dir: &str, config: &LogConfig) -> Log {
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(1)), 0);
-    Log::open(disk, Path::new(dir), partition, config.clone(), &Known::default(), NOW).unwrap().0
+    Log::open(disk, Path::new(dir), partition, config.clone(), &RecoveryInput::default(), NOW).unwrap().0
 }
 
 fn append(log: &mut Log, len: usize) {

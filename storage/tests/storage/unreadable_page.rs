@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec};
-use millrace_storage::{CorruptRange, Disk, Fault, FaultPlan, Known, Log, LogConfig};
-use millrace_storage::{Operation, RealDisk, Recovery, SimDisk, UpkeepJob, UpkeepResult};
+use millrace_storage::{CorruptRange, Disk, Fault, FaultPlan, Log, LogConfig, RecoveryInput};
+use millrace_storage::{IntegrityJob, IntegrityResult, Operation, RealDisk, Recovery, SimDisk};
 use millrace_types::{Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -17,14 +17,14 @@ const NOW: Now = Now { instant: Instant::from_micros(0), wall: WALL };
 /// Each batch is a little longer than a page; seven fill a segment.
 const BATCH: usize = 5_000;
 
-fn open(disk: &Arc<dyn Disk>, known: &Known) -> (Log, Recovery) {
+fn open(disk: &Arc<dyn Disk>, known: &RecoveryInput) -> (Log, Recovery) {
     let config = LogConfig { segment_bytes: 40_000, index_interval_bytes: 4096, ..LogConfig::default() };
     Log::open(disk, Path::new(DIR), TopicPartition::new(TopicId(Uuid::from_u128(1)), 0), config, known, NOW).unwrap()
 }
 
 /// A durable log of 20 batches with one record each.
 fn written(disk: &Arc<dyn Disk>) -> Log {
-    let (mut log, _) = open(disk, &Known::default());
+    let (mut log, _) = open(disk, &RecoveryInput::default());
     for n in 0..20_u8 {
         let batch = BatchBuilder::new(WALL, Codec::None).push(None, Some(&vec![n; BATCH])).build().unwrap();
         log.append(ValidBatches::check(batch, &BatchLimits::default(), WALL).unwrap(), 1, NOW).unwrap();
@@ -41,7 +41,7 @@ fn written(disk: &Arc<dyn Disk>) -> Log {
 
 fn scrub(log: &mut Log) -> Option<CorruptRange> {
     for _ in 0..10 {
-        let UpkeepResult::Checked { next, corrupt, .. } = log.scrub()?.run() else { panic!("a check") };
+        let IntegrityResult::Checked { next, corrupt, .. } = log.scrub()?.run() else { panic!("a check") };
         log.scrubbed(&next);
         if corrupt.is_some() {
             return corrupt;
@@ -67,8 +67,8 @@ fn the_scrub_finds_unreadable_pages_and_a_repair_does_not_read_them() {
     let range = usize::try_from(corrupt.position).unwrap()..usize::try_from(corrupt.position + corrupt.len).unwrap();
     let repair = log.begin_repair(&corrupt).expect("in the log");
     let records = Bytes::copy_from_slice(&good[range]);
-    let upkept = UpkeepJob::fill(&repair, (corrupt.position, corrupt.from), records).run();
-    assert!(matches!(upkept, UpkeepResult::Repaired), "{upkept:?}");
+    let upkept = IntegrityJob::fill(&repair, (corrupt.position, corrupt.from), records).run();
+    assert!(matches!(upkept, IntegrityResult::Repaired), "{upkept:?}");
     assert_eq!(std::fs::read(&path).unwrap(), good);
     assert_eq!(scrub(&mut log), None);
 
@@ -79,8 +79,8 @@ fn the_scrub_finds_unreadable_pages_and_a_repair_does_not_read_them() {
     file.set_len(3 * 4096).unwrap();
     let first = Bytes::copy_from_slice(&good[..usize::try_from(corrupt.len).unwrap()]);
     let repair = log.begin_repair(&corrupt).expect("in the log");
-    let upkept = UpkeepJob::fill(&repair, (0, 7), first).run();
-    assert!(matches!(upkept, UpkeepResult::Repaired), "{upkept:?}");
+    let upkept = IntegrityJob::fill(&repair, (0, 7), first).run();
+    assert!(matches!(upkept, IntegrityResult::Repaired), "{upkept:?}");
     assert_eq!(std::fs::read(&path).unwrap()[..3 * 4096], good[..3 * 4096]);
     assert_eq!(scrub(&mut log).expect("the rest is found").from, 9);
 }
@@ -90,7 +90,7 @@ fn a_start_treats_unreadable_pages_as_corruption() {
     let sim = SimDisk::new(1, FaultPlan::default());
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     drop(written(&disk));
-    let known = Known { flushed: Some(20), clean: true, ..Known::default() };
+    let known = RecoveryInput { flushed: Some(20), clean: true, ..RecoveryInput::default() };
     // Inject two faults: one fails the read-ahead, the other fails the retry that reads only the requested page.
     (0..2).for_each(|_| sim.inject(Fault::new(Operation::Warm, 1).on("00000000000000000014.log")));
     let (log, recovery) = open(&disk, &known);

@@ -14,7 +14,7 @@ import (
 )
 
 // The time for the search in one group. A search that needs more fails the check.
-const patience = 30 * time.Second
+const timeout = 30 * time.Second
 
 var model = (&porcupine.NondeterministicModel{
 	Init:  func() []any { return []any{emptyStore()} },
@@ -74,11 +74,11 @@ func check(path string) (count int, err error) {
 	defer file.Close()
 	groups, err := read(file)
 	for group, operations := range groups {
-		switch porcupine.CheckOperationsTimeout(model, operations, patience) {
+		switch porcupine.CheckOperationsTimeout(model, operations, timeout) {
 		case porcupine.Unknown:
-			return 0, fmt.Errorf("the search in group %d has not ended within %v", group, patience)
+			return 0, fmt.Errorf("the search in group %d has not ended within %v", group, timeout)
 		case porcupine.Illegal:
-			_, found := porcupine.CheckOperationsVerbose(model, operations, patience)
+			_, found := porcupine.CheckOperationsVerbose(model, operations, timeout)
 			drawn := porcupine.VisualizePath(model, found, path+".html")
 			return 0, errors.Join(fmt.Errorf("group %d is not linearizable, see %s.html", group, path), drawn)
 		}

@@ -20,7 +20,7 @@ MILLRACE = os.environ.get("MILLRACE", str(TARGET / "release" / "millrace"))
 RUN = f"{Path(sys.argv[0]).stem.removeprefix('run_')}-{int(time.time())}"
 LOGS = FOLDER / RUN
 # How long any one step may take, in seconds.
-PATIENCE = 240
+TIMEOUT = 240
 
 
 def arguments(*names):
@@ -39,9 +39,9 @@ def check(holds, text):
 
 def until(text, condition):
     """Waits until `condition` returns a true value, and returns that."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while not (value := condition()):
-        check(time.monotonic() < deadline, f"waited {PATIENCE} s for {text}")
+        check(time.monotonic() < deadline, f"waited {TIMEOUT} s for {text}")
         time.sleep(0.5)
     return value
 

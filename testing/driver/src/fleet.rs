@@ -13,7 +13,7 @@ use crate::child::{self, failed};
 use crate::error::BenchError;
 use crate::owned::Folder;
 use crate::raw::Cluster;
-use crate::watched::PATIENCE;
+use crate::watched::TIMEOUT;
 
 /// The maximum number of brokers in a scenario.
 const BROKERS: u16 = 6;
@@ -90,7 +90,7 @@ impl Fleet {
 
     /// Waits until broker `n` has exited by itself, as a removed broker does.
     pub fn await_exit(&mut self, n: u16) -> Result<(), BenchError> {
-        let status = self.running.await_exit(n.into(), PATIENCE)?;
+        let status = self.running.await_exit(n.into(), TIMEOUT)?;
         self.running.remove(n.into())?;
         if status.success() { Ok(()) } else { Err(BenchError::Options(format!("broker {n} has ended with {status}"))) }
     }
@@ -123,7 +123,7 @@ impl Fleet {
     /// Runs `millrace` with `line`, split at spaces, as its arguments. Returns the standard output.
     pub fn command(&self, line: &str) -> Result<String, BenchError> {
         let (mut command, folder) = (isolated(&self.launcher.program), self.folder.path());
-        child::run(command.args(line.split_whitespace()).stdin(Stdio::null()), line, folder, PATIENCE)?;
+        child::run(command.args(line.split_whitespace()).stdin(Stdio::null()), line, folder, TIMEOUT)?;
         std::fs::read_to_string(folder.join("output")).map_err(failed(1, "read the output of the command line of"))
     }
 
@@ -139,6 +139,6 @@ impl Fleet {
 
 /// Waits until `holds` returns true. After a timeout, fails with `what` as the message.
 fn until(what: &str, mut holds: impl FnMut() -> bool) -> Result<(), BenchError> {
-    let late = || BenchError::Timeout { what: what.to_owned(), seconds: PATIENCE.as_secs() };
-    poll(PATIENCE, Duration::from_millis(100), || holds().then_some(())).ok_or_else(late)
+    let late = || BenchError::Timeout { what: what.to_owned(), seconds: TIMEOUT.as_secs() };
+    poll(TIMEOUT, Duration::from_millis(100), || holds().then_some(())).ok_or_else(late)
 }

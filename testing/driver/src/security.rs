@@ -10,7 +10,7 @@ use millrace_client::{ClientConfig, Sasl, Secured, Security, Tls};
 use crate::error::BenchError;
 
 /// The time limit for reaching the cluster with new settings.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 static SETTINGS: OnceLock<Settings> = OnceLock::new();
 
@@ -34,7 +34,7 @@ impl Settings {
         let credentials = library.sasl().map(Sasl::read_credentials).transpose()?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| BenchError::Options(format!("cannot start a runtime: {error}")))?;
-        runtime.block_on(library.secure(ClientConfig::new(bootstrap)).connect_within(PATIENCE))?;
+        runtime.block_on(library.secure(ClientConfig::new(bootstrap)).connect_within(TIMEOUT))?;
         Ok(Self { library, tls, credentials })
     }
 }

@@ -7,7 +7,7 @@ use crate::error::BenchError;
 use crate::raw::Cluster;
 
 /// Time limit for acknowledgements after a failure, and for the recovery of the cluster.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polling interval while waiting for a broker to reach an expected state.
 pub const POLL: Duration = Duration::from_millis(20);
@@ -50,20 +50,20 @@ impl Watched<'_> {
         })
     }
 
-    /// Calls `query` on a new connection until it returns `Some`. After `PATIENCE`, fails with the last attempt's
+    /// Calls `query` on a new connection until it returns `Some`. After `TIMEOUT`, fails with the last attempt's
     /// error, or with a timeout described by `what`.
     pub fn when<T>(
         &self,
         what: &str,
         mut query: impl FnMut(&mut Cluster) -> Result<Option<T>, BenchError>,
     ) -> Result<T, BenchError> {
-        let deadline = clock::now_ns() + u64::try_from(PATIENCE.as_nanos()).unwrap_or(u64::MAX);
+        let deadline = clock::now_ns() + u64::try_from(TIMEOUT.as_nanos()).unwrap_or(u64::MAX);
         loop {
             let found = Cluster::open(self.bootstrap).and_then(|mut cluster| query(&mut cluster));
             match found {
                 Ok(Some(found)) => return Ok(found),
                 _ if clock::now_ns() < deadline => pause(POLL),
-                Ok(None) => return Err(BenchError::Timeout { what: what.to_owned(), seconds: PATIENCE.as_secs() }),
+                Ok(None) => return Err(BenchError::Timeout { what: what.to_owned(), seconds: TIMEOUT.as_secs() }),
                 Err(error) => return Err(error),
             }
         }

@@ -170,12 +170,12 @@ impl Starting {
         self.within(DEADLINE).unwrap_or_else(|late| late.give_up())
     }
 
-    /// Waits up to `patience` for the broker to become ready. Returns `Err(self)` on timeout.
+    /// Waits up to `timeout` for the broker to become ready. Returns `Err(self)` on timeout.
     #[allow(clippy::result_large_err, reason = "both results are the same broker")]
-    pub fn within(mut self, patience: Duration) -> Result<Broker, Self> {
+    pub fn within(mut self, timeout: Duration) -> Result<Broker, Self> {
         let begun = Instant::now();
         while !self.0.banner.iter().any(|line| line.starts_with("data in ")) {
-            match self.0.output.get_mut().expect("no panic").recv_timeout(patience.saturating_sub(begun.elapsed())) {
+            match self.0.output.get_mut().expect("no panic").recv_timeout(timeout.saturating_sub(begun.elapsed())) {
                 Ok(line) => self.0.banner.push(line),
                 Err(mpsc::RecvTimeoutError::Timeout) => return Err(self),
                 Err(mpsc::RecvTimeoutError::Disconnected) => self.give_up(),
@@ -200,9 +200,9 @@ impl Starting {
         self.0.logged(text)
     }
 
-    /// Waits at most `patience` for the first line of the broker's startup output.
-    pub fn await_banner(&mut self, patience: Duration) {
-        self.0.banner.extend(self.0.output.get_mut().expect("no panic").recv_timeout(patience));
+    /// Waits at most `timeout` for the first line of the broker's startup output.
+    pub fn await_banner(&mut self, timeout: Duration) {
+        self.0.banner.extend(self.0.output.get_mut().expect("no panic").recv_timeout(timeout));
     }
 
     /// Sends SIGTERM, and waits for the end of the process.

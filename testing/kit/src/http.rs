@@ -4,16 +4,16 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Sends one request with a JSON body, and returns the status and the body. `patience` limits each read and write.
+/// Sends one request with a JSON body, and returns the status and the body. `timeout` limits each read and write.
 pub fn request(
     mut stream: TcpStream,
-    patience: Duration,
+    timeout: Duration,
     method: &str,
     path: &str,
     body: &str,
 ) -> io::Result<(u16, String)> {
-    stream.set_read_timeout(Some(patience))?;
-    stream.set_write_timeout(Some(patience))?;
+    stream.set_read_timeout(Some(timeout))?;
+    stream.set_write_timeout(Some(timeout))?;
     let head = format!("{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close", stream.peer_addr()?);
     let text = format!("{head}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(text.as_bytes())?;

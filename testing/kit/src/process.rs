@@ -70,9 +70,9 @@ impl Process {
         Ok(self.status)
     }
 
-    /// Waits up to `patience` for the exit status. Returns `None` if the process still runs.
-    pub fn wait(&mut self, patience: Duration) -> io::Result<Option<ExitStatus>> {
-        poll(patience, Duration::from_millis(2), || self.ended().transpose()).transpose()
+    /// Waits up to `timeout` for the exit status. Returns `None` if the process still runs.
+    pub fn wait(&mut self, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+        poll(timeout, Duration::from_millis(2), || self.ended().transpose()).transpose()
     }
 }
 

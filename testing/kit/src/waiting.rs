@@ -8,12 +8,12 @@ use rustix::process::{Pid, Signal, kill_process};
 /// The timeout of every wait in a test, long enough for a busy machine.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Calls `condition` every `interval` until it returns a value. Returns `None` after `patience`.
-pub fn poll<T>(patience: Duration, interval: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
+/// Calls `condition` every `interval` until it returns a value. Returns `None` after `timeout`.
+pub fn poll<T>(timeout: Duration, interval: Duration, mut condition: impl FnMut() -> Option<T>) -> Option<T> {
     let begun = Instant::now();
     loop {
         match condition() {
-            None if begun.elapsed() < patience => std::thread::sleep(interval),
+            None if begun.elapsed() < timeout => std::thread::sleep(interval),
             outcome => return outcome,
         }
     }

@@ -15,7 +15,7 @@ pub const ADMIN: Account = Account { user: "admin", password: Password(0) };
 /// The user of all producers and consumers that the other profiles have too. Its rights and password never change.
 pub const WORKER: Account = Account { user: "worker", password: Password(1) };
 /// A user with a valid password, to whom no ACL grants anything.
-pub const STRANGER: Account = Account { user: "stranger", password: Password(2) };
+pub const OUTSIDER: Account = Account { user: "stranger", password: Password(2) };
 /// The user whose rights and password come and go.
 pub const GUEST: &str = "guest";
 /// The passwords that the guest has during the faults.
@@ -75,5 +75,5 @@ pub fn initial_users(mechanism: ScramMechanism) -> InitialUsers {
         let credential = derive_credential(mechanism, password.salted(mechanism).expose(), salt, iterations);
         UserCredential { name: String::from(user), mechanism, credential }
     };
-    InitialUsers { users: [ADMIN, WORKER, STRANGER].map(user).into() }
+    InitialUsers { users: [ADMIN, WORKER, OUTSIDER].map(user).into() }
 }

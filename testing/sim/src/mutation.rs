@@ -252,7 +252,10 @@ mod table {
     pub(super) const PEER: &[(Peer, Catcher)] = &[
         (Peer::AcceptStale, SESSIONS),
         (Peer::IgnoreHistory, SESSIONS),
-        (Peer::IgnoreBeats, Test("core/cluster/src/sessions/peer/known_starts.rs: ignored_beats_are_noticed")),
+        (
+            Peer::IgnoreWalHeartbeats,
+            Test("core/cluster/src/sessions/peer/known_starts.rs: ignored_wal_heartbeats_are_noticed"),
+        ),
         (
             Peer::CopyDisplacesOriginal,
             Test("core/cluster/src/sessions/tests/membership.rs: a_copy_that_displaces_its_original_is_noticed"),
@@ -416,7 +419,7 @@ mod table {
             Test("storage/src/layout/restored.rs: restored_replicas_that_count_are_noticed"),
         ),
         (Storage::OpenWithEntries, JOURNAL),
-        (Storage::ExchangeWithEntries, JOURNAL),
+        (Storage::SwapWithEntries, JOURNAL),
         (Storage::RepairWithEntries, JOURNAL),
         (Storage::NoDirectorySync, Simulator),
         (
@@ -433,10 +436,10 @@ mod table {
         ),
         (Storage::SnapshotNotFlushed, Simulator),
         (Storage::SnapshotNameNotSynced, Simulator),
-        (Storage::TruncateAtCorruptSegment, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
-        (Storage::TakeAnyRepair, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
-        (Storage::RepairNotFlushed, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
-        (Storage::RepairTooLate, Test("storage/src/upkeep/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::TruncateAtCorruptSegment, Test("storage/src/integrity/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::TakeAnyRepair, Test("storage/src/integrity/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::RepairNotFlushed, Test("storage/src/integrity/tests.rs: a_broken_rule_of_repair_is_noticed")),
+        (Storage::RepairTooLate, Test("storage/src/integrity/tests.rs: a_broken_rule_of_repair_is_noticed")),
         (
             Storage::TruncVoidsNothing,
             Test("storage/src/wal/tests.rs: breaking_a_rule_of_the_write_ahead_log_is_noticed"),
@@ -457,16 +460,16 @@ mod table {
             Replica::TruncateBeforeRecovering,
             Test("core/replica/src/tests/corruption.rs: a_replica_that_forgets_its_corruption_is_noticed"),
         ),
-        (Replica::ServeUnchecked, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
-        (Replica::LeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
-        (Replica::NeverLeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
-        (Replica::LeadUncommittable, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed")),
+        (Replica::ServeUnchecked, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed")),
+        (Replica::LeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed")),
+        (Replica::NeverLeadCorrupt, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed")),
+        (Replica::LeadUncommittable, Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed")),
         (Replica::NeverStalled, DISKS),
         (Replica::LeadFull, DISKS),
         (Replica::NoPause, DISKS),
         (
             Replica::ForgetCorruptionAtTruncation,
-            Test("core/replica/src/tests/repair.rs: a_broken_rule_of_upkeep_is_noticed"),
+            Test("core/replica/src/tests/repair.rs: a_broken_rule_of_integrity_is_noticed"),
         ),
         (
             Replica::DeleteBeforeDurable,

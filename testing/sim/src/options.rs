@@ -24,13 +24,13 @@ pub use keys::{KeysOptions, MOST_DRIFT, STORE};
 pub use membership::{Action, Ending, FIRST_SEED_OF_ALL_LEVELS, MembershipOptions, Origin};
 pub use restore::RestoreOptions;
 pub use security::SecurityOptions;
-pub use share::{LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
+pub use share::{DEAD_LETTERS, MAX_LOCKS, QueueOptions, ShareOptions, WORKERS};
 pub use tiered::{SWEEP_INTERVAL_MS, TieredOptions};
 
 use std::fmt;
 
 use millrace_storage::SharedJournalOptions;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 /// How many brokers a run has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -173,7 +173,7 @@ pub struct Options {
     /// Minimum and maximum network delay between clients and brokers, in microseconds.
     pub delay: (u64, u64),
     /// Maximum delay of a message between cores, in microseconds.
-    pub mail_delay: u64,
+    pub mailbox_delay: u64,
     /// Shortest and longest duration of a flush in microseconds.
     pub flush_delay: (u64, u64),
     /// The file with which the flush of a group begins, modulo their number. Real threads flush in any order.
@@ -227,68 +227,68 @@ impl Options {
     /// Picks random options for a run. When adding an option, draw it last, so that existing seeds keep their values
     /// for the other options.
     #[must_use]
-    pub fn draw(dice: &mut Dice, profile: Profile, kinds: Kinds) -> Self {
-        let mut options = Self::draw_single(dice);
-        options.cluster = ClusterOptions::draw(dice, profile);
+    pub fn draw(rng: &mut SeededRng, profile: Profile, kinds: Kinds) -> Self {
+        let mut options = Self::draw_single(rng);
+        options.cluster = ClusterOptions::draw(rng, profile);
         if options.cluster.founded {
-            options.cluster(dice);
-            options.slow_a_network(dice);
+            options.cluster(rng);
+            options.slow_a_network(rng);
         }
         options.faults.keep(kinds);
         if options.cluster.founded {
-            options.draw_moves(dice, profile);
-            options.draw_policies(dice);
+            options.draw_moves(rng, profile);
+            options.draw_policies(rng);
         }
-        options.fill_disks_for_long(dice);
+        options.fill_disks_for_long(rng);
         if options.cluster.founded {
-            options.queue_elections(dice);
-            options.lower_bounds(dice);
+            options.queue_elections(rng);
+            options.lower_bounds(rng);
         }
         match profile {
             Profile::Single | Profile::Drawn | Profile::Brokers(_) | Profile::Moving(_) => {}
-            Profile::Membership => options.draw_membership(dice, kinds),
+            Profile::Membership => options.draw_membership(rng, kinds),
             Profile::ExactlyOnce => {
-                options.draw_exactly_once(dice);
+                options.draw_exactly_once(rng);
                 if kinds == Kinds::All {
-                    options.draw_focus(dice);
+                    options.draw_focus(rng);
                 }
-                if dice.chance(15) {
-                    options.secure(dice);
+                if rng.chance(15) {
+                    options.secure(rng);
                 }
             }
-            Profile::Security => options.draw_security(dice),
-            Profile::Share => options.draw_share(dice),
-            Profile::Queue => options.draw_queue(dice),
-            Profile::Tiered => options.draw_tiered(dice, kinds),
-            Profile::Keys => options.draw_keys(dice, kinds),
-            Profile::Adoption => options.draw_adoption(dice, kinds),
-            Profile::Corruption => options.corrupt_everywhere(dice, kinds),
-            Profile::Restore => options.draw_restore(dice, kinds),
-            Profile::Everything => options.draw_everything(dice, kinds),
+            Profile::Security => options.draw_security(rng),
+            Profile::Share => options.draw_share(rng),
+            Profile::Queue => options.draw_queue(rng),
+            Profile::Tiered => options.draw_tiered(rng, kinds),
+            Profile::Keys => options.draw_keys(rng, kinds),
+            Profile::Adoption => options.draw_adoption(rng, kinds),
+            Profile::Corruption => options.corrupt_everywhere(rng, kinds),
+            Profile::Restore => options.draw_restore(rng, kinds),
+            Profile::Everything => options.draw_everything(rng, kinds),
         }
         options
     }
 
     /// In some runs, keeps a full disk full for so long that its broker hands over leadership. Such runs get a longer
     /// fault phase.
-    fn fill_disks_for_long(&mut self, dice: &mut Dice) {
-        if self.faults.full_ms > 0 && dice.chance(40) {
-            self.faults.full_long_percent = dice.pick(&[20, 60]);
+    fn fill_disks_for_long(&mut self, rng: &mut SeededRng) {
+        if self.faults.full_ms > 0 && rng.chance(40) {
+            self.faults.full_long_percent = rng.pick(&[20, 60]);
             self.safety_ms = self.safety_ms.max(6_000);
         }
     }
 
-    fn draw_single(dice: &mut Dice) -> Self {
-        let segment = |dice: &mut Dice| dice.pick(&[4_096, 8_192, 32_768, 1 << 20]);
-        let topic = |dice: &mut Dice, name, durable: bool, trimmed| TopicOptions {
+    fn draw_single(rng: &mut SeededRng) -> Self {
+        let segment = |rng: &mut SeededRng| rng.pick(&[4_096, 8_192, 32_768, 1 << 20]);
+        let topic = |rng: &mut SeededRng, name, durable: bool, trimmed| TopicOptions {
             name,
             kind: TopicKind::Plain,
-            partitions: i32::try_from(dice.between(1, 3)).unwrap_or(1),
-            flush_messages: if durable { 1 } else { dice.pick(&[2, 10, 100, 1_000_000]) },
-            flush_ms: dice.pick(&[5, 50, 500, 1_000_000]),
-            segment_bytes: segment(dice),
+            partitions: i32::try_from(rng.between(1, 3)).unwrap_or(1),
+            flush_messages: if durable { 1 } else { rng.pick(&[2, 10, 100, 1_000_000]) },
+            flush_ms: rng.pick(&[5, 50, 500, 1_000_000]),
+            segment_bytes: segment(rng),
             segment_ms: None,
-            index_interval_bytes: dice.pick(&[0, 100, 4_096]),
+            index_interval_bytes: rng.pick(&[0, 100, 4_096]),
             trimmed,
             retention: None,
             replicas: 1,
@@ -297,35 +297,35 @@ impl Options {
             manual: false,
         };
         let topics = vec![
-            topic(dice, "orders", true, false),
-            topic(dice, "clicks", false, false),
-            topic(dice, "trimmed", true, true),
+            topic(rng, "orders", true, false),
+            topic(rng, "clicks", false, false),
+            topic(rng, "trimmed", true, true),
         ];
-        let delay = dice.pick(&[(50, 200), (100, 2_000), (1_000, 20_000)]);
-        let flush_delay = dice.pick(&[(20, 100), (500, 3_000), (2_000, 30_000)]);
+        let delay = rng.pick(&[(50, 200), (100, 2_000), (1_000, 20_000)]);
+        let flush_delay = rng.pick(&[(20, 100), (500, 3_000), (2_000, 30_000)]);
         Self {
-            safety_ms: dice.between(500, 3_000),
+            safety_ms: rng.between(500, 3_000),
             topics,
-            clients: [dice.pick(&[1, 1, 2, 3]), dice.pick(&[0, 0, 1, 2]), dice.pick(&[1, 1, 2]), dice.between(0, 2)],
-            records: dice.between(20, 150),
-            padding: dice.pick(&[0, 50, 400, 3_000]),
-            batch_bytes: dice.pick(&[100, 1_000, 16_384]),
-            send_gap: dice.pick(&[500, 5_000, 40_000]),
-            codec: dice.pick(&[0, 0, 0, 0, 1, 2, 3, 4]),
-            fetch_bytes: dice.pick(&[1, 500, 10_000, 1 << 20]),
+            clients: [rng.pick(&[1, 1, 2, 3]), rng.pick(&[0, 0, 1, 2]), rng.pick(&[1, 1, 2]), rng.between(0, 2)],
+            records: rng.between(20, 150),
+            padding: rng.pick(&[0, 50, 400, 3_000]),
+            batch_bytes: rng.pick(&[100, 1_000, 16_384]),
+            send_gap: rng.pick(&[500, 5_000, 40_000]),
+            codec: rng.pick(&[0, 0, 0, 0, 1, 2, 3, 4]),
+            fetch_bytes: rng.pick(&[1, 500, 10_000, 1 << 20]),
             delay,
-            mail_delay: dice.pick(&[0, 20, 500]),
+            mailbox_delay: rng.pick(&[0, 20, 500]),
             flush_delay,
-            first_flushed: usize::try_from(dice.pick(&[0, 2, 1_000])).unwrap_or(2),
-            write_back_percent: u8::try_from(dice.pick(&[0, 10, 60])).unwrap_or(10),
-            journal_room: dice.pick(&[2_048, 8_192, 65_536]),
-            initial_segment_bytes: dice.pick(&[4_096, 65_536]),
-            segment_divisor: dice.pick(&[1, 1, 4, 16]),
-            offsets_partitions: dice.between(1, 3),
-            check_interval_ms: dice.pick(&[200, 1_000, 300_000]),
-            max_in_flight: dice.pick(&[1, 2, 5, 100]),
-            fetch_sessions: dice.pick(&[0, 1, 1_000]),
-            faults: FaultOptions::draw(dice),
+            first_flushed: usize::try_from(rng.pick(&[0, 2, 1_000])).unwrap_or(2),
+            write_back_percent: u8::try_from(rng.pick(&[0, 10, 60])).unwrap_or(10),
+            journal_room: rng.pick(&[2_048, 8_192, 65_536]),
+            initial_segment_bytes: rng.pick(&[4_096, 65_536]),
+            segment_divisor: rng.pick(&[1, 1, 4, 16]),
+            offsets_partitions: rng.between(1, 3),
+            check_interval_ms: rng.pick(&[200, 1_000, 300_000]),
+            max_in_flight: rng.pick(&[1, 2, 5, 100]),
+            fetch_sessions: rng.pick(&[0, 1, 1_000]),
+            faults: FaultOptions::draw(rng),
             cluster: ClusterOptions::default(),
             membership: None,
             exactly_once: None,
@@ -339,61 +339,61 @@ impl Options {
     }
 
     /// Adjusts the single-broker options for a cluster.
-    fn cluster(&mut self, dice: &mut Dice) {
+    fn cluster(&mut self, rng: &mut SeededRng) {
         let brokers = self.cluster.brokers;
         for topic in &mut self.topics {
-            let all = dice.chance(50);
-            topic.replicas = if all { brokers } else { usize::try_from(dice.between(1, brokers as u64)).unwrap_or(1) };
-            topic.min_in_sync = dice.between(1, topic.replicas as u64);
+            let all = rng.chance(50);
+            topic.replicas = if all { brokers } else { usize::try_from(rng.between(1, brokers as u64)).unwrap_or(1) };
+            topic.min_in_sync = rng.between(1, topic.replicas as u64);
         }
-        self.journal_room = dice.pick(&[16_384, 65_536]);
-        self.safety_ms = dice.between(1_000, 6_000);
-        self.faults.draw_cluster(dice);
-        match dice.below(100) {
-            0..12 if brokers >= 3 => self.replace_a_disk(dice),
+        self.journal_room = rng.pick(&[16_384, 65_536]);
+        self.safety_ms = rng.between(1_000, 6_000);
+        self.faults.draw_cluster(rng);
+        match rng.below(100) {
+            0..12 if brokers >= 3 => self.replace_a_disk(rng),
             12..24 if brokers >= 3 => {
-                self.cluster.corrupt_machine = usize::try_from(dice.below(brokers as u64)).ok();
-                self.faults.corruption_percent = dice.pick(&[30, 80]);
-                self.faults.kill_ms = dice.pick(&[200, 500]);
-                self.segment_divisor = dice.pick(&[4, 16]);
+                self.cluster.corrupt_machine = usize::try_from(rng.below(brokers as u64)).ok();
+                self.faults.corruption_percent = rng.pick(&[30, 80]);
+                self.faults.kill_ms = rng.pick(&[200, 500]);
+                self.segment_divisor = rng.pick(&[4, 16]);
             }
             _ => {}
         }
         let corrupts = self.cluster.corrupt_machine.is_some();
-        self.cluster.scrub = match dice.chance(20) {
-            _ if corrupts => dice.pick(&[30_000_000, 100_000_000]),
+        self.cluster.scrub = match rng.chance(20) {
+            _ if corrupts => rng.pick(&[30_000_000, 100_000_000]),
             true => 10_000_000,
             false => 0,
         };
-        if dice.chance(6) {
+        if rng.chance(6) {
             self.faults = FaultOptions::none();
         }
-        if brokers >= 3 && dice.chance(15) {
-            self.add_witnesses(dice);
+        if brokers >= 3 && rng.chance(15) {
+            self.add_witnesses(rng);
         }
-        if !self.faults.is_calm() && dice.chance(20) {
-            self.faults.hang_ms = dice.pick(&[500, 2_000]);
+        if !self.faults.is_calm() && rng.chance(20) {
+            self.faults.hang_ms = rng.pick(&[500, 2_000]);
         }
     }
 
     /// Makes one or two brokers witness-only: they vote, but store no records. Most topics get an even number of
     /// replicas, so that they need a witness to break ties.
-    fn add_witnesses(&mut self, dice: &mut Dice) {
+    fn add_witnesses(&mut self, rng: &mut SeededRng) {
         let brokers = self.cluster.brokers;
         let most = if self.cluster.replaced.is_some() { brokers.saturating_sub(3) } else { brokers - 2 };
-        let count = usize::try_from(dice.between(1, 2)).unwrap_or(1).min(most);
-        let first = usize::try_from(dice.below(brokers as u64)).unwrap_or(0);
+        let count = usize::try_from(rng.between(1, 2)).unwrap_or(1).min(most);
+        let first = usize::try_from(rng.below(brokers as u64)).unwrap_or(0);
         self.cluster.witnesses = (first..first + count).map(|at| at % brokers).collect();
         let data = self.data_brokers();
         let fewest = self.replicas_min();
         for topic in &mut self.topics {
-            let even = dice.pick(&[2, 2, 4]).max(fewest + fewest % 2);
+            let even = rng.pick(&[2, 2, 4]).max(fewest + fewest % 2);
             let even = if even > data as u64 && fewest <= 2 { 2 } else { even };
-            let wanted = if dice.chance(70) { even } else { topic.replicas as u64 };
+            let wanted = if rng.chance(70) { even } else { topic.replicas as u64 };
             topic.replicas = usize::try_from(wanted).unwrap_or(2).min(data);
-            topic.min_in_sync = dice.between(1, topic.replicas as u64);
+            topic.min_in_sync = rng.between(1, topic.replicas as u64);
         }
-        self.cluster.offsets_replicas = usize::try_from(dice.between(2, 3).max(fewest)).unwrap_or(2).min(data);
+        self.cluster.offsets_replicas = usize::try_from(rng.between(2, 3).max(fewest)).unwrap_or(2).min(data);
     }
 
     /// Number of brokers that hold replicas at the beginning.

@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 /// A moment in microseconds of virtual time.
 pub type Micros = u64;
@@ -19,19 +19,19 @@ pub struct Queue<E> {
     events: Vec<Option<E>>,
     /// The unused indexes of `events`.
     free: Vec<u32>,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl<E> Queue<E> {
-    /// Creates an empty queue that breaks ties with `dice`.
+    /// Creates an empty queue that breaks ties with `rng`.
     #[must_use]
-    pub fn new(dice: Dice) -> Self {
-        Self { heap: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), dice }
+    pub fn new(rng: SeededRng) -> Self {
+        Self { heap: BinaryHeap::new(), events: Vec::new(), free: Vec::new(), rng }
     }
 
     /// Schedules `event` for the time `at`.
     pub fn push(&mut self, at: Micros, event: E) {
-        let tie = u32::try_from(self.dice.number() >> 32).unwrap_or(0);
+        let tie = u32::try_from(self.rng.number() >> 32).unwrap_or(0);
         let place = self.free.pop().unwrap_or_else(|| {
             self.events.push(None);
             // The index fits in a `u32`, because a run is limited to two million events.
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     fn order(seed: u64) -> Vec<(Micros, u32)> {
-        let mut queue = Queue::new(Dice::new(seed));
+        let mut queue = Queue::new(SeededRng::new(seed));
         for number in 0..20 {
             queue.push(u64::from(number % 2), number);
         }

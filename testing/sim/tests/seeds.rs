@@ -11,7 +11,7 @@ use millrace_sim::mutation::{self, Catcher};
 use millrace_sim::options::{FIRST_SEED_OF_ALL_LEVELS, Kinds, Options, Origin, Profile};
 use millrace_sim::sweep::Sweep;
 use millrace_sim::{Case, Changes, Coverage, Guarded, Reached, Report, Shared};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 /// The allocator of the simulator's binary, for the same reason.
 #[global_allocator]
@@ -150,7 +150,7 @@ fn brokers_join_and_leave_in_the_first_seeds() {
 #[test]
 fn clusters_are_upgraded_from_every_feature_level() {
     let is_upgrade = |seed: &u64| {
-        let options = Options::draw(&mut Dice::new(*seed).split(), Profile::Membership, Kinds::All);
+        let options = Options::draw(&mut SeededRng::new(*seed).split(), Profile::Membership, Kinds::All);
         options.membership.is_some_and(|own| own.origin == Origin::OldRelease)
     };
     let mut changes = Changes::default();
@@ -205,7 +205,7 @@ fn a_queue_works_in_the_first_seeds() {
     let mut shared = Shared::default();
     let is_complete = (0..20).any(|seed| {
         shared += checked(seed, Profile::Queue).counts.shared;
-        ![shared.decided, shared.delayed, shared.backed_off, shared.lettered].contains(&0)
+        ![shared.decided, shared.delayed, shared.backed_off, shared.dead_lettered].contains(&0)
     });
     assert!(is_complete, "a case is missing: {shared}");
 }

@@ -2,8 +2,8 @@
 
 #![forbid(unsafe_code)]
 
-mod dice;
 mod harness;
+mod rng;
 
-pub use dice::Dice;
 pub use harness::{assert_passed, in_own_process, skip, skip_unless_required, test_name};
+pub use rng::SeededRng;

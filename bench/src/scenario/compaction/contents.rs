@@ -24,7 +24,7 @@ const OVERHEAD_MAX: u64 = 24 + 2 * 61;
 const DELIVERIES_MAX: usize = 50_000;
 
 /// Time without a record after which the check gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The expected contents of the compacted topic.
 pub(super) struct Contents {
@@ -88,7 +88,7 @@ impl Contents {
         consumer.assign(&(0..stage.partitions).map(|at| TopicPartition::new(&*stage.topic, at)).collect::<Vec<_>>())?;
         let (mut seen, mut ends) = (vec![false; self.last.len()], 0);
         while ends < stage.partitions {
-            let records = consumer.poll(PATIENCE).await?;
+            let records = consumer.poll(TIMEOUT).await?;
             if records.is_empty() {
                 outcome.fault(
                     "partitions that could not be read to their end",

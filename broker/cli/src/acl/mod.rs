@@ -11,7 +11,7 @@ use serde_json::json;
 
 use self::rules::Rules;
 use super::CliResult;
-use super::connect::{Connect, Failures, block_on, table};
+use super::connect::{ConnectFlags, Failures, block_on, table};
 use super::error::CliError;
 use super::password::confirm;
 
@@ -19,7 +19,7 @@ use super::password::confirm;
 #[derive(Debug, Args)]
 pub struct AclArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     #[command(subcommand)]
     command: AclCommand,
 }
@@ -72,19 +72,19 @@ pub(super) fn run(AclArgs { connect, command }: &AclArgs) -> CliResult {
     })
 }
 
-async fn add(connect: &Connect, acls: &[Acl]) -> Result<(), CliError> {
+async fn add(connect: &ConnectFlags, acls: &[Acl]) -> Result<(), CliError> {
     let outcomes = connect.admin().await?.create_acls(acls).await?;
     report(connect, "added", outcomes.into_iter().map(|(acl, outcome)| outcome.map(|()| vec![acl])))
 }
 
-async fn select(connect: &Connect, is_wanted: impl Fn(&Acl) -> bool) -> Result<(Admin, Vec<Acl>), CliError> {
+async fn select(connect: &ConnectFlags, is_wanted: impl Fn(&Acl) -> bool) -> Result<(Admin, Vec<Acl>), CliError> {
     let admin = connect.admin().await?;
     let mut acls = admin.describe_acls(&AclFilter::default()).await?;
     acls.retain(is_wanted);
     Ok((admin, acls))
 }
 
-async fn delete(connect: &Connect, rules: &Rules, is_confirmed: bool) -> Result<(), CliError> {
+async fn delete(connect: &ConnectFlags, rules: &Rules, is_confirmed: bool) -> Result<(), CliError> {
     let (admin, acls) = select(connect, rules.selection(false)?).await?;
     if acls.is_empty() {
         return Err(CliError::missing(
@@ -102,7 +102,7 @@ async fn delete(connect: &Connect, rules: &Rules, is_confirmed: bool) -> Result<
 
 /// Prints the ACLs that were changed, and each distinct error once.
 fn report(
-    connect: &Connect,
+    connect: &ConnectFlags,
     done: &str,
     outcomes: impl Iterator<Item = millrace_client::Result<Vec<Acl>>>,
 ) -> Result<(), CliError> {
@@ -116,7 +116,7 @@ fn report(
     failures.end()
 }
 
-fn print(connect: &Connect, acls: &[Acl], done: Option<&str>) -> Result<(), CliError> {
+fn print(connect: &ConnectFlags, acls: &[Acl], done: Option<&str>) -> Result<(), CliError> {
     if !connect.json {
         let title = done.map(|done| format!("{done}:"));
         return connect.print(&json!(null), || title.into_iter().chain(text(acls)).collect::<Vec<_>>());

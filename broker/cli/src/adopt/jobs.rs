@@ -5,7 +5,7 @@ use millrace_server::clock::Clock;
 use millrace_services::adoption::{AdoptionJob, JobKind, JobState};
 use serde_json::json;
 
-use super::lists::{Waive, finding, passed_over, section};
+use super::lists::{WaiveFlags, finding, passed_over, section};
 use super::status::{INTERVAL, LINE_INTERVAL, time};
 use crate::admin::AdminFlags;
 use crate::connect::{block_on, print, quietly};
@@ -28,7 +28,7 @@ pub(super) struct JobArgs {
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
-    waive: Waive,
+    waive: WaiveFlags,
 }
 
 pub(super) fn run(flags: &AdminFlags, kind: JobKind, args: &JobArgs) -> CliResult {

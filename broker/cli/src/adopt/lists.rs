@@ -8,7 +8,7 @@ use crate::counted::counted;
 
 /// The flag of all commands that have a readiness check.
 #[derive(Debug, Default, Args)]
-pub(super) struct Waive {
+pub(super) struct WaiveFlags {
     /// Go on although these conditions do not hold. A refusal names them, such as gaps or permissions.
     #[arg(long, value_name = "CONDITION", value_delimiter = ',')]
     pub(super) waive: Vec<String>,

@@ -22,7 +22,7 @@ use super::error::CliError;
 use super::exit_code::EXIT_USAGE;
 
 /// The time that a broker may spend on asking the source before it answers.
-const SOURCE_TIME: Duration = Duration::from_secs(70);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// Flags of `millrace adopt`.
 #[derive(Debug, Args)]
@@ -50,7 +50,7 @@ enum AdoptCommand {
         #[arg(long, conflicts_with = "topic")]
         wait: bool,
         #[command(flatten)]
-        waive: lists::Waive,
+        waive: lists::WaiveFlags,
     },
     /// Compare the records of both clusters, in all topics by default. The job goes on if the command is interrupted.
     Verify(jobs::JobArgs),
@@ -79,7 +79,7 @@ enum AdoptCommand {
         #[arg(long)]
         keep_mirrors: bool,
         #[command(flatten)]
-        waive: lists::Waive,
+        waive: lists::WaiveFlags,
     },
 }
 
@@ -88,8 +88,8 @@ enum AdoptCommand {
 /// # Errors
 /// The cluster refused the request or cannot be reached, or it cannot read the source.
 pub(super) fn run(AdoptArgs { link, flags, command }: &AdoptArgs) -> CliResult {
-    let patient = &flags.waiting_longer(SOURCE_TIME);
-    let Some(command) = command else { return quietly(link::start(patient, link)) };
+    let slow_flags = &flags.waiting_longer(SOURCE_TIMEOUT);
+    let Some(command) = command else { return quietly(link::start(slow_flags, link)) };
     // `adopt --plan promote` must not promote. clap's own check would also refuse `--bootstrap` before the command.
     if *link != link::LinkArgs::default() {
         return Err(
@@ -99,13 +99,13 @@ pub(super) fn run(AdoptArgs { link, flags, command }: &AdoptArgs) -> CliResult {
     quietly(match command {
         AdoptCommand::Status { topic: Some(topic), .. } => status::partitions(flags, topic),
         AdoptCommand::Status { topic: None, wait, waive } => {
-            return block_on(status::run(flags, patient, wait.then_some(&waive.waive)));
+            return block_on(status::run(flags, slow_flags, wait.then_some(&waive.waive)));
         }
-        AdoptCommand::Promote(args) => promote::run(patient, args),
-        AdoptCommand::Recopy { topic, yes } => recopy::run(patient, topic, *yes),
+        AdoptCommand::Promote(args) => promote::run(slow_flags, args),
+        AdoptCommand::Recopy { topic, yes } => recopy::run(slow_flags, topic, *yes),
         AdoptCommand::Verify(args) => return jobs::run(flags, JobKind::Verify, args),
         AdoptCommand::Return(args) => return jobs::run(flags, JobKind::Return, args),
         AdoptCommand::Jobs { cancel } => jobs::list(flags, *cancel),
-        AdoptCommand::End { keep_mirrors, waive } => link::end(patient, *keep_mirrors, &waive.waive),
+        AdoptCommand::End { keep_mirrors, waive } => link::end(slow_flags, *keep_mirrors, &waive.waive),
     })
 }

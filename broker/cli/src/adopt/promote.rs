@@ -6,7 +6,7 @@ use clap::Args;
 use millrace_services::adoption::{OffsetRange, Promoted, PromotedPartition, PromotionRequest};
 use serde_json::json;
 
-use super::lists::{Waive, cell, passed_over, range, rows, section};
+use super::lists::{WaiveFlags, cell, passed_over, range, rows, section};
 use crate::admin::AdminFlags;
 use crate::complain;
 use crate::connect::print;
@@ -34,7 +34,7 @@ pub(super) struct PromoteArgs {
     #[arg(long, value_name = "TIME", value_parser = crate::values::still, conflicts_with = "accept_loss")]
     still: Option<Duration>,
     #[command(flatten)]
-    waive: Waive,
+    waive: WaiveFlags,
 }
 
 pub(super) fn run(flags: &AdminFlags, args: &PromoteArgs) -> Result<(), CliError> {

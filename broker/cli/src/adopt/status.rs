@@ -42,8 +42,12 @@ const AFTER_COMMIT: &str = "This is right for a group that has moved here. After
 const AFTER_GAP: &str = "A group that had not read them skips them. `verify` and `promote` need `--waive gaps`.";
 const AFTER_STRAY: &str = "Stop the source's producers. Then consume these records there, and produce them here.";
 
-/// With `waive`, waits until the readiness check passes. That check asks the source, and so needs `patient`.
-pub(super) async fn run(flags: &AdminFlags, patient: &AdminFlags, waive: Option<&Vec<String>>) -> Result<(), CliError> {
+/// With `waive`, waits until the readiness check passes. That check asks the source, and so needs `slow_flags`.
+pub(super) async fn run(
+    flags: &AdminFlags,
+    slow_flags: &AdminFlags,
+    waive: Option<&Vec<String>>,
+) -> Result<(), CliError> {
     let (mut status, clock) = (flags.get::<AdoptionStatus>("adoption").await?, Clock::start());
     let Some(waive) = waive else { return print(flags.json, &json!(status), || text(&status)) };
     let (mut answered, mut next_line, mut unmet) = (clock.instant(), clock.instant(), Vec::new());
@@ -53,7 +57,8 @@ pub(super) async fn run(flags: &AdminFlags, patient: &AdminFlags, waive: Option<
         }
         let look = async {
             let is_due = is_worth_a_check(&status) || waive.iter().any(|name| name.eq_ignore_ascii_case("behind"));
-            let check = patient.send::<AdoptionReadiness>("POST", "adoption/catch-up", Some(json!({"waive": waive})));
+            let check =
+                slow_flags.send::<AdoptionReadiness>("POST", "adoption/catch-up", Some(json!({"waive": waive})));
             Ok::<_, CliError>((if is_due { Some(check.await?) } else { None }, flags.get("adoption").await?))
         };
         match look.await {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use millrace_metadata::config::BrokerConfig;
-use millrace_metadata::{Image, Local, Replay};
+use millrace_metadata::{Image, LocalState, Replay};
 use millrace_replica::log_config;
 use millrace_server::clock::Clock;
 use millrace_storage::wal::{NewStart, Wal, WalError};
 use millrace_storage::{
-    DataDir, DiskError, JOURNAL_DIR, Journal, JournalOptions, Known, LogConfig, METADATA_DIR, Severity,
+    DataDir, DiskError, JOURNAL_DIR, Journal, JournalOptions, LogConfig, METADATA_DIR, RecoveryInput, Severity,
     SharedJournalOptions, TOPICS_DIR, WAL_DIR, check_log, parse_partition_dir, partition_dir,
 };
 use millrace_types::TopicPartition;
@@ -98,7 +98,7 @@ fn metadata(data_dir: &DataDir, config: &BrokerConfig, wal: Option<&Wal>, report
         }
     };
     report.add_journal(METADATA_DIR, "metadata", &found);
-    let mut replay = Replay::new(Local { broker: None, config: config.clone(), ..Local::default() });
+    let mut replay = Replay::new(LocalState { broker: None, config: config.clone(), ..LocalState::default() });
     let replayed = records.iter().try_for_each(|record| replay.feed(record)).and_then(|()| replay.finish());
     match replayed {
         Ok(image) => {
@@ -130,8 +130,8 @@ fn log(data_dir: &DataDir, wal: &Wal, partition: TopicPartition, config: &LogCon
     let clean = data_dir.was_clean() || wal.starts().same_boot();
     // A partition without an entry in the write-ahead log has no acknowledged records to lose. So treat the partition
     // as cleanly stopped, as broker startup does.
-    let unknown = Known { clean: true, ..Known::default() };
-    let known = wal.partition(partition).map_or(unknown, |state| Known::from_state(state, clean));
+    let unknown = RecoveryInput { clean: true, ..RecoveryInput::default() };
+    let known = wal.partition(partition).map_or(unknown, |state| RecoveryInput::from_state(state, clean));
     let dir = partition_dir(partition);
     match check_log(data_dir.disk(), &dir, partition, config, &known, Clock::start().now()) {
         Ok(found) => report.add_log(found),

@@ -27,8 +27,8 @@ pub(super) enum ClusterCommand {
         #[arg(long, conflicts_with = "may_stop")]
         available: bool,
         /// Wait until this broker may stop, or with `any` each one.
-        #[arg(long, value_name = "BROKER", value_parser = super::wait::Stopping::parse)]
-        may_stop: Option<super::wait::Stopping>,
+        #[arg(long, value_name = "BROKER", value_parser = super::wait::StopTarget::parse)]
+        may_stop: Option<super::wait::StopTarget>,
     },
     /// Show or change the settings of the cluster while it runs.
     #[command(after_help = "Examples:\n  millrace cluster config log.retention.ms\n  \
@@ -73,7 +73,7 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         reduce_replicas: bool,
         #[command(flatten)]
-        pace: Pace,
+        pace: ThrottleFlags,
     },
     /// Give all replicas of one broker to another, and then remove the old one. The old one may be dead.
     Replace {
@@ -82,7 +82,7 @@ pub(super) enum ClusterCommand {
         /// Id of the broker that takes its place. It must have joined.
         new: i32,
         #[command(flatten)]
-        pace: Pace,
+        pace: ThrottleFlags,
     },
     /// Spread the replicas evenly over the brokers, with as few moves as possible.
     #[command(after_help = "Example, after one broker has grown to three:\n  millrace cluster rebalance --replicas 3")]
@@ -91,7 +91,7 @@ pub(super) enum ClusterCommand {
         #[arg(long, value_name = "COUNT", value_parser = value_parser!(u16).range(1..))]
         replicas: Option<u16>,
         #[command(flatten)]
-        pace: Pace,
+        pace: ThrottleFlags,
     },
     /// Cancel an operation. Finished moves stay, and the others return to their brokers.
     Cancel {
@@ -109,7 +109,7 @@ pub(super) enum ClusterCommand {
 
 /// Flags of the operations that copy records.
 #[derive(Debug, Clone, Copy, Args)]
-pub(super) struct Pace {
+pub(super) struct ThrottleFlags {
     /// The most bytes per second that an operation copies, such as 50MB/s or 1GiB [default:
     /// replica.catch.up.bytes.per.second].
     #[arg(long, value_parser = bytes_per_second)]

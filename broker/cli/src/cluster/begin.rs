@@ -7,8 +7,8 @@ use millrace_services::status::ClusterStatus;
 use millrace_services::topic_list::TopicSummary;
 use serde_json::json;
 
-use super::display::{Display, title, verdict};
-use super::follow::Follower;
+use super::display::{ProgressDisplay, title, verdict};
+use super::follow::ProgressPoller;
 use crate::admin::AdminFlags;
 use crate::connect::{print, run_to_end};
 use crate::error::CliError;
@@ -49,9 +49,9 @@ pub(super) fn run(flags: &AdminFlags, mut wanted: Vec<NewOperation>, no_wait: bo
         if !no_wait {
             let mut signals = Signals::listen()?;
             announce(&status, &operations);
-            let (mut display, follower) = (Display::new(flags.json), Follower::new(flags, &status));
+            let (mut display, poller) = (ProgressDisplay::new(flags.json), ProgressPoller::new(flags, &status));
             let result = tokio::select! {
-                result = follower.follow(&mut operations, &mut display) => result,
+                result = poller.follow(&mut operations, &mut display) => result,
                 signal = signals.wait() => Err(CliError::ended_by(signal)),
             };
             drop(display);

@@ -19,7 +19,7 @@ use crate::error::CliError;
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The progress of the operations that a command waits for. Dropping it removes the bars.
-pub(super) struct Display {
+pub(super) struct ProgressDisplay {
     json: bool,
     /// `None` unless standard error is a terminal that can show bars.
     terminal: Option<MultiProgress>,
@@ -28,7 +28,7 @@ pub(super) struct Display {
     printed: BTreeMap<u64, (Operation, Instant)>,
 }
 
-impl Display {
+impl ProgressDisplay {
     pub(super) fn new(json: bool) -> Self {
         let terminal = (!json && std::io::stderr().is_terminal()).then(MultiProgress::new);
         let terminal = terminal.filter(|bars| !bars.is_hidden());
@@ -43,7 +43,7 @@ impl Display {
         for operation in operations {
             if let Some(terminal) = &self.terminal {
                 draw(self.bars.entry(operation.number).or_insert_with(|| terminal.add(bar(operation))), operation);
-            } else if self.is_news(now, operation) {
+            } else if self.is_changed(now, operation) {
                 self.printed.insert(operation.number, (operation.clone(), now));
                 if self.json {
                     print(true, &json!(operation), String::new)?;
@@ -55,7 +55,7 @@ impl Display {
         Ok(())
     }
 
-    fn is_news(&self, now: Instant, operation: &Operation) -> bool {
+    fn is_changed(&self, now: Instant, operation: &Operation) -> bool {
         let cause = |one: &Operation| one.progress.as_ref().map(|progress| progress.waits_for.clone());
         self.printed.get(&operation.number).is_none_or(|(old, at)| {
             old != operation && (now.since(*at) >= LINE_INTERVAL || cause(old) != cause(operation))
@@ -71,7 +71,7 @@ impl Display {
     }
 }
 
-impl Drop for Display {
+impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         self.bars.values().for_each(ProgressBar::finish_and_clear);
     }
@@ -197,11 +197,11 @@ mod tests {
     #[test]
     fn plain_lines_are_rare_unless_the_obstacle_changes() {
         let (first, second) = (operation(Kind::Rebalance, 0, 8), operation(Kind::Rebalance, 1, 7));
-        let mut display = Display::new(true);
+        let mut display = ProgressDisplay::new(true);
         let (soon, later) = (Instant::ZERO.after(LINE_INTERVAL / 2), Instant::ZERO.after(LINE_INTERVAL));
-        assert!(display.is_news(Instant::ZERO, &first));
+        assert!(display.is_changed(Instant::ZERO, &first));
         display.printed.insert(7, (first.clone(), Instant::ZERO));
-        assert!(!display.is_news(soon, &second) && display.is_news(soon, &waiting(second.clone())));
-        assert!(display.is_news(later, &second) && !display.is_news(later, &first));
+        assert!(!display.is_changed(soon, &second) && display.is_changed(soon, &waiting(second.clone())));
+        assert!(display.is_changed(later, &second) && !display.is_changed(later, &first));
     }
 }

@@ -8,7 +8,7 @@ use millrace_server::clock::Clock;
 use millrace_services::operation::Operation;
 use millrace_services::status::ClusterStatus;
 
-use super::display::Display;
+use super::display::ProgressDisplay;
 use crate::admin::AdminFlags;
 use crate::error::CliError;
 use crate::exit_code::EXIT_UNREACHABLE;
@@ -20,14 +20,14 @@ const INTERVAL: Duration = Duration::from_millis(200);
 const POLL_SECONDS: u64 = 2;
 
 /// Polls the progress of operations: from the named broker, or from the others while that does not answer.
-pub(super) struct Follower<'a> {
+pub(super) struct ProgressPoller<'a> {
     flags: &'a AdminFlags,
     /// The flags for the other brokers; `None` if there is none.
     others: Option<AdminFlags>,
     cluster_id: &'a str,
 }
 
-impl<'a> Follower<'a> {
+impl<'a> ProgressPoller<'a> {
     pub(super) fn new(flags: &'a AdminFlags, status: &'a ClusterStatus) -> Self {
         let others = status.brokers.iter().filter(|broker| broker.id != status.broker_id);
         let others: Vec<&str> = others.filter_map(|broker| broker.address.as_deref()).collect();
@@ -42,7 +42,11 @@ impl<'a> Follower<'a> {
     ///
     /// # Errors
     /// No broker has reported on the operations for the timeout, or the output is closed.
-    pub(super) async fn follow(&self, operations: &mut [Operation], display: &mut Display) -> Result<(), CliError> {
+    pub(super) async fn follow(
+        &self,
+        operations: &mut [Operation],
+        display: &mut ProgressDisplay,
+    ) -> Result<(), CliError> {
         let clock = Clock::start();
         let (mut reported, mut was_away) = (clock.instant(), false);
         while !operations.iter().all(Operation::is_settled) {

@@ -66,7 +66,7 @@ pub(super) fn run(ClusterArgs { flags, command }: &ClusterArgs) -> CliResult {
 
 /// Asks again, since another broker may have failed or begun its own drain meanwhile.
 async fn confirm_drain(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
-    wait::until(&flags.within(CONFIRM_SECONDS), Status::Healthy, Some(wait::Stopping(Some(broker))))
+    wait::until(&flags.within(CONFIRM_SECONDS), Status::Healthy, Some(wait::StopTarget(Some(broker))))
         .await
         .map(drop)
         .map_err(|error| {

@@ -20,9 +20,9 @@ const ATTEMPT_SECONDS: u64 = 5;
 
 /// A broker, or `None` for each one.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Stopping(pub(super) Option<i32>);
+pub(super) struct StopTarget(pub(super) Option<i32>);
 
-impl Stopping {
+impl StopTarget {
     pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
         let is_any = ["any", "all"].iter().any(|word| text.eq_ignore_ascii_case(word));
         if is_any {
@@ -80,16 +80,16 @@ fn lines(causes: &[Cause]) -> String {
     causes.iter().map(line).collect::<Vec<_>>().join("\n  ")
 }
 
-pub(super) async fn run(flags: &AdminFlags, worst: Status, stopping: Option<Stopping>) -> Result<(), CliError> {
+pub(super) async fn run(flags: &AdminFlags, worst: Status, stopping: Option<StopTarget>) -> Result<(), CliError> {
     print(flags.json, &until(flags, worst, stopping).await?, || match stopping {
-        Some(Stopping(Some(id))) => format!("broker {id} may stop"),
-        Some(Stopping(None)) => "any one broker may stop".to_owned(),
+        Some(StopTarget(Some(id))) => format!("broker {id} may stop"),
+        Some(StopTarget(None)) => "any one broker may stop".to_owned(),
         None => format!("the cluster is {}", if worst == Status::Healthy { "healthy" } else { "available" }),
     })
 }
 
 /// Waits until `stopping` may stop, or else until the cluster is no worse than `worst`. Returns the verdict.
-pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<Stopping>) -> Result<Value, CliError> {
+pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<StopTarget>) -> Result<Value, CliError> {
     let (clock, once) = (Clock::start(), flags.within(ATTEMPT_SECONDS));
     let deadline = clock.instant().after(flags.timeout());
     // Each answer is its document, the obstacles, and the warnings.

@@ -8,10 +8,10 @@ use millrace_types::schema::{Part, SchemaId};
 use serde_json::Value;
 
 use crate::admin::AdminFlags;
-use crate::connect::Connect;
+use crate::connect::ConnectFlags;
 use crate::error::CliError;
 use crate::exit_code::EXIT_MISSING;
-use crate::schema_fetch::{Fetched, blocking, record_path};
+use crate::schema_fetch::{FetchedSchemas, blocking, record_path};
 
 /// The most ids that are remembered. Binary records can look as if each named another one.
 const KNOWN_MAX: usize = 1_000;
@@ -19,16 +19,16 @@ const KNOWN_MAX: usize = 1_000;
 /// The schemas of a run.
 pub(super) struct Schemas {
     registry: AdminFlags,
-    fetched: Fetched,
+    fetched: FetchedSchemas,
     decoder: Decoder,
 }
 
 impl Schemas {
     /// Fails if the registry is off or cannot be reached.
-    pub(super) async fn connect(connect: &Connect) -> Result<Self, CliError> {
+    pub(super) async fn connect(connect: &ConnectFlags) -> Result<Self, CliError> {
         let registry = AdminFlags::of(connect);
         blocking(&registry, |registry| registry.ask::<Value>("GET", "/registry", None)).await??;
-        Ok(Self { registry, fetched: Fetched::default(), decoder: Decoder::default() })
+        Ok(Self { registry, fetched: FetchedSchemas::default(), decoder: Decoder::default() })
     }
 
     /// Fetches the schemas of `records` that are not known yet. A missing or invalid one is only reported.

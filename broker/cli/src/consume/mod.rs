@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use clap::Args;
 use format::Format;
-use millrace_server::signals::{Ending, Signals};
+use millrace_server::signals::{Signals, StopSignal};
 use millrace_services::records::form::{FieldCondition, Filter, HeaderCondition, Start, Substring};
 use run::Run;
 
 use super::CliResult;
-use super::connect::{Connect, run_to_end};
+use super::connect::{ConnectFlags, run_to_end};
 use super::error::CliError;
 
 /// How long committing and leaving the group may take after a signal. This is enough to elect a new coordinator.
@@ -25,7 +25,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 pub struct ConsumeArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     /// Name of the topic.
     topic: String,
     /// Begin at the first record; with --group, only in partitions without a committed offset.
@@ -115,13 +115,13 @@ async fn consume(args: &ConsumeArgs) -> Result<(), CliError> {
 
 /// Waits until [`CLOSE_WAIT`] has passed since the first signal, or until a second Ctrl-C, and returns the error to
 /// exit with. `received` is the first signal, if it has already arrived.
-async fn give_up_closing(signals: &mut Signals, received: Option<Ending>) -> CliError {
+async fn give_up_closing(signals: &mut Signals, received: Option<StopSignal>) -> CliError {
     let signal = match received {
         Some(signal) => signal,
         None => signals.wait().await,
     };
     if tokio::time::timeout(CLOSE_WAIT, signals.insisted()).await.is_ok() {
-        return CliError::ended_by(Ending::Interrupt);
+        return CliError::ended_by(StopSignal::Interrupt);
     }
     let text = "the group's coordinator does not answer, so the group may read the last printed records again";
     CliError::with_code(signal.exit_code(), text)

@@ -11,13 +11,13 @@ use super::ConsumeArgs;
 use super::start::some;
 use crate::error::{CliError, advice};
 use crate::exit_code::EXIT_UNREACHABLE;
-use crate::outage::NOTICE;
+use crate::outage::WARNING_DELAY;
 
 /// The start of the error message when `--exit-at-end` gives up.
 pub(super) const NOT_ALL_READ: &str = "not all records were read";
 
 /// The partitions without a connection to a leader, each with the reason.
-type Unreached = BTreeMap<TopicPartition, ClientError>;
+type UnreachablePartitions = BTreeMap<TopicPartition, ClientError>;
 
 /// The partitions that the command reads. All times here are measured from the moment the command started.
 pub(super) struct Partitions {
@@ -54,7 +54,11 @@ impl Leaderless {
 }
 
 impl Partitions {
-    pub(super) fn new(args: &ConsumeArgs, described: &[PartitionDescription], unreached: &Unreached) -> Self {
+    pub(super) fn new(
+        args: &ConsumeArgs,
+        described: &[PartitionDescription],
+        unreached: &UnreachablePartitions,
+    ) -> Self {
         let postponed = |cause| Leaderless::new(cause, Duration::ZERO, true);
         Self {
             topic: args.topic.as_str().into(),
@@ -76,14 +80,19 @@ impl Partitions {
     }
 
     /// Records which of the `wanted` partitions are now leaderless (those in `unreached`), and returns the changes.
-    pub(super) fn update(&mut self, now: Duration, wanted: Vec<TopicPartition>, unreached: &Unreached) -> Changes {
+    pub(super) fn update(
+        &mut self,
+        now: Duration,
+        wanted: Vec<TopicPartition>,
+        unreached: &UnreachablePartitions,
+    ) -> Changes {
         let mut changes = Changes::default();
         for partition in wanted {
             let number = partition.partition;
             if let Some(cause) = unreached.get(&partition) {
                 let state = self.leaderless.entry(number).or_insert_with(|| Leaderless::new(cause, now, false));
                 state.cause = cause.clone();
-                if !state.is_reported && now >= state.since + NOTICE {
+                if !state.is_reported && now >= state.since + WARNING_DELAY {
                     state.is_reported = true;
                     changes.overdue.push(number);
                 }

@@ -23,26 +23,26 @@ use super::start::{Offsets, Range, ends, some};
 use crate::connect::{LEADER_WAIT, describe_partitions};
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
-use crate::outage::{NOTICE, Outage};
+use crate::outage::{Outage, WARNING_DELAY};
 use crate::printer::{self, Printer};
 use crate::progress::Progress;
 
 /// How long a poll waits for records.
-const POLL: Duration = Duration::from_millis(250);
+const POLL_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// How long a pending write to the output may take when the command is ending.
-const LAST_WRITE: Duration = Duration::from_secs(1);
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a new group member waits for partitions before the command prints a notice. The notice explains that the
 /// sessions of dead members must expire first.
-const JOIN_NOTICE: Duration = Duration::from_secs(5);
+const JOIN_NOTICE_DELAY: Duration = Duration::from_secs(5);
 
 /// How long a new group member waits for an assignment with `--exit-at-end`. This is long enough for a dead member's
 /// session to expire.
 const JOIN_MAX: Duration = Duration::from_secs(60);
 
 /// After every this many polls, a group member checks whether it has read all its assigned partitions to the end.
-const POLLS: u64 = 64;
+const POLLS_PER_END_CHECK: u64 = 64;
 
 /// The maximum age of the metadata. Each refresh may find new partitions.
 const METADATA_AGE: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ pub(super) struct Run<'a> {
     /// `None` without `--decode`.
     schemas: Option<Schemas>,
     /// Whether the group has given this member its partitions.
-    joined: Arc<Joined>,
+    joined: Arc<FirstAssignment>,
     /// The number of records that may still be printed before `--max` is reached.
     left: u64,
     /// The end offsets of the partitions that are not fully read yet; `None` without `--exit-at-end`.
@@ -81,11 +81,11 @@ pub(super) struct Run<'a> {
 
 /// Records that the group has sent this member its first partition assignment, even an empty one.
 #[derive(Default)]
-struct Joined {
+struct FirstAssignment {
     is_assigned: AtomicBool,
 }
 
-impl RebalanceListener for Joined {
+impl RebalanceListener for FirstAssignment {
     fn assigned<'a>(&'a self, _: &'a Consumer, _: &'a [TopicPartition]) -> BoxFuture<'a, ()> {
         self.is_assigned.store(true, Ordering::Relaxed);
         Box::pin(std::future::ready(()))
@@ -112,7 +112,7 @@ impl<'a> Run<'a> {
         let clock = Clock::start();
         let partition = |one: &PartitionDescription| TopicPartition::new(args.topic.as_str(), one.partition);
         let led: Vec<TopicPartition> = described.iter().filter(|one| one.leader >= 0).map(partition).collect();
-        let mut unreached = consumer.reach_leaders(&led, NOTICE).await;
+        let mut unreached = consumer.reach_leaders(&led, WARNING_DELAY).await;
         let has_waited = !unreached.is_empty();
         unreached.extend(described.iter().filter(|one| one.leader < 0).map(|one| {
             let (topic, replicas) = (args.topic.as_str().into(), one.replicas.as_slice().into());
@@ -221,7 +221,7 @@ impl<'a> Run<'a> {
         if now < self.next_look {
             return Ok(());
         }
-        self.next_look = now + POLL;
+        self.next_look = now + POLL_TIMEOUT;
         let obstacle = self.consumer.obstacle();
         self.outage.update(now, obstacle.as_ref());
         // If no broker is reachable, one notice covers all partitions.
@@ -240,7 +240,11 @@ impl<'a> Run<'a> {
             added.iter().try_for_each(|partition| self.consumer.seek_to(partition, OffsetSpec::Earliest))?;
         }
         self.begin(led, false, true).await?;
-        if now < self.args.connect.patience().unwrap_or(LEADER_WAIT) { Ok(()) } else { self.give_up_leaderless() }
+        if now < self.args.connect.explicit_timeout().unwrap_or(LEADER_WAIT) {
+            Ok(())
+        } else {
+            self.give_up_leaderless()
+        }
     }
 
     /// With `--exit-at-end`, fails if every partition left to read has been leaderless since the command started.
@@ -261,10 +265,10 @@ impl<'a> Run<'a> {
     /// future is cancelled, `self.given` still shows which polled records were not printed.
     pub(super) async fn print_all(&mut self) -> Result<(), CliError> {
         while self.left > 0 && !self.unread.as_ref().is_some_and(BTreeMap::is_empty) {
-            let records = self.consumer.poll(POLL).await?;
+            let records = self.consumer.poll(POLL_TIMEOUT).await?;
             self.polls += 1;
             if records.is_empty() {
-                self.silence += POLL;
+                self.silence += POLL_TIMEOUT;
             } else {
                 self.silence = Duration::ZERO;
                 self.print(records).await?;
@@ -273,7 +277,7 @@ impl<'a> Run<'a> {
             if self.silence > Duration::ZERO {
                 self.look_around()?;
             }
-            if self.polls.is_multiple_of(POLLS) || self.silence > Duration::ZERO {
+            if self.polls.is_multiple_of(POLLS_PER_END_CHECK) || self.silence > Duration::ZERO {
                 self.leave_to_others();
             }
         }
@@ -336,7 +340,7 @@ impl<'a> Run<'a> {
         }
         let obstacle = self.consumer.obstacle();
         let waits = self.args.group.is_some() && !self.joined.is_assigned.load(Ordering::Relaxed) && obstacle.is_none();
-        if waits && self.silence == JOIN_NOTICE {
+        if waits && self.silence == JOIN_NOTICE_DELAY {
             crate::complain("waiting for partitions: the group removes dead members only when their sessions expire");
         }
         let Some(unread) = &mut self.unread else { return Ok(()) };
@@ -345,9 +349,9 @@ impl<'a> Run<'a> {
         let positions = self.consumer.positions();
         let position = |number: i32| positions.get(&TopicPartition::new(self.args.topic.as_str(), number)).copied();
         unread.retain(|number, end| position(*number).is_none_or(|position| position < *end));
-        let patience = self.args.connect.timeout();
-        let patience = if waits { patience.max(JOIN_MAX) } else { patience };
-        if unread.is_empty() || self.silence < patience {
+        let timeout = self.args.connect.timeout();
+        let timeout = if waits { timeout.max(JOIN_MAX) } else { timeout };
+        if unread.is_empty() || self.silence < timeout {
             return Ok(());
         }
         let cause = obstacle.map(|error| CliError::about(NOT_ALL_READ, &error));
@@ -379,7 +383,7 @@ impl<'a> Run<'a> {
     /// Commits the offsets of the printed records, leaves the group, and returns the command's result.
     pub(super) async fn close(mut self, result: Result<(), CliError>) -> Result<(), CliError> {
         if result.is_err() {
-            let _as_far_as_it_went = tokio::time::timeout(LAST_WRITE, self.printer.flush()).await;
+            let _as_far_as_it_went = tokio::time::timeout(FINAL_WRITE_TIMEOUT, self.printer.flush()).await;
         }
         let taken = self.printer.taken();
         let mut unprinted = BTreeMap::new();

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use crate::connect::{Connect, key_value};
+use crate::connect::{ConnectFlags, key_value};
 use crate::values::{fence, ttl};
 
 /// Flags of `millrace kv`.
 #[derive(Debug, Args)]
 pub struct KvArgs {
     #[command(flatten)]
-    pub(super) connect: Connect,
+    pub(super) connect: ConnectFlags,
     #[command(subcommand)]
     pub(super) command: KvCommand,
 }
@@ -26,7 +26,7 @@ pub(super) enum KvCommand {
     #[command(after_help = "Example:\n  millrace kv get settings shop/mode")]
     Get {
         #[command(flatten)]
-        place: Place,
+        place: StoreFlags,
         /// The key.
         key: OsString,
     },
@@ -78,7 +78,7 @@ pub(super) struct Create {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Place {
+pub(super) struct StoreFlags {
     /// The store's topic.
     pub(super) topic: String,
     /// The store's partition, if the topic has several.
@@ -89,7 +89,7 @@ pub(super) struct Place {
 #[derive(Debug, Args)]
 pub(super) struct Target {
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) place: StoreFlags,
     /// The key.
     pub(super) key: OsString,
     /// Only if the key has this revision; -1 stands for a key that does not exist.
@@ -104,7 +104,7 @@ pub(super) struct Target {
 #[derive(Debug, Args)]
 pub(super) struct Keys {
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) place: StoreFlags,
     /// Only the keys that begin with this text.
     #[arg(default_value = "", hide_default_value = true)]
     pub(super) prefix: OsString,

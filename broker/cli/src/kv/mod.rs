@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use std::os::unix::ffi::OsStrExt;
 
 pub(super) use args::KvArgs;
-use args::{Create, KvCommand, Place, Target};
+use args::{Create, KvCommand, StoreFlags, Target};
 use bytes::Bytes;
 use millrace_client::kv::{ABSENT, Store, Write};
 use millrace_metadata::config::{CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE};
@@ -16,7 +16,7 @@ use millrace_protocol::conditional::KeyedBatch;
 use millrace_types::ErrorCode;
 use serde_json::json;
 
-use super::connect::{Connect, block_on, settle};
+use super::connect::{ConnectFlags, block_on, settle};
 use super::error::CliError;
 use super::{CliResult, kv_store, topic};
 
@@ -29,7 +29,7 @@ pub(super) fn run(KvArgs { connect, command }: &KvArgs) -> CliResult {
         KvCommand::Create(args) => block_on(create(connect, args)),
         KvCommand::Get { place, key } => block_on(read::get(connect, place, key)),
         KvCommand::Put { target, value, if_absent, ttl } => {
-            let mut put = Write::put(bytes(&target.key), value.as_deref().map(bytes).map_or_else(input, Ok)?);
+            let mut put = Write::put(bytes(&target.key), value.as_deref().map(bytes).map_or_else(read_stdin, Ok)?);
             if *if_absent {
                 put = put.if_revision(ABSENT);
             }
@@ -44,7 +44,7 @@ pub(super) fn run(KvArgs { connect, command }: &KvArgs) -> CliResult {
     }
 }
 
-async fn create(connect: &Connect, args: &Create) -> Result<(), CliError> {
+async fn create(connect: &ConnectFlags, args: &Create) -> Result<(), CliError> {
     let (admin, name) = (connect.admin().await?, &args.topic);
     let configs = topic::plain(&args.configs)?;
     for (key, needed) in [(CLEANUP_POLICY.name, "compact"), (CONDITIONAL_APPEND_ENABLE.name, "true")] {
@@ -61,7 +61,7 @@ async fn create(connect: &Connect, args: &Create) -> Result<(), CliError> {
     }
 }
 
-async fn write(connect: &Connect, target: &Target, mut write: Write) -> Result<(), CliError> {
+async fn write(connect: &ConnectFlags, target: &Target, mut write: Write) -> Result<(), CliError> {
     if let Some(revision) = target.if_revision {
         write = write.if_revision(revision);
     }
@@ -72,7 +72,7 @@ async fn write(connect: &Connect, target: &Target, mut write: Write) -> Result<(
     connect.print(&json!({"revision": revision}), || revision.to_string())
 }
 
-async fn open(connect: &Connect, place: &Place) -> Result<Store, CliError> {
+async fn open(connect: &ConnectFlags, place: &StoreFlags) -> Result<Store, CliError> {
     kv_store::open(connect, &place.topic, place.partition).await
 }
 
@@ -80,7 +80,7 @@ fn bytes(argument: &OsStr) -> Bytes {
     Bytes::copy_from_slice(argument.as_bytes())
 }
 
-fn input() -> Result<Bytes, CliError> {
+fn read_stdin() -> Result<Bytes, CliError> {
     let (mut value, most) = (Vec::new(), KeyedBatch::MAX_DECOMPRESSED);
     match io::stdin().take(most as u64 + 1).read_to_end(&mut value) {
         Ok(length) if length <= most => Ok(value.into()),

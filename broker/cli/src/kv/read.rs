@@ -8,15 +8,15 @@ use millrace_server::terminal::Text;
 use millrace_services::records::form::put;
 use serde_json::Value;
 
-use super::args::{Keys, Place};
+use super::args::{Keys, StoreFlags};
 use super::{bytes, open};
-use crate::connect::{Connect, table};
+use crate::connect::{ConnectFlags, table};
 use crate::error::CliError;
 use crate::lag::number;
 use crate::printer::{Printer, while_open};
 
 /// Prints the bytes of the value unchanged. Only a terminal gets a line end after them.
-pub(super) async fn get(connect: &Connect, place: &Place, key: &OsStr) -> Result<(), CliError> {
+pub(super) async fn get(connect: &ConnectFlags, place: &StoreFlags, key: &OsStr) -> Result<(), CliError> {
     let entry = open(connect, place).await?.get(bytes(key)).await?;
     let entry = entry.ok_or_else(|| CliError::missing(format!("{} has no key {}", place.topic, key.display())))?;
     let mut printer = Printer::default();
@@ -29,7 +29,7 @@ pub(super) async fn get(connect: &Connect, place: &Place, key: &OsStr) -> Result
     printer.flush().await
 }
 
-pub(super) async fn list(connect: &Connect, keys: &Keys) -> Result<(), CliError> {
+pub(super) async fn list(connect: &ConnectFlags, keys: &Keys) -> Result<(), CliError> {
     let page = open(connect, &keys.place).await?.list(bytes(&keys.prefix)).await?;
     let (mut printer, lines) = (Printer::default(), page.entries.iter().map(Line::of));
     if connect.json {
@@ -45,7 +45,7 @@ pub(super) async fn list(connect: &Connect, keys: &Keys) -> Result<(), CliError>
 }
 
 /// Prints in the order of revisions, so that a script can go on after the last line that it has read.
-pub(super) async fn watch(connect: &Connect, keys: &Keys, from: Option<i64>) -> Result<(), CliError> {
+pub(super) async fn watch(connect: &ConnectFlags, keys: &Keys, from: Option<i64>) -> Result<(), CliError> {
     let (store, mut printer) = (open(connect, &keys.place).await?, Printer::default());
     let from = match from {
         Some(from) => from,

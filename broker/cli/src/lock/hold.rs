@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millrace_client::ClientError;
 use millrace_client::kv::Lock;
-use millrace_server::signals::{Ending, Signals};
+use millrace_server::signals::{Signals, StopSignal};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
@@ -35,7 +35,7 @@ pub(super) async fn run(args: &LockArgs) -> Result<(), CliError> {
         signal = signals.wait() => return Err(CliError::ended_by(signal)),
     };
     let ended = supervise(args, &lock, since, &mut signals).await;
-    let cause = match timeout(args.connect.patience().unwrap_or(LEADER_WAIT), lock.release()).await {
+    let cause = match timeout(args.connect.explicit_timeout().unwrap_or(LEADER_WAIT), lock.release()).await {
         Ok(Err(error)) if error.is_lock_lost() && ended.as_ref().is_ok_and(|code| *code != EXIT_FENCED) => {
             complain(&format!("{} was lost before its release, perhaps while the command ran: {error}", args.name));
             None
@@ -72,7 +72,7 @@ async fn supervise(args: &LockArgs, lock: &Lock, since: Duration, signals: &mut 
                 _ = user2.recv() => watchdog.send(Message::Signal(Signal::USR2.as_raw())),
                 ending = signals.wait() => {
                     // The terminal has signalled the command too, and many programs abort at a second Ctrl-C.
-                    if !(matches!(ending, Ending::Interrupt | Ending::Quit) && is_in_foreground()) {
+                    if !(matches!(ending, StopSignal::Interrupt | StopSignal::Quit) && is_in_foreground()) {
                         watchdog.send(Message::Signal(i32::from(ending.exit_code()) - 128));
                     }
                 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 
 use super::CliResult;
-use super::connect::{Connect, block_on, run_to_end};
+use super::connect::{ConnectFlags, block_on, run_to_end};
 use super::exit_code::EXIT_CONDITION;
 use super::values::ttl;
 
@@ -35,7 +35,7 @@ Examples:
     millrace lock [OPTIONS] <NAME> <--show|--follow|--acquire|--renew <TOKEN>|--release <TOKEN>>")]
 pub struct LockArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     /// Name of the lock, which is a key of the store.
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     name: String,

@@ -29,9 +29,9 @@ pub(super) async fn acquire(args: &LockArgs) -> Result<(Lock, Duration), CliErro
     }
     loop {
         let asked = uptime()?;
-        let lock = match args.connect.patience() {
+        let lock = match args.connect.explicit_timeout() {
             _ if args.no_wait => store.try_acquire(config.clone()).await,
-            Some(patience) => store.acquire_within(config.clone(), patience).await,
+            Some(timeout) => store.acquire_within(config.clone(), timeout).await,
             None => store.acquire(config.clone()).await.map(Some),
         };
         let Some(lock) = lock.map_err(CliError::of_write)? else {

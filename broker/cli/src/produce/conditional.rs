@@ -5,7 +5,7 @@ use millrace_client::ProducerRecord;
 use millrace_protocol::conditional::KeyedBatch;
 
 use super::input::Input;
-use super::line::Form;
+use super::line::LineFormat;
 use super::run::{acknowledgement, plain};
 use super::{ProduceArgs, connect};
 use crate::error::CliError;
@@ -79,7 +79,7 @@ pub(super) async fn append(args: &ProduceArgs) -> Result<(), CliError> {
 
 async fn read(args: &ProduceArgs) -> Result<Vec<ProducerRecord>, CliError> {
     let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
-    let (form, mut input) = (Form::new(args, encoders), Input::start()?);
+    let (form, mut input) = (LineFormat::new(args, encoders), Input::start()?);
     let (mut records, mut lines, mut bytes) = (Vec::new(), 0_u64, 0);
     while let Some(block) = input.next().await {
         let block = block.map_err(|error| CliError::new(format!("standard input: {error}")))?;

@@ -11,10 +11,10 @@ use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 /// The maximum size of one read from standard input, in bytes.
-const READ: usize = 256 << 10;
+const READ_BYTES: usize = 256 << 10;
 
 /// The largest number of blocks of lines that wait to be sent.
-const BLOCKS: usize = 4;
+const MAX_BLOCKS: usize = 4;
 
 /// The largest request that a broker accepts by default (`socket.request.max.bytes`).
 pub(super) const REQUEST_MAX: usize = 100 << 20;
@@ -36,7 +36,7 @@ impl Input {
     /// The thread or the pipe cannot be created.
     pub(super) fn start() -> io::Result<Self> {
         let (stop, wanted) = io::pipe()?;
-        let (sender, blocks) = mpsc::channel(BLOCKS);
+        let (sender, blocks) = mpsc::channel(MAX_BLOCKS);
         std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
             let input = io::stdin();
             if let Err(error) = read(input.as_fd(), &stop, &sender) {
@@ -59,7 +59,7 @@ impl Input {
 }
 
 fn read(input: BorrowedFd<'_>, stop: &io::PipeReader, blocks: &mpsc::Sender<io::Result<Bytes>>) -> io::Result<()> {
-    let mut lines = Vec::with_capacity(READ);
+    let mut lines = Vec::with_capacity(READ_BYTES);
     let mut is_one_line = true;
     // `None` until a stop is requested; then the number of buffered input bytes that remain to be read.
     let mut left = None;
@@ -67,7 +67,7 @@ fn read(input: BorrowedFd<'_>, stop: &io::PipeReader, blocks: &mpsc::Sender<io::
         if left.is_none() && is_stopped(input, stop)? {
             left = Some(written_by_now(input));
         }
-        let most = left.unwrap_or(READ).min(READ);
+        let most = left.unwrap_or(READ_BYTES).min(READ_BYTES);
         if most == 0 {
             // A stop was requested and the buffered input is used up. Any partial line left in `lines` is dropped.
             return Ok(());
@@ -139,7 +139,7 @@ mod tests {
             drop(writer);
             (None, Some(wanted))
         };
-        let (sender, mut blocks) = mpsc::channel(BLOCKS);
+        let (sender, mut blocks) = mpsc::channel(MAX_BLOCKS);
         read(reader.as_fd(), &stop, &sender).expect("readable");
         drop((sender, open, wanted));
         std::iter::from_fn(|| blocks.try_recv().ok()).map(|block| block.expect("lines")).collect()

@@ -11,7 +11,7 @@ use super::ProduceArgs;
 use crate::escape::unescape;
 
 /// The options for converting input lines to records.
-pub(super) struct Form {
+pub(super) struct LineFormat {
     topic: Arc<str>,
     partition: Option<i32>,
     timestamp: Option<i64>,
@@ -26,7 +26,7 @@ pub(super) struct Form {
     encoders: Encoders,
 }
 
-impl Form {
+impl LineFormat {
     pub(super) fn new(args: &ProduceArgs, encoders: Encoders) -> Self {
         let header = |(key, value): &(String, String)| Header {
             key: key.as_str().into(),
@@ -102,7 +102,7 @@ mod tests {
     type Parts = (Option<Bytes>, Option<Bytes>);
 
     fn parts(flags: &[&str], line: &'static [u8]) -> Option<Parts> {
-        let form = Form::new(&args(&[&["x", "t"][..], flags].concat()), Encoders::default());
+        let form = LineFormat::new(&args(&[&["x", "t"][..], flags].concat()), Encoders::default());
         let record = form.record(&Bytes::from_static(line)).expect("a record");
         record.map(|record| (record.key, record.value))
     }
@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_line_is_split_at_its_first_separator() {
-        let form = Form::new(&args(&["x", "t", "--key-separator", "::", "-H", "h=1", "-p", "3"]), Encoders::default());
+        let form =
+            LineFormat::new(&args(&["x", "t", "--key-separator", "::", "-H", "h=1", "-p", "3"]), Encoders::default());
         let record = form.record(&"k::v::w\n".into()).expect("separated").expect("not empty");
         assert_eq!((record.key.as_deref(), record.value.as_deref()), (Some(&b"k"[..]), Some(&b"v::w"[..])));
         assert_eq!((record.partition, record.headers.len()), (Some(3), 1));

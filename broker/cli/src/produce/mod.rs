@@ -10,17 +10,17 @@ mod schemas;
 use std::str::FromStr;
 
 use clap::{Args, ValueEnum};
-use line::Form;
+use line::LineFormat;
 use millrace_client::Codec;
 use millrace_client::admin::{ConfigEntry, Resource};
 use millrace_metadata::config::DELIVERY_MODE;
-use millrace_server::signals::{Ending, Signals};
+use millrace_server::signals::{Signals, StopSignal};
 use millrace_types::ErrorCode;
 use producer::connect;
 use run::Run;
 
 use super::CliResult;
-use super::connect::{Connect, block_on, key_value, run_to_end};
+use super::connect::{ConnectFlags, block_on, key_value, run_to_end};
 use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 
@@ -41,7 +41,7 @@ enum AcksArg {
 #[derive(Debug, Args)]
 pub struct ProduceArgs {
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
     /// Name of the topic.
     topic: String,
     /// Partition for all records; by default, the key selects it, and records without a key are spread.
@@ -118,7 +118,7 @@ async fn check_scheduled(args: &ProduceArgs) -> Result<(), CliError> {
 async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
     let encoders = args.schemas.encoders(&args.connect, &args.topic).await?;
     let mut signals = Signals::listen()?;
-    let mut run = Run::start(args, Form::new(args, encoders), connect(args).await?)?;
+    let mut run = Run::start(args, LineFormat::new(args, encoders), connect(args).await?)?;
     let signal = tokio::select! {
         result = run.send_all() => return result,
         signal = signals.wait() => signal,
@@ -126,7 +126,7 @@ async fn produce(args: &ProduceArgs) -> Result<(), CliError> {
     run.stop();
     let result = tokio::select! {
         result = run.send_all() => result,
-        () = signals.insisted() => Err(CliError::with_code(Ending::Interrupt.exit_code(), run.summary())),
+        () = signals.insisted() => Err(CliError::with_code(StopSignal::Interrupt.exit_code(), run.summary())),
     };
     // An error takes precedence over the signal for the exit code.
     result.and_then(|()| Err(CliError::with_code(signal.exit_code(), format!("ended by {signal}. {}", run.summary()))))

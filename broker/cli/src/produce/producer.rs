@@ -7,8 +7,8 @@ use crate::error::CliError;
 
 pub(super) async fn connect(args: &ProduceArgs) -> Result<Producer, CliError> {
     let config = args.connect.secure(config(args))?;
-    Ok(match args.connect.patience() {
-        Some(patience) => config.connect_within(patience).await?,
+    Ok(match args.connect.explicit_timeout() {
+        Some(timeout) => config.connect_within(timeout).await?,
         None => config.connect().await?,
     })
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::ProduceArgs;
 use super::input::Input;
-use super::line::Form;
+use super::line::LineFormat;
 use crate::error::CliError;
 use crate::outage::Outage;
 use crate::printer::Printer;
@@ -28,36 +28,36 @@ const UNACKNOWLEDGED_BYTES_MAX: usize = 8 << 20;
 const TEXT_MAX: usize = 1 << 20;
 
 /// The interval between checks whether records are waiting for a broker.
-const WATCH: Duration = Duration::from_millis(250);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An unacknowledged record.
-struct Sent {
+struct PendingRecord {
     line: u64,
     bytes: usize,
     delivery: Delivery,
 }
 
 /// The first line that could not be sent, with the error.
-struct Fault {
+struct LineError {
     line: u64,
     error: CliError,
 }
 
 /// The state of one `millrace produce` invocation.
 pub(super) struct Run {
-    form: Form,
+    form: LineFormat,
     producer: Producer,
     input: Input,
     /// Lines that are not sent yet.
     block: Bytes,
     /// The number of the last sent line, counted from 1.
     line: u64,
-    unacknowledged: VecDeque<Sent>,
+    unacknowledged: VecDeque<PendingRecord>,
     unacknowledged_bytes: usize,
     /// The number of records passed to the producer; `acknowledged` counts how many of them were acknowledged.
     sent: u64,
     acknowledged: u64,
-    fault: Option<Fault>,
+    fault: Option<LineError>,
     printer: Printer,
     /// Whether acknowledgements are printed.
     prints: bool,
@@ -66,7 +66,7 @@ pub(super) struct Run {
 
 impl Run {
     /// Starts to read standard input.
-    pub(super) fn start(args: &ProduceArgs, form: Form, producer: Producer) -> Result<Self, CliError> {
+    pub(super) fn start(args: &ProduceArgs, form: LineFormat, producer: Producer) -> Result<Self, CliError> {
         let (input, output) = (std::io::stdin(), std::io::stdout());
         let size = rustix::fs::fstat(&input).ok().and_then(|stat| u64::try_from(stat.st_size).ok());
         // Show progress only if standard error is a terminal, and that terminal is used neither for typed input nor for
@@ -118,8 +118,8 @@ impl Run {
             None => Ok(()),
             // Nothing was sent, and the error is not local (code 1) but comes from the cluster or the network. Omit the
             // line number, since the input line is not at fault.
-            Some(Fault { error, .. }) if self.sent == 0 && error.code != 1 => Err(error),
-            Some(Fault { line, error }) => {
+            Some(LineError { error, .. }) if self.sent == 0 && error.code != 1 => Err(error),
+            Some(LineError { line, error }) => {
                 Err(CliError::with_code(error.code, format!("line {line}: {error}\n  {}", self.summary())))
             }
         }
@@ -138,7 +138,7 @@ impl Run {
     /// Records the error of an input line. Only the earliest line's error is kept, since it may have caused the others.
     fn fail(&mut self, line: u64, error: CliError) {
         if self.fault.as_ref().is_none_or(|fault| line < fault.line) {
-            self.fault = Some(Fault { line, error });
+            self.fault = Some(LineError { line, error });
         }
     }
 
@@ -171,7 +171,7 @@ impl Run {
         let line = self.block.slice(..length);
         if let Some(record) = self.form.record(&line).map_err(CliError::new)? {
             let delivery = self.producer.send(record).await?;
-            self.unacknowledged.push_back(Sent { line: self.line + 1, bytes: length, delivery });
+            self.unacknowledged.push_back(PendingRecord { line: self.line + 1, bytes: length, delivery });
             self.unacknowledged_bytes += length;
             self.sent += 1;
         }
@@ -248,13 +248,13 @@ pub(super) fn acknowledgement(written: &RecordMetadata) -> serde_json::Value {
 async fn watch(producer: Producer) {
     let mut outage = Outage::default();
     for tick in 0..u32::MAX {
-        tokio::time::sleep(WATCH).await;
-        outage.update(WATCH * tick, producer.obstacle().as_ref());
+        tokio::time::sleep(STALL_CHECK_INTERVAL).await;
+        outage.update(STALL_CHECK_INTERVAL * tick, producer.obstacle().as_ref());
     }
 }
 
 /// Waits for the result of the first unacknowledged record. Waits forever if there is none.
-async fn first(unacknowledged: &mut VecDeque<Sent>) -> Result<RecordMetadata, ClientError> {
+async fn first(unacknowledged: &mut VecDeque<PendingRecord>) -> Result<RecordMetadata, ClientError> {
     match unacknowledged.front_mut() {
         Some(sent) => (&mut sent.delivery).await,
         None => std::future::pending().await,

@@ -7,11 +7,11 @@ use millrace_services::records::form::Encoders;
 use millrace_types::schema::{Part, SchemaId};
 
 use crate::admin::AdminFlags;
-use crate::connect::Connect;
+use crate::connect::ConnectFlags;
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
 use crate::schema::subject_and_version;
-use crate::schema_fetch::{Fetched, blocking, record_path, version_path};
+use crate::schema_fetch::{FetchedSchemas, blocking, record_path, version_path};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Schemas (keys or values are JSON, and are encoded)")]
@@ -42,7 +42,7 @@ fn choice(text: &str) -> Result<Choice, &'static str> {
 
 impl Schemas {
     /// Fetches the schemas that the flags name.
-    pub(super) async fn encoders(&self, connect: &Connect, topic: &str) -> Result<Encoders, CliError> {
+    pub(super) async fn encoders(&self, connect: &ConnectFlags, topic: &str) -> Result<Encoders, CliError> {
         let (mut encoders, registry) = (Encoders::default(), AdminFlags::of(connect));
         let flags = [(&self.key_schema, &self.key_message), (&self.value_schema, &self.value_message)];
         for (part, (chosen, message)) in Part::BOTH.into_iter().zip(flags) {
@@ -59,8 +59,8 @@ impl Schemas {
 fn encoder(registry: &AdminFlags, topic: &str, part: Part, chosen: Choice) -> Result<Encoder, CliError> {
     let (subject, version) = (chosen.subject.unwrap_or_else(|| part.subject(topic)), chosen.version.unwrap_or(-1));
     let by_id = chosen.id.map(|id| record_path(topic, part, SchemaId::Number(id)));
-    let (found, schema) =
-        Fetched::default().get(registry, &by_id.unwrap_or_else(|| version_path(&subject, &version.to_string())))?;
+    let (found, schema) = FetchedSchemas::default()
+        .get(registry, &by_id.unwrap_or_else(|| version_path(&subject, &version.to_string())))?;
     require_no_write_rules(found.rule_set.as_ref())
         .map_err(|error| CliError::with_code(EXIT_REFUSED, error.to_string()))?;
     let id = chosen.id.or(found.id).ok_or_else(|| CliError::new("the registry has named no id"))?;

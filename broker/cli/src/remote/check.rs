@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use clap::Args;
 use indicatif::HumanBytes;
 use millrace_backup::restore::{RESTORES, newest_backup};
-use millrace_backup::{Backup, Shelf, taken_at};
+use millrace_backup::{Backup, BackupFolder, taken_at};
 use millrace_metadata::tiering::{is_cluster_folder, topic_of_folder};
 use millrace_stores::contract;
-use millrace_tier::restore::{Archive, Flaw, RestoreError};
-use millrace_tier::{Place, Request, Response};
+use millrace_tier::restore::{Archive, Discrepancy, RestoreError};
+use millrace_tier::{PartitionPath, Request, Response};
 use serde::Serialize;
 use serde_json::json;
 
@@ -72,17 +72,17 @@ impl Report {
         self.findings.extend((*count <= MAX_LISTED).then_some(Finding { kind, path, detail }));
     }
 
-    fn flaw(&mut self, path: String, flaw: Flaw) {
+    fn flaw(&mut self, path: String, flaw: Discrepancy) {
         let (kind, detail) = match flaw {
-            Flaw::Missing => ("missing", "records cannot be read without it".to_owned()),
-            Flaw::Size(size, stated) => ("size", format!("it has {size} bytes instead of {stated}")),
-            Flaw::Corrupt(error) => ("corrupt", error.to_string()),
-            Flaw::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
-            Flaw::Unexplained => {
+            Discrepancy::Missing => ("missing", "records cannot be read without it".to_owned()),
+            Discrepancy::Size(size, stated) => ("size", format!("it has {size} bytes instead of {stated}")),
+            Discrepancy::Corrupt(error) => ("corrupt", error.to_string()),
+            Discrepancy::Orphan => ("orphan", "the leader's next sweep deletes it".to_owned()),
+            Discrepancy::Unexplained => {
                 ("unexplained", "it may have records that the log lacks; `millrace remote clean` deletes it".to_owned())
             }
-            Flaw::Pending => ("pending", "its upload is under way, or was interrupted".to_owned()),
-            Flaw::Unknown => ("unknown", "no broker writes such a name".to_owned()),
+            Discrepancy::Pending => ("pending", "its upload is under way, or was interrupted".to_owned()),
+            Discrepancy::Unknown => ("unknown", "no broker writes such a name".to_owned()),
         };
         self.add(kind, path, detail);
     }
@@ -101,8 +101,8 @@ impl Report {
 pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let (store, mut report) = (args.store.open(&args.url)?, Report::default());
     let archive = Archive(&|request| store.call(request));
-    let (clusters, places) = places(archive, &mut report)?;
-    clusters.iter().try_for_each(|cluster| check_shelves(archive, cluster, &mut report))?;
+    let (clusters, partition_paths) = partition_paths(archive, &mut report)?;
+    clusters.iter().try_for_each(|cluster| check_backup_folders(archive, cluster, &mut report))?;
     if clusters.is_empty() && (args.no_probes || args.checksums) {
         return Err(CliError::missing("the store has no folder of a cluster, so there is nothing to check"));
     }
@@ -112,38 +112,42 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
             report.add("probe", probe.name.to_owned(), reason);
         }
     }
-    let (bar, read) = (bar("partitions", places.len()), AtomicU64::new(0));
+    let (bar, read) = (bar("partitions", partition_paths.len()), AtomicU64::new(0));
     let counted = |request: &Request| {
         store.call(request).inspect(|response| {
             let len = if let Response::Bytes(bytes) = response { bytes.len() as u64 } else { 0 };
             bar.set_message(format!("({} read)", HumanBytes(read.fetch_add(len, Ordering::Relaxed) + len)));
         })
     };
-    for audit in each(&bar, &places, |place| Archive(&counted).audit(place, args.checksums))? {
+    for audit in each(&bar, &partition_paths, |partition_path| Archive(&counted).audit(partition_path, args.checksums))?
+    {
         (report.objects, report.bytes) = (report.objects + audit.objects, report.bytes.saturating_add(audit.bytes));
         audit.flaws.into_iter().for_each(|(path, flaw)| report.flaw(path, flaw));
     }
     drop(bar);
-    (report.probes, report.clusters, report.partitions) = (probes.len(), clusters.len(), places.len());
+    (report.probes, report.clusters, report.partitions) = (probes.len(), clusters.len(), partition_paths.len());
     let printed = print(args.json, &json!(report), || report.lines());
     if report.errors > 0 { Err(CliError::with_code(EXIT_REFUSED, "")) } else { printed }
 }
 
 /// Returns the folders of the clusters, and the partitions of all folders that are not being purged.
-pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<(Vec<String>, Vec<Place>), RestoreError> {
+pub(super) fn partition_paths(
+    archive: Archive<'_>,
+    report: &mut Report,
+) -> Result<(Vec<String>, Vec<PartitionPath>), RestoreError> {
     let (mut clusters, mut folders, mut used, mut purged) = (Vec::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
     for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER && name != RESTORES) {
         let names = if is_cluster_folder(&cluster) { archive.children(&cluster)? } else { Vec::new() };
         let is_own = |name: &String| matches!(name.as_str(), "backups/" | "points/" | "ids/");
         if !names.iter().any(|name| is_own(name) || topic_of_folder(&format!("{cluster}{name}")).is_some()) {
-            report.flaw(cluster, Flaw::Unknown);
+            report.flaw(cluster, Discrepancy::Unknown);
             continue;
         }
         folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
         let newest = newest_backup(&cluster, |folder| archive.list(folder))?;
         clusters.push(cluster);
         match newest.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
-            // `check_shelves` reports it.
+            // `check_backup_folders` reports it.
             Err(RestoreError::Corrupt(..)) => {}
             backup => {
                 let backup = backup?.unwrap_or_default();
@@ -154,32 +158,32 @@ pub(super) fn places(archive: Archive<'_>, report: &mut Report) -> Result<(Vec<S
     }
     folders.retain(|folder| !purged.contains(folder));
     let (folders, foreign): (Vec<_>, Vec<_>) = folders.into_iter().partition(|path| topic_of_folder(path).is_some());
-    foreign.into_iter().for_each(|path| report.flaw(path, Flaw::Unknown));
-    let mut places = Vec::new();
+    foreign.into_iter().for_each(|path| report.flaw(path, Discrepancy::Unknown));
+    let mut partition_paths = Vec::new();
     let children = each(&bar("topics", folders.len()), &folders, |folder| archive.children(folder))?;
     for (folder, names) in folders.iter().zip(children) {
         if !used.contains(folder) {
             report.add("unknown", folder.clone(), "no cluster has this folder in its newest backup".to_owned());
         }
         for name in names {
-            match Place::partition_of(&name) {
-                Some(partition) => places.push(Place::new(folder, partition)),
-                None => report.flaw(format!("{folder}{name}"), Flaw::Unknown),
+            match PartitionPath::partition_of(&name) {
+                Some(partition) => partition_paths.push(PartitionPath::new(folder, partition)),
+                None => report.flaw(format!("{folder}{name}"), Discrepancy::Unknown),
             }
         }
     }
-    Ok((clusters, places))
+    Ok((clusters, partition_paths))
 }
 
 /// Counts the restore points of `cluster`, and decodes them and its backups.
-fn check_shelves(archive: Archive<'_>, cluster: &str, report: &mut Report) -> Result<(), RestoreError> {
-    for shelf in [Shelf::Backups, Shelf::Points] {
-        let mut objects = archive.list(&shelf.of(cluster))?;
+fn check_backup_folders(archive: Archive<'_>, cluster: &str, report: &mut Report) -> Result<(), RestoreError> {
+    for backup_folder in [BackupFolder::Backups, BackupFolder::Points] {
+        let mut objects = archive.list(&backup_folder.of(cluster))?;
         objects.retain(|object| taken_at(&object.path).is_some());
-        report.points += if shelf == Shelf::Points { objects.len() } else { 0 };
+        report.points += if backup_folder == BackupFolder::Points { objects.len() } else { 0 };
         for object in objects {
             match archive.decode(object.path, None, Backup::decode) {
-                Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Flaw::Corrupt(error)),
+                Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Discrepancy::Corrupt(error)),
                 // A running cluster deletes its oldest ones.
                 Ok(_) | Err(RestoreError::Missing(_)) => {}
                 Err(error) => return Err(error),

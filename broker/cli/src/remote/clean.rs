@@ -2,10 +2,10 @@
 
 use clap::Args;
 use millrace_tier::Request;
-use millrace_tier::restore::{Archive, Flaw};
+use millrace_tier::restore::{Archive, Discrepancy};
 use serde_json::json;
 
-use super::check::{Report, places};
+use super::check::{Report, partition_paths};
 use super::store::StoreFlags;
 use super::work::{bar, each};
 use crate::connect::print;
@@ -33,17 +33,23 @@ pub(super) struct CleanArgs {
 pub(super) fn run(args: &CleanArgs) -> Result<(), CliError> {
     let store = args.store.open(&args.url)?;
     let archive = Archive(&|request| store.call(request));
-    let (_, mut places) = places(archive, &mut Report::default())?;
-    places.retain(|place| place.folder().starts_with(&args.below) || args.below.starts_with(place.folder()));
+    let (_, mut partition_paths) = partition_paths(archive, &mut Report::default())?;
+    partition_paths.retain(|partition_path| {
+        partition_path.folder().starts_with(&args.below) || args.below.starts_with(partition_path.folder())
+    });
     let mut paths = Vec::new();
-    for audit in each(&bar("partitions", places.len()), &places, |place| archive.audit(place, false))? {
+    for audit in each(&bar("partitions", partition_paths.len()), &partition_paths, |partition_path| {
+        archive.audit(partition_path, false)
+    })? {
         // The unexplained objects of a damaged partition may be its only whole copy.
-        let is_damaged = |flaw: &Flaw| matches!(flaw, Flaw::Missing | Flaw::Size(..) | Flaw::Corrupt(_));
+        let is_damaged =
+            |flaw: &Discrepancy| matches!(flaw, Discrepancy::Missing | Discrepancy::Size(..) | Discrepancy::Corrupt(_));
         if let Some((path, _)) = audit.flaws.iter().find(|(_, flaw)| is_damaged(flaw)) {
             let text = format!("{path} is missing or corrupt, so nothing is deleted\n  Run `millrace remote check`.");
             return Err(CliError::with_code(EXIT_REFUSED, text));
         }
-        let unexplained = audit.flaws.into_iter().filter(|(_, flaw)| *flaw == Flaw::Unexplained).map(|(path, _)| path);
+        let unexplained =
+            audit.flaws.into_iter().filter(|(_, flaw)| *flaw == Discrepancy::Unexplained).map(|(path, _)| path);
         paths.extend(unexplained.filter(|path| path.starts_with(&args.below)));
     }
     if args.yes {

@@ -9,7 +9,7 @@ use millrace_metadata::config::{
     BrokerConfig, REMOTE_CREDENTIALS, REMOTE_CREDENTIALS_FILE, REMOTE_STORE_ENDPOINT, REMOTE_STORE_REGION,
     REMOTE_STORE_TRUSTSTORE_LOCATION, STORE_KEYS,
 };
-use millrace_stores::{Store, StoreOptions};
+use millrace_stores::{RemoteStore, StoreOptions};
 use millrace_tier::Failure;
 use millrace_tier::restore::RestoreError;
 use millrace_types::Timestamp;
@@ -43,8 +43,8 @@ pub(crate) struct StoreFlags {
 }
 
 impl StoreFlags {
-    /// Opens the store as a broker would. A command has no core that repeats its calls, so the store is more patient.
-    pub(crate) fn open(&self, url: &str) -> Result<Arc<dyn Store>, CliError> {
+    /// Opens the store as a broker would. A command has no core that repeats its calls, so the store retries for longer.
+    pub(crate) fn open(&self, url: &str) -> Result<Arc<dyn RemoteStore>, CliError> {
         if let Some((name, _)) = self.set.iter().find(|(name, _)| STORE_KEYS.iter().all(|key| key.name != name)) {
             return Err(CliError::new(format!("--set {name}: the store has no such key")));
         }
@@ -60,8 +60,8 @@ impl StoreFlags {
         let values: BTreeMap<String, String> = flags.chain(self.set.clone()).collect();
         let config = BrokerConfig::new(values).map_err(|error| CliError::new(error.to_string()))?;
         let options = StoreOptions::with(url.to_owned(), &config);
-        let patient = StoreOptions { patience: options.timeout, ..options };
-        millrace_stores::open(&patient).map_err(|error| CliError::new(error.to_string()))
+        let options = StoreOptions { retry_timeout: options.timeout, ..options };
+        millrace_stores::open(&options).map_err(|error| CliError::new(error.to_string()))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use millrace_backup::Backup;
-use millrace_backup::restore::{Plan, RESTORES, Source, Step, Wishes, newest_backup};
+use millrace_backup::restore::{Plan, RESTORES, RestoreChoices, Source, Step, newest_backup};
 use millrace_metadata::tiering::{cluster_folder, is_cluster_folder};
 use millrace_stores::contract;
 use millrace_tier::Request;
@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::report::{Report, Scope};
 use super::target::Target;
-use crate::connect::{Connect, Failures, key_value, print};
+use crate::connect::{ConnectFlags, Failures, key_value, print};
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
 use crate::remote::{StoreFlags, bar, each, time};
@@ -65,7 +65,7 @@ pub(super) struct FromStore {
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
-    connect: Connect,
+    connect: ConnectFlags,
 }
 
 pub(super) fn run(args: &FromStore) -> Result<(), CliError> {
@@ -119,7 +119,7 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -
     };
     let source = Source::read(archive, &cluster, &own, args.backup.as_deref(), millrace_server::random::seed())?;
     check_store(archive, target, &source.path, scope.has_users)?;
-    let wishes = Wishes {
+    let choices = RestoreChoices {
         topics: args.topic.clone(),
         point: args.point.clone(),
         is_latest: args.latest || args.backup.is_some(),
@@ -128,7 +128,7 @@ fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -
         replication_factor: args.replication_factor,
         configs: args.config.clone(),
     };
-    let mut plan = Plan::new(source, wishes)?;
+    let mut plan = Plan::new(source, choices)?;
     let check = |plan: &mut Plan| {
         for at in bar("checking topics", plan.topics.len()).wrap_iter(0..plan.topics.len()) {
             plan.topics[at].checked = target.take(&plan.step(at, true))?;

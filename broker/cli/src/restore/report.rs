@@ -1,7 +1,7 @@
 //! The output of `millrace restore --from`: the points, the end of each partition, and all that is missing.
 
 use indicatif::HumanBytes;
-use millrace_backup::restore::{Plan, Planned};
+use millrace_backup::restore::{Plan, PlannedTopic};
 use millrace_backup::{SavedTopic, taken_at};
 use millrace_metadata::SCHEMAS;
 use millrace_types::{Offset, Timestamp};
@@ -99,7 +99,7 @@ impl Report {
     }
 
     fn note_records(&mut self, plan: &Plan) {
-        let names = |is_meant: &dyn Fn(&Planned) -> bool| -> Vec<&str> {
+        let names = |is_meant: &dyn Fn(&PlannedTopic) -> bool| -> Vec<&str> {
             plan.topics
                 .iter()
                 .filter(|topic| !topic.checked.exists && is_meant(topic))
@@ -115,7 +115,7 @@ impl Report {
                 "the store has later records, which stay there; only a new cluster can take them, with --latest",
                 &later,
             );
-            let is_known = |topic: &Planned| point.topics.iter().any(|own| own.folder == topic.saved.folder);
+            let is_known = |topic: &PlannedTopic| point.topics.iter().any(|own| own.folder == topic.saved.folder);
             self.note(
                 "created or tiered after the point, so empty",
                 &names(&|topic| topic.saved.folder.is_some() && !is_known(topic)),
@@ -129,9 +129,9 @@ impl Report {
             };
             let gone: Vec<&str> = point.topics.iter().filter(is_gone).map(|own| &*own.name).collect();
             self.note("deleted or no longer tiered after the point, so their records at the point are gone", &gone);
-            let ends = |topic: &Planned| point.ends.get(topic.saved.folder.as_deref().unwrap_or_default());
+            let ends = |topic: &PlannedTopic| point.ends.get(topic.saved.folder.as_deref().unwrap_or_default());
             let is_uncut =
-                |topic: &Planned| ends(topic).is_some_and(|ends| ends.values().any(|end| end.undecided.is_none()));
+                |topic: &PlannedTopic| ends(topic).is_some_and(|ends| ends.values().any(|end| end.undecided.is_none()));
             self.note("end with their last upload, and not at the point", &names(&is_uncut));
         } else {
             let cause =
@@ -216,7 +216,7 @@ impl Report {
     }
 }
 
-fn extents(topic: &Planned) -> impl Iterator<Item = Extent> {
+fn extents(topic: &PlannedTopic) -> impl Iterator<Item = Extent> {
     topic.origins.iter().zip(0..).map(|(origin, partition)| Extent {
         topic: topic.saved.name.clone(),
         partition,

@@ -11,14 +11,14 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
-use crate::connect::Connect;
+use crate::connect::ConnectFlags;
 use crate::error::CliError;
 use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
 use crate::remote::bar;
 use crate::{admin, backup, kafka_route};
 
 /// The time between two looks at the leaders.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Target {
     admin: Admin,
@@ -26,7 +26,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub(super) fn connect(connect: &Connect) -> Result<Self, CliError> {
+    pub(super) fn connect(connect: &ConnectFlags) -> Result<Self, CliError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         Ok(Self { admin: runtime.block_on(connect.admin())?, runtime })
     }
@@ -44,8 +44,8 @@ impl Target {
     }
 
     /// Takes the cluster's first restore point.
-    pub(super) fn back_up(&self, patience: Duration) -> Result<(), CliError> {
-        backup::create(&|order| self.post("restore-points", order), patience).map(drop)
+    pub(super) fn back_up(&self, timeout: Duration) -> Result<(), CliError> {
+        backup::create(&|order| self.post("restore-points", order), timeout).map(drop)
     }
 
     pub(super) fn take(&self, step: &Step) -> Result<StepResult, CliError> {
@@ -55,8 +55,8 @@ impl Target {
         })
     }
 
-    /// Waits until the `count` partitions of `topics` have leaders, or until none has got one for `patience`.
-    pub(super) fn await_leaders(&self, topics: &[&str], count: usize, patience: Duration) -> Result<(), CliError> {
+    /// Waits until the `count` partitions of `topics` have leaders, or until none has got one for `timeout`.
+    pub(super) fn await_leaders(&self, topics: &[&str], count: usize, timeout: Duration) -> Result<(), CliError> {
         let (bar, mut waited) = (bar("starting partitions", count), Duration::ZERO);
         loop {
             let (mut led, mut waiting) = (0, None);
@@ -73,15 +73,15 @@ impl Target {
             if led > bar.position() {
                 bar.set_position(led);
                 waited = Duration::ZERO;
-            } else if waited >= patience {
+            } else if waited >= timeout {
                 let text = format!(
                     "a partition of {name} has no leader yet\n  The brokers go on, and log \"cannot restore a \
                      replica\" with the cause if they fail. Run this command again to complete the restore."
                 );
                 return Err(CliError::with_code(EXIT_UNREACHABLE, text));
             }
-            self.runtime.block_on(async { tokio::time::sleep(POLL).await });
-            waited += POLL;
+            self.runtime.block_on(async { tokio::time::sleep(POLL_INTERVAL).await });
+            waited += POLL_INTERVAL;
         }
     }
 

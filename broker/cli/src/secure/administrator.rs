@@ -10,7 +10,7 @@ use millrace_protocol::scram::salted_password;
 use millrace_server::config::security_dir;
 use millrace_types::{Principal, ScramMechanism, Secret};
 
-use super::files::{self, Access};
+use super::files::{self, FileAccess};
 use super::hosts::Hosts;
 use super::instructions::{Dialect, settings};
 use crate::error::CliError;
@@ -38,7 +38,7 @@ pub(super) fn ensure(root: &Path, wanted: Option<&str>, broker: Option<&Hosts>) 
         // The password is written before its keys. After a crash between the two, the next run starts again.
         for dialect in [Dialect::Java, Dialect::Librdkafka] {
             let text = Secret::new(settings(dialect, root, broker, name, password.expose()));
-            files::write(&dialect.file(root, name), text.expose(), Access::Owner)?;
+            files::write(&dialect.file(root, name), text.expose(), FileAccess::Owner)?;
         }
         let users = ScramMechanism::EVERY.iter().map(|mechanism| credential(name, *mechanism, &password)).collect();
         let text = serde_json::to_string_pretty(&InitialUsers { users });

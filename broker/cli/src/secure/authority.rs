@@ -27,7 +27,7 @@ const END_OF_CERTIFICATE: &str = "-----END CERTIFICATE-----";
 
 /// The holder of a certificate.
 #[derive(Debug)]
-pub(super) enum Purpose<'a> {
+pub(super) enum CertificateUsage<'a> {
     /// A broker with these names. It cannot use the certificate to log in as a client.
     Broker(&'a Hosts),
     /// A client with this name.
@@ -65,10 +65,10 @@ impl Authority {
     }
 
     /// Returns a new key with its certificate as PEM, and the last day of that certificate.
-    pub(super) fn issue(&self, purpose: &Purpose<'_>, days: u16) -> Result<(Secret, Date), CliError> {
+    pub(super) fn issue(&self, purpose: &CertificateUsage<'_>, days: u16) -> Result<(Secret, Date), CliError> {
         let (name, hosts, usage) = match purpose {
-            Purpose::Broker(hosts) => (hosts.first(), hosts.all(), ExtendedKeyUsagePurpose::ServerAuth),
-            Purpose::Client(name) => (*name, &[][..], ExtendedKeyUsagePurpose::ClientAuth),
+            CertificateUsage::Broker(hosts) => (hosts.first(), hosts.all(), ExtendedKeyUsagePurpose::ServerAuth),
+            CertificateUsage::Client(name) => (*name, &[][..], ExtendedKeyUsagePurpose::ClientAuth),
         };
         let signed = || {
             let mut params = params(name, hosts, Duration::days(days.into()))?;

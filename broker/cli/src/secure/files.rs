@@ -11,7 +11,7 @@ use crate::error::CliError;
 
 /// The users of the machine who may read a file.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Access {
+pub(super) enum FileAccess {
     Owner,
     Everybody,
 }
@@ -39,12 +39,12 @@ pub(super) fn keep_or_create(
         return Ok(text);
     }
     let text = create()?;
-    write(path, text.expose(), Access::Owner)?;
+    write(path, text.expose(), FileAccess::Owner)?;
     Ok(text)
 }
 
 /// Replaces a file in one step, so that neither a crash nor a running broker finds half of it.
-pub(super) fn write(path: &Path, text: &str, access: Access) -> Result<(), CliError> {
+pub(super) fn write(path: &Path, text: &str, access: FileAccess) -> Result<(), CliError> {
     let replace = || {
         let folder = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
@@ -52,8 +52,8 @@ pub(super) fn write(path: &Path, text: &str, access: Access) -> Result<(), CliEr
         // A file that an interrupted run has left could have wider permissions, so it is not reused.
         let _absent = fs::remove_file(&temporary);
         let mode = match access {
-            Access::Owner => 0o600,
-            Access::Everybody => 0o644,
+            FileAccess::Owner => 0o600,
+            FileAccess::Everybody => 0o644,
         };
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&temporary)?;
         file.write_all(text.as_bytes())?;

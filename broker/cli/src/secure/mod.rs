@@ -23,8 +23,8 @@ use millrace_types::Secret;
 
 use super::CliResult;
 use super::error::CliError;
-use authority::{Authority, Purpose};
-use files::Access;
+use authority::{Authority, CertificateUsage};
+use files::FileAccess;
 use hosts::Hosts;
 
 /// Flags of `millrace secure`.
@@ -70,24 +70,24 @@ pub(super) fn run(args: &SecureArgs) -> CliResult {
     };
     let first = known.iter().chain(&brokers).next();
     let authority = Authority::open(&root, !known.is_empty())?;
-    files::write(&root.join("clients").join(security_dir::CA), authority.certificate(), Access::Everybody)?;
+    files::write(&root.join("clients").join(security_dir::CA), authority.certificate(), FileAccess::Everybody)?;
     let key = files::keep_or_create(&root.join(security_dir::CLUSTER_KEY), || Ok(cluster_key()))?;
     let users = administrator::ensure(&root, args.administrator.as_deref(), first)?;
     let mut lines = Vec::new();
     for hosts in &brokers {
         let folder = root.join("brokers").join(hosts.folder());
-        files::write(&folder.join(security_dir::CA), authority.certificate(), Access::Everybody)?;
-        files::write(&folder.join(security_dir::CLUSTER_KEY), key.expose(), Access::Owner)?;
-        files::write(&folder.join(security_dir::USERS), users.expose(), Access::Owner)?;
+        files::write(&folder.join(security_dir::CA), authority.certificate(), FileAccess::Everybody)?;
+        files::write(&folder.join(security_dir::CLUSTER_KEY), key.expose(), FileAccess::Owner)?;
+        files::write(&folder.join(security_dir::USERS), users.expose(), FileAccess::Owner)?;
         let before = known.iter().find(|known| known.folder() == hosts.folder());
         let hosts = before.map_or_else(|| hosts.clone(), |before| before.with(hosts));
         let is_due = args.renew || before != Some(&hosts);
         let file = folder.join(security_dir::CERTIFICATE);
-        lines.push(issue(&authority, &file, &Purpose::Broker(&hosts), args.days, is_due)?);
+        lines.push(issue(&authority, &file, &CertificateUsage::Broker(&hosts), args.days, is_due)?);
     }
     for name in &args.client {
         let file = root.join("clients").join(format!("{name}.client.pem"));
-        lines.push(issue(&authority, &file, &Purpose::Client(name), args.days, args.renew || !file.exists())?);
+        lines.push(issue(&authority, &file, &CertificateUsage::Client(name), args.days, args.renew || !file.exists())?);
     }
     let text = instructions::text(&root, &lines, first, &administrator::name_in(&root)?);
     Ok(std::io::stdout().write_all(text.as_bytes())?)
@@ -97,7 +97,7 @@ pub(super) fn run(args: &SecureArgs) -> CliResult {
 fn issue(
     authority: &Authority,
     file: &Path,
-    purpose: &Purpose<'_>,
+    purpose: &CertificateUsage<'_>,
     days: u16,
     is_due: bool,
 ) -> Result<String, CliError> {
@@ -105,7 +105,7 @@ fn issue(
         return Ok(format!("kept   {}", file.display()));
     }
     let (pem, until) = authority.issue(purpose, days)?;
-    files::write(file, pem.expose(), Access::Owner)?;
+    files::write(file, pem.expose(), FileAccess::Owner)?;
     Ok(format!("issued {}, valid until {until}", file.display()))
 }
 

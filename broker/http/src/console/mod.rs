@@ -9,7 +9,7 @@ use actix_web::{HttpResponse, get};
 use millrace_services::error::ErrorBody;
 
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// The Content-Security-Policy of the console: it may only load its own files and send requests to this interface. No
 /// other page may embed it in a frame, which prevents clickjacking.
@@ -30,7 +30,7 @@ fn part(content_type: &'static str, text: &'static str) -> HttpResponse {
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
-    let open = Need::Nothing;
+    let open = RouteAccess::Nothing;
     vec![Route::new(page, open), Route::new(script, open), Route::new(style, open), Route::new(module, open)]
 }
 

@@ -15,7 +15,7 @@ use super::Digest;
 use super::sessions::Sessions;
 
 /// How long a correct password is remembered. This spares a program the cost of PBKDF2 for each of its requests.
-const REMEMBERED: Duration = Duration::from_secs(300);
+const CACHE_TTL: Duration = Duration::from_secs(300);
 
 /// The most passwords that are remembered. Further ones are checked each time.
 const REMEMBERED_MAX: usize = 1_024;
@@ -42,12 +42,12 @@ impl Logins {
     }
 
     pub(super) fn is_remembered(&self, now: Instant, password: &Digest) -> bool {
-        self.checked.lock().get(password).is_some_and(|checked| now.since(*checked) < REMEMBERED)
+        self.checked.lock().get(password).is_some_and(|checked| now.since(*checked) < CACHE_TTL)
     }
 
     pub(super) fn remember(&self, now: Instant, password: Digest) {
         let mut checked = self.checked.lock();
-        checked.retain(|_, checked| now.since(*checked) < REMEMBERED);
+        checked.retain(|_, checked| now.since(*checked) < CACHE_TTL);
         if checked.len() < REMEMBERED_MAX {
             checked.insert(password, now);
         }
@@ -111,7 +111,7 @@ mod tests {
         (0..=REMEMBERED_MAX).for_each(|number| logins.remember(Instant::ZERO, digest(number)));
         assert!(logins.is_remembered(Instant::ZERO, &digest(0)));
         assert!(!logins.is_remembered(Instant::ZERO, &digest(REMEMBERED_MAX)));
-        let later = Instant::ZERO.after(REMEMBERED);
+        let later = Instant::ZERO.after(CACHE_TTL);
         assert!(!logins.is_remembered(later, &digest(0)));
         logins.remember(later, digest(REMEMBERED_MAX));
         assert!(logins.is_remembered(later, &digest(REMEMBERED_MAX)));

@@ -16,9 +16,9 @@ use millrace_types::Principal;
 
 use super::caller::Caller;
 use super::error::ApiError;
-use super::route::Need;
+use super::route::RouteAccess;
 use super::server::Connection;
-use super::site::Site;
+use super::site::SitePolicy;
 pub(super) use memory::Logins;
 pub(super) use secrets::{check_password, on_worker};
 
@@ -28,15 +28,16 @@ pub(super) const CSRF_HEADER: &str = "x-csrf-token";
 /// A keyed hash.
 type Digest = [u8; 32];
 
-/// Returns the sender of a request. A refusal is written to the audit log, unless the route is open to strangers.
+/// Returns the sender of a request. A refusal is written to the audit log, unless the route is open to unauthenticated
+/// clients.
 ///
 /// With a SASL protocol, a client certificate identifies nobody, as on a listener for Kafka clients.
 pub(super) async fn identify(
     caller: &Caller,
-    site: &Site,
+    site: &SitePolicy,
     connection: &Connection,
     request: &HttpRequest,
-    need: Need,
+    need: RouteAccess,
 ) -> Result<Principal, ApiError> {
     let identified = if !site.protocol.has_sasl() {
         by_certificate(site, connection)
@@ -46,7 +47,8 @@ pub(super) async fn identify(
         by_cookie(caller, request)
     };
     // The console asks for its session to learn whether it must show the login page. That is no failed login.
-    let is_recorded = need != Need::Nothing && (request.method() != Method::GET || request.path() != "/api/v1/session");
+    let is_recorded =
+        need != RouteAccess::Nothing && (request.method() != Method::GET || request.path() != "/api/v1/session");
     identified.inspect_err(|refusal| {
         if is_recorded {
             caller.login_failed(None, refusal.message());
@@ -56,12 +58,12 @@ pub(super) async fn identify(
 
 /// Fails if the login with which a request has passed the gate is no longer valid.
 pub(super) async fn confirm(caller: &Caller, request: &HttpRequest) -> Result<(), ApiError> {
-    let site = request.app_data::<Data<Site>>().ok_or_else(ApiError::unchecked)?;
+    let site = request.app_data::<Data<SitePolicy>>().ok_or_else(ApiError::unchecked)?;
     let connection = request.conn_data::<Rc<Connection>>().ok_or_else(ApiError::unchecked)?;
-    identify(caller, site, connection, request, Need::Login).await.map(drop)
+    identify(caller, site, connection, request, RouteAccess::Login).await.map(drop)
 }
 
-fn by_certificate(site: &Site, connection: &Connection) -> Result<Principal, ApiError> {
+fn by_certificate(site: &SitePolicy, connection: &Connection) -> Result<Principal, ApiError> {
     match connection.certified.get() {
         Some(certified) => certified.clone().map_err(|reason| ApiError::no_user_in_certificate(&reason)),
         None if site.demands_login => Err(ApiError::no_user_in_certificate("the client has shown none")),

@@ -9,7 +9,7 @@ use millrace_types::Instant;
 use super::Digest;
 
 /// A session ends after this time without a request.
-const IDLE: Duration = Duration::from_secs(30 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// A session ends this long after its login.
 const LIFETIME: Duration = Duration::from_secs(12 * 3_600);
@@ -18,7 +18,7 @@ const LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 const PER_USER: usize = 16;
 
 /// The most sessions of all users.
-const TOTAL: usize = 1_024;
+const MAX_SESSIONS: usize = 1_024;
 
 #[derive(Debug)]
 struct Session {
@@ -31,7 +31,7 @@ struct Session {
 
 impl Session {
     fn has_expired(&self, now: Instant) -> bool {
-        now.since(self.used) >= IDLE || now.since(self.began) >= LIFETIME
+        now.since(self.used) >= IDLE_TIMEOUT || now.since(self.began) >= LIFETIME
     }
 }
 
@@ -46,7 +46,8 @@ impl Sessions {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
         self.0.values().for_each(|session| *counts.entry(&session.user).or_default() += 1);
         let is_user_full = counts.get(user).is_some_and(|count| *count >= PER_USER);
-        let candidates = self.0.iter().filter(|(_, one)| if is_user_full { one.user == user } else { total >= TOTAL });
+        let candidates =
+            self.0.iter().filter(|(_, one)| if is_user_full { one.user == user } else { total >= MAX_SESSIONS });
         let displaced = candidates.max_by_key(|(_, one)| (counts.get(one.user.as_str()), Reverse(one.used)));
         if let Some(id) = displaced.map(|(id, _)| *id) {
             self.end(&id);
@@ -146,13 +147,16 @@ mod tests {
         assert!(
             sessions.user(at(100), &id(99), |_| OLD).is_some() && sessions.user(at(100), &id(1), |_| OLD).is_none()
         );
-        for number in 100..100 + TOTAL {
+        for number in 100..100 + MAX_SESSIONS {
             let session = Session { user: (number / 2).to_string(), credentials: OLD, began: at(101), used: at(101) };
-            if sessions.0.len() < TOTAL {
+            if sessions.0.len() < MAX_SESSIONS {
                 sessions.0.insert(id(number), session);
             }
         }
         (5_000..5_020).for_each(|number| sessions.begin(at(102), id(number), &number.to_string(), OLD));
-        assert_eq!((sessions.count(at(102)), sessions.user(at(102), &id(0), |_| OLD)), (TOTAL, Some("alice".into())));
+        assert_eq!(
+            (sessions.count(at(102)), sessions.user(at(102), &id(0), |_| OLD)),
+            (MAX_SESSIONS, Some("alice".into()))
+        );
     }
 }

@@ -7,7 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use millrace_services::error::Reply;
 use millrace_services::records::{Subscriber, Subscription};
 
-use super::outlet::Outlet;
+use super::outlet::BodySender;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::head::Head;
@@ -17,7 +17,7 @@ use crate::server::Connection;
 struct Client {
     caller: Caller,
     request: HttpRequest,
-    outlet: Outlet,
+    outlet: BodySender,
 }
 
 impl Subscriber for Client {
@@ -51,7 +51,7 @@ pub(super) async fn stream(
     if request.extensions().contains::<Head>() {
         return Ok(response.finish());
     }
-    let (outlet, body) = Outlet::open();
+    let (outlet, body) = BodySender::open();
     subscription.start(Box::new(Client { caller, request, outlet })).await?;
     Ok(response.streaming(body))
 }

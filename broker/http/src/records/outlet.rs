@@ -11,19 +11,19 @@ use actix_web::body::SizedStream;
 use actix_web::http::header::ContentType;
 use bytes::Bytes;
 use futures_util::Stream;
-use millrace_services::capacity::Rendered;
+use millrace_services::capacity::RenderedBody;
 use tokio::sync::mpsc;
 
 /// The bytes that the HTTP library gets at a time.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
-/// How long a client may take for the bytes of one [`Outlet::send`].
-const STALL: Duration = Duration::from_secs(60);
+/// How long a client may take for the bytes of one [`BodySender::send`].
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The writing end of a body. Dropping it ends the body.
-pub(super) struct Outlet(mpsc::Sender<Bytes>);
+pub(super) struct BodySender(mpsc::Sender<Bytes>);
 
-impl Outlet {
+impl BodySender {
     /// Returns the writing end, and the body.
     pub(super) fn open() -> (Self, impl Stream<Item = Result<Bytes, Infallible>> + 'static) {
         let (sender, mut chunks) = mpsc::channel(1);
@@ -31,7 +31,7 @@ impl Outlet {
     }
 
     /// Returns a response with `answer`, and keeps `place` until the client has read it.
-    pub(super) fn json(Rendered { json: answer, place }: Rendered) -> HttpResponse {
+    pub(super) fn json(RenderedBody { json: answer, place }: RenderedBody) -> HttpResponse {
         let (outlet, body) = Self::open();
         let body = SizedStream::new(answer.len() as u64, body);
         actix_rt::spawn(async move {
@@ -44,11 +44,11 @@ impl Outlet {
     /// Waits until the socket has room for `bytes`. Returns `false` if the client has gone or stalls.
     pub(super) async fn send(&self, bytes: &[u8]) -> bool {
         let sent = async {
-            for chunk in bytes.chunks(CHUNK) {
+            for chunk in bytes.chunks(CHUNK_BYTES) {
                 self.0.send(Bytes::copy_from_slice(chunk)).await.ok()?;
             }
             Some(())
         };
-        tokio::time::timeout(STALL, sent).await.is_ok_and(|sent| sent.is_some())
+        tokio::time::timeout(STALL_TIMEOUT, sent).await.is_ok_and(|sent| sent.is_some())
     }
 }

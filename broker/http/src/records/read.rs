@@ -8,10 +8,10 @@ use millrace_types::acl::Operation;
 use utoipa::IntoParams;
 
 use super::events::{last_event_id, stream};
-use super::outlet::Outlet;
+use super::outlet::BodySender;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Describes the parameters of a search and a tail. They may repeat, which a derived parser would refuse.
 #[derive(IntoParams)]
@@ -40,8 +40,12 @@ pub(crate) struct Shared {
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    let reads = Need::Topic(Operation::Read);
-    vec![Route::new(search, reads), Route::new(follow, reads), Route::new(show, Need::Topic(Operation::Describe))]
+    let reads = RouteAccess::Topic(Operation::Read);
+    vec![
+        Route::new(search, reads),
+        Route::new(follow, reads),
+        Route::new(show, RouteAccess::Topic(Operation::Describe)),
+    ]
 }
 
 /// The records of a topic that meet some conditions.
@@ -54,7 +58,7 @@ pub(super) fn routes() -> Vec<Route> {
         (status = "default", description = "An error", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/records")]
 async fn search(caller: Caller, name: Path<String>, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    Ok(Outlet::json(records::search(caller.user, name.into_inner(), pairs(&request)?).await?))
+    Ok(BodySender::json(records::search(caller.user, name.into_inner(), pairs(&request)?).await?))
 }
 
 /// The records of a topic as they arrive: server-sent events `record`, `notice` and `end`. `Last-Event-ID` resumes.

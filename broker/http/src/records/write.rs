@@ -13,14 +13,14 @@ use millrace_types::acl::Operation;
 use crate::caller::Caller;
 use crate::error::{ApiError, status};
 use crate::login;
-use crate::route::{BODY_MAX, Need, Route};
+use crate::route::{BODY_MAX, Route, RouteAccess};
 
 /// Returns the routes of this module. The proxy checks the permission itself, so that a refusal has its form.
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::new(to_topic, Need::Login),
-        Route::new(to_partition, Need::Login),
-        Route::new(publish, Need::Topic(Operation::Write)),
+        Route::new(to_topic, RouteAccess::Login),
+        Route::new(to_partition, RouteAccess::Login),
+        Route::new(publish, RouteAccess::Topic(Operation::Write)),
     ]
 }
 

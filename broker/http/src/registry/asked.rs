@@ -5,7 +5,7 @@ use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
 use millrace_schemas::format::json_values;
 use millrace_schemas::registry::{
-    self, Code, Deleted, Draft, Listing, Mode, Selector, Settings, Spelling, Wanted, Wishes,
+    self, Code, DeletedFilter, Draft, Listing, Mode, ResponseOptions, SchemaSelector, Selector, Settings, TextFormat,
 };
 use millrace_services::error::StatusCode;
 use millrace_services::registry::Refusal;
@@ -31,7 +31,7 @@ struct Path {
     guid: Option<String>,
 }
 
-pub(super) struct Asked {
+pub(super) struct RegistryRequest {
     path: Path,
     parameters: Vec<(String, String)>,
     /// The context in the URL of the registry; empty for the default one.
@@ -45,7 +45,7 @@ fn bad(message: impl ToString) -> Refusal {
     Refusal::of_status(StatusCode::BAD_REQUEST, message.to_string())
 }
 
-impl Asked {
+impl RegistryRequest {
     pub(super) async fn read(request: &HttpRequest, payload: Payload) -> Result<Self, Refusal> {
         let too_large = || Refusal::of(Code::TooLarge, format!("The request has more than {BODY_MAX} bytes."));
         let body = payload.to_bytes_limited(BODY_MAX).await.map_err(|_| too_large())?.map_err(bad)?;
@@ -105,12 +105,12 @@ impl Asked {
     }
 
     /// `keyOf` and `valueOf` name a topic. They are Millrace's own, for `millrace consume --decode`.
-    pub(super) fn wanted(&self) -> Result<Wanted, Refusal> {
+    pub(super) fn wanted(&self) -> Result<SchemaSelector, Refusal> {
         let topic =
             Part::BOTH.into_iter().find_map(|part| Some((self.parameter(&format!("{}Of", part.name()))?, part)));
         Ok(match topic {
-            Some((topic, part)) => Wanted::InRecord(self.id()?, topic.to_owned(), part),
-            None => Wanted::Id(self.id()?, self.qualified(self.parameter("subject"))),
+            Some((topic, part)) => SchemaSelector::InRecord(self.id()?, topic.to_owned(), part),
+            None => SchemaSelector::Id(self.id()?, self.qualified(self.parameter("subject"))),
         })
     }
 
@@ -122,21 +122,21 @@ impl Asked {
         self.is(name, "true")
     }
 
-    pub(super) fn wishes(&self) -> Wishes {
-        let spellings = [("serialized", Spelling::Descriptor), ("resolved", Spelling::Resolved)];
+    pub(super) fn options(&self) -> ResponseOptions {
+        let spellings = [("serialized", TextFormat::Descriptor), ("resolved", TextFormat::Resolved)];
         let spelling = spellings.into_iter().find(|(name, _)| self.is("format", name)).map(|(_, spelling)| spelling);
-        Wishes {
+        ResponseOptions {
             spelling: spelling.unwrap_or_default(),
             with_guid: self.takes_any_field || self.path.guid.is_some(),
             is_qualified: self.is("referenceFormat", "qualified"),
         }
     }
 
-    pub(super) fn deleted(&self) -> Deleted {
+    pub(super) fn deleted(&self) -> DeletedFilter {
         match (self.flag("deletedOnly") || self.flag("deleted_only"), self.flag("deleted")) {
-            (true, _) => Deleted::Only,
-            (false, true) => Deleted::With,
-            (false, false) => Deleted::Without,
+            (true, _) => DeletedFilter::Only,
+            (false, true) => DeletedFilter::With,
+            (false, false) => DeletedFilter::Without,
         }
     }
 
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn a_body_with_many_values_is_refused_but_a_long_schema_is_not() {
-        let asked = |body: String| Asked {
+        let asked = |body: String| RegistryRequest {
             path: Path { subject: None, version: None, id: None, guid: None },
             parameters: Vec::new(),
             context: String::new(),

@@ -5,19 +5,19 @@ use actix_web::{HttpRequest, HttpResponse};
 use millrace_schemas::format::Format;
 use millrace_schemas::registry::{Change, Level, Query};
 use millrace_services::questions::to_json;
-use millrace_services::registry::{self, Form, Refusal};
+use millrace_services::registry::{self, Refusal, ResponseFormat};
 use serde_json::{Value, json};
 use utoipa::openapi::path::{OperationBuilder, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::{Content, HttpMethod, Object, Required, ResponseBuilder, Type};
 
-use super::asked::Asked;
+use super::asked::RegistryRequest;
 use super::dialect::{MEDIA_TYPE, PREFIX};
 use crate::caller::Caller;
 use crate::error::status;
-use crate::route::{Description, Need, Route, Rule};
+use crate::route::{Description, Route, RouteAccess, Rule};
 
-enum Wanted {
+enum RequiredAccess {
     Constant(Value),
     Query(Query),
     /// Only the text of the schema that the query finds.
@@ -25,43 +25,47 @@ enum Wanted {
     Change(Change),
 }
 
-type Read = fn(&Asked) -> Result<Wanted, Refusal>;
+type Read = fn(&RegistryRequest) -> Result<RequiredAccess, Refusal>;
 
 /// The method, the path, the summary, and the request.
 const TABLE: &[(&str, &str, &str, Read)] = &[
-    ("GET", "", "An empty object, if the registry is on", |_| Ok(Wanted::Constant(json!({})))),
-    ("GET", "/contexts", "The contexts", |_| Ok(Wanted::Query(Query::Contexts))),
-    ("GET", "/schemas", "Versions with their schemas", |a| Ok(Wanted::Query(Query::Schemas(a.listing()?)))),
-    ("GET", "/schemas/guids/{guid}", "A schema", |a| Ok(Wanted::Query(Query::Schema(a.wanted()?)))),
-    ("GET", "/schemas/guids/{guid}/ids", "The ids of a schema", |a| Ok(Wanted::Query(Query::IdsOf(a.id()?)))),
-    ("GET", "/schemas/types", "The formats", |_| Ok(Wanted::Constant(json!(Format::ALL.map(Format::name))))),
-    ("GET", "/schemas/ids/{id}", "A schema", |a| Ok(Wanted::Query(Query::Schema(a.wanted()?)))),
-    ("GET", "/schemas/ids/{id}/schema", "The text of a schema", |a| Ok(Wanted::Text(Query::Schema(a.wanted()?)))),
+    ("GET", "", "An empty object, if the registry is on", |_| Ok(RequiredAccess::Constant(json!({})))),
+    ("GET", "/contexts", "The contexts", |_| Ok(RequiredAccess::Query(Query::Contexts))),
+    ("GET", "/schemas", "Versions with their schemas", |a| Ok(RequiredAccess::Query(Query::Schemas(a.listing()?)))),
+    ("GET", "/schemas/guids/{guid}", "A schema", |a| Ok(RequiredAccess::Query(Query::Schema(a.wanted()?)))),
+    ("GET", "/schemas/guids/{guid}/ids", "The ids of a schema", |a| Ok(RequiredAccess::Query(Query::IdsOf(a.id()?)))),
+    ("GET", "/schemas/types", "The formats", |_| Ok(RequiredAccess::Constant(json!(Format::ALL.map(Format::name))))),
+    ("GET", "/schemas/ids/{id}", "A schema", |a| Ok(RequiredAccess::Query(Query::Schema(a.wanted()?)))),
+    ("GET", "/schemas/ids/{id}/schema", "The text of a schema", |a| {
+        Ok(RequiredAccess::Text(Query::Schema(a.wanted()?)))
+    }),
     ("GET", "/schemas/ids/{id}/subjects", "The subjects of a schema", |a| {
-        Ok(Wanted::Query(Query::SubjectsOf(a.wanted()?, a.deleted())))
+        Ok(RequiredAccess::Query(Query::SubjectsOf(a.wanted()?, a.deleted())))
     }),
     ("GET", "/schemas/ids/{id}/versions", "The subjects and versions of a schema", |a| {
-        Ok(Wanted::Query(Query::VersionsOf(a.wanted()?, a.deleted())))
+        Ok(RequiredAccess::Query(Query::VersionsOf(a.wanted()?, a.deleted())))
     }),
-    ("GET", "/subjects", "The subjects", |a| Ok(Wanted::Query(Query::Subjects(a.prefix(":*:"), a.deleted())))),
+    ("GET", "/subjects", "The subjects", |a| Ok(RequiredAccess::Query(Query::Subjects(a.prefix(":*:"), a.deleted())))),
     ("POST", "/subjects/{subject}", "Finds the version that equals a schema", |a| {
-        Ok(Wanted::Query(Query::Lookup(a.subject()?, a.draft()?, a.deleted())))
+        Ok(RequiredAccess::Query(Query::Lookup(a.subject()?, a.draft()?, a.deleted())))
     }),
     ("DELETE", "/subjects/{subject}", "Deletes a subject", delete),
     ("GET", "/subjects/{subject}/metadata", "The latest version with some metadata", |a| {
-        Ok(Wanted::Query(Query::WithMetadata(a.subject()?, a.properties(), a.deleted())))
+        Ok(RequiredAccess::Query(Query::WithMetadata(a.subject()?, a.properties(), a.deleted())))
     }),
     ("GET", "/subjects/{subject}/versions", "The version numbers", |a| {
-        Ok(Wanted::Query(Query::Versions(a.subject()?, a.deleted())))
+        Ok(RequiredAccess::Query(Query::Versions(a.subject()?, a.deleted())))
     }),
     ("POST", "/subjects/{subject}/versions", "Registers a schema", |a| {
-        Ok(Wanted::Change(Change::Register(a.subject()?, a.draft()?)))
+        Ok(RequiredAccess::Change(Change::Register(a.subject()?, a.draft()?)))
     }),
-    ("GET", "/subjects/{subject}/versions/{version}", "A version", |a| version(a).map(Wanted::Query)),
+    ("GET", "/subjects/{subject}/versions/{version}", "A version", |a| version(a).map(RequiredAccess::Query)),
     ("DELETE", "/subjects/{subject}/versions/{version}", "Deletes a version", delete),
-    ("GET", "/subjects/{subject}/versions/{version}/schema", "The text of a version", |a| version(a).map(Wanted::Text)),
+    ("GET", "/subjects/{subject}/versions/{version}/schema", "The text of a version", |a| {
+        version(a).map(RequiredAccess::Text)
+    }),
     ("GET", "/subjects/{subject}/versions/{version}/referencedby", "The ids that reference a version", |a| {
-        Ok(Wanted::Query(Query::ReferencedBy(a.subject()?, a.version()?)))
+        Ok(RequiredAccess::Query(Query::ReferencedBy(a.subject()?, a.version()?)))
     }),
     ("POST", "/compatibility/subjects/{subject}/versions", "Checks a schema as the next version", compatibility),
     ("POST", "/compatibility/subjects/{subject}/versions/{version}", "Checks a schema with a version", compatibility),
@@ -76,30 +80,30 @@ const TABLE: &[(&str, &str, &str, Read)] = &[
     ("GET", "/mode/{subject}", "The mode of a subject", mode),
     ("PUT", "/mode/{subject}", "Sets the mode of a subject", set_mode),
     ("DELETE", "/mode/{subject}", "Resets the mode of a subject", |a| {
-        Ok(Wanted::Change(Change::Mode(a.scope()?, None, false)))
+        Ok(RequiredAccess::Change(Change::Mode(a.scope()?, None, false)))
     }),
 ];
 
-fn version(asked: &Asked) -> Result<Query, Refusal> {
+fn version(asked: &RegistryRequest) -> Result<Query, Refusal> {
     Ok(Query::Version(asked.subject()?, asked.version()?, asked.deleted()))
 }
 
-fn delete(asked: &Asked) -> Result<Wanted, Refusal> {
+fn delete(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
     let (subject, version) = (asked.subject()?, asked.optional_version()?);
-    Ok(Wanted::Change(Change::Delete { subject, version, is_permanent: asked.flag("permanent") }))
+    Ok(RequiredAccess::Change(Change::Delete { subject, version, is_permanent: asked.flag("permanent") }))
 }
 
-fn compatibility(asked: &Asked) -> Result<Wanted, Refusal> {
-    Ok(Wanted::Query(Query::Compatibility(asked.subject()?, asked.optional_version()?, asked.draft()?)))
+fn compatibility(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
+    Ok(RequiredAccess::Query(Query::Compatibility(asked.subject()?, asked.optional_version()?, asked.draft()?)))
 }
 
-fn level(asked: &Asked) -> Result<Wanted, Refusal> {
-    Ok(Wanted::Query(Query::Level(asked.scope()?, asked.flag("defaultToGlobal"))))
+fn level(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
+    Ok(RequiredAccess::Query(Query::Level(asked.scope()?, asked.flag("defaultToGlobal"))))
 }
 
-fn set_level(asked: &Asked) -> Result<Wanted, Refusal> {
+fn set_level(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
     let (scope, settings) = (asked.scope()?, asked.settings()?);
-    Ok(Wanted::Change(
+    Ok(RequiredAccess::Change(
         match settings.get("compatibilityLevel").and_then(Value::as_str).filter(|_| settings.len() == 1) {
             Some(level) => Change::Level(scope, Some(Level::parse(level)?)),
             None => Change::Settings(scope, settings),
@@ -107,16 +111,16 @@ fn set_level(asked: &Asked) -> Result<Wanted, Refusal> {
     ))
 }
 
-fn reset_level(asked: &Asked) -> Result<Wanted, Refusal> {
-    Ok(Wanted::Change(Change::Level(asked.scope()?, None)))
+fn reset_level(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
+    Ok(RequiredAccess::Change(Change::Level(asked.scope()?, None)))
 }
 
-fn mode(asked: &Asked) -> Result<Wanted, Refusal> {
-    Ok(Wanted::Query(Query::Mode(asked.scope()?, asked.flag("defaultToGlobal"))))
+fn mode(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
+    Ok(RequiredAccess::Query(Query::Mode(asked.scope()?, asked.flag("defaultToGlobal"))))
 }
 
-fn set_mode(asked: &Asked) -> Result<Wanted, Refusal> {
-    Ok(Wanted::Change(Change::Mode(asked.scope()?, Some(asked.mode()?), asked.flag("force"))))
+fn set_mode(asked: &RegistryRequest) -> Result<RequiredAccess, Refusal> {
+    Ok(RequiredAccess::Change(Change::Mode(asked.scope()?, Some(asked.mode()?), asked.flag("force"))))
 }
 
 /// Returns the routes of this module.
@@ -130,7 +134,7 @@ pub(crate) fn routes() -> Vec<Route> {
         };
         let handler = matched.to(move |caller: Caller, request, payload| serve(read, caller, request, payload));
         Route {
-            rule: Rule { method, path: format!("{PREFIX}{path}"), need: Need::Login },
+            rule: Rule { method, path: format!("{PREFIX}{path}"), need: RouteAccess::Login },
             serves_commands: true,
             describe: Box::new(move || describe(described, path, summary)),
             register: Box::new(move |config: &mut ServiceConfig| _ = config.route(&format!("{PREFIX}{path}"), handler)),
@@ -147,16 +151,17 @@ async fn serve(read: Read, caller: Caller, request: HttpRequest, payload: Payloa
 
 async fn respond(read: Read, caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, Refusal> {
     registry::admit(&caller)?;
-    let asked = Asked::read(&request, payload).await?;
-    let (wanted, wishes) = (read(&asked)?, asked.wishes());
+    let asked = RegistryRequest::read(&request, payload).await?;
+    let (wanted, options) = (read(&asked)?, asked.options());
     // The core cuts a list of schemas itself, since the whole one could be large.
-    let window = if matches!(wanted, Wanted::Query(Query::Schemas(_))) { (0, usize::MAX) } else { asked.window()? };
-    let json = Form::Json { window, is_verbose: asked.flag("verbose") };
+    let window =
+        if matches!(wanted, RequiredAccess::Query(Query::Schemas(_))) { (0, usize::MAX) } else { asked.window()? };
+    let json = ResponseFormat::Json { window, is_verbose: asked.flag("verbose") };
     let body = match wanted {
-        Wanted::Constant(answer) => json.render(answer),
-        Wanted::Query(wanted) => registry::answer(&caller, wanted, wishes, json).await?,
-        Wanted::Text(wanted) => registry::answer(&caller, wanted, wishes, Form::Text).await?,
-        Wanted::Change(change) => to_json(&registry::change(&caller, &change).await?),
+        RequiredAccess::Constant(answer) => json.render(answer),
+        RequiredAccess::Query(wanted) => registry::answer(&caller, wanted, options, json).await?,
+        RequiredAccess::Text(wanted) => registry::answer(&caller, wanted, options, ResponseFormat::Text).await?,
+        RequiredAccess::Change(change) => to_json(&registry::change(&caller, &change).await?),
     };
     Ok(HttpResponse::Ok().content_type(MEDIA_TYPE).body(body))
 }

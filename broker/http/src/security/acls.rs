@@ -16,7 +16,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// The code that matches every value of a field in Kafka's ACL filters.
 const ANY: i8 = 1;
@@ -61,9 +61,9 @@ impl AclRule {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list, Need::Cluster(Operation::Describe)),
-        Route::new(create, Need::Cluster(Operation::Alter)),
-        Route::new(delete, Need::Cluster(Operation::Alter)),
+        Route::new(list, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(create, RouteAccess::Cluster(Operation::Alter)),
+        Route::new(delete, RouteAccess::Cluster(Operation::Alter)),
     ]
 }
 

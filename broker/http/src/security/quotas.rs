@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// The quotas of some clients.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -29,8 +29,8 @@ pub(crate) struct Quotas {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list, Need::Cluster(Operation::DescribeConfigs)),
-        Route::new(alter, Need::Cluster(Operation::AlterConfigs)),
+        Route::new(list, RouteAccess::Cluster(Operation::DescribeConfigs)),
+        Route::new(alter, RouteAccess::Cluster(Operation::AlterConfigs)),
     ]
 }
 

@@ -18,7 +18,7 @@ use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::login;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// A user.
 #[derive(Debug, Serialize, ToSchema)]
@@ -42,9 +42,9 @@ pub(crate) struct NewUser {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list, Need::Cluster(Operation::Describe)),
-        Route::new(set, Need::Cluster(Operation::Alter)),
-        Route::new(delete, Need::Cluster(Operation::Alter)),
+        Route::new(list, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(set, RouteAccess::Cluster(Operation::Alter)),
+        Route::new(delete, RouteAccess::Cluster(Operation::Alter)),
     ]
 }
 

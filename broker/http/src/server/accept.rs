@@ -11,23 +11,23 @@ use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::connection::{Connection, Wire, to_evict};
+use super::connection::{Connection, ConnectionStream, to_evict};
 use super::{Options, handshake};
 
 /// The time limit for pending requests when the server stops.
-const DRAIN: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause after a failed accept. The usual cause is a lack of file descriptors, which does not end at once.
 const RETRY: Duration = Duration::from_millis(100);
 
 /// Answers the requests of one connection until it ends.
-pub(super) type Answering = LocalBoxFuture<'static, ()>;
+pub(super) type ConnectionTask = LocalBoxFuture<'static, ()>;
 
 /// Accepts connections and passes each to `answer`, until `stopped` completes.
 pub(super) async fn run(
     listener: TcpListener,
     options: Rc<Options>,
-    answer: Rc<dyn Fn(Wire) -> Answering>,
+    answer: Rc<dyn Fn(ConnectionStream) -> ConnectionTask>,
     stopped: impl Future<Output = ()>,
 ) {
     let mut stopped = pin!(stopped);
@@ -35,7 +35,7 @@ pub(super) async fn run(
     let mut open: BTreeMap<u64, (Rc<Connection>, AbortHandle)> = BTreeMap::new();
     for number in 0_u64.. {
         // An evicted connection counts until its task has ended, since it holds its file descriptor until then.
-        let has_room = tasks.len() < options.connections_max + usize::from(options.faces_strangers);
+        let has_capacity = tasks.len() < options.connections_max + usize::from(options.is_exposed);
         let accepted = tokio::select! {
             biased;
             () = &mut stopped => break,
@@ -43,7 +43,7 @@ pub(super) async fn run(
                 ended.ok().and_then(|number| open.remove(&number));
                 continue;
             }
-            accepted = listener.accept(), if has_room => accepted,
+            accepted = listener.accept(), if has_capacity => accepted,
         };
         let Ok((socket, client)) = accepted else {
             sleep(RETRY).await;
@@ -53,7 +53,7 @@ pub(super) async fn run(
         let (options_of_task, answer, own) = (Rc::clone(&options), Rc::clone(&answer), Rc::clone(&connection));
         let task = tasks.spawn_local(async move {
             if let Some(stream) = handshake::open(socket, &own, &options_of_task).await {
-                answer(Wire::new(stream, own, options_of_task.faces_strangers)).await;
+                answer(ConnectionStream::new(stream, own, options_of_task.is_exposed)).await;
             }
             number
         });
@@ -68,5 +68,5 @@ pub(super) async fn run(
     }
     drop(listener);
     open.values().for_each(|(connection, _)| connection.is_closing.set(true));
-    let _late = timeout(DRAIN, async { while tasks.join_next().await.is_some() {} }).await;
+    let _late = timeout(DRAIN_TIMEOUT, async { while tasks.join_next().await.is_some() {} }).await;
 }

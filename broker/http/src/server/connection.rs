@@ -15,7 +15,7 @@ use millrace_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
-use super::heads::Heads;
+use super::heads::RequestCounter;
 
 /// The most requests that a client may send ahead of their turn. The HTTP library parses all that fit into its read
 /// buffer. Without this bound, their headers would take more than 10 MB for each connection.
@@ -74,12 +74,15 @@ pub(super) fn report(error: &io::Error, connection: &Connection) -> Option<Strin
 /// Chooses the connection to close when there are too many. `open` has them with their numbers, oldest first.
 ///
 /// The choice is the oldest connection of the address that has the most, so a flood displaces its own connections.
-/// Connections that have logged in are spared while strangers hold more than a quarter of all.
+/// Connections that have logged in are spared while unauthenticated clients hold more than a quarter of all.
 pub(super) fn to_evict(open: &[(u64, &Connection)]) -> Option<u64> {
-    let is_stranger = |connection: &Connection| !connection.is_known.get();
-    let spares_known = 4 * open.iter().filter(|(_, connection)| is_stranger(connection)).count() > open.len();
+    let is_unauthenticated_client = |connection: &Connection| !connection.is_known.get();
+    let spares_known =
+        4 * open.iter().filter(|(_, connection)| is_unauthenticated_client(connection)).count() > open.len();
     let mut networks: BTreeMap<IpAddr, (usize, Reverse<u64>)> = BTreeMap::new();
-    for (number, connection) in open.iter().filter(|(_, connection)| !spares_known || is_stranger(connection)) {
+    for (number, connection) in
+        open.iter().filter(|(_, connection)| !spares_known || is_unauthenticated_client(connection))
+    {
         networks.entry(connection.network()).or_insert((0, Reverse(*number))).0 += 1;
     }
     networks.into_values().max().map(|(_, Reverse(oldest))| oldest)
@@ -91,17 +94,17 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 
 /// A stream with its [`Connection`], which the HTTP library passes on to each request.
-pub(super) struct Wire {
+pub(super) struct ConnectionStream {
     stream: Box<dyn Stream>,
     pub(super) connection: Rc<Connection>,
     /// `None` if requests are not counted.
-    heads: Option<Heads>,
+    heads: Option<RequestCounter>,
 }
 
-impl Wire {
+impl ConnectionStream {
     /// If `is_bounded` is set, reading fails when the client sends too many requests ahead.
     pub(super) fn new(stream: Box<dyn Stream>, connection: Rc<Connection>, is_bounded: bool) -> Self {
-        Self { stream, connection, heads: is_bounded.then(Heads::new) }
+        Self { stream, connection, heads: is_bounded.then(RequestCounter::new) }
     }
 
     fn count_requests(&mut self, received: &[u8]) -> io::Result<()> {
@@ -114,7 +117,7 @@ impl Wire {
     }
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for ConnectionStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))
@@ -126,7 +129,7 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for ConnectionStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
@@ -158,7 +161,7 @@ mod tests {
     #[test]
     fn requests_are_counted_across_reads_until_they_are_handled() {
         let connection = Rc::new(Connection::new([127, 0, 0, 1].into()));
-        let mut wire = Wire::new(Box::new(tokio::io::empty()), Rc::clone(&connection), true);
+        let mut wire = ConnectionStream::new(Box::new(tokio::io::empty()), Rc::clone(&connection), true);
         let with_proxy = "PUT /H HHTTP/1.1\r\nVia: HTTP/1.1 proxy\r\nContent-Length: 4\r\n\r\n{\n\n}";
         let mut requests = [with_proxy, "GET / HTTP/1.0\n\n"].into_iter().cycle();
         let mut send = || requests.next().unwrap().as_bytes().chunks(3).all(|bytes| wire.count_requests(bytes).is_ok());

@@ -22,7 +22,7 @@ enum Search {
 
 /// Invariant: the count is never below the number of requests that the library finds.
 #[derive(Debug)]
-pub(super) struct Heads {
+pub(super) struct RequestCounter {
     search: Search,
     /// The start of the current header's line, in lower case.
     line: Vec<u8>,
@@ -31,7 +31,7 @@ pub(super) struct Heads {
     length: Option<usize>,
 }
 
-impl Heads {
+impl RequestCounter {
     pub(super) const fn new() -> Self {
         Self { search: Search::Version(0), line: Vec::new(), length: Some(0) }
     }
@@ -97,7 +97,7 @@ mod tests {
             ("Transfer-Encoding: chunked\r\n\r\nPUT / HTTP/1.1\r\nContent-Length: 720", 43),
         ] {
             let sent = format!("PUT / HTTP/1.1\r\n{headers}\r\n\r\n{}", "GET / HTTP/1.1\r\n\r\n".repeat(41));
-            let mut heads = Heads::new();
+            let mut heads = RequestCounter::new();
             assert_eq!(sent.as_bytes().chunks(7).map(|part| heads.count(part)).sum::<usize>(), expected, "{headers}");
         }
     }

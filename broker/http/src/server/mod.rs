@@ -25,17 +25,17 @@ use millrace_server::tls::ServerTls;
 use tokio::sync::watch;
 
 pub(super) use connection::Connection;
-use connection::Wire;
+use connection::ConnectionStream;
 
 /// The time limit for the headers of a connection's first request.
-const FIRST_REQUEST: Duration = Duration::from_secs(5);
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long an idle connection stays open. A request that crosses the close fails, so this is above the 5 s for which
 /// many clients reuse a connection, and is no usual interval of polling. It is short, since new connections may wait.
-const IDLE: Duration = Duration::from_secs(12);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The time limit for closing a connection in order.
-const CLOSING: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of a server.
 pub(super) struct Options {
@@ -43,7 +43,7 @@ pub(super) struct Options {
     /// The most open connections.
     pub(super) connections_max: usize,
     /// If set, pipelining is bounded, and at the limit a new connection displaces an old one instead of waiting.
-    pub(super) faces_strangers: bool,
+    pub(super) is_exposed: bool,
     /// The broker's state, for its audit log; `None` while the broker waits to join a cluster.
     pub(super) shared: Option<Arc<ServerState>>,
 }
@@ -123,20 +123,20 @@ async fn serve(
 async fn answerer(
     routes: Box<dyn FnOnce(&mut ServiceConfig) + Send>,
     stopping: watch::Receiver<bool>,
-) -> std::io::Result<impl Fn(Wire) -> accept::Answering> {
+) -> std::io::Result<impl Fn(ConnectionStream) -> accept::ConnectionTask> {
     let app = App::new().configure(routes).wrap_fn(|request, routes| {
         request.conn_data::<Rc<Connection>>().into_iter().for_each(|connection| connection.begin_request());
         routes.call(request)
     });
     let factory = HttpService::build()
-        .client_request_timeout(FIRST_REQUEST)
-        .keep_alive(IDLE)
-        .client_disconnect_timeout(CLOSING)
+        .client_request_timeout(FIRST_REQUEST_TIMEOUT)
+        .keep_alive(IDLE_TIMEOUT)
+        .client_disconnect_timeout(CLOSE_TIMEOUT)
         .graceful_shutdown_signal(move || stopped(stopping.clone()))
-        .on_connect_ext(|wire: &Wire, data| drop(data.insert(Rc::clone(&wire.connection))))
+        .on_connect_ext(|wire: &ConnectionStream, data| drop(data.insert(Rc::clone(&wire.connection))))
         .finish(map_config(app, |()| AppConfig::default()));
     let service = factory.new_service(()).await.map_err(|()| std::io::Error::other("its routes cannot be built"))?;
-    Ok(move |wire: Wire| -> accept::Answering {
+    Ok(move |wire: ConnectionStream| -> accept::ConnectionTask {
         let answering = service.call((wire, actix_http::Protocol::Http1, None));
         Box::pin(async { drop(answering.await) })
     })
@@ -157,7 +157,11 @@ mod tests {
         tokio::time::pause();
         let ((_stop, stopping), (mut client, server)) = (watch::channel(false), tokio::io::duplex(1_024));
         let answer = answerer(Box::new(|_| {}), stopping).await.unwrap();
-        actix_rt::spawn(answer(Wire::new(Box::new(server), Rc::new(Connection::new([127, 0, 0, 1].into())), false)));
+        actix_rt::spawn(answer(ConnectionStream::new(
+            Box::new(server),
+            Rc::new(Connection::new([127, 0, 0, 1].into())),
+            false,
+        )));
         let (began, mut response) = (tokio::time::Instant::now(), String::new());
         client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
         tokio::time::timeout(Duration::from_secs(60), client.read_to_string(&mut response)).await.unwrap().unwrap();

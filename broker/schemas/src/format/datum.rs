@@ -14,7 +14,7 @@ use super::json_text::{check_depth, json_values};
 use super::limits::{ENCODED_BYTES, RECORD_DEPTH, RECORD_VALUES};
 use super::logical::{Decimal, read_decimal};
 
-pub(super) type Fitted<T = ()> = Result<T, SchemaError>;
+pub(super) type CheckedDatum<T = ()> = Result<T, SchemaError>;
 
 pub(super) enum Datum<'a> {
     Null,
@@ -26,7 +26,7 @@ pub(super) enum Datum<'a> {
 }
 
 /// Checks that `json` is one value within the limits.
-pub(super) fn checked(json: &[u8]) -> Fitted<&RawValue> {
+pub(super) fn checked(json: &[u8]) -> CheckedDatum<&RawValue> {
     ENCODED_BYTES.check(json.len())?;
     RECORD_VALUES.check(json_values(json))?;
     check_depth(json, b"[{", b"]}", RECORD_DEPTH)?;
@@ -39,11 +39,11 @@ pub(super) fn not_json(error: serde_json::Error) -> SchemaError {
 }
 
 impl<'a> Datum<'a> {
-    pub(super) fn parse(json: &'a [u8]) -> Fitted<Self> {
+    pub(super) fn parse(json: &'a [u8]) -> CheckedDatum<Self> {
         Self::of(checked(json)?)
     }
 
-    fn of(raw: &'a RawValue) -> Fitted<Self> {
+    fn of(raw: &'a RawValue) -> CheckedDatum<Self> {
         let text = raw.get();
         Ok(match text.bytes().next() {
             Some(b'n') => Self::Null,
@@ -52,7 +52,7 @@ impl<'a> Datum<'a> {
             Some(b'[') => {
                 let items: Vec<&RawValue> = serde_json::from_str(text).map_err(not_json)?;
                 let item = |(at, item)| Self::of(item).map_err(|error| error.in_item(at));
-                Self::List(items.into_iter().enumerate().map(item).collect::<Fitted<_>>()?)
+                Self::List(items.into_iter().enumerate().map(item).collect::<CheckedDatum<_>>()?)
             }
             Some(b'{') => {
                 let Members(members) = serde_json::from_str(text).map_err(not_json)?;
@@ -60,7 +60,7 @@ impl<'a> Datum<'a> {
                     Ok(value) => Ok((name, value)),
                     Err(error) => Err(error.in_member(&name)),
                 };
-                Self::Object(members.into_iter().map(member).collect::<Fitted<_>>()?)
+                Self::Object(members.into_iter().map(member).collect::<CheckedDatum<_>>()?)
             }
             _ => Self::Number(text),
         })
@@ -127,12 +127,12 @@ impl<'a> Datum<'a> {
     }
 
     /// Reads base64 in either alphabet, with or without padding.
-    pub(super) fn bytes(&self) -> Fitted<Vec<u8>> {
+    pub(super) fn bytes(&self) -> CheckedDatum<Vec<u8>> {
         let plain = self.text().map(|text| text.trim_end_matches('=').replace('-', "+").replace('_', "/"));
         plain.and_then(|text| STANDARD_NO_PAD.decode(text).ok()).ok_or_else(|| self.is_no("bytes in base64"))
     }
 
-    pub(super) fn decimal(&self, scale: Option<i64>, most: i64) -> Fitted<Decimal> {
+    pub(super) fn decimal(&self, scale: Option<i64>, most: i64) -> CheckedDatum<Decimal> {
         read_decimal(self.digits().ok_or_else(|| self.is_no("a decimal number"))?, scale, most)
     }
 }

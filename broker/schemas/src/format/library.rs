@@ -10,7 +10,7 @@ use super::protobuf;
 use super::schema::{Format, Schema, Source, Strictness};
 
 /// A stored schema before it is parsed.
-pub trait Text: Sized {
+pub trait SchemaText: Sized {
     /// The reason why a schema cannot be found or parsed.
     type Error: From<SchemaError>;
 
@@ -27,7 +27,7 @@ type Key = (u64, Format, u64);
 
 /// The parsed schemas.
 #[derive(Debug, Default)]
-pub struct Library {
+pub struct SchemaCache {
     /// Each schema with the time of its last use.
     kept: BTreeMap<Key, (Arc<Schema>, u64)>,
     by_use: BTreeMap<u64, Key>,
@@ -43,15 +43,19 @@ struct Walk {
     bytes: usize,
 }
 
-impl Library {
+impl SchemaCache {
     /// Returns a stored schema.
-    pub fn get<T: Text>(&mut self, format: Format, stored: &T) -> Result<Arc<Schema>, T::Error> {
+    pub fn get<T: SchemaText>(&mut self, format: Format, stored: &T) -> Result<Arc<Schema>, T::Error> {
         let (hash, sources) = self.collect(format, stored.references()?, &mut Walk::default())?;
         Ok(self.parse((stored.key(), format, hash), stored.text(), &sources)?)
     }
 
     /// Returns the references of a schema that is not stored.
-    pub fn sources<T: Text>(&mut self, format: Format, references: Vec<(String, T)>) -> Result<Vec<Source>, T::Error> {
+    pub fn sources<T: SchemaText>(
+        &mut self,
+        format: Format,
+        references: Vec<(String, T)>,
+    ) -> Result<Vec<Source>, T::Error> {
         Ok(self.collect(format, references, &mut Walk::default())?.1)
     }
 
@@ -74,7 +78,7 @@ impl Library {
         self.bytes.saturating_sub(schema.total_memory())
     }
 
-    fn collect<T: Text>(
+    fn collect<T: SchemaText>(
         &mut self,
         format: Format,
         references: Vec<(String, T)>,

@@ -25,7 +25,7 @@ pub use encoder::Encoder;
 pub use error::SchemaError;
 pub use identity::Identity;
 pub use json_text::{json_values, without_comments};
-pub use library::{Library, Text};
+pub use library::{SchemaCache, SchemaText};
 pub use limits::{MAX_REFERENCES, MAX_SCHEMA_BYTES, MAX_TOTAL_BYTES};
 pub use schema::{Format, Schema, Source, Strictness};
 pub use violation::Violation;

@@ -6,13 +6,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use millrace_types::acl::Operation;
 
 use super::access::{Access, topic_of};
-use super::catalog::{Catalog, Stored};
+use super::catalog::{Catalog, StoredSchema};
 use super::contract;
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Mode, Place, Reference, SchemaKey, format_of};
+use super::model::{Definition, Mode, Reference, SchemaKey, VersionKey, format_of};
 use super::names::{self, split};
-use super::parsed::Parsed;
-use super::request::{Deleted, Draft};
+use super::parsed::ParserState;
+use super::request::{DeletedFilter, Draft};
 use crate::format::{Format, MAX_REFERENCES, Schema, Strictness};
 
 /// The most bytes of the keys and values of one change. They fit a batch of a topic with default settings.
@@ -23,13 +23,13 @@ const PARSED_BYTES_MIN: usize = 4 << 20;
 
 pub(super) struct Asking<'a> {
     pub(super) catalog: &'a Catalog,
-    pub(super) parsed: Option<&'a Mutex<Parsed>>,
+    pub(super) parsed: Option<&'a Mutex<ParserState>>,
     pub(super) access: Access<'a>,
     pub(super) max_bytes: usize,
 }
 
 impl<'a> Asking<'a> {
-    pub(super) fn parser(&self) -> Result<MutexGuard<'a, Parsed>, RegistryError> {
+    pub(super) fn parser(&self) -> Result<MutexGuard<'a, ParserState>, RegistryError> {
         let mut parsed = self.parsed.ok_or(RegistryError::NeedsParser)?.lock().unwrap_or_else(PoisonError::into_inner);
         parsed.limit = (self.max_bytes / 4).max(PARSED_BYTES_MIN);
         Ok(parsed)
@@ -62,23 +62,23 @@ impl<'a> Asking<'a> {
             if !seen.insert(key) {
                 continue;
             }
-            for place in self.catalog.places(key, Deleted::With) {
-                if self.may_read(&place.0) {
+            for version_key in self.catalog.version_keys(key, DeletedFilter::With) {
+                if self.may_read(&version_key.0) {
                     return true;
                 }
-                open.extend(self.catalog.referrers(place));
+                open.extend(self.catalog.referrers(version_key));
             }
         }
         false
     }
 
-    pub(super) fn require_read_version(&self, place: &Place) -> Result<(), RegistryError> {
-        self.require_read(&place.0)
-            .or_else(|no| self.may_read_any(self.catalog.referrers(place)).then_some(()).ok_or(no))
+    pub(super) fn require_read_version(&self, version_key: &VersionKey) -> Result<(), RegistryError> {
+        self.require_read(&version_key.0)
+            .or_else(|no| self.may_read_any(self.catalog.referrers(version_key)).then_some(()).ok_or(no))
     }
 
     pub(super) fn require_read_references(&self, subject: &str, definition: &Definition) -> Result<(), RegistryError> {
-        definition.references.iter().try_for_each(|one| self.require_read_version(&one.place(split(subject).0)))
+        definition.references.iter().try_for_each(|one| self.require_read_version(&one.version_key(split(subject).0)))
     }
 
     /// Returns the subject for which `subject` is an alias, or else itself.
@@ -96,8 +96,8 @@ impl<'a> Asking<'a> {
     }
 
     /// The schema of the latest version that is not deleted.
-    pub(super) fn latest(&self, subject: &str) -> Option<&'a Stored> {
-        self.catalog.schema(subject, self.catalog.versions(subject, Deleted::Without).pop()?.1.id).ok()
+    pub(super) fn latest(&self, subject: &str) -> Option<&'a StoredSchema> {
+        self.catalog.schema(subject, self.catalog.versions(subject, DeletedFilter::Without).pop()?.1.id).ok()
     }
 
     pub(super) fn require_writable(&self, subject: Option<&str>) -> Result<(), RegistryError> {
@@ -108,7 +108,7 @@ impl<'a> Asking<'a> {
         }
     }
 
-    pub(super) fn require_room(&self) -> Result<(), RegistryError> {
+    pub(super) fn require_capacity(&self) -> Result<(), RegistryError> {
         if self.catalog.bytes < self.max_bytes {
             return Ok(());
         }
@@ -155,8 +155,8 @@ impl<'a> Asking<'a> {
 
     /// Replaces the version -1 by the latest one, so that an id keeps its meaning.
     fn pin(&self, reference: &Reference, context: &str) -> Result<Reference, RegistryError> {
-        let (plain, (target, _)) = (names::subject(&reference.subject)?, reference.place(context));
-        let latest = || self.catalog.versions(&target, Deleted::Without).pop().map_or(-1, |(number, _)| number);
+        let (plain, (target, _)) = (names::subject(&reference.subject)?, reference.version_key(context));
+        let latest = || self.catalog.versions(&target, DeletedFilter::Without).pop().map_or(-1, |(number, _)| number);
         let version = if reference.version == -1 { latest() } else { reference.version };
         let subject = if context.is_empty() { plain } else { reference.subject.clone() };
         Ok(Reference { name: reference.name.clone(), subject, version })

@@ -12,10 +12,10 @@ use uuid::Uuid;
 
 use super::contract;
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Id, Mode, Place, SchemaKey, Selector, tree_size};
+use super::model::{Definition, Id, Mode, SchemaKey, Selector, VersionKey, tree_size};
 use super::names::{GLOBAL, is_within, qualify, split};
 use super::record::{self, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue, StatedGuid};
-use super::request::Deleted;
+use super::request::DeletedFilter;
 use super::settings::Settings;
 use crate::format::{Identity, Schema, json_values};
 
@@ -33,7 +33,7 @@ pub(super) struct Version {
 
 /// One schema. All copies of the catalog share it.
 #[derive(Debug)]
-pub(super) struct Stored {
+pub(super) struct StoredSchema {
     pub(super) key: SchemaKey,
     pub(super) definition: Definition,
     /// The number of schemas that have arrived before it.
@@ -47,10 +47,10 @@ pub(super) struct Stored {
     pub(super) described: Mutex<Weak<Schema>>,
 }
 
-impl Stored {
+impl StoredSchema {
     /// The value of a record that gives this schema to a version.
-    pub(super) fn value(&self, place: Place, deleted: bool) -> SchemaValue {
-        let (subject, version) = place;
+    pub(super) fn value(&self, version_key: VersionKey, deleted: bool) -> SchemaValue {
+        let (subject, version) = version_key;
         let stated = StatedGuid::of(self.states_guid.then_some(self.guid));
         SchemaValue { subject, version, id: self.key.id, definition: self.definition.clone(), stated, deleted }
     }
@@ -61,12 +61,12 @@ pub(super) struct Catalog {
     /// No subject is without versions.
     pub(super) subjects: BTreeMap<String, BTreeMap<i32, Version>>,
     /// Each schema with the versions that have it, of which there is at least one.
-    schemas: BTreeMap<SchemaKey, (Arc<Stored>, BTreeSet<Place>)>,
-    pub(super) arrivals: BTreeMap<u64, Arc<Stored>>,
+    schemas: BTreeMap<SchemaKey, (Arc<StoredSchema>, BTreeSet<VersionKey>)>,
+    pub(super) arrivals: BTreeMap<u64, Arc<StoredSchema>>,
     next_arrival: u64,
     guids: BTreeSet<(Uuid, u64)>,
     /// The schemas that reference each version.
-    referrers: BTreeMap<Place, BTreeSet<SchemaKey>>,
+    referrers: BTreeMap<VersionKey, BTreeSet<SchemaKey>>,
     pub(super) settings: BTreeMap<Option<String>, Settings>,
     pub(super) modes: BTreeMap<Option<String>, Mode>,
     /// The digests of the ids whose last version was deleted permanently.
@@ -88,10 +88,10 @@ impl Catalog {
         let key: Key = serde_json::from_slice(spelling).ok()?;
         match &key {
             Key::Schema { subject, version } => {
-                let (place, value) = ((subject.clone(), *version), decode::<SchemaValue>(value)?);
+                let (version_key, value) = ((subject.clone(), *version), decode::<SchemaValue>(value)?);
                 match value {
-                    Some(value) => self.put_version(place, value),
-                    None => self.remove_version(&place),
+                    Some(value) => self.put_version(version_key, value),
+                    None => self.remove_version(&version_key),
                 }
             }
             Key::Config { subject } => {
@@ -114,7 +114,7 @@ impl Catalog {
                 let all = names.flat_map(|(name, all)| {
                     all.iter().filter(|(_, it)| it.is_deleted).map(|(at, _)| (name.clone(), *at))
                 });
-                all.collect::<Vec<Place>>().iter().for_each(|place| self.remove_version(place));
+                all.collect::<Vec<VersionKey>>().iter().for_each(|version_key| self.remove_version(version_key));
             }
             Key::Noop { retired: Some(id), context } => {
                 let retired = SchemaKey { id: *id, context: context.clone() };
@@ -144,41 +144,48 @@ impl Catalog {
         }
     }
 
-    fn put_version(&mut self, place: Place, SchemaValue { id, definition, stated, deleted, .. }: SchemaValue) {
-        if self.version(&place).is_some_and(|before| before.id != id) {
-            self.remove_version(&place);
+    fn put_version(
+        &mut self,
+        version_key: VersionKey,
+        SchemaValue { id, definition, stated, deleted, .. }: SchemaValue,
+    ) {
+        if self.version(&version_key).is_some_and(|before| before.id != id) {
+            self.remove_version(&version_key);
         }
-        let key = SchemaKey::of(&place.0, id);
-        let (_, places) = self.schemas.entry(key.clone()).or_insert_with(|| {
+        let key = SchemaKey::of(&version_key.0, id);
+        let (_, version_keys) = self.schemas.entry(key.clone()).or_insert_with(|| {
             for reference in &definition.references {
-                self.referrers.entry(reference.place(&key.context)).or_default().insert(key.clone());
+                self.referrers.entry(reference.version_key(&key.context)).or_default().insert(key.clone());
             }
             let (guid, states_guid) =
                 (stated.get().unwrap_or_else(|| contract::guid(&definition)), stated.get().is_some());
             let (arrival, (identity, described)) = (self.next_arrival, Default::default());
             (self.bytes, self.next_arrival) = (self.bytes + definition.size(), arrival + 1);
-            let stored = Arc::new(Stored { key, definition, arrival, guid, states_guid, identity, described });
+            let stored = Arc::new(StoredSchema { key, definition, arrival, guid, states_guid, identity, described });
             self.guids.insert((guid, arrival));
             self.arrivals.insert(arrival, Arc::clone(&stored));
             (stored, BTreeSet::new())
         });
-        places.insert(place.clone());
-        self.subjects.entry(place.0).or_default().insert(place.1, Version { id, is_deleted: deleted });
+        version_keys.insert(version_key.clone());
+        self.subjects.entry(version_key.0).or_default().insert(version_key.1, Version { id, is_deleted: deleted });
     }
 
-    fn remove_version(&mut self, place: &Place) {
-        let Some(versions) = self.subjects.get_mut(&place.0) else { return };
-        let Some(Version { id, .. }) = versions.remove(&place.1) else { return };
+    fn remove_version(&mut self, version_key: &VersionKey) {
+        let Some(versions) = self.subjects.get_mut(&version_key.0) else { return };
+        let Some(Version { id, .. }) = versions.remove(&version_key.1) else { return };
         if versions.is_empty() {
-            self.subjects.remove(&place.0);
+            self.subjects.remove(&version_key.0);
         }
-        let key = SchemaKey::of(&place.0, id);
-        let is_last = self.schemas.get_mut(&key).is_some_and(|(_, places)| places.remove(place) && places.is_empty());
+        let key = SchemaKey::of(&version_key.0, id);
+        let is_last = self
+            .schemas
+            .get_mut(&key)
+            .is_some_and(|(_, version_keys)| version_keys.remove(version_key) && version_keys.is_empty());
         let Some((stored, _)) = is_last.then(|| self.schemas.remove(&key)).flatten() else { return };
         self.arrivals.remove(&stored.arrival);
         self.guids.remove(&(stored.guid, stored.arrival));
         self.bytes -= stored.definition.size();
-        for target in stored.definition.references.iter().map(|reference| reference.place(&key.context)) {
+        for target in stored.definition.references.iter().map(|reference| reference.version_key(&key.context)) {
             if self.referrers.get_mut(&target).is_some_and(|keys| keys.remove(&key) && keys.is_empty()) {
                 self.referrers.remove(&target);
             }
@@ -213,19 +220,19 @@ impl Catalog {
         present.max(retired).map_or(0, |key| key.id.max(0))
     }
 
-    pub(super) fn version(&self, place: &Place) -> Option<Version> {
-        let (subject, number) = place;
+    pub(super) fn version(&self, version_key: &VersionKey) -> Option<Version> {
+        let (subject, number) = version_key;
         self.subjects.get(subject)?.get(number).copied()
     }
 
     /// Returns versions of a subject, in ascending order.
-    pub(super) fn versions(&self, subject: &str, deleted: Deleted) -> Vec<(i32, Version)> {
+    pub(super) fn versions(&self, subject: &str, deleted: DeletedFilter) -> Vec<(i32, Version)> {
         let all = self.subjects.get(subject).into_iter().flatten();
         all.filter(|(_, one)| deleted.admits(one.is_deleted)).map(|(number, one)| (*number, *one)).collect()
     }
 
     /// Like [`Self::versions`], but fails if there are none.
-    pub(super) fn subject(&self, subject: &str, deleted: Deleted) -> Result<Vec<(i32, Version)>, RegistryError> {
+    pub(super) fn subject(&self, subject: &str, deleted: DeletedFilter) -> Result<Vec<(i32, Version)>, RegistryError> {
         let versions = self.versions(subject, deleted);
         if versions.is_empty() {
             return Code::SubjectNotFound.refuse(format!("Subject '{subject}' not found."));
@@ -237,7 +244,7 @@ impl Catalog {
         &self,
         subject: &str,
         at: Selector,
-        deleted: Deleted,
+        deleted: DeletedFilter,
     ) -> Result<(i32, Version), RegistryError> {
         let mut versions = self.subject(subject, deleted)?.into_iter();
         let (found, name) = match at {
@@ -247,17 +254,17 @@ impl Catalog {
         found.map_or_else(|| Code::VersionNotFound.refuse(format!("Version {name} not found.")), Ok)
     }
 
-    pub(super) fn get(&self, key: &SchemaKey) -> Option<&Stored> {
+    pub(super) fn get(&self, key: &SchemaKey) -> Option<&StoredSchema> {
         self.schemas.get(key).map(|(stored, _)| &**stored)
     }
 
     /// The schema that a version of `subject` has.
-    pub(super) fn schema(&self, subject: &str, id: Id) -> Result<&Stored, RegistryError> {
+    pub(super) fn schema(&self, subject: &str, id: Id) -> Result<&StoredSchema, RegistryError> {
         self.get(&SchemaKey::of(subject, id)).map_or_else(|| no_schema(id), Ok)
     }
 
     /// The schemas of all contexts that have this id or GUID.
-    pub(super) fn named(&self, id: SchemaId) -> Vec<&Stored> {
+    pub(super) fn named(&self, id: SchemaId) -> Vec<&StoredSchema> {
         match id {
             SchemaId::Number(id) => {
                 let all = self.schemas.range(SchemaKey::of("", id)..).take_while(|(key, _)| key.id == id);
@@ -275,13 +282,19 @@ impl Catalog {
         self.subjects.range(":.".to_owned()..":/".to_owned()).map(|(name, _)| name)
     }
 
-    pub(super) fn referrers(&self, place: &Place) -> impl Iterator<Item = &SchemaKey> + use<'_> {
-        self.referrers.get(place).into_iter().flatten()
+    pub(super) fn referrers(&self, version_key: &VersionKey) -> impl Iterator<Item = &SchemaKey> + use<'_> {
+        self.referrers.get(version_key).into_iter().flatten()
     }
 
-    pub(super) fn places(&self, key: &SchemaKey, deleted: Deleted) -> impl Iterator<Item = &Place> + use<'_> {
-        let all = self.schemas.get(key).into_iter().flat_map(|(_, places)| places);
-        all.filter(move |place| self.version(place).is_some_and(|version| deleted.admits(version.is_deleted)))
+    pub(super) fn version_keys(
+        &self,
+        key: &SchemaKey,
+        deleted: DeletedFilter,
+    ) -> impl Iterator<Item = &VersionKey> + use<'_> {
+        let all = self.schemas.get(key).into_iter().flat_map(|(_, version_keys)| version_keys);
+        all.filter(move |version_key| {
+            self.version(version_key).is_some_and(|version| deleted.admits(version.is_deleted))
+        })
     }
 
     pub(super) fn mode(&self, subject: Option<&str>) -> Mode {

@@ -6,7 +6,7 @@ use super::asking::Asking;
 use super::catalog::Version;
 use super::error::RegistryError;
 use super::model::Level;
-use super::request::Deleted;
+use super::request::DeletedFilter;
 use super::{contract, settings};
 use crate::format::Schema;
 
@@ -31,7 +31,7 @@ pub(super) fn violations(
         Level::Full => (true, true, 1),
         Level::FullTransitive => (true, true, usize::MAX),
     };
-    let versions = only.map_or_else(|| cx.catalog.versions(subject, Deleted::Without), |one| vec![one]);
+    let versions = only.map_or_else(|| cx.catalog.versions(subject, DeletedFilter::Without), |one| vec![one]);
     let mut found = Vec::new();
     // Only the versions with the same value of this property must be compatible.
     let group = |metadata| contract::property(metadata, settings.get("compatibilityGroup")?.as_str()?);

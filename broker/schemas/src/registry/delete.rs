@@ -7,13 +7,13 @@ use serde_json::{Value, json};
 use super::asking::Asking;
 use super::catalog::{Catalog, Version};
 use super::error::{Code, RegistryError};
-use super::model::{Id, Place, SchemaKey, Selector};
+use super::model::{Id, SchemaKey, Selector, VersionKey};
 use super::record::{DeleteSubjectValue, Key, Record, RetiredValue};
-use super::request::Deleted;
+use super::request::DeletedFilter;
 
-type Planned = Result<(Vec<Record>, Value), RegistryError>;
+type PlannedDeletion = Result<(Vec<Record>, Value), RegistryError>;
 
-pub(super) fn plan(cx: &Asking<'_>, subject: &str, version: Option<Selector>, is_permanent: bool) -> Planned {
+pub(super) fn plan(cx: &Asking<'_>, subject: &str, version: Option<Selector>, is_permanent: bool) -> PlannedDeletion {
     cx.require_writable(Some(subject))?;
     match version {
         Some(at) => one_version(cx.catalog, subject, at, is_permanent),
@@ -21,8 +21,8 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, version: Option<Selector>, is
     }
 }
 
-fn one_version(catalog: &Catalog, subject: &str, at: Selector, is_permanent: bool) -> Planned {
-    let among = if at == Selector::Latest && !is_permanent { Deleted::Without } else { Deleted::With };
+fn one_version(catalog: &Catalog, subject: &str, at: Selector, is_permanent: bool) -> PlannedDeletion {
+    let among = if at == Selector::Latest && !is_permanent { DeletedFilter::Without } else { DeletedFilter::With };
     let (number, version) = catalog.select(subject, at, among)?;
     let name = format!("Subject '{subject}' Version {number}");
     if version.is_deleted && !is_permanent {
@@ -37,14 +37,15 @@ fn one_version(catalog: &Catalog, subject: &str, at: Selector, is_permanent: boo
     }
     let value = catalog.schema(subject, version.id)?.value((subject.to_owned(), number), true);
     let mut records = vec![catalog.put(&Key::Schema { subject: subject.to_owned(), version: number }, &value)];
-    if catalog.versions(subject, Deleted::Without).len() == 1 {
+    if catalog.versions(subject, DeletedFilter::Without).len() == 1 {
         records.extend(remove_settings(catalog, subject));
     }
     Ok((records, json!(number)))
 }
 
-fn whole_subject(catalog: &Catalog, subject: &str, is_permanent: bool) -> Planned {
-    let (all, live) = (catalog.subject(subject, Deleted::With)?, catalog.versions(subject, Deleted::Without));
+fn whole_subject(catalog: &Catalog, subject: &str, is_permanent: bool) -> PlannedDeletion {
+    let (all, live) =
+        (catalog.subject(subject, DeletedFilter::With)?, catalog.versions(subject, DeletedFilter::Without));
     let name = format!("Subject '{subject}'");
     if live.is_empty() && !is_permanent {
         return Code::SubjectSoftDeleted.refuse(format!("{name} was soft deleted. Set permanent=true to remove it."));
@@ -72,10 +73,10 @@ fn check_unreferenced(
     doomed: &[(i32, Version)],
     is_permanent: bool,
 ) -> Result<(), RegistryError> {
-    let among = if is_permanent { Deleted::With } else { Deleted::Without };
-    let is_doomed = |(name, number): &Place| name == subject && doomed.iter().any(|one| one.0 == *number);
+    let among = if is_permanent { DeletedFilter::With } else { DeletedFilter::Without };
+    let is_doomed = |(name, number): &VersionKey| name == subject && doomed.iter().any(|one| one.0 == *number);
     for (number, _) in doomed {
-        if catalog.referrers(&(subject.to_owned(), *number)).any(|id| !catalog.places(id, among).all(is_doomed)) {
+        if catalog.referrers(&(subject.to_owned(), *number)).any(|id| !catalog.version_keys(id, among).all(is_doomed)) {
             let message = format!("One or more references exist to version {number} of subject '{subject}'.");
             return Code::ReferenceExists.refuse(message);
         }
@@ -89,7 +90,9 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
     let ids: BTreeSet<Id> = doomed.iter().map(|(_, version)| version.id).collect();
     let mut records = Vec::new();
     for stored in ids.into_iter().filter_map(|id| catalog.schema(subject, id).ok()) {
-        if catalog.places(&stored.key, Deleted::With).all(|(name, number)| name == subject && numbers.contains(number))
+        if catalog
+            .version_keys(&stored.key, DeletedFilter::With)
+            .all(|(name, number)| name == subject && numbers.contains(number))
         {
             records.push(retirement(catalog, &stored.key, stored.definition.digest()));
         }
@@ -97,7 +100,7 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
     for version in &numbers {
         records.extend(catalog.tombstones(&Key::Schema { subject: subject.to_owned(), version: *version }));
     }
-    if catalog.versions(subject, Deleted::With).len() == doomed.len() {
+    if catalog.versions(subject, DeletedFilter::With).len() == doomed.len() {
         records.extend(catalog.tombstones(&Key::DeleteSubject { subject: subject.to_owned() }));
     }
     records

@@ -6,7 +6,7 @@ use millrace_types::Offset;
 
 use super::catalog::Catalog;
 use super::error::{Code, RegistryError};
-use super::parsed::Parsed;
+use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::view::View;
 
@@ -35,7 +35,7 @@ pub struct Registry {
     current: Replayed,
     /// A replay from the start of the log. It replaces `current` when it has reached the end.
     loading: Option<Replayed>,
-    parsed: Arc<Mutex<Parsed>>,
+    parsed: Arc<Mutex<ParserState>>,
     max_bytes: usize,
 }
 

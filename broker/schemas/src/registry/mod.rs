@@ -35,6 +35,6 @@ pub use model::{Id, Level, Mode, Reference, Selector, format_of};
 pub use names::{qualify, scope, subject};
 pub use record::{Position, Record};
 pub use records::Choice;
-pub use request::{Change, Deleted, Draft, Listing, Query, Spelling, Wanted, Wishes};
+pub use request::{Change, DeletedFilter, Draft, Listing, Query, ResponseOptions, SchemaSelector, TextFormat};
 pub use settings::{Settings, read_settings};
 pub use view::{Plan, View};

@@ -28,7 +28,7 @@ impl SchemaKey {
 }
 
 /// A subject and one of its version numbers.
-pub(super) type Place = (String, i32);
+pub(super) type VersionKey = (String, i32);
 
 /// Returns the format of a `schemaType`. Without one, a schema is Avro.
 ///
@@ -55,7 +55,7 @@ pub struct Reference {
 
 impl Reference {
     /// The version that it names in a schema of `context`.
-    pub(super) fn place(&self, context: &str) -> Place {
+    pub(super) fn version_key(&self, context: &str) -> VersionKey {
         (qualify(&self.subject, context), self.version)
     }
 }
@@ -88,8 +88,9 @@ impl Definition {
 
     /// Whether two schemas of `context` reference the same versions.
     pub(super) fn has_references_of(&self, other: &Self, context: &str) -> bool {
-        let all =
-            |of: &Self| of.references.iter().map(|one| (one.name.clone(), one.place(context))).collect::<BTreeSet<_>>();
+        let all = |of: &Self| {
+            of.references.iter().map(|one| (one.name.clone(), one.version_key(context))).collect::<BTreeSet<_>>()
+        };
         self.references == other.references || all(self) == all(other)
     }
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::catalog::{Catalog, Stored};
+use super::catalog::{Catalog, StoredSchema};
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Place};
-use crate::format::{Identity, Library, Schema, Strictness, Text};
+use super::model::{Definition, VersionKey};
+use crate::format::{Identity, Schema, SchemaCache, SchemaText, Strictness};
 
 /// The state of the parser. It outlasts the copies of one catalog.
 #[derive(Default)]
-pub(super) struct Parsed {
-    library: Library,
+pub(super) struct ParserState {
+    library: SchemaCache,
     /// The bytes of the schemas that are kept.
     pub(super) limit: usize,
     /// The loosest fingerprint and the arrival of each schema below `indexed`.
@@ -19,9 +19,9 @@ pub(super) struct Parsed {
     indexed: u64,
 }
 
-struct Entry<'a>(&'a Catalog, &'a Stored);
+struct Entry<'a>(&'a Catalog, &'a StoredSchema);
 
-impl Text for Entry<'_> {
+impl SchemaText for Entry<'_> {
     type Error = RegistryError;
 
     fn key(&self) -> u64 {
@@ -42,27 +42,27 @@ fn references<'a>(
     of: &Definition,
     context: &str,
 ) -> Result<Vec<(String, Entry<'a>)>, RegistryError> {
-    let entry = |place: Place| match catalog.version(&place) {
-        Some(version) => Ok(Entry(catalog, catalog.schema(&place.0, version.id)?)),
-        None => no_reference(&place),
+    let entry = |version_key: VersionKey| match catalog.version(&version_key) {
+        Some(version) => Ok(Entry(catalog, catalog.schema(&version_key.0, version.id)?)),
+        None => no_reference(&version_key),
     };
-    of.references.iter().map(|one| Ok((one.name.clone(), entry(one.place(context))?))).collect()
+    of.references.iter().map(|one| Ok((one.name.clone(), entry(one.version_key(context))?))).collect()
 }
 
-pub(super) fn no_reference<T>(place: &Place) -> Result<T, RegistryError> {
-    let (subject, version) = place;
+pub(super) fn no_reference<T>(version_key: &VersionKey) -> Result<T, RegistryError> {
+    let (subject, version) = version_key;
     Code::InvalidSchema.refuse(format!("Invalid schema: the referenced subject '{subject}' has no version {version}."))
 }
 
-impl Parsed {
-    pub(super) fn get(&mut self, catalog: &Catalog, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
+impl ParserState {
+    pub(super) fn get(&mut self, catalog: &Catalog, stored: &StoredSchema) -> Result<Arc<Schema>, RegistryError> {
         let schema = self.library.get(stored.definition.format()?, &Entry(catalog, stored));
         self.library.trim(self.limit);
         schema
     }
 
     /// Returns a schema for a request that keeps it. Together, such requests exceed the limit by at most one schema.
-    pub(super) fn lend(&mut self, catalog: &Catalog, stored: &Stored) -> Result<Arc<Schema>, RegistryError> {
+    pub(super) fn lend(&mut self, catalog: &Catalog, stored: &StoredSchema) -> Result<Arc<Schema>, RegistryError> {
         let schema = self.get(catalog, stored)?;
         // The library has one of the counts. With a third one, the schema is lent already, and costs nothing more.
         if Arc::strong_count(&schema) == 2 && self.library.bytes_besides(&schema) > self.limit {
@@ -88,7 +88,7 @@ impl Parsed {
     }
 
     /// Returns the fingerprints of a stored schema. Each schema is parsed for this only once.
-    pub(super) fn identity(&mut self, catalog: &Catalog, stored: &Stored) -> Option<Identity> {
+    pub(super) fn identity(&mut self, catalog: &Catalog, stored: &StoredSchema) -> Option<Identity> {
         *stored.identity.get_or_init(|| self.get(catalog, stored).ok().map(|schema| schema.identity()))
     }
 
@@ -106,7 +106,7 @@ impl Parsed {
     }
 
     /// Returns the schemas that have the fingerprint `normal`, and those that the index does not have yet.
-    pub(super) fn candidates<'a>(&self, catalog: &'a Catalog, normal: u128) -> Vec<&'a Stored> {
+    pub(super) fn candidates<'a>(&self, catalog: &'a Catalog, normal: u128) -> Vec<&'a StoredSchema> {
         let known = self.index.range((normal, 0)..=(normal, u64::MAX)).filter_map(|(_, at)| catalog.arrivals.get(at));
         known.chain(catalog.arrivals.range(self.indexed..).map(|(_, stored)| stored)).map(|stored| &**stored).collect()
     }

@@ -6,13 +6,13 @@ use std::sync::{Arc, PoisonError};
 use serde_json::{Value, json};
 
 use super::asking::Asking;
-use super::catalog::{Stored, no_schema};
+use super::catalog::{StoredSchema, no_schema};
 use super::compatibility::violations;
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Id, Place, Selector};
+use super::model::{Definition, Id, Selector, VersionKey};
 use super::names::{has_prefix, split};
-use super::request::{Deleted, Draft, Listing, Query, Spelling, Wanted, Wishes};
-use super::sameness::Sought;
+use super::request::{DeletedFilter, Draft, Listing, Query, ResponseOptions, SchemaSelector, TextFormat};
+use super::sameness::SchemaLookup;
 use super::{contract, records, settings};
 use crate::format::{Format, Strictness};
 
@@ -22,16 +22,18 @@ type Answer = Result<Value, RegistryError>;
 const LISTED_MAX: usize = 1_000;
 const LISTED_BYTES_MAX: usize = 32 << 20;
 
-pub(super) fn answer(cx: &Asking<'_>, query: &Query, wishes: Wishes) -> Answer {
+pub(super) fn answer(cx: &Asking<'_>, query: &Query, options: ResponseOptions) -> Answer {
     // A client that has not named the context could not find the references.
-    let wishes_for =
-        |asked: &str, found: &str| Wishes { is_qualified: wishes.is_qualified || split(asked).0 != found, ..wishes };
+    let options_for = |asked: &str, found: &str| ResponseOptions {
+        is_qualified: options.is_qualified || split(asked).0 != found,
+        ..options
+    };
     match query {
         Query::Contexts => {
             let others = cx.catalog.qualified_subjects().filter(|name| cx.may_read(name)).map(|name| split(name).0);
             Ok(others.chain([""]).collect::<BTreeSet<_>>().iter().map(|context| format!(".{context}")).collect())
         }
-        Query::Schemas(listing) => list(cx, listing, wishes),
+        Query::Schemas(listing) => list(cx, listing, options),
         Query::Subjects(prefix, deleted) => {
             let all = cx.catalog.subjects.iter().filter(|(name, _)| has_prefix(name, prefix));
             let chosen = all.filter(|(_, versions)| deleted.admits(versions.values().all(|one| one.is_deleted)));
@@ -40,36 +42,35 @@ pub(super) fn answer(cx: &Asking<'_>, query: &Query, wishes: Wishes) -> Answer {
         Query::Versions(subject, deleted) => {
             let subject = &cx.unalias(subject);
             cx.require_read(subject)?;
-            cx.catalog.subject(subject, if *deleted == Deleted::Only { Deleted::With } else { *deleted })?;
+            cx.catalog
+                .subject(subject, if *deleted == DeletedFilter::Only { DeletedFilter::With } else { *deleted })?;
             Ok(cx.catalog.versions(subject, *deleted).into_iter().map(|(number, _)| number).collect())
         }
         Query::Version(asked, at, deleted) => {
-            let (place, stored) = version(cx, asked, *at, *deleted)?;
-            Ok(placed(schema(cx, stored, wishes_for(asked, &stored.key.context))?, place, stored))
+            let (version_key, stored) = version(cx, asked, *at, *deleted)?;
+            Ok(placed(schema(cx, stored, options_for(asked, &stored.key.context))?, version_key, stored))
         }
         Query::WithMetadata(subject, properties, deleted) => {
-            with_metadata(cx, &cx.unalias(subject), properties, *deleted, wishes)
+            with_metadata(cx, &cx.unalias(subject), properties, *deleted, options)
         }
         Query::ReferencedBy(subject, at) => {
             let subject = cx.unalias(subject);
             cx.require_read(&subject)?;
-            let among = if *at == Selector::Latest { Deleted::Without } else { Deleted::With };
+            let among = if *at == Selector::Latest { DeletedFilter::Without } else { DeletedFilter::With };
             let (number, _) = cx.catalog.select(&subject, *at, among)?;
-            let live = cx
-                .catalog
-                .referrers(&(subject, number))
-                .filter(|key| cx.catalog.places(key, Deleted::Without).next().is_some());
+            let referrers = cx.catalog.referrers(&(subject, number));
+            let live = referrers.filter(|key| cx.catalog.version_keys(key, DeletedFilter::Without).next().is_some());
             Ok(live.filter(|key| cx.may_read_any([*key])).map(|key| key.id).collect())
         }
         Query::Schema(wanted) => {
             let stored = records::find(cx, wanted)?;
-            let Wanted::Id(_, asked) = wanted else {
+            let SchemaSelector::Id(_, asked) = wanted else {
                 // The records of a schema with encrypted metadata can be decoded all the same.
-                let mut found = shown(stored, &stored.definition, Wishes { is_qualified: true, ..wishes });
+                let mut found = shown(stored, &stored.definition, ResponseOptions { is_qualified: true, ..options });
                 found["id"] = stored.key.id.into();
                 return Ok(found);
             };
-            schema(cx, stored, wishes_for(asked, &stored.key.context))
+            schema(cx, stored, options_for(asked, &stored.key.context))
         }
         Query::IdsOf(guid) => {
             let all = cx.catalog.named(*guid).into_iter().filter(|stored| cx.may_read_any([&stored.key]));
@@ -77,14 +78,14 @@ pub(super) fn answer(cx: &Asking<'_>, query: &Query, wishes: Wishes) -> Answer {
                 all.map(|it| json!({"context": format!(".{}", it.key.context), "id": it.key.id})).collect();
             if all.is_empty() { no_schema(guid) } else { Ok(all.into()) }
         }
-        Query::SubjectsOf(wanted, deleted) => {
-            Ok(json!(places(cx, wanted, *deleted)?.into_iter().map(|place| &place.0).collect::<BTreeSet<_>>()))
-        }
+        Query::SubjectsOf(wanted, deleted) => Ok(json!(
+            version_keys(cx, wanted, *deleted)?.into_iter().map(|version_key| &version_key.0).collect::<BTreeSet<_>>()
+        )),
         Query::VersionsOf(wanted, deleted) => {
-            let places = places(cx, wanted, *deleted)?.into_iter();
-            Ok(places.map(|(subject, version)| json!({"subject": subject, "version": version})).collect())
+            let version_keys = version_keys(cx, wanted, *deleted)?.into_iter();
+            Ok(version_keys.map(|(subject, version)| json!({"subject": subject, "version": version})).collect())
         }
-        Query::Lookup(subject, draft, deleted) => lookup(cx, &cx.seek(subject), draft, *deleted, wishes),
+        Query::Lookup(subject, draft, deleted) => lookup(cx, &cx.seek(subject), draft, *deleted, options),
         Query::Compatibility(subject, at, draft) => compatibility(cx, &cx.unalias(subject), *at, draft),
         Query::Level(subject, or_global) => settings::get(cx, subject.as_deref(), *or_global),
         Query::Mode(subject, or_global) => settings::mode(cx, subject.as_deref(), *or_global),
@@ -95,8 +96,8 @@ pub(super) fn version<'a>(
     cx: &Asking<'a>,
     subject: &str,
     at: Selector,
-    deleted: Deleted,
-) -> Result<(Place, &'a Stored), RegistryError> {
+    deleted: DeletedFilter,
+) -> Result<(VersionKey, &'a StoredSchema), RegistryError> {
     let subject = cx.seek(subject);
     match at {
         Selector::Latest => cx.require_read(&subject)?,
@@ -117,22 +118,22 @@ pub(super) fn require_readable(definition: &Definition, id: Id) -> Result<(), Re
         .refuse(format!("Schema {id} has sensitive metadata that its former registry has encrypted. {remedy}"))
 }
 
-fn shown(stored: &Stored, definition: &Definition, wishes: Wishes) -> Value {
+fn shown(stored: &StoredSchema, definition: &Definition, options: ResponseOptions) -> Value {
     let mut answer = json!(definition);
-    if wishes.with_guid || stored.states_guid {
+    if options.with_guid || stored.states_guid {
         answer["guid"] = json!(stored.guid);
     }
-    for (at, reference) in definition.references.iter().enumerate().filter(|_| wishes.is_qualified) {
-        answer["references"][at]["subject"] = reference.place(&stored.key.context).0.into();
+    for (at, reference) in definition.references.iter().enumerate().filter(|_| options.is_qualified) {
+        answer["references"][at]["subject"] = reference.version_key(&stored.key.context).0.into();
     }
     answer
 }
 
-fn schema(cx: &Asking<'_>, stored: &Stored, wishes: Wishes) -> Answer {
+fn schema(cx: &Asking<'_>, stored: &StoredSchema, options: ResponseOptions) -> Answer {
     require_readable(&stored.definition, stored.key.id)?;
-    let mut answer = shown(stored, &stored.definition, wishes);
-    match (wishes.spelling, stored.definition.format()) {
-        (Spelling::Descriptor, Ok(Format::Protobuf)) => {
+    let mut answer = shown(stored, &stored.definition, options);
+    match (options.spelling, stored.definition.format()) {
+        (TextFormat::Descriptor, Ok(Format::Protobuf)) => {
             let described = || stored.described.lock().unwrap_or_else(PoisonError::into_inner);
             let kept = described().upgrade();
             let schema = kept.map_or_else(|| cx.parser()?.get(cx.catalog, stored), Ok)?;
@@ -142,7 +143,7 @@ fn schema(cx: &Asking<'_>, stored: &Stored, wishes: Wishes) -> Answer {
             };
             (answer["schema"], *described()) = (descriptor.into(), Arc::downgrade(&schema));
         }
-        (Spelling::Resolved, Ok(Format::Avro)) if !stored.definition.references.is_empty() => {
+        (TextFormat::Resolved, Ok(Format::Avro)) if !stored.definition.references.is_empty() => {
             answer["schema"] = cx.parser()?.get(cx.catalog, stored)?.inlined()?.into();
         }
         _ => {}
@@ -150,17 +151,25 @@ fn schema(cx: &Asking<'_>, stored: &Stored, wishes: Wishes) -> Answer {
     Ok(answer)
 }
 
-fn placed(mut schema: Value, place: Place, stored: &Stored) -> Value {
-    let (subject, version) = place;
+fn placed(mut schema: Value, version_key: VersionKey, stored: &StoredSchema) -> Value {
+    let (subject, version) = version_key;
     (schema["subject"], schema["version"], schema["id"]) = (subject.into(), version.into(), stored.key.id.into());
     schema
 }
 
-fn places<'a>(cx: &Asking<'a>, wanted: &Wanted, deleted: Deleted) -> Result<Vec<&'a Place>, RegistryError> {
-    Ok(cx.catalog.places(&records::find(cx, wanted)?.key, deleted).filter(|place| cx.may_read(&place.0)).collect())
+fn version_keys<'a>(
+    cx: &Asking<'a>,
+    wanted: &SchemaSelector,
+    deleted: DeletedFilter,
+) -> Result<Vec<&'a VersionKey>, RegistryError> {
+    Ok(cx
+        .catalog
+        .version_keys(&records::find(cx, wanted)?.key, deleted)
+        .filter(|version_key| cx.may_read(&version_key.0))
+        .collect())
 }
 
-fn list(cx: &Asking<'_>, listing: &Listing, wishes: Wishes) -> Answer {
+fn list(cx: &Asking<'_>, listing: &Listing, options: ResponseOptions) -> Answer {
     let subjects = cx.catalog.subjects.keys().filter(|name| has_prefix(name, &listing.prefix) && cx.may_read(name));
     let versions = subjects.flat_map(|subject| {
         let all = cx.catalog.versions(subject, listing.deleted);
@@ -169,7 +178,7 @@ fn list(cx: &Asking<'_>, listing: &Listing, wishes: Wishes) -> Answer {
             .skip(first)
             .filter_map(move |(number, it)| Some((subject, number, cx.catalog.schema(subject, it.id).ok()?)))
     });
-    let has_rule = |stored: &Stored, kind: &String| {
+    let has_rule = |stored: &StoredSchema, kind: &String| {
         contract::rules(stored.definition.rule_set.as_ref()).any(|rule| rule["type"] == **kind)
     };
     let chosen = versions.filter(|(.., stored)| listing.rule_type.as_ref().is_none_or(|kind| has_rule(stored, kind)));
@@ -179,8 +188,8 @@ fn list(cx: &Asking<'_>, listing: &Listing, wishes: Wishes) -> Answer {
             .refuse(format!("The list has more than {} MiB: set a lower 'limit'.", LISTED_BYTES_MAX >> 20));
     }
     chosen.iter().try_for_each(|(.., stored)| require_readable(&stored.definition, stored.key.id))?;
-    let row = |(subject, number, stored): (&String, i32, &Stored)| {
-        placed(shown(stored, &stored.definition, wishes), (subject.clone(), number), stored)
+    let row = |(subject, number, stored): (&String, i32, &StoredSchema)| {
+        placed(shown(stored, &stored.definition, options), (subject.clone(), number), stored)
     };
     Ok(chosen.into_iter().map(row).collect())
 }
@@ -189,8 +198,8 @@ fn with_metadata(
     cx: &Asking<'_>,
     subject: &str,
     properties: &[(String, String)],
-    deleted: Deleted,
-    wishes: Wishes,
+    deleted: DeletedFilter,
+    options: ResponseOptions,
 ) -> Answer {
     cx.require_read(subject)?;
     for (number, version) in cx.catalog.subject(subject, deleted)?.into_iter().rev() {
@@ -199,16 +208,16 @@ fn with_metadata(
             .iter()
             .all(|(name, value)| contract::property(stored.definition.metadata.as_ref(), name) == Some(value))
         {
-            return Ok(placed(schema(cx, stored, wishes)?, (subject.to_owned(), number), stored));
+            return Ok(placed(schema(cx, stored, options)?, (subject.to_owned(), number), stored));
         }
     }
     Code::SchemaNotFound.refuse(format!("No version of subject '{subject}' has this metadata."))
 }
 
-fn lookup(cx: &Asking<'_>, subject: &str, draft: &Draft, deleted: Deleted, wishes: Wishes) -> Answer {
+fn lookup(cx: &Asking<'_>, subject: &str, draft: &Draft, deleted: DeletedFilter, options: ResponseOptions) -> Answer {
     cx.require_read_or_write(subject)?;
     cx.catalog.subject(subject, deleted)?;
-    let mut sought = Sought::new(cx, subject, draft)?;
+    let mut sought = SchemaLookup::new(cx, subject, draft)?;
     let mut found = sought.find_version(deleted)?;
     if found.is_none() {
         sought.inherit();
@@ -222,18 +231,18 @@ fn lookup(cx: &Asking<'_>, subject: &str, draft: &Draft, deleted: Deleted, wishe
     require_readable(&stored.definition, stored.key.id)?;
     // The stored text may have comments that the user's text lacks.
     let shown =
-        if cx.may_read(subject) { schema(cx, stored, wishes)? } else { shown(stored, &sought.definition, wishes) };
+        if cx.may_read(subject) { schema(cx, stored, options)? } else { shown(stored, &sought.definition, options) };
     Ok(placed(shown, (subject.to_owned(), number), stored))
 }
 
 fn compatibility(cx: &Asking<'_>, subject: &str, at: Option<Selector>, draft: &Draft) -> Answer {
     cx.require_read_or_write(subject)?;
     let only = match at {
-        Some(Selector::Latest) => cx.catalog.versions(subject, Deleted::Without).pop(),
-        Some(at) => Some(cx.catalog.select(subject, at, Deleted::Without)?),
+        Some(Selector::Latest) => cx.catalog.versions(subject, DeletedFilter::Without).pop(),
+        Some(at) => Some(cx.catalog.select(subject, at, DeletedFilter::Without)?),
         None => None,
     };
-    let mut sought = Sought::new(cx, subject, draft)?;
+    let mut sought = SchemaLookup::new(cx, subject, draft)?;
     sought.inherit();
     cx.require_read_references(subject, &sought.definition)?;
     let schema = cx.parse(subject, &sought.definition, Strictness::New)?;

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use millrace_types::schema::{Part, SchemaId, SchemaUse, Strategy};
 
 use super::asking::Asking;
-use super::catalog::{Stored, no_schema};
+use super::catalog::{StoredSchema, no_schema};
 use super::error::{Code, RegistryError};
 use super::model::{Id, Selector};
 use super::names::{self, split};
-use super::request::{Deleted, Wanted};
+use super::request::{DeletedFilter, SchemaSelector};
 use super::{contract, read};
 use crate::format::{Encoder, Schema};
 
@@ -27,28 +27,30 @@ pub struct Choice {
 }
 
 /// Whether a version of `stored` is in a subject that meets `is_meant`, in whichever context.
-fn is_in(cx: &Asking<'_>, stored: &Stored, is_meant: impl Fn(&str) -> bool) -> bool {
-    cx.catalog.places(&stored.key, Deleted::With).any(|(subject, _)| is_meant(subject) || is_meant(split(subject).1))
+fn is_in(cx: &Asking<'_>, stored: &StoredSchema, is_meant: impl Fn(&str) -> bool) -> bool {
+    cx.catalog
+        .version_keys(&stored.key, DeletedFilter::With)
+        .any(|(subject, _)| is_meant(subject) || is_meant(split(subject).1))
 }
 
 /// Returns the schema that a query names, if the user may read it.
-pub(super) fn find<'a>(cx: &Asking<'a>, wanted: &Wanted) -> Result<&'a Stored, RegistryError> {
-    let (Wanted::Id(id, _) | Wanted::InRecord(id, ..)) = wanted;
+pub(super) fn find<'a>(cx: &Asking<'a>, wanted: &SchemaSelector) -> Result<&'a StoredSchema, RegistryError> {
+    let (SchemaSelector::Id(id, _) | SchemaSelector::InRecord(id, ..)) = wanted;
     let mut all = cx.catalog.named(*id);
-    let mut prefer = |is_better: &dyn Fn(&Stored) -> bool| {
+    let mut prefer = |is_better: &dyn Fn(&StoredSchema) -> bool| {
         if all.iter().any(|stored| is_better(stored)) {
             all.retain(|stored| is_better(stored));
         }
     };
     match wanted {
         _ if matches!(id, SchemaId::Guid(_)) => prefer(&|stored| cx.may_read_any([&stored.key])),
-        Wanted::Id(_, subject) => {
+        SchemaSelector::Id(_, subject) => {
             let subject = cx.unalias(subject);
-            let has_subject = |stored: &Stored| is_in(cx, stored, |name| name == subject);
+            let has_subject = |stored: &StoredSchema| is_in(cx, stored, |name| name == subject);
             prefer(&has_subject);
             all.retain(|stored| has_subject(stored) || stored.key.context == split(&subject).0);
         }
-        Wanted::InRecord(_, topic, part) => {
+        SchemaSelector::InRecord(_, topic, part) => {
             let (own, prefix) = (cx.unalias(&part.subject(topic)), format!("{topic}-"));
             prefer(&|stored| is_in(cx, stored, |name| name == own));
             prefer(&|stored| {
@@ -65,7 +67,7 @@ pub(super) fn find<'a>(cx: &Asking<'a>, wanted: &Wanted) -> Result<&'a Stored, R
 }
 
 /// Returns the id and the parsed form of a schema, to decode records.
-pub(super) fn lend(cx: &Asking<'_>, wanted: &Wanted) -> Result<(Id, Arc<Schema>), RegistryError> {
+pub(super) fn lend(cx: &Asking<'_>, wanted: &SchemaSelector) -> Result<(Id, Arc<Schema>), RegistryError> {
     let stored = find(cx, wanted)?;
     Ok((stored.key.id, cx.parser()?.lend(cx.catalog, stored)?))
 }
@@ -74,12 +76,12 @@ pub(super) fn encoder(cx: &Asking<'_>, topic: &str, part: Part, choice: &Choice)
     let subject = names::subject(&choice.subject.clone().unwrap_or_else(|| part.subject(topic)))?;
     let stored = match (choice.id, choice.version) {
         (Some(id), None) if choice.subject.is_none() => {
-            find(cx, &Wanted::InRecord(SchemaId::Number(id), topic.to_owned(), part))?
+            find(cx, &SchemaSelector::InRecord(SchemaId::Number(id), topic.to_owned(), part))?
         }
         (Some(_), _) => return Code::InvalidSchema.refuse("Name a schema by its 'id', or by 'subject' and 'version'."),
         (None, version) => {
             let at = version.map_or(Ok(Selector::Latest), |number| Selector::parse(&number.to_string()))?;
-            read::version(cx, &subject, at, Deleted::Without)?.1
+            read::version(cx, &subject, at, DeletedFilter::Without)?.1
         }
     };
     contract::require_no_write_rules(stored.definition.rule_set.as_ref())?;
@@ -102,8 +104,8 @@ pub(super) fn objection(
         let subjects: std::collections::BTreeSet<String> = subjects.iter().map(|subject| cx.unalias(subject)).collect();
         // Another context must not be a way around the compatibility and the mode of the default one's subject.
         let stands_in = |name: &str| subjects.contains(name) && !cx.catalog.subjects.contains_key(name);
-        let mut places = cx.catalog.places(&stored.key, Deleted::Without);
-        if places.any(|(subject, _)| subjects.contains(subject) || stands_in(split(subject).1)) {
+        let mut version_keys = cx.catalog.version_keys(&stored.key, DeletedFilter::Without);
+        if version_keys.any(|(subject, _)| subjects.contains(subject) || stands_in(split(subject).1)) {
             return Ok(None);
         }
     }

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use super::asking::Asking;
-use super::catalog::Stored;
+use super::catalog::StoredSchema;
 use super::compatibility::violations;
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Id, Mode, SchemaKey};
 use super::names::split;
 use super::record::{Key, Record, SchemaValue, StatedGuid};
-use super::request::{Deleted, Draft};
-use super::sameness::Sought;
+use super::request::{DeletedFilter, Draft};
+use super::sameness::SchemaLookup;
 use super::{contract, parsed, read, settings};
 
 /// The most versions of a subject, soft-deleted ones included. It bounds the work of a transitive check.
@@ -23,7 +23,7 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
     let stated = || contract::stated_version(draft.metadata.as_ref());
     let (wanted_id, wanted_version) =
         (draft.id.filter(|id| *id > 0), draft.version.filter(|it| *it > 0).or_else(stated));
-    let mut sought = Sought::new(cx, subject, draft)?;
+    let mut sought = SchemaLookup::new(cx, subject, draft)?;
     if let Some((number, stored)) = find_registered(cx, subject, &mut sought, is_import)?
         && wanted_id.is_none_or(|id| id == stored.key.id)
         && wanted_version.is_none_or(|wanted| wanted == number)
@@ -79,31 +79,31 @@ pub(super) fn plan(cx: &Asking<'_>, subject: &str, draft: &Draft) -> Result<(Vec
 fn find_registered<'a>(
     cx: &Asking<'a>,
     subject: &str,
-    sought: &mut Sought<'a>,
+    sought: &mut SchemaLookup<'a>,
     is_import: bool,
-) -> Result<Option<(i32, &'a Stored)>, RegistryError> {
+) -> Result<Option<(i32, &'a StoredSchema)>, RegistryError> {
     if is_import {
-        return sought.find_version(Deleted::Without);
+        return sought.find_version(DeletedFilter::Without);
     }
     // An older version without rules must not pass for their removal.
     let is_removal = cx.latest(subject).is_some_and(|latest| contract::removes(&sought.definition, &latest.definition));
     // The producer of a version from before the rules goes on, unless the settings put rules on all.
     if !is_removal
         && !contract::is_imposed(&settings::in_scope(cx.catalog, Some(subject)))
-        && let Some(found) = sought.find_version(Deleted::Without)?
+        && let Some(found) = sought.find_version(DeletedFilter::Without)?
     {
         return Ok(Some(found));
     }
     sought.inherit();
-    let is_latest = |stored: &Stored| cx.latest(subject).is_some_and(|latest| latest.key == stored.key);
-    Ok(sought.find_version(Deleted::Without)?.filter(|(_, stored)| !is_removal || is_latest(stored)))
+    let is_latest = |stored: &StoredSchema| cx.latest(subject).is_some_and(|latest| latest.key == stored.key);
+    Ok(sought.find_version(DeletedFilter::Without)?.filter(|(_, stored)| !is_removal || is_latest(stored)))
 }
 
 /// A serializer takes the rules that it must run from this answer, so it then has the whole schema, with the user's text.
 fn answer(
     draft: &Draft,
     own: &Definition,
-    known: Option<&Stored>,
+    known: Option<&StoredSchema>,
     id: Id,
     version: i32,
 ) -> Result<Value, RegistryError> {
@@ -120,8 +120,8 @@ fn answer(
 }
 
 fn next_version(cx: &Asking<'_>, subject: &str) -> Result<i32, RegistryError> {
-    cx.require_room()?;
-    let versions = cx.catalog.versions(subject, Deleted::With);
+    cx.require_capacity()?;
+    let versions = cx.catalog.versions(subject, DeletedFilter::With);
     match versions.last().map_or(0, |(number, _)| *number).checked_add(1) {
         Some(next) if versions.len() < VERSIONS_MAX => Ok(next),
         _ => Code::NotPermitted.refuse(format!(
@@ -130,10 +130,10 @@ fn next_version(cx: &Asking<'_>, subject: &str) -> Result<i32, RegistryError> {
     }
 }
 
-fn check_new(cx: &Asking<'_>, subject: &str, sought: &mut Sought<'_>) -> Result<(), RegistryError> {
-    for place in sought.definition.references.iter().map(|reference| reference.place(split(subject).0)) {
-        if cx.catalog.version(&place).is_none_or(|found| found.is_deleted) {
-            return parsed::no_reference(&place);
+fn check_new(cx: &Asking<'_>, subject: &str, sought: &mut SchemaLookup<'_>) -> Result<(), RegistryError> {
+    for version_key in sought.definition.references.iter().map(|reference| reference.version_key(split(subject).0)) {
+        if cx.catalog.version(&version_key).is_none_or(|found| found.is_deleted) {
+            return parsed::no_reference(&version_key);
         }
     }
     let metadata = sought.definition.metadata.clone();
@@ -153,7 +153,7 @@ fn check_import<'a>(
     subject: &str,
     version: i32,
     id: Id,
-    sought: &mut Sought<'a>,
+    sought: &mut SchemaLookup<'a>,
 ) -> Result<(), RegistryError> {
     cx.require(Operation::Write, None)?;
     let key = SchemaKey::of(subject, id);

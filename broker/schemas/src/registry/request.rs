@@ -48,7 +48,7 @@ pub struct Draft {
 
 /// The form of a schema's text in an answer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Spelling {
+pub enum TextFormat {
     /// As it is stored.
     #[default]
     Stored,
@@ -60,9 +60,9 @@ pub enum Spelling {
 
 /// The form of the schemas in an answer.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Wishes {
+pub struct ResponseOptions {
     /// The form of the text.
-    pub spelling: Spelling,
+    pub spelling: TextFormat,
     /// Whether each schema has its GUID. One whose record states it always does.
     pub with_guid: bool,
     /// Whether the subjects of references have their context.
@@ -71,14 +71,14 @@ pub struct Wishes {
 
 /// The way in which a query names a schema.
 #[derive(Debug, Clone)]
-pub enum Wanted {
+pub enum SchemaSelector {
     /// By its id or GUID. The subject, which may be empty or only a context, tells the context of an id.
     Id(SchemaId, String),
     /// As this part of a record in this topic does. An id that several contexts could mean is refused.
     InRecord(SchemaId, String, Part),
 }
 
-impl From<Id> for Wanted {
+impl From<Id> for SchemaSelector {
     fn from(id: Id) -> Self {
         Self::Id(SchemaId::Number(id), String::new())
     }
@@ -90,7 +90,7 @@ pub struct Listing {
     /// The start of the subjects.
     pub prefix: String,
     /// The versions that count.
-    pub deleted: Deleted,
+    pub deleted: DeletedFilter,
     /// Whether only the last of those counts in each subject.
     pub is_latest_only: bool,
     /// The type of a rule that they must have.
@@ -101,7 +101,7 @@ pub struct Listing {
 
 /// Selects by soft deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Deleted {
+pub enum DeletedFilter {
     /// Only those that are not deleted.
     Without,
     /// All.
@@ -110,7 +110,7 @@ pub enum Deleted {
     Only,
 }
 
-impl Deleted {
+impl DeletedFilter {
     pub(super) fn admits(self, is_deleted: bool) -> bool {
         self == Self::With || is_deleted == (self == Self::Only)
     }
@@ -124,25 +124,25 @@ pub enum Query {
     /// Versions with their schemas.
     Schemas(Listing),
     /// The latest version of a subject that has these properties in its metadata.
-    WithMetadata(String, Vec<(String, String)>, Deleted),
+    WithMetadata(String, Vec<(String, String)>, DeletedFilter),
     /// The ids that have this GUID, each with its context.
     IdsOf(SchemaId),
     /// The subjects that begin with this text, in its context. `:*:` stands for all contexts.
-    Subjects(String, Deleted),
+    Subjects(String, DeletedFilter),
     /// The version numbers of a subject.
-    Versions(String, Deleted),
+    Versions(String, DeletedFilter),
     /// A version of a subject.
-    Version(String, Selector, Deleted),
+    Version(String, Selector, DeletedFilter),
     /// The ids of the schemas that reference a version.
     ReferencedBy(String, Selector),
     /// A schema.
-    Schema(Wanted),
+    Schema(SchemaSelector),
     /// The subjects that have a schema.
-    SubjectsOf(Wanted, Deleted),
+    SubjectsOf(SchemaSelector, DeletedFilter),
     /// The subjects and versions that have a schema.
-    VersionsOf(Wanted, Deleted),
+    VersionsOf(SchemaSelector, DeletedFilter),
     /// The version of a subject that equals a schema.
-    Lookup(String, Draft, Deleted),
+    Lookup(String, Draft, DeletedFilter),
     /// Whether a schema is compatible with one version of a subject, or else could be its next version.
     Compatibility(String, Option<Selector>, Draft),
     /// The compatibility level and the other settings. With `true`, a subject also has those of its context.

@@ -1,12 +1,12 @@
 //! Finds the stored schema that is the same as a client's.
 
 use super::asking::Asking;
-use super::catalog::Stored;
+use super::catalog::StoredSchema;
 use super::contract;
 use super::error::RegistryError;
 use super::model::Definition;
 use super::names::split;
-use super::request::{Deleted, Draft};
+use super::request::{DeletedFilter, Draft};
 use super::settings;
 use crate::format::{Format, Identity, Schema, Strictness};
 
@@ -14,7 +14,7 @@ use crate::format::{Format, Identity, Schema, Strictness};
 const INDEXED_BYTES: usize = 32 << 10;
 
 /// A client's schema for a subject. It is parsed only if no version has its very text.
-pub(super) struct Sought<'a> {
+pub(super) struct SchemaLookup<'a> {
     cx: &'a Asking<'a>,
     subject: &'a str,
     pub(super) definition: Definition,
@@ -29,7 +29,7 @@ pub(super) struct Drafted {
     pub(super) flaw: Option<RegistryError>,
 }
 
-impl<'a> Sought<'a> {
+impl<'a> SchemaLookup<'a> {
     pub(super) fn new(cx: &'a Asking<'a>, subject: &'a str, draft: &Draft) -> Result<Self, RegistryError> {
         let is_normalized =
             draft.normalize || settings::in_scope(cx.catalog, Some(subject)).get("normalize") == Some(&true.into());
@@ -54,21 +54,21 @@ impl<'a> Sought<'a> {
         Ok(self.parsed.insert(Drafted { identity: schema.identity(), schema, flaw }))
     }
 
-    fn has_references_of(&self, stored: &Stored) -> bool {
+    fn has_references_of(&self, stored: &StoredSchema) -> bool {
         stored.definition.has_references_of(&self.definition, split(self.subject).0)
     }
 
-    fn has_frame_of(&self, stored: &Stored, with_version: bool) -> bool {
+    fn has_frame_of(&self, stored: &StoredSchema, with_version: bool) -> bool {
         stored.definition.format() == self.definition.format()
             && contract::is_same(&stored.definition, &self.definition, with_version)
     }
 
-    pub(super) fn has_text_of(&self, stored: &Stored) -> bool {
+    pub(super) fn has_text_of(&self, stored: &StoredSchema) -> bool {
         stored.definition.schema == self.definition.schema && self.has_references_of(stored)
     }
 
     /// Returns how far the parsed schema is from being `stored`, if it counts as the same. `names` are its own.
-    fn distance(&self, stored: &Stored, names: &[&str]) -> Result<Option<u8>, RegistryError> {
+    fn distance(&self, stored: &StoredSchema, names: &[&str]) -> Result<Option<u8>, RegistryError> {
         let Some(Drafted { identity: own, .. }) = &self.parsed else { return Ok(None) };
         let (text, has_references) = (&stored.definition.schema, self.has_references_of(stored));
         // A generated class has its references inside.
@@ -91,13 +91,16 @@ impl<'a> Sought<'a> {
     }
 
     /// Searches the versions of the subject. The closest one counts, and of several the newest that is not deleted.
-    pub(super) fn find_version(&mut self, deleted: Deleted) -> Result<Option<(i32, &'a Stored)>, RegistryError> {
+    pub(super) fn find_version(
+        &mut self,
+        deleted: DeletedFilter,
+    ) -> Result<Option<(i32, &'a StoredSchema)>, RegistryError> {
         let mut versions = self.cx.catalog.versions(self.subject, deleted);
         versions.sort_by_key(|(number, version)| (version.is_deleted, std::cmp::Reverse(*number)));
         let all = versions
             .iter()
             .filter_map(|(number, it)| Some((*number, self.cx.catalog.schema(self.subject, it.id).ok()?)));
-        let all: Vec<(i32, &Stored)> = all.filter(|(_, stored)| self.has_frame_of(stored, false)).collect();
+        let all: Vec<(i32, &StoredSchema)> = all.filter(|(_, stored)| self.has_frame_of(stored, false)).collect();
         // Equal text needs no parser. That is quick, and also finds imported schemas that the parser refuses.
         if let Some(found) = all.iter().find(|(_, stored)| self.has_text_of(stored)) {
             return Ok(Some(*found));
@@ -118,7 +121,7 @@ impl<'a> Sought<'a> {
     }
 
     /// Whether a new version may take the id of `stored`. It would show the stored text, which may have comments.
-    fn may_share(&self, stored: &'a Stored, names: &[&str]) -> Result<bool, RegistryError> {
+    fn may_share(&self, stored: &'a StoredSchema, names: &[&str]) -> Result<bool, RegistryError> {
         let is_near = stored.key.context == split(self.subject).0
             && self.has_frame_of(stored, true)
             && self.has_references_of(stored);
@@ -128,13 +131,13 @@ impl<'a> Sought<'a> {
     }
 
     /// Whether an import may give the schema the id of `stored`.
-    pub(super) fn is(&mut self, stored: &'a Stored) -> Result<bool, RegistryError> {
+    pub(super) fn is(&mut self, stored: &'a StoredSchema) -> Result<bool, RegistryError> {
         self.parsed()?;
         self.may_share(stored, &[])
     }
 
     /// Searches all subjects of the context for a schema whose id a new version may share.
-    pub(super) fn find_schema(&mut self) -> Result<Option<&'a Stored>, RegistryError> {
+    pub(super) fn find_schema(&mut self) -> Result<Option<&'a StoredSchema>, RegistryError> {
         let (catalog, normal) = (self.cx.catalog, self.parsed()?.identity.normal);
         self.cx.parser()?.extend_index(catalog, INDEXED_BYTES);
         let (mut candidates, names) = (self.cx.parser()?.candidates(catalog, normal), self.names());

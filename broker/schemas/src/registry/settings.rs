@@ -15,7 +15,7 @@ use super::record::{Key, ModeValue, Record};
 /// The fields of a `CONFIG` record. A copied one keeps those that have no effect here.
 pub type Settings = Map<String, Value>;
 
-type Planned = Result<(Vec<Record>, Value), RegistryError>;
+type PlannedSettings = Result<(Vec<Record>, Value), RegistryError>;
 
 /// The name of the compatibility level in records and answers. A change calls it `compatibility`.
 const LEVEL: &str = "compatibilityLevel";
@@ -97,7 +97,7 @@ pub(super) fn mode(cx: &Asking<'_>, subject: Option<&str>, or_global: bool) -> R
     Ok(json!({"mode": cx.catalog.mode(subject)}))
 }
 
-pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Level>) -> Planned {
+pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Level>) -> PlannedSettings {
     let Some(level) = level else {
         cx.require_writable(subject)?;
         let key = Key::Config { subject: subject.map(str::to_owned) };
@@ -107,9 +107,9 @@ pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Le
 }
 
 /// Changes some settings, and leaves the others as they are.
-pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) -> Planned {
+pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) -> PlannedSettings {
     cx.require_writable(subject)?;
-    subject.map_or(Ok(()), |_| cx.require_room())?;
+    subject.map_or(Ok(()), |_| cx.require_capacity())?;
     let mut value = own(cx, subject).unwrap_or_default();
     value.extend(changed.clone().into_iter().chain(subject.map(|subject| ("subject".to_owned(), subject.into()))));
     value.retain(|_, value| !value.is_null());
@@ -120,13 +120,13 @@ pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) ->
     Ok((vec![cx.catalog.put(&Key::Config { subject: subject.map(str::to_owned) }, &value)], answer.into()))
 }
 
-pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> Planned {
+pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode>, is_forced: bool) -> PlannedSettings {
     let (key, before) = (Key::Mode { subject: subject.map(str::to_owned) }, cx.catalog.mode(subject));
     let Some(mode) = mode else {
         require_own_mode(cx, subject)?;
         return Ok((cx.catalog.tombstones(&key), json!({"mode": before})));
     };
-    subject.map_or(Ok(()), |_| cx.require_room())?;
+    subject.map_or(Ok(()), |_| cx.require_capacity())?;
     if mode == Mode::Import && before != Mode::Import && !is_forced {
         let concerned = cx.catalog.subjects.iter().filter(|(name, _)| is_within(name, subject));
         if concerned.flat_map(|(_, versions)| versions.values()).any(|version| !version.is_deleted) {

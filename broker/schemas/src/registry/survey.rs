@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::asking::Asking;
-use super::catalog::Stored;
+use super::catalog::StoredSchema;
 use super::error::RegistryError;
-use super::request::Deleted;
+use super::request::DeletedFilter;
 use super::{contract, settings};
 
 /// The text that one call parses.
@@ -26,13 +26,14 @@ pub(super) fn of_schemas(cx: &Asking<'_>, from: u64) -> Result<(Vec<String>, Opt
             return Ok((found, Some(stored.arrival)));
         }
         bytes += stored.definition.size();
-        let subject = cx.catalog.places(&stored.key, Deleted::With).next().map_or("", |(subject, _)| subject);
+        let subject =
+            cx.catalog.version_keys(&stored.key, DeletedFilter::With).next().map_or("", |(subject, _)| subject);
         found.extend(fault(cx, stored)?.map(|fault| format!("schema {} of {subject}: {fault}", stored.key.id)));
     }
     Ok((found, None))
 }
 
-fn fault(cx: &Asking<'_>, stored: &Stored) -> Result<Option<String>, RegistryError> {
+fn fault(cx: &Asking<'_>, stored: &StoredSchema) -> Result<Option<String>, RegistryError> {
     let encrypts = |rule: &serde_json::Value| rule["type"].as_str().is_some_and(|kind| kind.starts_with("ENCRYPT"));
     if contract::is_encrypted(&stored.definition) {
         return Ok(Some("its sensitive metadata is encrypted, so it is refused".to_owned()));

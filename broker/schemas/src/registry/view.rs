@@ -11,10 +11,10 @@ use super::asking::{Asking, CHANGE_BYTES_MAX};
 use super::catalog::{Catalog, VALUES_MAX};
 use super::error::{Code, RegistryError};
 use super::model::{Id, SchemaKey};
-use super::parsed::Parsed;
+use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::records::{self, Choice};
-use super::request::{Change, Query, Wanted, Wishes};
+use super::request::{Change, Query, ResponseOptions, SchemaSelector};
 use super::{delete, read, register, settings, survey};
 use crate::format::{Encoder, Schema, json_values};
 
@@ -42,7 +42,7 @@ pub struct Plan {
 pub struct View {
     pub(super) catalog: Arc<Catalog>,
     pub(super) position: Position,
-    pub(super) parsed: Option<Arc<Mutex<Parsed>>>,
+    pub(super) parsed: Option<Arc<Mutex<ParserState>>>,
     pub(super) max_bytes: usize,
 }
 
@@ -70,15 +70,15 @@ impl View {
     ///
     /// # Errors
     /// The refusal for the client.
-    pub fn read(&self, query: &Query, wishes: Wishes, access: Access<'_>) -> Result<Value, RegistryError> {
-        read::answer(&self.asking(access), query, wishes)
+    pub fn read(&self, query: &Query, options: ResponseOptions, access: Access<'_>) -> Result<Value, RegistryError> {
+        read::answer(&self.asking(access), query, options)
     }
 
     /// Returns the id and the parsed form of a schema, to decode records.
     ///
     /// # Errors
     /// There is no such schema for this user, it cannot be parsed, or there is no memory for it now.
-    pub fn schema(&self, wanted: &Wanted, access: Access<'_>) -> Result<(Id, Arc<Schema>), RegistryError> {
+    pub fn schema(&self, wanted: &SchemaSelector, access: Access<'_>) -> Result<(Id, Arc<Schema>), RegistryError> {
         records::lend(&self.asking(access), wanted)
     }
 

@@ -10,27 +10,27 @@ use millrace_node::audit::{AuditEvent, Decision};
 use millrace_node::connection::Origin;
 use tokio::net::TcpStream;
 
-use super::arbiter::Local;
+use super::arbiter::ArbiterState;
 use super::connection;
-use super::seat::Seat;
-use crate::inbox::parcel::Accepted;
+use super::slot::ConnectionSlot;
+use crate::inbox::message::AcceptedSocket;
 use crate::metrics::tls::{TLS_HANDSHAKES, TLS_HANDSHAKES_FAILED, UNAUTHENTICATED_CLOSED};
 use crate::net::socket::Socket;
-use crate::net::strangers::{Dismissal, Limit, Stranger};
+use crate::net::unauthenticated_clients::{Eviction, Limit, UnauthenticatedGuard};
 use crate::tls::{Failure, ListenerSecurity, handshake};
 
 /// A connection whose actor has not started yet.
-struct Entrant {
-    local: Rc<Local>,
+struct PendingConnection {
+    local: Rc<ArbiterState>,
     socket: Rc<Socket>,
     client: SocketAddr,
     origin: Origin,
-    seat: Seat,
+    slot: ConnectionSlot,
 }
 
 /// Serves a client on the calling thread's arbiter.
-pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
-    let Accepted { stream, client, listener, security, stranger, permit, hang_up } = accepted;
+pub(super) fn serve(local: &Rc<ArbiterState>, accepted: AcceptedSocket) {
+    let AcceptedSocket { stream, client, listener, security, unauthenticated_client, permit, hang_up } = accepted;
     if local.connections.is_stopping() {
         return;
     }
@@ -43,22 +43,27 @@ pub(super) fn serve(local: &Rc<Local>, accepted: Accepted) {
     let socket = Socket::new(stream, max_frame, Arc::clone(&shared.clients.memory), &hang_up, shared.clock);
     let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
     let origin = Origin { protocol: security.protocol, ..origin };
-    let seat = Seat::take(local, permit, hang_up);
-    match stranger {
-        None => drop(connection::start(local, socket, client, origin, seat, None)),
-        Some((stranger, dismissal)) => {
-            let entrant = Entrant { local: Rc::clone(local), socket, client, origin, seat };
-            actix_rt::spawn(entrant.enter(security, stranger, dismissal));
+    let slot = ConnectionSlot::take(local, permit, hang_up);
+    match unauthenticated_client {
+        None => drop(connection::start(local, socket, client, origin, slot, None)),
+        Some((unauthenticated_client, eviction)) => {
+            let connection = PendingConnection { local: Rc::clone(local), socket, client, origin, slot };
+            actix_rt::spawn(connection.enter(security, unauthenticated_client, eviction));
         }
     }
 }
 
-impl Entrant {
+impl PendingConnection {
     /// Accompanies the connection until it is authenticated or closed.
-    async fn enter(mut self, security: ListenerSecurity, mut stranger: Stranger, dismissal: Dismissal) {
+    async fn enter(
+        mut self,
+        security: ListenerSecurity,
+        mut unauthenticated_client: UnauthenticatedGuard,
+        eviction: Eviction,
+    ) {
         let (shared, socket) = (Arc::clone(&self.local.shared), Rc::clone(&self.socket));
         let mut dismissed = pin!(async {
-            tokio::time::timeout(shared.clients.strangers.timeout, dismissal)
+            tokio::time::timeout(shared.clients.unauthenticated_clients.timeout, eviction)
                 .await
                 .map_or(Some(Limit::Time), Result::ok)
         });
@@ -70,7 +75,7 @@ impl Entrant {
                     let detail = format!("the handshake is unfinished, and this limit is reached: {}", limit.name());
                     return self.report(Failure::new("limit", &detail));
                 }
-                result = handshake::accept(socket.tcp(), tls, &shared.workers.handshakes, &mut stranger) => result,
+                result = handshake::accept(socket.tcp(), tls, &shared.workers.handshakes, &mut unauthenticated_client) => result,
             };
             match result {
                 Ok(Some(established)) => {
@@ -88,23 +93,23 @@ impl Entrant {
                 }
             }
         }
-        let Self { local, client, mut origin, seat, .. } = self;
+        let Self { local, client, mut origin, slot, .. } = self;
         if local.connections.is_stopping() {
             return;
         }
         if !security.protocol.has_sasl() {
-            return drop(connection::start(&local, socket, client, origin, seat, None));
+            return drop(connection::start(&local, socket, client, origin, slot, None));
         }
         origin.nonce = crate::random::nonce();
         socket.restrict(security.max_login_frame.min(shared.node.settings.socket_request_max_bytes));
         let listener = Arc::clone(&origin.listener);
-        let mail = connection::start(&local, Rc::clone(&socket), client, origin, seat, Some(stranger));
+        let mailbox = connection::start(&local, Rc::clone(&socket), client, origin, slot, Some(unauthenticated_client));
         if let Some(limit) = dismissed.await {
             count(limit);
             let (listener, reason) = (&*listener, limit.name());
             tracing::warn!(%client, listener, reason, "closed a connection that has reached a limit before its login");
             socket.abandon();
-            mail.schedule();
+            mailbox.schedule();
         }
     }
 

@@ -1,7 +1,7 @@
 //! The state shared by the actors of one arbiter (a thread that runs actors), and the delivery of their messages.
 //!
 //! Each actor runs one core: a deterministic state machine, such as a replica or a client connection. A message to a
-//! core of the same arbiter goes straight into that core's event queue (`Mail`), and wakes no other thread. Messages
+//! core of the same arbiter goes straight into that core's event queue (`Mailbox`), and wakes no other thread. Messages
 //! to other threads are collected until all actors that are ready have had their turn, and leave in batches.
 
 use std::cell::{OnceCell, RefCell};
@@ -19,16 +19,16 @@ use millrace_types::TopicPartition;
 use tokio::sync::Notify;
 
 use super::connections::Connections;
-use super::crowd::Crowd;
-use super::forcing::Forcing;
+use super::forcing::ForceRequests;
 use super::journal_thread::JournalThread;
-use super::mail::Mail;
-use super::pace::Pace;
+use super::mailbox::Mailbox;
+use super::pace::ConnectionScheduler;
+use super::run_queue::RunQueue;
 use super::sessions_handle::SessionsHandle;
 use super::storage_queue::StorageQueue;
 use super::timers::Timers;
 use crate::inbox::countdown::Countdown;
-use crate::inbox::parcel::Parcel;
+use crate::inbox::message::ArbiterMessage;
 use crate::state::ServerState;
 
 /// New calls (requests from another core) are refused while a core's event queue holds at least this many events.
@@ -38,7 +38,7 @@ pub const CALL_BOUND: usize = 4_096;
 const WATERMARK_DELAY: Duration = Duration::from_millis(200);
 
 /// The state that the actors of one arbiter share. It never leaves the arbiter's thread.
-pub(super) struct Local {
+pub(super) struct ArbiterState {
     /// Index of this arbiter, starting at 0.
     pub(super) number: usize,
     pub(super) shared: Arc<ServerState>,
@@ -48,35 +48,35 @@ pub(super) struct Local {
     /// The timers of the partitions. They have a queue of their own, so that no other timer waits behind thousands.
     pub(super) replica_timers: Rc<Timers>,
     /// Keeps busy connections from starving the other actors of this arbiter.
-    pub(super) pace: Rc<Pace>,
+    pub(super) pace: Rc<ConnectionScheduler>,
     /// Keeps thousands of partitions from doing the same.
-    pub(super) crowd: Rc<Crowd>,
+    pub(super) run_queue: Rc<RunQueue>,
     pub(super) storage: Rc<StorageQueue>,
     pub(super) connections: Connections,
     /// The event queues of this arbiter's replicas and witnesses (voters that store no records).
-    pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mail<ReplicaEvent>>>>,
+    pub(super) replicas: RefCell<HashMap<TopicPartition, Rc<Mailbox<ReplicaEvent>>>>,
     /// The event queues of this arbiter's coordinators of groups and transactions.
-    pub(super) coordinators: RefCell<BTreeMap<CoordinatorId, Rc<Mail<CoordinatorEvent>>>>,
+    pub(super) coordinators: RefCell<BTreeMap<CoordinatorId, Rc<Mailbox<CoordinatorEvent>>>>,
     /// The event queue of the metadata core. This field and `journal` are set only on the arbiter that runs it.
-    pub(super) metadata: OnceCell<Rc<Mail<MetadataInput>>>,
+    pub(super) metadata: OnceCell<Rc<Mailbox<MetadataInput>>>,
     pub(super) journal: OnceCell<JournalThread>,
     /// Handle to the actor of the peer sessions. Set only on the arbiter that runs that actor.
     pub(super) sessions: OnceCell<Rc<SessionsHandle>>,
-    pub(super) forcing: Forcing,
+    pub(super) forcing: ForceRequests,
     supervisor: RefCell<Supervisor>,
     /// Held while the supervisor works on a stage of the shutdown. Dropping it tells the shutdown that this arbiter has
     /// finished the stage.
     stage_countdown: RefCell<Option<Countdown>>,
     /// The messages for other arbiters, indexed by destination arbiter.
-    outbox: Vec<RefCell<Vec<Parcel>>>,
+    outbox: Vec<RefCell<Vec<ArbiterMessage>>>,
     /// Wakes the task that sends the outbox and the work for the storage threads.
     has_output: Notify,
 }
 
 /// The arbiter of the calling thread as the host of cores. `host.rs` implements the traits.
-pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<Local>);
+pub(super) struct ArbiterHost<'a>(pub(super) &'a Rc<ArbiterState>);
 
-impl Local {
+impl ArbiterState {
     /// Creates the state of an arbiter that has no actors yet.
     pub(super) fn new(number: usize, shared: Arc<ServerState>) -> Rc<Self> {
         let (inbox, parked) = (Arc::clone(shared.arbiters.inbox(number)), shared.meters.storage_parked.clone());
@@ -85,7 +85,7 @@ impl Local {
             me: shared.me(),
             disk: Arc::clone(&shared.storage.disk),
             journal: shared.storage.threads.journal().clone(),
-            room: Arc::clone(&shared.peers.room),
+            send_budget: Arc::clone(&shared.peers.send_budget),
             timing: millrace_raft::Settings { watermark_delay: WATERMARK_DELAY, ..Default::default() },
             has_peers: shared.peers.queues.is_some(),
         };
@@ -95,7 +95,7 @@ impl Local {
             timers: Timers::new(),
             replica_timers: Timers::new(),
             pace: Rc::default(),
-            crowd: Rc::default(),
+            run_queue: Rc::default(),
             storage: StorageQueue::new(shared.storage.threads.clone(), inbox, parked),
             connections: Connections::new(shared.node.settings.connections_max_idle),
             replicas: RefCell::default(),
@@ -103,7 +103,7 @@ impl Local {
             metadata: OnceCell::new(),
             journal: OnceCell::new(),
             sessions: OnceCell::new(),
-            forcing: Forcing::default(),
+            forcing: ForceRequests::default(),
             supervisor: RefCell::default(),
             stage_countdown: RefCell::default(),
             outbox: (0..shared.arbiters.placement.arbiters()).map(|_| RefCell::default()).collect(),
@@ -116,7 +116,7 @@ impl Local {
     pub(super) fn send(self: &Rc<Self>, message: Message) {
         match self.arbiter_of(message.address()) {
             Ok(arbiter) if arbiter == self.number => self.deliver(message),
-            Ok(arbiter) => self.outbox[arbiter].borrow_mut().push(Parcel::Message(message)),
+            Ok(arbiter) => self.outbox[arbiter].borrow_mut().push(ArbiterMessage::Message(message)),
             Err(why) => message.refuse(why, &mut ArbiterHost(self)),
         }
     }
@@ -153,12 +153,14 @@ impl Local {
             return self.refuse(message, Undeliverable::Busy);
         }
         match message {
-            Message::Replica(partition, event) if let Some(mail) = self.replicas.borrow().get(&partition) => {
-                mail.push(event)
+            Message::Replica(partition, event) if let Some(mailbox) = self.replicas.borrow().get(&partition) => {
+                mailbox.push(event)
             }
-            Message::Connection(id, event) if let Some(mail) = self.connections.mail(id) => mail.push(event),
-            Message::Coordinator(id, event) if let Some(mail) = self.coordinators.borrow().get(&id) => mail.push(event),
-            Message::Metadata(input) if let Some(mail) = self.metadata.get() => mail.push(input),
+            Message::Connection(id, event) if let Some(mailbox) = self.connections.mailbox(id) => mailbox.push(event),
+            Message::Coordinator(id, event) if let Some(mailbox) = self.coordinators.borrow().get(&id) => {
+                mailbox.push(event)
+            }
+            Message::Metadata(input) if let Some(mailbox) = self.metadata.get() => mailbox.push(input),
             Message::Sessions(event) if let Some(sessions) = self.sessions.get() => sessions.push(event),
             Message::Leaders(event) if let Some(sessions) = self.sessions.get() => sessions.push_to_leaders(event),
             Message::Calls(event) if let Some(sessions) = self.sessions.get() => sessions.push_to_calls(event),
@@ -172,12 +174,12 @@ impl Local {
     fn is_busy(&self, core: Address) -> bool {
         match core {
             Address::Replica(partition) => {
-                self.replicas.borrow().get(&partition).is_some_and(|mail| mail.len() >= CALL_BOUND)
+                self.replicas.borrow().get(&partition).is_some_and(|mailbox| mailbox.len() >= CALL_BOUND)
             }
             Address::Coordinator(id) => {
-                self.coordinators.borrow().get(&id).is_some_and(|mail| mail.len() >= CALL_BOUND)
+                self.coordinators.borrow().get(&id).is_some_and(|mailbox| mailbox.len() >= CALL_BOUND)
             }
-            Address::Metadata => self.metadata.get().is_some_and(|mail| mail.len() >= CALL_BOUND),
+            Address::Metadata => self.metadata.get().is_some_and(|mailbox| mailbox.len() >= CALL_BOUND),
             Address::Leaders => {
                 self.sessions.get().is_some_and(|sessions| sessions.waiting_for_leaders() >= MAX_ELECTIONS)
             }
@@ -201,7 +203,7 @@ impl Local {
         }
     }
 
-    /// Does the sending for [`Local::send_later`]; never returns.
+    /// Does the sending for [`ArbiterState::send_later`]; never returns.
     pub(super) async fn keep_sending(self: Rc<Self>) {
         loop {
             self.has_output.notified().await;
@@ -245,9 +247,9 @@ impl Local {
 
     /// Publishes the lengths of the queues, for `/metrics`.
     pub(super) fn count(&self) {
-        let replicas: usize = self.replicas.borrow().values().map(|mail| mail.len()).sum();
-        let coordinators: usize = self.coordinators.borrow().values().map(|mail| mail.len()).sum();
-        let metadata = self.metadata.get().map_or(0, |mail| mail.len());
+        let replicas: usize = self.replicas.borrow().values().map(|mailbox| mailbox.len()).sum();
+        let coordinators: usize = self.coordinators.borrow().values().map(|mailbox| mailbox.len()).sum();
+        let metadata = self.metadata.get().map_or(0, |mailbox| mailbox.len());
         let counted = self.shared.arbiters.counted(self.number);
         let sessions = self.sessions.get().map_or(0, |sessions| sessions.waiting());
         let waiting = replicas + coordinators + metadata + sessions + self.connections.waiting();

@@ -13,59 +13,59 @@ use millrace_node::wire::Frame;
 use millrace_replica::ConnectionId;
 use millrace_types::Now;
 
-use super::arbiter::{ArbiterHost, Local};
-use super::counted::Counted;
-use super::mail::Mail;
-use super::seat::Seat;
-use super::turn::{self, After, Behaviour};
+use super::arbiter::{ArbiterHost, ArbiterState};
+use super::counted::InFlightGuard;
+use super::mailbox::Mailbox;
+use super::slot::ConnectionSlot;
+use super::turn::{self, Behaviour, TurnOutcome};
 use crate::metrics::Latencies;
-use crate::metrics::logins::Anonymous;
+use crate::metrics::logins::AnonymousGuard;
+use crate::net::client_counts::ClientCountGuard;
 use crate::net::frame::FrameError;
 use crate::net::in_flight::UserBytes;
-use crate::net::presence::Presence;
-use crate::net::roster::Listed;
-use crate::net::socket::{Incoming, Socket};
-use crate::net::strangers::Stranger;
+use crate::net::presence::IdleClientState;
+use crate::net::socket::{ReadOutcome, Socket};
+use crate::net::unauthenticated_clients::UnauthenticatedGuard;
 
 /// Starts the actor of a connection whose TLS handshake, if it has one, is complete. Returns its event queue.
 pub(super) fn start(
-    local: &Rc<Local>,
+    local: &Rc<ArbiterState>,
     socket: Rc<Socket>,
     client: SocketAddr,
     origin: Origin,
-    seat: Seat,
-    stranger: Option<Stranger>,
-) -> Rc<Mail<ConnectionEvent>> {
+    slot: ConnectionSlot,
+    unauthenticated_client: Option<UnauthenticatedGuard>,
+) -> Rc<Mailbox<ConnectionEvent>> {
     let id = local.next_connection();
-    let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
-    let waker = Rc::clone(&mail);
+    let mailbox = Rc::new(Mailbox::new(local.timers.slot(), || ConnectionEvent::Timer));
+    let waker = Rc::clone(&mailbox);
     let readiness = actix_rt::spawn(Rc::clone(&socket).wait_ready(move || waker.schedule()));
-    local.connections.insert(id, Rc::clone(&mail), Some(Rc::clone(&socket)));
+    local.connections.insert(id, Rc::clone(&mailbox), Some(Rc::clone(&socket)));
     tracing::debug!(%client, listener = &*origin.listener, connection = id.0, "a client has connected");
-    let anonymous = Anonymous::of(&origin);
+    let anonymous = AnonymousGuard::of(&origin);
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
-    let waker = Rc::clone(&mail);
+    let waker = Rc::clone(&mailbox);
     let client = Client {
         id,
         local: Rc::clone(local),
         socket,
         readiness,
         latencies: Latencies::default(),
-        counted: Counted::new(local),
+        counted: InFlightGuard::new(local),
         user_bytes: UserBytes::new(&local.shared.clients.in_flight, move || waker.schedule()),
         silent_for: 0,
         has_more: false,
         congested: false,
         ends_fetch: false,
-        end: End::Open,
-        stranger,
+        end: CloseState::Open,
+        unauthenticated_client,
         listed: None,
-        _seat: seat,
+        _slot: slot,
         _anonymous: anonymous,
     };
-    turn::start(ConnectionActor { hosted, client }, Rc::clone(&mail), local);
-    mail.schedule();
-    mail
+    turn::start(ConnectionActor { hosted, client }, Rc::clone(&mailbox), local);
+    mailbox.schedule();
+    mailbox
 }
 
 /// The states that a connection passes through as it closes.
@@ -74,7 +74,7 @@ pub(super) fn start(
 /// Open -> Lost -> Closing        Open -> Ended -> Closing        Open -> Closing
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum CloseState {
     /// The connection serves requests.
     Open,
     /// The client has closed its side, but the requests already received are still processed. A producer with acks=0
@@ -96,15 +96,15 @@ impl Behaviour for ConnectionActor {
     type Event = ConnectionEvent;
     const IS_PACED: bool = true;
 
-    fn pull(&mut self, _local: &Local) -> Option<ConnectionEvent> {
+    fn pull(&mut self, _local: &ArbiterState) -> Option<ConnectionEvent> {
         self.client.pull(self.hosted.core())
     }
 
-    fn step(&mut self, now: Now, event: ConnectionEvent, local: &Rc<Local>) {
+    fn step(&mut self, now: Now, event: ConnectionEvent, local: &Rc<ArbiterState>) {
         self.hosted.step(now, event, &mut self.client, &mut ArbiterHost(local));
     }
 
-    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
+    fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
         let after = self.client.end_turn(self.hosted.core());
         if self.hosted.core().is_timed() {
             // `now` is the start of the turn, so the time includes reading and writing the socket.
@@ -117,11 +117,11 @@ impl Behaviour for ConnectionActor {
 /// The socket of a client, with its state and metrics.
 struct Client {
     id: ConnectionId,
-    local: Rc<Local>,
+    local: Rc<ArbiterState>,
     socket: Rc<Socket>,
     readiness: JoinHandle<()>,
     latencies: Latencies,
-    counted: Counted,
+    counted: InFlightGuard,
     user_bytes: UserBytes,
     /// The number of consecutive idle checks (sweeps) without a byte read or written.
     silent_for: u32,
@@ -131,13 +131,13 @@ struct Client {
     congested: bool,
     /// Whether the core has yet to hear that the memory of its waiting fetch is needed.
     ends_fetch: bool,
-    end: End,
-    /// Counts the connection against the limits of strangers, until its SASL login is done.
-    stranger: Option<Stranger>,
+    end: CloseState,
+    /// Counts the connection against the limits of unauthenticated clients, until its SASL login is done.
+    unauthenticated_client: Option<UnauthenticatedGuard>,
     /// Counts the connection in the list of clients, from its first request on.
-    listed: Option<Listed>,
-    _seat: Seat,
-    _anonymous: Option<Anonymous>,
+    listed: Option<ClientCountGuard>,
+    _slot: ConnectionSlot,
+    _anonymous: Option<AnonymousGuard>,
 }
 
 impl Client {
@@ -145,25 +145,25 @@ impl Client {
     /// the end of a mute.
     fn sweep(&mut self, core: &Connection) {
         let presence = core.is_muted().then(|| self.socket.presence());
-        if self.end == End::Open && presence == Some(Presence::Left) {
-            self.end = if core.holds_records() { End::Ended } else { End::Lost };
+        if self.end == CloseState::Open && presence == Some(IdleClientState::Left) {
+            self.end = if core.holds_records() { CloseState::Ended } else { CloseState::Lost };
         }
         let Some(moved) = self.socket.take_sweep() else { return };
-        let is_held_back = presence == Some(Presence::Connected)
+        let is_held_back = presence == Some(IdleClientState::Connected)
             || self.user_bytes.parked().is_some()
             || self.socket.waits_for_memory();
         let waits_for_broker = (!core.is_idle() || is_held_back) && self.socket.is_drained();
         self.silent_for = if moved > 0 || waits_for_broker { 0 } else { self.silent_for + 1 };
-        if self.end == End::Open && self.local.connections.is_too_silent(self.silent_for) {
+        if self.end == CloseState::Open && self.local.connections.is_too_silent(self.silent_for) {
             tracing::debug!(connection = self.id.0, "closed a connection that was idle for connections.max.idle.ms");
             self.local.shared.meters.connections_idle.increment(1);
-            self.end = End::Lost;
+            self.end = CloseState::Lost;
         }
     }
 
-    /// Lifts the limits of a stranger once it has logged in.
+    /// Lifts the limits of an unauthenticated client once it has logged in.
     fn note_login(&mut self, core: &Connection) {
-        if self.stranger.take_if(|_| core.is_authenticated()).is_some() {
+        if self.unauthenticated_client.take_if(|_| core.is_authenticated()).is_some() {
             self.socket.admit(self.local.shared.node.settings.socket_request_max_bytes);
         }
     }
@@ -172,8 +172,8 @@ impl Client {
         let meters = &self.local.shared.meters;
         self.has_more = false;
         match self.socket.receive() {
-            Incoming::Frame(frame) => {
-                self.stranger.iter_mut().for_each(Stranger::progress);
+            ReadOutcome::Frame(frame) => {
+                self.unauthenticated_client.iter_mut().for_each(UnauthenticatedGuard::progress);
                 if !core.expects_bare_token() {
                     self.latencies.begin(&frame, self.local.shared.clock.instant());
                 }
@@ -183,21 +183,21 @@ impl Client {
                 }
                 return self.user_bytes.admit(frame, core.principal()).map(ConnectionEvent::Frame);
             }
-            Incoming::Nothing => return None,
-            Incoming::Enough => {
+            ReadOutcome::Nothing => return None,
+            ReadOutcome::Enough => {
                 self.has_more = true;
                 return None;
             }
-            Incoming::Ended => {
-                self.end = End::Ended;
+            ReadOutcome::Ended => {
+                self.end = CloseState::Ended;
                 return None;
             }
-            Incoming::Invalid(error) => {
+            ReadOutcome::Invalid(error) => {
                 log_invalid(self.id, &self.socket, &error);
                 meters.frames_invalid.increment(1);
             }
         }
-        self.end = End::Closing { drain: false };
+        self.end = CloseState::Closing { drain: false };
         Some(ConnectionEvent::Closed)
     }
 
@@ -206,19 +206,22 @@ impl Client {
         if std::mem::take(&mut self.ends_fetch) {
             return Some(ConnectionEvent::EndFetch);
         }
-        // A stranger has one request at a time. So a request that follows its login gets the limit of a known client.
-        let may_read = self.stranger.is_none() || core.is_idle();
+        // An unauthenticated client has one request at a time. So a request that follows its login gets the limit of a
+        // known client.
+        let may_read = self.unauthenticated_client.is_none() || core.is_idle();
         // Records behind a waiting Fetch are outside their user's bound, so they must not pile up there.
         let may_read = may_read && !(self.user_bytes.is_bounded() && core.has_delayed_produce());
         self.congested = false;
         let connections = &self.local.connections;
-        if matches!(self.end, End::Open | End::Ended) && (self.socket.is_broken() || connections.is_killed()) {
-            self.end = End::Lost;
+        if matches!(self.end, CloseState::Open | CloseState::Ended)
+            && (self.socket.is_broken() || connections.is_killed())
+        {
+            self.end = CloseState::Lost;
         }
-        if self.end == End::Open && self.user_bytes.parked().is_some() {
+        if self.end == CloseState::Open && self.user_bytes.parked().is_some() {
             return self.user_bytes.resume().map(ConnectionEvent::Frame);
         }
-        if self.end == End::Open && may_read && core.wants_frames() && !connections.is_stopping() {
+        if self.end == CloseState::Open && may_read && core.wants_frames() && !connections.is_stopping() {
             self.congested = self.socket.is_congested();
             if !self.congested
                 && let Some(event) = self.receive(core)
@@ -226,17 +229,17 @@ impl Client {
                 return Some(event);
             }
         }
-        let over = self.end == End::Lost || (self.end == End::Ended && !core.holds_records());
+        let over = self.end == CloseState::Lost || (self.end == CloseState::Ended && !core.holds_records());
         if over {
-            self.end = End::Closing { drain: false };
+            self.end = CloseState::Closing { drain: false };
         }
         over.then_some(ConnectionEvent::Closed)
     }
 
-    fn end_turn(&mut self, core: &Connection) -> After {
+    fn end_turn(&mut self, core: &Connection) -> TurnOutcome {
         self.note_login(core);
         if self.listed.is_none() {
-            self.listed = core.client_name().map(|name| self.local.shared.clients.roster.add(name));
+            self.listed = core.client_name().map(|name| self.local.shared.clients.client_counts.add(name));
         }
         self.socket.flush();
         self.sweep(core);
@@ -246,9 +249,10 @@ impl Client {
             ..load
         });
         self.ends_fetch |= settled.ends_fetch;
-        // The requests of a stranger do not count against the memory of requests, which known clients need.
-        match &mut self.stranger {
-            Some(stranger) => stranger.holds(self.socket.memory()),
+        // The requests of an unauthenticated client do not count against the memory of requests, which known clients
+        // need.
+        match &mut self.unauthenticated_client {
+            Some(unauthenticated_client) => unauthenticated_client.holds(self.socket.memory()),
             None => {
                 self.counted.set(ConnectionLoad { bytes: load.bytes + self.user_bytes.parked().unwrap_or(0), ..load })
             }
@@ -261,20 +265,24 @@ impl Client {
         // see `has_more` and `uncongested`.
         let uncongested = self.congested && !self.socket.is_congested();
         let served = self.local.connections.is_stopping() && (core.is_idle() || core.is_only_muted()) && drained;
-        if matches!(self.end, End::Open | End::Ended) && (served || self.socket.is_broken()) {
-            self.end = End::Lost;
+        if matches!(self.end, CloseState::Open | CloseState::Ended) && (served || self.socket.is_broken()) {
+            self.end = CloseState::Lost;
         }
         match self.end {
-            End::Open if has_more || uncongested => After::Again,
+            CloseState::Open if has_more || uncongested => TurnOutcome::Again,
             // TLS encrypts only a part of a large response in one turn.
-            End::Open | End::Ended | End::Closing { drain: true } if !drained && self.socket.can_write() => {
-                After::Again
+            CloseState::Open | CloseState::Ended | CloseState::Closing { drain: true }
+                if !drained && self.socket.can_write() =>
+            {
+                TurnOutcome::Again
             }
-            End::Open | End::Ended => After::Wait,
-            End::Lost => After::Again,
+            CloseState::Open | CloseState::Ended => TurnOutcome::Wait,
+            CloseState::Lost => TurnOutcome::Again,
             // Keep sending the queued responses, but give up if the client reads nothing between two idle checks.
-            End::Closing { drain: true } if !drained && !self.socket.is_broken() && self.silent_for == 0 => After::Wait,
-            End::Closing { .. } => After::Stop,
+            CloseState::Closing { drain: true } if !drained && !self.socket.is_broken() && self.silent_for == 0 => {
+                TurnOutcome::Wait
+            }
+            CloseState::Closing { .. } => TurnOutcome::Stop,
         }
     }
 }
@@ -309,7 +317,7 @@ impl ClientSocket for Client {
     fn close(&mut self, why: &'static str) {
         tracing::debug!(connection = self.id.0, why, "closing a client connection: a request was refused");
         self.local.shared.meters.requests_refused.increment(1);
-        self.end = End::Closing { drain: true };
+        self.end = CloseState::Closing { drain: true };
     }
 }
 

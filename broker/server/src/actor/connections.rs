@@ -10,7 +10,7 @@ use millrace_replica::ConnectionId;
 use millrace_types::Instant;
 
 use super::login_check;
-use super::mail::Mail;
+use super::mailbox::Mailbox;
 use crate::clock::Clock;
 use crate::inbox::countdown::Countdown;
 use crate::login_workers::LoginWorkers;
@@ -28,7 +28,7 @@ const SWEEPS_PER_LIMIT: u32 = 4;
 
 /// The event queue and the socket of one connection.
 struct Entry {
-    mail: Rc<Mail<ConnectionEvent>>,
+    mailbox: Rc<Mailbox<ConnectionEvent>>,
     /// `None` for an in-process connection, which has no socket.
     socket: Option<Rc<Socket>>,
     jobs: Jobs,
@@ -71,8 +71,8 @@ impl Connections {
     }
 
     /// Adds a connection.
-    pub(crate) fn insert(&self, id: ConnectionId, mail: Rc<Mail<ConnectionEvent>>, socket: Option<Rc<Socket>>) {
-        self.entries.borrow_mut().insert(id, Entry { mail, socket, jobs: Jobs::default() });
+    pub(crate) fn insert(&self, id: ConnectionId, mailbox: Rc<Mailbox<ConnectionEvent>>, socket: Option<Rc<Socket>>) {
+        self.entries.borrow_mut().insert(id, Entry { mailbox, socket, jobs: Jobs::default() });
     }
 
     /// Removes a connection.
@@ -91,14 +91,14 @@ impl Connections {
         job: impl FnOnce() -> ConnectionEvent + Send + 'static,
     ) {
         if let Some(entry) = self.entries.borrow_mut().get_mut(&id) {
-            let mail = Rc::clone(&entry.mail);
+            let mailbox = Rc::clone(&entry.mailbox);
             let job = move || {
                 let stopwatch = is_timed.then(Clock::start);
                 let event = job();
                 (event, stopwatch.map(|clock| clock.instant().since(Instant::ZERO)))
             };
             entry.jobs.add(workers.run(job, move |(event, took)| {
-                took.map(ConnectionEvent::Worked).into_iter().chain([event]).for_each(|event| mail.push(event));
+                took.map(ConnectionEvent::Worked).into_iter().chain([event]).for_each(|event| mailbox.push(event));
             }));
         }
     }
@@ -110,19 +110,19 @@ impl Connections {
         workers: &LoginWorkers,
         job: impl FnOnce() -> ConnectionEvent + Send + 'static,
     ) {
-        if let Some(Entry { mail, socket: Some(socket), jobs, .. }) = self.entries.borrow_mut().get_mut(&id) {
-            jobs.add(login_check::start(workers, Rc::clone(socket), Rc::clone(mail), job));
+        if let Some(Entry { mailbox, socket: Some(socket), jobs, .. }) = self.entries.borrow_mut().get_mut(&id) {
+            jobs.add(login_check::start(workers, Rc::clone(socket), Rc::clone(mailbox), job));
         }
     }
 
     /// Returns the event queue of a connection.
-    pub(crate) fn mail(&self, id: ConnectionId) -> Option<Rc<Mail<ConnectionEvent>>> {
-        self.entries.borrow().get(&id).map(|entry| Rc::clone(&entry.mail))
+    pub(crate) fn mailbox(&self, id: ConnectionId) -> Option<Rc<Mailbox<ConnectionEvent>>> {
+        self.entries.borrow().get(&id).map(|entry| Rc::clone(&entry.mailbox))
     }
 
     /// Returns the total number of events queued for this arbiter's connections.
     pub(crate) fn waiting(&self) -> usize {
-        self.entries.borrow().values().map(|entry| entry.mail.len()).sum()
+        self.entries.borrow().values().map(|entry| entry.mailbox.len()).sum()
     }
 
     /// Returns the requests in flight of all connections.
@@ -152,7 +152,7 @@ impl Connections {
             if let Some(socket) = &entry.socket {
                 socket.sweep_requested();
             }
-            entry.mail.schedule();
+            entry.mailbox.schedule();
         }
     }
 
@@ -162,7 +162,7 @@ impl Connections {
         self.stopping.set(true);
         *self.countdown.borrow_mut() = Some(countdown);
         for entry in self.entries.borrow().values() {
-            entry.mail.schedule();
+            entry.mailbox.schedule();
         }
         self.drop_countdown_if_empty();
     }
@@ -172,7 +172,7 @@ impl Connections {
         self.stopping.set(true);
         self.killed.set(true);
         for entry in self.entries.borrow().values() {
-            entry.mail.schedule();
+            entry.mailbox.schedule();
         }
     }
 

@@ -8,17 +8,17 @@ use millrace_node::host::{HostedCoordinator, Message, Undeliverable};
 use millrace_node::transaction::TransactionCoordinatorStats;
 use millrace_types::Now;
 
-use super::arbiter::{ArbiterHost, Local};
-use super::mail::Mail;
-use super::turn::{self, After, Behaviour};
-use crate::metrics::{Meters, figure};
+use super::arbiter::{ArbiterHost, ArbiterState};
+use super::mailbox::Mailbox;
+use super::turn::{self, Behaviour, TurnOutcome};
+use crate::metrics::{MetricHandles, gauge_value};
 
 /// Starts the coordinator's actor on the current arbiter, which also runs the replica that stores its state.
-pub(super) fn start(local: &Rc<Local>, hosted: HostedCoordinator) {
-    let mail = Rc::new(Mail::new(local.timers.slot(), || CoordinatorEvent::Timer));
-    local.coordinators.borrow_mut().insert(hosted.id(), Rc::clone(&mail));
+pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedCoordinator) {
+    let mailbox = Rc::new(Mailbox::new(local.timers.slot(), || CoordinatorEvent::Timer));
+    local.coordinators.borrow_mut().insert(hosted.id(), Rc::clone(&mailbox));
     let (reported, transactions) = (GroupCoordinatorStats::default(), TransactionCoordinatorStats::default());
-    turn::start(CoordinatorActor { hosted, reported, transactions }, mail, local);
+    turn::start(CoordinatorActor { hosted, reported, transactions }, mailbox, local);
 }
 
 struct CoordinatorActor {
@@ -30,7 +30,7 @@ struct CoordinatorActor {
 }
 
 impl CoordinatorActor {
-    fn report(&mut self, meters: &Meters) {
+    fn report(&mut self, meters: &MetricHandles) {
         let transactions = self.hosted.transaction_stats();
         if transactions != self.transactions {
             meters.transactions.report(&std::mem::replace(&mut self.transactions, transactions), &transactions);
@@ -48,7 +48,7 @@ impl CoordinatorActor {
             (&meters.group_waiting, self.reported.waiting_requests, stats.waiting_requests),
             (&meters.group_queued_bytes, self.reported.queued_bytes, stats.queued_bytes),
         ] {
-            gauge.increment(figure(after) - figure(before));
+            gauge.increment(gauge_value(after) - gauge_value(before));
         }
         meters.queues.report(&self.reported, &stats);
         self.reported = stats;
@@ -58,21 +58,21 @@ impl CoordinatorActor {
 impl Behaviour for CoordinatorActor {
     type Event = CoordinatorEvent;
 
-    fn step(&mut self, now: Now, event: CoordinatorEvent, local: &Rc<Local>) {
+    fn step(&mut self, now: Now, event: CoordinatorEvent, local: &Rc<ArbiterState>) {
         self.hosted.step(now, event, &mut ArbiterHost(local));
     }
 
-    fn end_turn(&mut self, _now: Now, local: &Rc<Local>) -> After {
+    fn end_turn(&mut self, _now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
         self.report(&local.shared.meters);
         if !self.hosted.is_stopped() {
-            return After::Wait;
+            return TurnOutcome::Wait;
         }
         local.coordinators.borrow_mut().remove(&self.hosted.id());
         self.hosted.finish(&mut ArbiterHost(local));
-        After::Stop
+        TurnOutcome::Stop
     }
 
-    fn discard(&mut self, event: CoordinatorEvent, local: &Rc<Local>) {
+    fn discard(&mut self, event: CoordinatorEvent, local: &Rc<ArbiterState>) {
         Message::Coordinator(self.hosted.id(), event).refuse(Undeliverable::Gone, &mut ArbiterHost(local));
     }
 }

@@ -4,17 +4,17 @@ use std::rc::Rc;
 
 use millrace_node::connection::ConnectionLoad;
 
-use super::arbiter::Local;
+use super::arbiter::ArbiterState;
 
 /// One connection's contribution to the totals of requests in flight. It is subtracted when the connection ends.
-pub(super) struct Counted {
-    local: Rc<Local>,
+pub(super) struct InFlightGuard {
+    local: Rc<ArbiterState>,
     counted: ConnectionLoad,
 }
 
-impl Counted {
+impl InFlightGuard {
     /// Starts counting for a connection that has no requests in flight.
-    pub(super) fn new(local: &Rc<Local>) -> Self {
+    pub(super) fn new(local: &Rc<ArbiterState>) -> Self {
         Self { local: Rc::clone(local), counted: ConnectionLoad::default() }
     }
 
@@ -27,7 +27,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.set(ConnectionLoad::default());
     }

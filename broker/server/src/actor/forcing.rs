@@ -4,19 +4,19 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
-use millrace_replica::{ForceRefusal, Forced};
+use millrace_replica::{ForceRefusal, ForceResult};
 use tokio::sync::oneshot;
 
-type Reply = oneshot::Sender<Result<Forced, ForceRefusal>>;
+type Reply = oneshot::Sender<Result<ForceResult, ForceRefusal>>;
 
 /// Pending requests to force a configuration on a replica of this arbiter: at most one per HTTP connection.
 #[derive(Debug, Default)]
-pub(super) struct Forcing {
+pub(super) struct ForceRequests {
     last_token: Cell<u64>,
     waiting: RefCell<BTreeMap<u64, Reply>>,
 }
 
-impl Forcing {
+impl ForceRequests {
     /// Stores the reply channel of a request. Returns the token that identifies the request in `answer`.
     pub(super) fn add(&self, reply: Reply) -> u64 {
         let token = self.last_token.get() + 1;
@@ -26,7 +26,7 @@ impl Forcing {
     }
 
     /// Answers the request with this token.
-    pub(super) fn answer(&self, token: u64, result: Result<Forced, ForceRefusal>) {
+    pub(super) fn answer(&self, token: u64, result: Result<ForceResult, ForceRefusal>) {
         if let Some(reply) = self.waiting.borrow_mut().remove(&token) {
             let _timed_out = reply.send(result);
         }

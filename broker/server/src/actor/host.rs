@@ -18,15 +18,15 @@ use millrace_node::host::{
 };
 use millrace_node::login::LoginResult;
 use millrace_raft::ReplicaInstance;
-use millrace_replica::{ConnectionId, ForceRefusal, Forced};
+use millrace_replica::{ConnectionId, ForceRefusal, ForceResult};
 use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
 use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
 use super::arbiter::ArbiterHost;
 use super::storage_queue::Work;
-use super::timers::{self, Fire};
+use super::timers::{self, TimerOwner};
 use super::{coordinator, open_logs, partition};
-use crate::state::Expulsion;
+use crate::state::RemovalReason;
 
 impl Host for ArbiterHost<'_> {
     fn context(&self) -> &Context {
@@ -72,7 +72,7 @@ impl DiskIo for ArbiterHost<'_> {
         LogConfig {
             journal,
             open_segments: shared.storage.open_segments.clone(),
-            upkeep: shared.storage.upkeep.clone(),
+            integrity: shared.storage.integrity.clone(),
             ..config
         }
     }
@@ -107,11 +107,13 @@ impl Network for ArbiterHost<'_> {
 impl Timers for ArbiterHost<'_> {
     fn set_timer(&mut self, core: Address, at: Instant) {
         let local = self.0;
-        let timer: Option<Rc<dyn Fire>> = match core {
-            Address::Metadata => local.metadata.get().map(|mail| Rc::clone(mail) as _),
-            Address::Replica(partition) => local.replicas.borrow().get(&partition).map(|mail| Rc::clone(mail) as _),
-            Address::Coordinator(id) => local.coordinators.borrow().get(&id).map(|mail| Rc::clone(mail) as _),
-            Address::Connection(id) => local.connections.mail(id).map(|mail| mail as _),
+        let timer: Option<Rc<dyn TimerOwner>> = match core {
+            Address::Metadata => local.metadata.get().map(|mailbox| Rc::clone(mailbox) as _),
+            Address::Replica(partition) => {
+                local.replicas.borrow().get(&partition).map(|mailbox| Rc::clone(mailbox) as _)
+            }
+            Address::Coordinator(id) => local.coordinators.borrow().get(&id).map(|mailbox| Rc::clone(mailbox) as _),
+            Address::Connection(id) => local.connections.mailbox(id).map(|mailbox| mailbox as _),
             Address::Sessions => local.sessions.get().map(|sessions| sessions.timer_for(at)),
             Address::Gossip => local.sessions.get().map(|sessions| sessions.gossip_timer()),
             Address::Calls => return local.sessions.get().map_or((), |sessions| sessions.wake_calls_at(at)),
@@ -216,8 +218,8 @@ impl Observer for ArbiterHost<'_> {
         let shared = &self.0.shared;
         match reason.later_state(shared.me().incarnation) {
             _ if !by_remote => {}
-            Some(known) => shared.life.expel(Expulsion::Outdated { known }),
-            None if reason == Refusal::Removed => return shared.life.expel(Expulsion::Removed),
+            Some(known) => shared.life.expel(RemovalReason::Outdated { known }),
+            None if reason == Refusal::Removed => return shared.life.expel(RemovalReason::Removed),
             None => {}
         }
         if let Some(sessions) = self.0.sessions.get() {
@@ -238,7 +240,7 @@ impl Observer for ArbiterHost<'_> {
         self.0.shared.meters.hanging_transactions.increment(1);
     }
 
-    fn forced(&mut self, token: u64, result: Result<Forced, ForceRefusal>) {
+    fn forced(&mut self, token: u64, result: Result<ForceResult, ForceRefusal>) {
         self.0.forcing.answer(token, result);
     }
 }

@@ -10,26 +10,26 @@ use millrace_replica::ConnectionId;
 use millrace_types::Now;
 use tokio::sync::oneshot;
 
-use super::arbiter::{ArbiterHost, Local};
-use super::counted::Counted;
-use super::mail::Mail;
-use super::turn::{self, After, Behaviour};
-use crate::inbox::parcel::{LocalRequest, Requester};
+use super::arbiter::{ArbiterHost, ArbiterState};
+use super::counted::InFlightGuard;
+use super::mailbox::Mailbox;
+use super::turn::{self, Behaviour, TurnOutcome};
+use crate::inbox::message::{LocalRequest, Requester};
 
 /// Serves one request that the broker sends to itself.
-pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
+pub(super) fn serve(local: &Rc<ArbiterState>, request: LocalRequest) {
     let id = local.next_connection();
-    let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
-    local.connections.insert(id, Rc::clone(&mail), None);
+    let mailbox = Rc::new(Mailbox::new(local.timers.slot(), || ConnectionEvent::Timer));
+    local.connections.insert(id, Rc::clone(&mailbox), None);
     let Requester { principal, host } = request.requester;
     let origin =
         Origin { principal, is_local: true, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));
     let (reply, response) = oneshot::channel();
-    actix_rt::spawn(forward(response, request.reply, Rc::clone(&mail)));
+    actix_rt::spawn(forward(response, request.reply, Rc::clone(&mailbox)));
     let caller = LocalCaller { reply: Some(reply), ended: false };
-    mail.push(ConnectionEvent::Frame(request.frame));
-    turn::start(LocalActor { id, hosted, caller, counted: Counted::new(local) }, mail, local);
+    mailbox.push(ConnectionEvent::Frame(request.frame));
+    turn::start(LocalActor { id, hosted, caller, counted: InFlightGuard::new(local) }, mailbox, local);
 }
 
 /// Passes the response on, or wakes the actor when the caller gives up. A batch that waits for a lock would otherwise
@@ -37,13 +37,13 @@ pub(super) fn serve(local: &Rc<Local>, request: LocalRequest) {
 async fn forward(
     response: oneshot::Receiver<Frame>,
     mut reply: oneshot::Sender<Frame>,
-    mail: Rc<Mail<ConnectionEvent>>,
+    mailbox: Rc<Mailbox<ConnectionEvent>>,
 ) {
     tokio::select! {
         frame = response => if let Ok(frame) = frame {
             let _timed_out = reply.send(frame);
         },
-        () = reply.closed() => mail.schedule(),
+        () = reply.closed() => mailbox.schedule(),
     }
 }
 
@@ -71,14 +71,14 @@ struct LocalActor {
     id: ConnectionId,
     hosted: HostedConnection,
     caller: LocalCaller,
-    counted: Counted,
+    counted: InFlightGuard,
 }
 
 impl Behaviour for LocalActor {
     type Event = ConnectionEvent;
     const IS_PACED: bool = true;
 
-    fn pull(&mut self, local: &Local) -> Option<ConnectionEvent> {
+    fn pull(&mut self, local: &ArbiterState) -> Option<ConnectionEvent> {
         // Once the response is sent or the caller has given up, tell the connection's state machine that the connection
         // has closed. It then cancels any wait for a partition's high watermark to advance.
         let is_over =
@@ -86,19 +86,19 @@ impl Behaviour for LocalActor {
         (is_over && !std::mem::replace(&mut self.caller.ended, true)).then_some(ConnectionEvent::Closed)
     }
 
-    fn step(&mut self, now: Now, event: ConnectionEvent, local: &Rc<Local>) {
+    fn step(&mut self, now: Now, event: ConnectionEvent, local: &Rc<ArbiterState>) {
         self.hosted.step(now, event, &mut self.caller, &mut ArbiterHost(local));
     }
 
-    fn end_turn(&mut self, _now: Now, local: &Rc<Local>) -> After {
+    fn end_turn(&mut self, _now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
         self.counted.set(self.hosted.core().load());
         if self.caller.ended {
             local.connections.remove(self.id);
-            After::Stop
+            TurnOutcome::Stop
         } else if self.caller.reply.is_none() {
-            After::Again
+            TurnOutcome::Again
         } else {
-            After::Wait
+            TurnOutcome::Wait
         }
     }
 }

@@ -4,10 +4,10 @@ use std::os::fd::AsFd;
 use std::rc::Rc;
 
 use millrace_node::connection::ConnectionEvent;
-use millrace_node::login::Verdict;
+use millrace_node::login::LoginDecision;
 use millrace_storage::platform;
 
-use super::mail::Mail;
+use super::mailbox::Mailbox;
 use crate::login_workers::LoginWorkers;
 use crate::net::socket::Socket;
 use crate::workers::Job;
@@ -16,7 +16,7 @@ use crate::workers::Job;
 pub(super) fn start(
     workers: &LoginWorkers,
     socket: Rc<Socket>,
-    mail: Rc<Mail<ConnectionEvent>>,
+    mailbox: Rc<Mailbox<ConnectionEvent>>,
     job: impl FnOnce() -> ConnectionEvent + Send + 'static,
 ) -> Job {
     const GONE: &str = "the client has hung up before its login was checked";
@@ -32,6 +32,6 @@ pub(super) fn start(
         slot.run(job).await.ok_or(BUSY)
     };
     Job::spawn(async move {
-        mail.push(check.await.unwrap_or_else(|why| ConnectionEvent::Verified(Verdict::Undecided(why))));
+        mailbox.push(check.await.unwrap_or_else(|why| ConnectionEvent::Verified(LoginDecision::Undecided(why))));
     })
 }

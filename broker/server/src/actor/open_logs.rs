@@ -7,7 +7,7 @@ use millrace_node::host::{LogToOpen, Message, MetadataInput};
 use millrace_storage::StorageJob;
 use parking_lot::Mutex;
 
-use super::arbiter::Local;
+use super::arbiter::ArbiterState;
 use super::storage_queue::Work;
 use crate::state::ServerState;
 
@@ -16,18 +16,18 @@ use crate::state::ServerState;
 const LOGS_PER_JOB: usize = 32;
 
 /// If more than this many logs are opened at once, temporary threads open them instead of the storage threads.
-const MANY: usize = 128;
+const MAX_INLINE_OPENS: usize = 128;
 
 /// The maximum number of temporary threads that open logs.
 const THREADS: usize = 8;
 
 /// Opens the logs, and sends the results to the metadata actor.
-pub(super) fn open(local: &Local, logs: Vec<LogToOpen>) {
+pub(super) fn open(local: &ArbiterState, logs: Vec<LogToOpen>) {
     let (count, mut logs) = (logs.len(), logs.into_iter());
     let jobs =
         (0..count.div_ceil(LOGS_PER_JOB)).map(|_| job(&local.shared, logs.by_ref().take(LOGS_PER_JOB).collect()));
     let jobs = Arc::new(Mutex::new(jobs.collect::<Vec<_>>().into_iter()));
-    if count <= MANY || start_threads(&jobs) == 0 {
+    if count <= MAX_INLINE_OPENS || start_threads(&jobs) == 0 {
         jobs.lock().by_ref().for_each(|job| local.storage.submit(Work::Run(job)));
     }
 }

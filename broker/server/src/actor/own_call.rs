@@ -12,17 +12,17 @@ use millrace_replica::{Caller, ConnectionId, ReplyTo};
 use millrace_types::Now;
 use tokio::sync::oneshot;
 
-use super::arbiter::{ArbiterHost, Local};
-use super::mail::Mail;
-use super::turn::{self, After, Behaviour};
-use crate::inbox::parcel::OwnCall;
+use super::arbiter::{ArbiterHost, ArbiterState};
+use super::mailbox::Mailbox;
+use super::turn::{self, Behaviour, TurnOutcome};
+use crate::inbox::message::OwnCall;
 
 /// Sends the call, and starts the actor that passes its answer on.
-pub(super) fn submit(local: &Rc<Local>, OwnCall { call, reply }: OwnCall) {
+pub(super) fn submit(local: &Rc<ArbiterState>, OwnCall { call, reply }: OwnCall) {
     let id = local.next_connection();
-    let mail = Rc::new(Mail::new(local.timers.slot(), || ConnectionEvent::Timer));
-    local.connections.insert(id, Rc::clone(&mail), None);
-    turn::start(CallActor { id, reply: Some(reply) }, mail, local);
+    let mailbox = Rc::new(Mailbox::new(local.timers.slot(), || ConnectionEvent::Timer));
+    local.connections.insert(id, Rc::clone(&mailbox), None);
+    turn::start(CallActor { id, reply: Some(reply) }, mailbox, local);
     let from = ReplyTo { caller: Caller::Connection(id), token: 0 };
     send_call(local.shared.clock.now(), from, call, &mut ArbiterHost(local));
 }
@@ -35,18 +35,18 @@ struct CallActor {
 impl Behaviour for CallActor {
     type Event = ConnectionEvent;
 
-    fn step(&mut self, _now: Now, event: ConnectionEvent, _local: &Rc<Local>) {
+    fn step(&mut self, _now: Now, event: ConnectionEvent, _local: &Rc<ArbiterState>) {
         let ConnectionEvent::Answer { answer, .. } = event else { return };
         if let Some(reply) = self.reply.take() {
             let _timed_out = reply.send(answer);
         }
     }
 
-    fn end_turn(&mut self, _now: Now, local: &Rc<Local>) -> After {
+    fn end_turn(&mut self, _now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
         if self.reply.as_ref().is_none_or(oneshot::Sender::is_closed) || local.connections.is_killed() {
             local.connections.remove(self.id);
-            return After::Stop;
+            return TurnOutcome::Stop;
         }
-        After::Wait
+        TurnOutcome::Wait
     }
 }

@@ -4,8 +4,8 @@
 //! take. With requests for thousands of partitions, that many turns take seconds. Meanwhile no heartbeat is sent and no
 //! producer is answered.
 //!
-//! So once connections have run for a total of [`SHARE`], they all wait until the runtime has polled. Connections whose
-//! last turn was long are queued, and only one of them runs between two polls.
+//! So once connections have run for a total of [`TURN_BUDGET`], they all wait until the runtime has polled. Connections
+//! whose last turn was long are queued, and only one of them runs between two polls.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -14,17 +14,17 @@ use std::time::Duration;
 
 /// The time budget of one actor's turn. It is also the combined budget of all connections before they must yield to
 /// other tasks.
-pub(crate) const SHARE: Duration = Duration::from_millis(10);
+pub(crate) const TURN_BUDGET: Duration = Duration::from_millis(10);
 
 /// A connection's turn of at least this duration counts as long, and the connection's next turn is throttled.
-const LONG: Duration = Duration::from_millis(5);
+const LONG_TURN: Duration = Duration::from_millis(5);
 
 /// Wakes the connection whose turn was postponed.
 type Wake = Box<dyn FnOnce()>;
 
 /// Schedules the connections of one arbiter so that they do not starve its other tasks.
 #[derive(Default)]
-pub(crate) struct Pace {
+pub(crate) struct ConnectionScheduler {
     /// Time that long turns have taken since the runtime last polled timers and sockets.
     spent: Cell<Duration>,
     /// Whether the [`rest`] task, which resets `spent` and wakes postponed connections, is running. Invariant: it runs
@@ -34,16 +34,16 @@ pub(crate) struct Pace {
     long: RefCell<VecDeque<Wake>>,
 }
 
-impl Pace {
+impl ConnectionScheduler {
     /// Whether a turn of duration `took` is long enough for the connection's next turn to be throttled.
     pub(crate) fn is_long(took: Duration) -> bool {
-        took >= LONG
+        took >= LONG_TURN
     }
 
     /// Returns whether a connection may take its turn now. `long` says that its last turn was long. On `false`, the
     /// caller must call [`Self::postpone`].
     pub(crate) fn admits(&self, long: bool) -> bool {
-        if long { !self.resting.get() } else { self.spent.get() < SHARE }
+        if long { !self.resting.get() } else { self.spent.get() < TURN_BUDGET }
     }
 
     /// Postpones a connection's turn, and calls `wake` later. `long` says that its last turn was long: such a
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     /// A connection that keeps the arbiter busy for 10 ms in each of its turns.
-    async fn long_turns(pace: Rc<Pace>, turns: u32) {
+    async fn long_turns(pace: Rc<ConnectionScheduler>, turns: u32) {
         let mut long = false;
         for _ in 0..turns {
             while !pace.admits(long) {
@@ -103,7 +103,7 @@ mod tests {
                 }
             }
             let begun = Instant::now();
-            while begun.elapsed() < SHARE {
+            while begun.elapsed() < TURN_BUDGET {
                 std::hint::spin_loop();
             }
             pace.took(begun.elapsed());
@@ -115,8 +115,8 @@ mod tests {
     fn timers_fire_between_long_turns() {
         let system = actix_rt::System::new();
         system.block_on(async {
-            let pace = Rc::<Pace>::default();
-            let crowd: Vec<_> = (0..40).map(|_| actix_rt::spawn(long_turns(Rc::clone(&pace), 2))).collect();
+            let pace = Rc::<ConnectionScheduler>::default();
+            let run_queue: Vec<_> = (0..40).map(|_| actix_rt::spawn(long_turns(Rc::clone(&pace), 2))).collect();
             let ticks = Rc::new(Cell::new(0));
             let counted = Rc::clone(&ticks);
             let clock = actix_rt::spawn(async move {
@@ -125,7 +125,7 @@ mod tests {
                     counted.set(counted.get() + 1);
                 }
             });
-            for connection in crowd {
+            for connection in run_queue {
                 connection.await.expect("it ends");
             }
             clock.abort();

@@ -7,19 +7,19 @@ use millrace_raft::Counters;
 use millrace_replica::ReplicaEvent;
 use millrace_types::Now;
 
-use super::arbiter::{ArbiterHost, Local};
-use super::mail::Mail;
-use super::turn::{self, After, Behaviour};
+use super::arbiter::{ArbiterHost, ArbiterState};
+use super::mailbox::Mailbox;
+use super::turn::{self, Behaviour, TurnOutcome};
 
 /// Starts the actor on the calling thread's arbiter.
-pub(super) fn start(local: &Rc<Local>, hosted: HostedPartition) {
-    let mail = Rc::new(Mail::new(local.replica_timers.slot(), || ReplicaEvent::Timer));
-    local.replicas.borrow_mut().insert(hosted.partition(), Rc::clone(&mail));
+pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedPartition) {
+    let mailbox = Rc::new(Mailbox::new(local.replica_timers.slot(), || ReplicaEvent::Timer));
+    local.replicas.borrow_mut().insert(hosted.partition(), Rc::clone(&mailbox));
     if hosted.view().is_none() {
         local.shared.meters.witnesses.increment(1);
     }
     let (counters, disk) = (Counters::default(), (false, false));
-    turn::start(PartitionActor { hosted, counters, disk }, mail, local);
+    turn::start(PartitionActor { hosted, counters, disk }, mailbox, local);
 }
 
 struct PartitionActor {
@@ -32,7 +32,7 @@ struct PartitionActor {
 
 impl PartitionActor {
     /// Updates the metrics and writes log lines when the replica's consensus state or disk health has changed.
-    fn report(&mut self, local: &Local) {
+    fn report(&mut self, local: &ArbiterState) {
         let (shared, consensus) = (&local.shared, self.hosted.consensus());
         let Some(view) = self.hosted.view() else { return };
         let before = std::mem::replace(&mut self.counters, consensus.counters());
@@ -43,34 +43,34 @@ impl PartitionActor {
             shared.replication.tell(now, name, view.partition, &before, &self.counters, &consensus.status());
         }
         let disk = if self.hosted.is_stopped() { (false, false) } else { (view.is_hung(), view.is_full()) };
-        shared.arbiters.pulse.replica(std::mem::replace(&mut self.disk, disk), disk);
+        shared.arbiters.watchdog.replica(std::mem::replace(&mut self.disk, disk), disk);
     }
 }
 
 impl Behaviour for PartitionActor {
     type Event = ReplicaEvent;
 
-    const IS_IN_CROWD: bool = true;
+    const IS_IN_RUN_QUEUE: bool = true;
 
-    fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<Local>) {
+    fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<ArbiterState>) {
         self.hosted.step(now, event, &mut ArbiterHost(local));
     }
 
-    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
+    fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
         self.report(local);
         self.hosted.end_turn(now, &mut ArbiterHost(local));
         if !self.hosted.is_stopped() {
-            return After::Wait;
+            return TurnOutcome::Wait;
         }
         local.replicas.borrow_mut().remove(&self.hosted.partition());
         if self.hosted.view().is_none() {
             local.shared.meters.witnesses.decrement(1);
         }
         self.hosted.finish(&mut ArbiterHost(local));
-        After::Stop
+        TurnOutcome::Stop
     }
 
-    fn discard(&mut self, event: ReplicaEvent, local: &Rc<Local>) {
+    fn discard(&mut self, event: ReplicaEvent, local: &Rc<ArbiterState>) {
         Message::Replica(self.hosted.partition(), event).refuse(Undeliverable::Gone, &mut ArbiterHost(local));
     }
 }

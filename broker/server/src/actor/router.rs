@@ -9,26 +9,26 @@ use millrace_node::host::Message;
 use millrace_replica::ReplicaEvent;
 use tokio::task::yield_now;
 
-use super::arbiter::{ArbiterHost, Local};
+use super::arbiter::{ArbiterHost, ArbiterState};
 use super::{admission, local_connection, own_call};
 use crate::inbox::WakeUps;
-use crate::inbox::parcel::{Completion, ForceRequest, Parcel};
-use crate::pulse::BEAT;
+use crate::inbox::message::{ArbiterMessage, Completion, ForceRequest};
+use crate::watchdog::CHECK_INTERVAL;
 
 /// The maximum number of storage completions that the router handles before it turns to messages from other arbiters.
 const COMPLETIONS_PER_TURN: usize = 1_024;
 
 pub(super) struct Router {
-    local: Rc<Local>,
-    batch: Vec<Parcel>,
+    local: Rc<ArbiterState>,
+    batch: Vec<ArbiterMessage>,
 }
 
 impl Router {
     /// Starts the router, the timers and the idle-connection sweep of the calling thread's arbiter.
-    pub(super) fn start(local: Rc<Local>) {
+    pub(super) fn start(local: Rc<ArbiterState>) {
         let [one, other] = [(); 2].map(|()| Rc::clone(&local));
         actix_rt::spawn(async move { one.timers.run(one.shared.clock, || yield_now().map(|()| 0)).await });
-        actix_rt::spawn(async move { other.replica_timers.run(other.shared.clock, || other.crowd.passed()).await });
+        actix_rt::spawn(async move { other.replica_timers.run(other.shared.clock, || other.run_queue.passed()).await });
         actix_rt::spawn(Rc::clone(&local).keep_sending());
         actix_rt::spawn(sweep(Rc::clone(&local)));
         actix_rt::spawn(beat(Rc::clone(&local)));
@@ -50,31 +50,31 @@ impl Router {
         true
     }
 
-    fn parcels(&mut self) {
+    fn messages(&mut self) {
         let local = &self.local;
-        local.shared.arbiters.inbox(local.number).take_parcels(&mut self.batch);
-        for parcel in self.batch.drain(..) {
-            match parcel {
-                Parcel::Message(message) => local.deliver(message),
-                Parcel::Accept(accepted) => admission::serve(local, *accepted),
-                Parcel::Local(request) => local_connection::serve(local, request),
-                Parcel::Call(call) => own_call::submit(local, *call),
-                Parcel::Force(ForceRequest { partition, voters, reply }) => {
+        local.shared.arbiters.inbox(local.number).take_messages(&mut self.batch);
+        for arbiter_message in self.batch.drain(..) {
+            match arbiter_message {
+                ArbiterMessage::Message(message) => local.deliver(message),
+                ArbiterMessage::Accept(accepted) => admission::serve(local, *accepted),
+                ArbiterMessage::Local(request) => local_connection::serve(local, request),
+                ArbiterMessage::Call(call) => own_call::submit(local, *call),
+                ArbiterMessage::Force(ForceRequest { partition, voters, reply }) => {
                     let token = local.forcing.add(reply);
                     local.deliver(Message::Replica(partition, ReplicaEvent::Force { token, voters }));
                 }
-                Parcel::Sample(countdown) => {
+                ArbiterMessage::Sample(countdown) => {
                     local.count();
                     drop(countdown);
                 }
-                Parcel::StopConnections(countdown) => local.connections.stop(countdown),
-                Parcel::KillConnections => local.connections.kill(),
-                Parcel::DrainSessions(countdown) => {
+                ArbiterMessage::StopConnections(countdown) => local.connections.stop(countdown),
+                ArbiterMessage::KillConnections => local.connections.kill(),
+                ArbiterMessage::DrainSessions(countdown) => {
                     if let Some(sessions) = local.sessions.get() {
                         sessions.drain(countdown);
                     }
                 }
-                Parcel::Stop(stage, countdown) => local.begin_stage(stage, countdown),
+                ArbiterMessage::Stop(stage, countdown) => local.begin_stage(stage, countdown),
             }
         }
     }
@@ -92,7 +92,7 @@ impl Actor for Router {
 impl StreamHandler<()> for Router {
     fn handle(&mut self, (): (), _context: &mut Self::Context) {
         let more = self.completions();
-        self.parcels();
+        self.messages();
         if let Some(sessions) = self.local.sessions.get() {
             sessions.take_arrivals();
         }
@@ -108,7 +108,7 @@ impl StreamHandler<()> for Router {
 }
 
 /// Periodically closes idle connections and releases their buffers; never returns.
-async fn sweep(local: Rc<Local>) {
+async fn sweep(local: Rc<ArbiterState>) {
     loop {
         tokio::time::sleep(local.connections.sweep_interval()).await;
         local.connections.sweep();
@@ -117,11 +117,11 @@ async fn sweep(local: Rc<Local>) {
 
 /// Periodically reports this arbiter's progress to the thread that detects hung arbiters. Also tells this arbiter's
 /// replicas when another arbiter hangs. Never returns.
-async fn beat(local: Rc<Local>) {
+async fn beat(local: Rc<ArbiterState>) {
     loop {
-        let pulse = &local.shared.arbiters.pulse;
-        pulse.beat(local.number);
-        local.supervise(|supervisor, host| supervisor.set_process_hangs(pulse.is_silent(), host));
-        tokio::time::sleep(BEAT).await;
+        let watchdog = &local.shared.arbiters.watchdog;
+        watchdog.beat(local.number);
+        local.supervise(|supervisor, host| supervisor.set_process_hangs(watchdog.is_silent(), host));
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

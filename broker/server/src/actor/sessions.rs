@@ -10,11 +10,11 @@ use millrace_cluster::sessions::SessionsEvent;
 use millrace_node::host::{GossipInput, HostedSessions};
 use millrace_types::{Instant, Now};
 
-use super::arbiter::{ArbiterHost, Local};
+use super::arbiter::{ArbiterHost, ArbiterState};
 use super::sessions_handle::SessionsHandle;
-use super::turn::{self, After, Behaviour};
-use crate::metrics::figure;
-use crate::peer::handoff::{Arrival, Arrivals, SocketQueue};
+use super::turn::{self, Behaviour, TurnOutcome};
+use crate::metrics::gauge_value;
+use crate::peer::handoff::{SocketEvent, SocketEventQueue, SocketQueue};
 use crate::state::PeerReport;
 
 /// How often the session statistics for metrics and the HTTP interface are published while no session changes.
@@ -26,20 +26,20 @@ pub(crate) struct SessionsParts {
     /// The queue to the threads of the peer sockets.
     pub(crate) sockets: Arc<SocketQueue>,
     /// The queue of events from the threads of the peer sockets.
-    pub(crate) arrivals: Arc<Arrivals>,
+    pub(crate) arrivals: Arc<SocketEventQueue>,
     /// How often the arbiter measures how late its timers are.
     pub(crate) lag_interval: Duration,
 }
 
 /// Starts the actor on the calling thread's arbiter.
-pub(super) fn start(local: &Rc<Local>, parts: SessionsParts) {
+pub(super) fn start(local: &Rc<ArbiterState>, parts: SessionsParts) {
     let SessionsParts { hosted, sockets, arrivals, lag_interval } = parts;
     let handle = Rc::new(SessionsHandle::new(&local.timers, local.shared.clock, arrivals));
-    let mail = Rc::clone(&handle.mail);
+    let mailbox = Rc::clone(&handle.mailbox);
     let is_first = local.sessions.set(Rc::clone(&handle)).is_ok();
     debug_assert!(is_first, "a broker has one actor for its sessions");
     handle.push(SessionsEvent::Start);
-    turn::start(SessionsActor { hosted, handle: Rc::clone(&handle), sockets }, mail, local);
+    turn::start(SessionsActor { hosted, handle: Rc::clone(&handle), sockets }, mailbox, local);
     handle.take_arrivals();
     actix_rt::spawn(measure_lag(handle, lag_interval));
 }
@@ -60,11 +60,11 @@ struct SessionsActor {
 }
 
 impl Behaviour for SessionsActor {
-    type Event = Arrival;
+    type Event = SocketEvent;
 
     const TAKES_BACKLOG: bool = true;
 
-    fn step(&mut self, now: Now, arrival: Arrival, local: &Rc<Local>) {
+    fn step(&mut self, now: Now, arrival: SocketEvent, local: &Rc<ArbiterState>) {
         if matches!(arrival.event, SessionsEvent::Lag(_)) && self.handle.leaders_due.get() <= now.instant {
             self.handle.leaders_due.set(Instant::NEVER);
             self.hosted.step_leaders(now, LeadersEvent::Timer, &mut ArbiterHost(local));
@@ -75,7 +75,7 @@ impl Behaviour for SessionsActor {
         drop(arrival.charge);
     }
 
-    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After {
+    fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
         for event in self.handle.for_leaders.take() {
             self.hosted.step_leaders(now, event, &mut ArbiterHost(local));
         }
@@ -98,13 +98,13 @@ impl Behaviour for SessionsActor {
                 .shared
                 .meters
                 .routed_calls
-                .set(figure(self.hosted.pending_calls() + local.shared.peers.calls.pending()));
+                .set(gauge_value(self.hosted.pending_calls() + local.shared.peers.calls.pending()));
             let core = self.hosted.core();
             local.shared.peers.set_report(PeerReport { sessions: core.status().collect(), waiting: core.waiting() });
         }
         if self.handle.waiting() == 0 {
             self.handle.draining.borrow_mut().clear();
         }
-        After::Wait
+        TurnOutcome::Wait
     }
 }

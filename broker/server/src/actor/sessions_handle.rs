@@ -11,22 +11,22 @@ use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::{Refusal, SessionsEvent, SocketEffect};
 use millrace_types::{BrokerId, Instant};
 
-use super::mail::Mail;
-use super::timers::{Fire, TimerSlot, Timers};
+use super::mailbox::Mailbox;
+use super::timers::{TimerOwner, TimerSlot, Timers};
 use crate::clock::Clock;
 use crate::inbox::countdown::Countdown;
-use crate::peer::handoff::{Arrival, Arrivals};
+use crate::peer::handoff::{SocketEvent, SocketEventQueue};
 
 /// The minimum interval between two log lines that report the same refusal of a session with a peer.
 const REFUSAL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The reason why a peer session was refused, and the time at which the refusal was logged.
-type Logged = (&'static str, Instant);
+type LoggedRefusal = (&'static str, Instant);
 
 /// The queues and timers of the sessions actor, shared with the other actors on its arbiter.
 pub(super) struct SessionsHandle {
-    pub(super) mail: Rc<Mail<Arrival>>,
-    pub(super) arrivals: Arc<Arrivals>,
+    pub(super) mailbox: Rc<Mailbox<SocketEvent>>,
+    pub(super) arrivals: Arc<SocketEventQueue>,
     pub(super) clock: Clock,
     /// The deadline of the sessions actor's timer.
     due: Cell<Instant>,
@@ -44,7 +44,7 @@ pub(super) struct SessionsHandle {
     pub(super) draining: RefCell<Vec<Countdown>>,
     pub(super) next_report: Cell<Instant>,
     /// The last logged refusal of a session, keyed by the peer and by whether the peer (true) or this broker refused.
-    refusals: RefCell<BTreeMap<(BrokerId, bool), Logged>>,
+    refusals: RefCell<BTreeMap<(BrokerId, bool), LoggedRefusal>>,
 }
 
 /// The timer of the gossip protocol. When it has fired, the actor handles it at the end of a turn. The actor first
@@ -52,33 +52,37 @@ pub(super) struct SessionsHandle {
 pub(super) struct GossipTimer {
     slot: TimerSlot,
     pub(super) has_fired: Cell<bool>,
-    mail: Rc<Mail<Arrival>>,
+    mailbox: Rc<Mailbox<SocketEvent>>,
 }
 
-impl Fire for GossipTimer {
+impl TimerOwner for GossipTimer {
     fn slot(&self) -> &TimerSlot {
         &self.slot
     }
 
     fn fire(&self, _: Instant) {
         self.has_fired.set(true);
-        self.mail.schedule();
+        self.mailbox.schedule();
     }
 }
 
 impl SessionsHandle {
-    pub(super) fn new(timers: &Rc<Timers>, clock: Clock, arrivals: Arc<Arrivals>) -> Self {
-        // `Mail::new` requires a function that builds a timer event, but this one is never called. The actor's timer fires
-        // through `SessionsHandle::fire` instead.
-        let mail = Rc::new(Mail::new(timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));
+    pub(super) fn new(timers: &Rc<Timers>, clock: Clock, arrivals: Arc<SocketEventQueue>) -> Self {
+        // `Mailbox::new` requires a function that builds a timer event, but this one is never called. The actor's timer
+        // fires through `SessionsHandle::fire` instead.
+        let mailbox = Rc::new(Mailbox::new(timers.slot(), || SessionsEvent::Timer(Instant::ZERO).into()));
         Self {
-            mail: Rc::clone(&mail),
+            mailbox: Rc::clone(&mailbox),
             arrivals,
             clock,
             due: Cell::new(Instant::NEVER),
             leaders_due: Cell::new(Instant::NEVER),
             calls_due: Cell::new(Instant::NEVER),
-            gossip: Rc::new(GossipTimer { slot: timers.slot(), has_fired: Cell::new(false), mail: Rc::clone(&mail) }),
+            gossip: Rc::new(GossipTimer {
+                slot: timers.slot(),
+                has_fired: Cell::new(false),
+                mailbox: Rc::clone(&mailbox),
+            }),
             for_leaders: RefCell::default(),
             for_calls: RefCell::default(),
             for_sockets: RefCell::default(),
@@ -89,28 +93,28 @@ impl SessionsHandle {
     }
 
     pub(super) fn push(&self, event: SessionsEvent) {
-        self.mail.push(event.into());
+        self.mailbox.push(event.into());
     }
 
     pub(super) fn push_to_leaders(&self, event: LeadersEvent) {
         self.for_leaders.borrow_mut().push(event);
-        self.mail.schedule();
+        self.mailbox.schedule();
     }
 
     pub(super) fn push_to_calls(&self, event: CallsEvent) {
         self.for_calls.borrow_mut().push(event);
-        self.mail.schedule();
+        self.mailbox.schedule();
     }
 
     /// Moves the events that the threads of the peer sockets have queued into the event queue of the sessions actor.
     pub(super) fn take_arrivals(&self) {
-        self.arrivals.take().for_each(|arrival| self.mail.push(arrival));
+        self.arrivals.take().for_each(|arrival| self.mailbox.push(arrival));
         if self.arrivals.has_datagrams() {
-            self.mail.schedule();
+            self.mailbox.schedule();
         }
     }
 
-    pub(super) fn gossip_timer(&self) -> Rc<dyn Fire> {
+    pub(super) fn gossip_timer(&self) -> Rc<dyn TimerOwner> {
         Rc::<GossipTimer>::clone(&self.gossip)
     }
 
@@ -122,12 +126,12 @@ impl SessionsHandle {
     /// thread.
     pub(super) fn drain(&self, countdown: Countdown) {
         self.draining.borrow_mut().push(countdown);
-        self.mail.schedule();
+        self.mailbox.schedule();
     }
 
     /// Returns the number of events queued for the sessions actor.
     pub(super) fn waiting(&self) -> usize {
-        self.mail.len()
+        self.mailbox.len()
     }
 
     /// Returns the number of events queued for the table of partition leaders.
@@ -141,7 +145,7 @@ impl SessionsHandle {
     }
 
     /// Records `at` as the deadline of the sessions actor, and returns the timer for the caller to schedule.
-    pub(super) fn timer_for(self: &Rc<Self>, at: Instant) -> Rc<dyn Fire> {
+    pub(super) fn timer_for(self: &Rc<Self>, at: Instant) -> Rc<dyn TimerOwner> {
         self.due.set(at);
         Rc::<Self>::clone(self)
     }
@@ -166,7 +170,7 @@ impl SessionsHandle {
     /// second, which would flood the log.
     pub(super) fn log_refusal(&self, broker: BrokerId, by_remote: bool, reason: Refusal) {
         let (now, name, mut refusals) = (self.clock.instant(), reason.name(), self.refusals.borrow_mut());
-        let is_recent = |(logged, at): &Logged| *logged == name && now < at.after(REFUSAL_INTERVAL);
+        let is_recent = |(logged, at): &LoggedRefusal| *logged == name && now < at.after(REFUSAL_INTERVAL);
         if refusals.get(&(broker, by_remote)).is_some_and(is_recent) {
             return;
         }
@@ -180,9 +184,9 @@ impl SessionsHandle {
     }
 }
 
-impl Fire for SessionsHandle {
+impl TimerOwner for SessionsHandle {
     fn slot(&self) -> &TimerSlot {
-        self.mail.slot()
+        self.mailbox.slot()
     }
 
     /// Queues the frames received so far, then a `Lag` event that says how late the timer fired, and only then the

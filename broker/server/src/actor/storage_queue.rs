@@ -15,7 +15,7 @@ use millrace_storage::{FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob
 use millrace_types::TopicPartition;
 
 use crate::inbox::Inbox;
-use crate::inbox::parcel::Completion;
+use crate::inbox::message::Completion;
 
 /// The delay before retrying work that a full storage queue has refused.
 const RETRY: Duration = Duration::from_millis(1);

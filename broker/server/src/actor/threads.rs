@@ -6,14 +6,14 @@ use std::sync::Arc;
 use actix_rt::Arbiter;
 use millrace_node::host::HostedMetadata;
 
-use super::arbiter::Local;
+use super::arbiter::ArbiterState;
 use super::journal_thread::JournalThread;
 use super::router::Router;
 use super::sessions::SessionsParts;
 use super::{metadata, sessions};
 use crate::metrics::Recorder;
-use crate::pulse;
 use crate::state::ServerState;
+use crate::watchdog;
 
 /// The arbiters of a broker.
 #[derive(Debug)]
@@ -39,8 +39,8 @@ impl Arbiters {
             let hosted = if number == shared.arbiters.placement.metadata() { metadata.take() } else { None };
             let sessions = if number == shared.arbiters.placement.sessions() { sessions.take() } else { None };
             let begin = move || {
-                shared.arbiters.pulse.begin(number);
-                let local = Local::new(number, shared);
+                shared.arbiters.watchdog.begin(number);
+                let local = ArbiterState::new(number, shared);
                 Router::start(std::rc::Rc::clone(&local));
                 if let Some(sessions) = sessions {
                     sessions::start(&local, sessions);
@@ -57,7 +57,7 @@ impl Arbiters {
             arbiters.push(arbiter);
         }
         let server = Arc::clone(shared);
-        pulse::start(Arc::clone(&shared.arbiters.pulse), shared.clock, move || {
+        watchdog::start(Arc::clone(&shared.arbiters.watchdog), shared.clock, move || {
             if server.leaves_clients() {
                 server.clients.hang_ups.hang_up_all();
             }

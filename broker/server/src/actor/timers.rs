@@ -16,10 +16,10 @@ use crate::clock::Clock;
 ///
 /// Timers begin elections and repeat requests; messages end them. So an overloaded arbiter takes on new work only at
 /// the rate at which it finishes work, and a late answer still arrives before its timeout fires.
-const AT_ONCE: usize = 64;
+const TIMERS_PER_TURN: usize = 64;
 
 /// The owner of a timer.
-pub(crate) trait Fire {
+pub(crate) trait TimerOwner {
     /// Returns the owner's timer.
     fn slot(&self) -> &TimerSlot;
     /// Called when the timer is due; `at` is the current time.
@@ -49,7 +49,7 @@ impl TimerSlot {
 }
 
 /// Sets the timer of `target` to `at`, replacing its previous deadline; [`Instant::NEVER`] cancels it.
-pub(crate) fn set(target: &Rc<dyn Fire>, at: Instant) {
+pub(crate) fn set(target: &Rc<dyn TimerOwner>, at: Instant) {
     let slot = target.slot();
     slot.wanted.set(at);
     if at >= slot.queued.get() {
@@ -66,7 +66,7 @@ pub(crate) fn set(target: &Rc<dyn Fire>, at: Instant) {
 
 /// A queue of timers; one entry per actor at most.
 pub(crate) struct Timers {
-    queue: RefCell<BTreeMap<(Instant, u64), Rc<dyn Fire>>>,
+    queue: RefCell<BTreeMap<(Instant, u64), Rc<dyn TimerOwner>>>,
     last_key: Cell<u64>,
     earlier: Notify,
 }
@@ -121,7 +121,7 @@ impl Timers {
         let mut waited = 0;
         loop {
             let now = clock.instant();
-            let next = self.fire_due(now, AT_ONCE + std::mem::take(&mut waited) / 2);
+            let next = self.fire_due(now, TIMERS_PER_TURN + std::mem::take(&mut waited) / 2);
             match clock.deadline(next) {
                 _ if next <= now => waited = pause().await,
                 Some(at) if next != Instant::NEVER => tokio::select! {
@@ -145,7 +145,7 @@ mod tests {
         fired: RefCell<Vec<Instant>>,
     }
 
-    impl Fire for Probe {
+    impl TimerOwner for Probe {
         fn slot(&self) -> &TimerSlot {
             &self.slot
         }
@@ -155,7 +155,7 @@ mod tests {
         }
     }
 
-    fn probe(timers: &Rc<Timers>) -> (Rc<Probe>, Rc<dyn Fire>) {
+    fn probe(timers: &Rc<Timers>) -> (Rc<Probe>, Rc<dyn TimerOwner>) {
         let probe = Rc::new(Probe { slot: timers.slot(), fired: RefCell::default() });
         (Rc::clone(&probe), probe)
     }
@@ -170,9 +170,9 @@ mod tests {
         let (probe, target) = probe(&timers);
         set(&target, at(10));
         set(&target, at(30));
-        assert_eq!(timers.fire_due(at(20), AT_ONCE), at(30), "moved to later: not due at 20");
+        assert_eq!(timers.fire_due(at(20), TIMERS_PER_TURN), at(30), "moved to later: not due at 20");
         set(&target, at(25));
-        assert_eq!(timers.fire_due(at(26), AT_ONCE), Instant::NEVER);
+        assert_eq!(timers.fire_due(at(26), TIMERS_PER_TURN), Instant::NEVER);
         assert_eq!(*probe.fired.borrow(), [at(26)], "fired once");
         assert_eq!(timers.len(), 0);
     }
@@ -186,7 +186,7 @@ mod tests {
         let (second, other) = probe(&timers);
         set(&other, at(10));
         other.slot().forget();
-        assert_eq!(timers.fire_due(at(50), AT_ONCE), Instant::NEVER);
+        assert_eq!(timers.fire_due(at(50), TIMERS_PER_TURN), Instant::NEVER);
         assert!(first.fired.borrow().is_empty() && second.fired.borrow().is_empty());
         assert_eq!(timers.len(), 0, "nothing keeps an actor alive that has ended");
     }
@@ -198,7 +198,7 @@ mod tests {
         chains: Rc<Cell<[usize; 3]>>,
     }
 
-    impl Fire for Busy {
+    impl TimerOwner for Busy {
         fn slot(&self) -> &TimerSlot {
             &self.slot
         }
@@ -239,7 +239,7 @@ mod tests {
         for (_, target) in &probes {
             set(target, at(7));
         }
-        assert_eq!(timers.fire_due(at(7), AT_ONCE), Instant::NEVER);
+        assert_eq!(timers.fire_due(at(7), TIMERS_PER_TURN), Instant::NEVER);
         assert!(probes.iter().all(|(probe, _)| probe.fired.borrow().len() == 1));
     }
 }

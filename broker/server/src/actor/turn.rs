@@ -1,7 +1,7 @@
 //! The loop of every actor.
 //!
-//! In one turn, the actor passes events from its [`Mail`] to its core until none are left or the event or time budget
-//! runs out. It then sends its responses to the socket at once. The arbiter sends the output for other threads.
+//! In one turn, the actor passes events from its [`Mailbox`] to its core until none are left or the event or time
+//! budget runs out. It then sends its responses to the socket at once. The arbiter sends the output for other threads.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -10,10 +10,10 @@ use std::time::Duration;
 use actix::{Actor, Running};
 use millrace_types::Now;
 
-use super::arbiter::Local;
-use super::mail::{Bell, Mail};
-use super::pace::{Pace, SHARE};
-use super::timers::Fire;
+use super::arbiter::ArbiterState;
+use super::mailbox::{ActorWaker, Mailbox};
+use super::pace::{ConnectionScheduler, TURN_BUDGET};
+use super::timers::TimerOwner;
 use super::wake::{AnyActor, after_others};
 
 /// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
@@ -21,7 +21,7 @@ const EVENTS_PER_TURN: usize = 128;
 
 /// The next step of an actor after a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum After {
+pub(super) enum TurnOutcome {
     /// Wait for an event.
     Wait,
     /// Take another turn after the other actors.
@@ -35,82 +35,87 @@ pub(super) enum After {
 pub(super) trait Behaviour: 'static {
     type Event: 'static;
 
-    /// Whether [`Pace`] may postpone the actor's turns.
+    /// Whether [`ConnectionScheduler`] may postpone the actor's turns.
     const IS_PACED: bool = false;
 
     /// Whether a turn takes all events that wait at its beginning, however long that lasts. An actor that all others
     /// feed would otherwise fall behind for good when thousands of them run between two of its turns.
     const TAKES_BACKLOG: bool = false;
 
-    /// Whether the actor takes its turns in the rounds of its arbiter's [`Crowd`](super::crowd::Crowd).
-    const IS_IN_CROWD: bool = false;
+    /// Whether the actor takes its turns in the rounds of its arbiter's [`RunQueue`](super::run_queue::RunQueue).
+    const IS_IN_RUN_QUEUE: bool = false;
 
     /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
     /// empty.
-    fn pull(&mut self, _local: &Local) -> Option<Self::Event> {
+    fn pull(&mut self, _local: &ArbiterState) -> Option<Self::Event> {
         None
     }
 
     /// Passes an event to the core and carries out its effects.
-    fn step(&mut self, now: Now, event: Self::Event, local: &Rc<Local>);
+    fn step(&mut self, now: Now, event: Self::Event, local: &Rc<ArbiterState>);
 
     /// Sends the output that the steps of this turn have collected.
-    fn end_turn(&mut self, now: Now, local: &Rc<Local>) -> After;
+    fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome;
 
     /// Disposes of an event that is still queued when the actor stops. If the event is a call, the implementation must
     /// answer it with an error.
-    fn discard(&mut self, _event: Self::Event, _local: &Rc<Local>) {}
+    fn discard(&mut self, _event: Self::Event, _local: &Rc<ArbiterState>) {}
 }
 
 /// Starts an actor on the arbiter of the calling thread.
-pub(super) fn start<B: Behaviour>(behaviour: B, mail: Rc<Mail<B::Event>>, local: &Rc<Local>) {
-    let mut actor =
-        CoreActor { behaviour, mail: Rc::clone(&mail), local: Rc::clone(local), long: false, granted: Rc::default() };
+pub(super) fn start<B: Behaviour>(behaviour: B, mailbox: Rc<Mailbox<B::Event>>, local: &Rc<ArbiterState>) {
+    let mut actor = CoreActor {
+        behaviour,
+        mailbox: Rc::clone(&mailbox),
+        local: Rc::clone(local),
+        long: false,
+        granted: Rc::default(),
+    };
     let turn = move || actor.wake();
-    mail.bind(if B::IS_IN_CROWD {
-        Bell::Shared(local.crowd.join(turn))
+    mailbox.bind(if B::IS_IN_RUN_QUEUE {
+        ActorWaker::Shared(local.run_queue.join(turn))
     } else {
-        Bell::Own(AnyActor(Box::new(turn)).start().recipient())
+        ActorWaker::Own(AnyActor(Box::new(turn)).start().recipient())
     });
 }
 
 struct CoreActor<B: Behaviour> {
     behaviour: B,
-    mail: Rc<Mail<B::Event>>,
-    local: Rc<Local>,
+    mailbox: Rc<Mailbox<B::Event>>,
+    local: Rc<ArbiterState>,
     /// Whether the actor's last turn ran long enough for its next one to be throttled.
     long: bool,
-    /// Set when `Pace` wakes this actor after postponing it because its last turn was long. The next turn then runs
-    /// without asking `Pace` again.
+    /// Set when `ConnectionScheduler` wakes this actor after postponing it because its last turn was long. The next
+    /// turn then runs without asking `ConnectionScheduler` again.
     granted: Rc<Cell<bool>>,
 }
 
 impl<B: Behaviour> CoreActor<B> {
-    fn turn(&mut self) -> After {
+    fn turn(&mut self) -> TurnOutcome {
         let now = self.local.shared.clock.now();
         if B::TAKES_BACKLOG {
-            let backlog = std::iter::from_fn(|| self.mail.pop()).take(self.mail.len());
+            let backlog = std::iter::from_fn(|| self.mailbox.pop()).take(self.mailbox.len());
             backlog.for_each(|event| self.behaviour.step(now, event, &self.local));
         }
         let mut budget = EVENTS_PER_TURN;
         let mut took = Duration::ZERO;
-        while budget > 0 && took < SHARE {
-            let Some(event) = self.mail.pop().or_else(|| self.behaviour.pull(&self.local)) else { break };
+        while budget > 0 && took < TURN_BUDGET {
+            let Some(event) = self.mailbox.pop().or_else(|| self.behaviour.pull(&self.local)) else { break };
             self.behaviour.step(now, event, &self.local);
             budget -= 1;
             took = self.local.shared.clock.instant().since(now.instant);
         }
         let mut after = self.behaviour.end_turn(now, &self.local);
-        if after == After::Stop {
-            while let Some(event) = self.mail.pop() {
+        if after == TurnOutcome::Stop {
+            while let Some(event) = self.mailbox.pop() {
                 self.behaviour.discard(event, &self.local);
             }
-        } else if budget == 0 || took >= SHARE || self.mail.len() > 0 {
-            after = After::Again;
+        } else if budget == 0 || took >= TURN_BUDGET || self.mailbox.len() > 0 {
+            after = TurnOutcome::Again;
         }
         self.local.send_later();
         if B::IS_PACED {
-            self.long = Pace::is_long(took);
+            self.long = ConnectionScheduler::is_long(took);
             self.local.pace.took(took);
         }
         after
@@ -122,10 +127,10 @@ impl<B: Behaviour> CoreActor<B> {
         if !B::IS_PACED || self.granted.replace(false) || pace.admits(self.long) {
             return false;
         }
-        let (mail, granted, long) = (Rc::clone(&self.mail), Rc::clone(&self.granted), self.long);
+        let (mailbox, granted, long) = (Rc::clone(&self.mailbox), Rc::clone(&self.granted), self.long);
         let wake = move || {
             granted.set(long);
-            mail.wake_again();
+            mailbox.wake_again();
         };
         pace.postpone(long, Box::new(wake));
         true
@@ -135,15 +140,15 @@ impl<B: Behaviour> CoreActor<B> {
         if self.postpone() {
             return Running::Continue;
         }
-        self.mail.woken();
+        self.mailbox.woken();
         match self.turn() {
-            After::Wait => self.mail.shrink(),
-            After::Again => {
-                let mail = Rc::clone(&self.mail);
-                after_others(Box::new(move || mail.schedule()));
+            TurnOutcome::Wait => self.mailbox.shrink(),
+            TurnOutcome::Again => {
+                let mailbox = Rc::clone(&self.mailbox);
+                after_others(Box::new(move || mailbox.schedule()));
             }
-            After::Stop => {
-                self.mail.slot().forget();
+            TurnOutcome::Stop => {
+                self.mailbox.slot().forget();
                 return Running::Stop;
             }
         }

@@ -20,7 +20,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::clock::Clock;
 use crate::error::StartError;
 use crate::metrics::audit::AuditMeters;
-use crate::metrics::figure;
+use crate::metrics::gauge_value;
 use file::AuditFile;
 use queue::Queue;
 
@@ -31,7 +31,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const RETRY: Duration = Duration::from_secs(5);
 
 /// How long a stopping broker waits for the last write. A disk that hangs must not keep the process alive.
-const CLOSE: Duration = Duration::from_secs(5);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Counts refused requests, and writes events to `audit.log.file` if that key is set.
 #[derive(Debug)]
@@ -97,7 +97,7 @@ impl AuditLog {
             *phase = Phase::Closing;
             writer.phase_changed.notify_all();
         }
-        if writer.phase_changed.wait_while_for(&mut phase, |phase| *phase != Phase::Closed, CLOSE).timed_out() {
+        if writer.phase_changed.wait_while_for(&mut phase, |phase| *phase != Phase::Closed, CLOSE_TIMEOUT).timed_out() {
             tracing::warn!("the last events of the audit log may be lost, since its disk does not answer");
         }
     }
@@ -115,7 +115,7 @@ impl Writer {
             drop(phase);
             let now = self.clock.now();
             let batch = self.queue.lock().take(now, is_last);
-            meters.queued.set(figure(batch.entries.len()));
+            meters.queued.set(gauge_value(batch.entries.len()));
             let mut lines: Vec<String> = batch.entries.iter().map(|entry| line::of_entry(broker, entry)).collect();
             lost += batch.dropped;
             if lost > 0 {

@@ -1,8 +1,8 @@
 //! The events that wait for the audit file, and the decision whether an event is written, counted or dropped.
 //!
 //! Time is divided into windows. The first occurrence of an event in a window gets a line. Its repeats are counted, and
-//! get one more line when the window ends. Each kind of event has bounds of its own, so strangers who fail to log in
-//! cannot displace the record of a change.
+//! get one more line when the window ends. Each kind of event has bounds of its own, so unauthenticated clients who
+//! fail to log in cannot displace the record of a change.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use millrace_types::{Instant, Now, Timestamp};
 pub(super) const WINDOW: Duration = Duration::from_secs(10);
 
 /// The most different events of one kind of refusal in a window. This bounds the rate at which refusals grow the file.
-pub(super) const REFUSALS: usize = 500;
+pub(super) const MAX_REFUSALS: usize = 500;
 
 /// The most different events of one kind of refusal from one address in a window. One client cannot hide the others.
 pub(super) const REFUSALS_PER_HOST: usize = 100;
@@ -72,7 +72,7 @@ struct Lane {
 impl Lane {
     /// Whether a refusal from `host` that is new in this window may get a line.
     fn admits_refusal(&self, host: &str) -> bool {
-        self.seen.len() < REFUSALS && self.hosts.get(host).is_none_or(|events| *events < REFUSALS_PER_HOST)
+        self.seen.len() < MAX_REFUSALS && self.hosts.get(host).is_none_or(|events| *events < REFUSALS_PER_HOST)
     }
 }
 

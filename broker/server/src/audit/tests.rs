@@ -8,7 +8,7 @@ use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Instant, Now, Principal};
 use serde_json::{Value, json};
 
-use super::queue::{Entry, REFUSALS, REFUSALS_PER_HOST, WAITING, WINDOW};
+use super::queue::{Entry, MAX_REFUSALS, REFUSALS_PER_HOST, WAITING, WINDOW};
 use super::*;
 
 const BROKER: BrokerId = BrokerId(7);
@@ -77,7 +77,7 @@ fn a_flood_of_refusals_displaces_neither_changes_nor_other_clients() {
     assert_eq!(kept, REFUSALS_PER_HOST);
     assert!(queue.push(at(0), event("10.0.0.2", failed("bob"))));
     let kept = (0..20_000).filter(|host| queue.push(at(0), event(&host.to_string(), access(false, "t")))).count();
-    assert_eq!(kept, REFUSALS);
+    assert_eq!(kept, MAX_REFUSALS);
     let kept = (0..=WAITING).filter(|name| queue.push(at(0), event("10.0.0.1", access(true, name)))).count();
     assert_eq!(kept, WAITING);
     assert!(queue.push(at(0), event("10.0.0.1", changed("deleted bob"))));
@@ -88,8 +88,8 @@ fn a_flood_of_refusals_displaces_neither_changes_nor_other_clients() {
 fn every_event_of_a_random_walk_is_written_or_reported_as_dropped() {
     let seed = crate::random::seed();
     println!("seed {seed}");
-    let mut dice = millrace_support::Dice::xorshift(seed, 0);
-    let mut below = |bound| dice.below(bound);
+    let mut rng = millrace_support::SeededRng::xorshift(seed, 0);
+    let mut below = |bound| rng.below(bound);
     let (mut queue, mut now, mut dropped, mut lines) = (Queue::default(), 0, 0, 0);
     let mut unwritten = BTreeMap::<AuditEvent, u64>::new();
     for step in (0..20_000).rev() {

@@ -5,13 +5,13 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 /// A call, and the channel for its result.
-pub type Queued<T> = (T, oneshot::Sender<Bytes>);
+pub type QueuedCall<T> = (T, oneshot::Sender<Bytes>);
 
 /// One kind of call of all client connections.
 #[derive(Debug)]
 pub struct ServiceQueue<T> {
-    sender: mpsc::Sender<Queued<T>>,
-    receiver: Mutex<Option<mpsc::Receiver<Queued<T>>>>,
+    sender: mpsc::Sender<QueuedCall<T>>,
+    receiver: Mutex<Option<mpsc::Receiver<QueuedCall<T>>>>,
 }
 
 impl<T> ServiceQueue<T> {
@@ -29,7 +29,7 @@ impl<T> ServiceQueue<T> {
     }
 
     /// Returns the receiving end; `None` the second time.
-    pub fn take(&self) -> Option<mpsc::Receiver<Queued<T>>> {
+    pub fn take(&self) -> Option<mpsc::Receiver<QueuedCall<T>>> {
         self.receiver.lock().take()
     }
 }

@@ -3,11 +3,11 @@
 //! `docs/internals/routed_calls.md` describes their way, and `millrace_cluster::calls::BrokerMessage` their bytes.
 //! The commands of Kafka clients also reach the HTTP thread from here.
 
+mod call_router;
 mod commands;
 mod outbox;
-mod switchboard;
 
-pub use commands::{Queued, ServiceQueue};
+pub(crate) use call_router::CallFailure;
+pub use call_router::{CallRouter, IncomingCall};
+pub use commands::{QueuedCall, ServiceQueue};
 pub(crate) use outbox::joined;
-pub(crate) use switchboard::Failure;
-pub use switchboard::{Incoming, Switchboard};

@@ -4,41 +4,41 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_cluster::calls::{BrokerMessage, CallRefusal};
-use millrace_cluster::sessions::{MAX_FRAME, Plane, PlaneMessage, SessionsEvent};
+use millrace_cluster::sessions::{MAX_FRAME, SessionsEvent, Subsystem, SubsystemMessage};
 use millrace_node::wire::Frame;
 use millrace_types::BrokerId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::peer::handoff::Arrivals;
+use crate::peer::handoff::SocketEventQueue;
 
 /// The most bytes of calls and answers that wait in the sessions, for all peers together.
 const MAX_UNSENT: usize = 192 << 20;
 
 /// A longer frame is copied on a worker thread.
-const COPIED_IN_PLACE: usize = 512 << 10;
+const MAX_INLINE_COPY: usize = 512 << 10;
 
 /// The way to the sessions.
 #[derive(Debug)]
 pub(super) struct Outbox {
     /// `None` if `peer.listener` is off.
-    sessions: Option<Arc<Arrivals>>,
+    sessions: Option<Arc<SocketEventQueue>>,
     room: Arc<Semaphore>,
 }
 
 /// A message that takes room until the sessions drop it.
-struct Unsent {
+struct UnsentMessage {
     bytes: Bytes,
     _room: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Unsent {
+impl AsRef<[u8]> for UnsentMessage {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }
 }
 
 impl Outbox {
-    pub(super) fn new(sessions: Option<Arc<Arrivals>>) -> Self {
+    pub(super) fn new(sessions: Option<Arc<SocketEventQueue>>) -> Self {
         Self { sessions, room: Arc::new(Semaphore::new(MAX_UNSENT)) }
     }
 
@@ -49,7 +49,7 @@ impl Outbox {
         let room = Arc::clone(&self.room).acquire_many_owned(length.ok_or(CallRefusal::TooLarge)?);
         let room = room.await.map_err(|_| CallRefusal::Busy)?;
         let bytes = joined(frame).await.ok_or(CallRefusal::Busy)?;
-        self.push(to, Bytes::from_owner(Unsent { bytes, _room: room }));
+        self.push(to, Bytes::from_owner(UnsentMessage { bytes, _room: room }));
         Ok(())
     }
 
@@ -60,14 +60,17 @@ impl Outbox {
 
     fn push(&self, to: BrokerId, body: Bytes) {
         if let Some(sessions) = &self.sessions {
-            sessions.push(SessionsEvent::SendPlane { to, message: PlaneMessage { plane: Plane::BrokerCalls, body } });
+            sessions.push(SessionsEvent::SendToSubsystem {
+                to,
+                message: SubsystemMessage { subsystem: Subsystem::BrokerCalls, body },
+            });
         }
     }
 }
 
 /// Copies a frame into one buffer without blocking the calling thread for long. Returns `None` if the process exits.
 pub(crate) async fn joined(frame: Frame) -> Option<Bytes> {
-    if frame.len() <= COPIED_IN_PLACE || frame.chunks().len() == 1 {
+    if frame.len() <= MAX_INLINE_COPY || frame.chunks().len() == 1 {
         return Some(frame.to_bytes());
     }
     actix_rt::task::spawn_blocking(move || frame.to_bytes()).await.ok()

@@ -22,7 +22,7 @@ impl Config {
         let users = read_users(Path::new(path));
         users
             .map(Some)
-            .map_err(|reason| StartError::ConfigSyntax { place: format!("`{INITIAL_USERS_FILE}` {path}"), reason })
+            .map_err(|reason| StartError::ConfigSyntax { location: format!("`{INITIAL_USERS_FILE}` {path}"), reason })
     }
 
     /// Whether any client listener has TLS or a login.
@@ -105,8 +105,8 @@ fn unknown_authorizer(values: &mut Values, config: &Config) {
 }
 
 fn warn(values: &mut Values, key: &str, reason: &str) {
-    let place = values.place(key).unwrap_or("configuration").to_owned();
-    values.notice(place, key, reason);
+    let location = values.location(key).unwrap_or("configuration").to_owned();
+    values.notice(location, key, reason);
 }
 
 #[cfg(test)]

@@ -13,12 +13,13 @@ use crate::error::StartError;
 
 /// Moves the default of `admin.listener` to every interface, if `admin.open` is set.
 pub(super) fn imply_open(values: &mut Values) {
-    let Some(open) = values.known.get(ADMIN_OPEN.name).filter(|_| values.place(ADMIN_LISTENER.name).is_none()).cloned()
+    let Some(open) =
+        values.known.get(ADMIN_OPEN.name).filter(|_| values.location(ADMIN_LISTENER.name).is_none()).cloned()
     else {
         return;
     };
     if BrokerConfig::check_value(ADMIN_OPEN.name, &open.value).is_ok_and(|value| value.eq_ignore_ascii_case("true")) {
-        values.set(ADMIN_LISTENER.name, "0.0.0.0:9644", open.place, Origin::Flag);
+        values.set(ADMIN_LISTENER.name, "0.0.0.0:9644", open.location, Origin::Flag);
     }
 }
 

@@ -21,9 +21,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::id::{MAX_CLUSTER_ID, own_id};
+use super::location::Source;
 use super::members::{Member, MemberRole, Members, PeerAddress};
 use super::peering::PeerListener;
-use super::place::Source;
 use crate::error::StartError;
 
 /// The highest allowed broker id. The limit exists because a broker's id must fit into the producer ids it issues.
@@ -59,7 +59,7 @@ pub(super) fn read(path: &Path) -> Result<ClusterFile, StartError> {
 pub(super) fn parse(name: &str, text: &str) -> Result<ClusterFile, StartError> {
     let file = Source { name, text };
     let table = DeTable::parse(text).map_err(|error| StartError::ConfigSyntax {
-        place: file.place(&error.span().unwrap_or(0..0)),
+        location: file.location(&error.span().unwrap_or(0..0)),
         reason: error.message().to_owned(),
     })?;
     let whole = Fields { file, span: 0..0, what: "the file", table: table.get_ref() };
@@ -95,13 +95,13 @@ impl ClusterFile {
                 _ => return Err(refused(file, &span, format!("`role` is `{role}`: write broker or witness"))),
             },
         };
-        if let Some((_, place)) = self.brokers.get(&id) {
-            return Err(refused(file, &span, format!("broker {id} is listed here and at {place}")));
+        if let Some((_, location)) = self.brokers.get(&id) {
+            return Err(refused(file, &span, format!("broker {id} is listed here and at {location}")));
         }
-        if let Some((other, (_, place))) = self.brokers.iter().find(|(_, (member, _))| member.peer == peer) {
-            return Err(bad(format!("`peer` is {peer}, which is broker {other} at {place}")));
+        if let Some((other, (_, location))) = self.brokers.iter().find(|(_, (member, _))| member.peer == peer) {
+            return Err(bad(format!("`peer` is {peer}, which is broker {other} at {location}")));
         }
-        self.brokers.insert(id, (Member { peer, rack, role }, file.place(&span)));
+        self.brokers.insert(id, (Member { peer, rack, role }, file.location(&span)));
         Ok(())
     }
 
@@ -113,7 +113,7 @@ impl ClusterFile {
         bind: Option<PeerAddress>,
         rack: Option<&str>,
     ) -> Result<Members, StartError> {
-        let Some((own, place)) = self.brokers.get(&me) else {
+        let Some((own, location)) = self.brokers.get(&me) else {
             let known: Vec<String> = self.brokers.keys().map(ToString::to_string).collect();
             let known = known.join(", ");
             return Err(contradiction(format!(
@@ -125,14 +125,16 @@ impl ClusterFile {
         let fits = bind == own.peer || (bind.is_wildcard() && bind.port() == own.peer.port());
         if !fits {
             return Err(contradiction(format!(
-                "`peer.listener` is {bind}, but other brokers look for broker {me} at {}, as {place} says",
+                "`peer.listener` is {bind}, but other brokers look for broker {me} at {}, as {location} says",
                 own.peer
             )));
         }
         if let (Some(set), Some(in_file)) = (rack, own.rack.as_deref())
             && set != in_file
         {
-            return Err(contradiction(format!("`broker.rack` is {set}, but {place} puts broker {me} into {in_file}")));
+            return Err(contradiction(format!(
+                "`broker.rack` is {set}, but {location} puts broker {me} into {in_file}"
+            )));
         }
         let brokers = self.brokers.into_iter().map(|(id, (member, _))| (id, member)).collect();
         Ok(Members { cluster_id: self.cluster_id, brokers, bind })
@@ -144,7 +146,7 @@ fn contradiction(text: String) -> StartError {
 }
 
 fn refused(file: Source<'_>, span: &Range<usize>, reason: String) -> StartError {
-    StartError::ConfigSyntax { place: file.place(span), reason }
+    StartError::ConfigSyntax { location: file.location(span), reason }
 }
 
 /// The fields of one TOML table in the cluster file.

@@ -71,25 +71,25 @@ pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values
     listeners.extend(flags.values.iter().filter(|(_, key, _)| key == LISTENERS.name).map(|(.., value)| value.as_str()));
     let listeners = listener_names(&listeners.join(","));
     for (name, value) in mine {
-        let place = format!("environment variable {name}");
+        let location = format!("environment variable {name}");
         if let Some(key) = keys.get(&name) {
-            values.set(key, &value, place, Origin::Environment);
+            values.set(key, &value, location, Origin::Environment);
             continue;
         }
         if is_of_service(&name, &value) {
             continue;
         }
         if let Some(key) = key_of_listener(name.trim_start_matches(PREFIX), &listeners) {
-            values.set(&key, &value, place, Origin::Environment);
+            values.set(&key, &value, location, Origin::Environment);
             continue;
         }
         let guess = name.trim_start_matches(PREFIX).to_ascii_lowercase().replace('_', ".");
         if guess == "log.dirs" || why_no_effect(&guess).is_some() {
-            values.set(&guess, &value, place, Origin::Environment);
+            values.set(&guess, &value, location, Origin::Environment);
         } else {
             let hint =
                 similar(&guess).map(|key| format!("; did you mean {}?", variable(PREFIX, &key))).unwrap_or_default();
-            values.notices.push(format!("{place}: this variable matches no configuration key{hint}"));
+            values.notices.push(format!("{location}: this variable matches no configuration key{hint}"));
         }
     }
 }
@@ -97,7 +97,7 @@ pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values
 /// Sets the keys of `MILLRACE_DEFAULTS` that no other source has set.
 pub(super) fn apply_defaults(values: &mut Values) {
     for (key, value) in std::mem::take(&mut values.defaults) {
-        if values.place(&key).is_none() {
+        if values.location(&key).is_none() {
             values.set(&key, &value, format!("environment variable {DEFAULTS}"), Origin::Flag);
         }
     }

@@ -9,7 +9,7 @@ use millrace_metadata::config::SUPER_USERS;
 use toml::de::{DeTable, DeValue};
 
 use super::layers::{Origin, Values};
-use super::place::Source;
+use super::location::Source;
 use super::text;
 use crate::error::StartError;
 
@@ -20,7 +20,7 @@ pub(super) fn read(path: &Path, values: &mut Values) {
     if extension == "yaml" || extension == "yml" {
         let reason =
             "YAML is not read here; write the keys as TOML, or as in a Kafka broker's server.properties".to_owned();
-        return values.fault(StartError::ConfigSyntax { place: name, reason });
+        return values.fault(StartError::ConfigSyntax { location: name, reason });
     }
     let text = text::read(path, |text| is_properties(path, text));
     values.has_pem = text.as_ref().is_ok_and(|text| text.contains("-----BEGIN"));
@@ -54,27 +54,27 @@ fn read_properties(name: &str, text: &str, values: &mut Values) {
             Ok(property) => property,
             Err(properties::BadEscape { line }) => {
                 let reason = "\\u needs four hexadecimal digits; a backslash is written as \\\\".to_owned();
-                values.fault(StartError::ConfigSyntax { place: format!("{name}:{line}"), reason });
+                values.fault(StartError::ConfigSyntax { location: format!("{name}:{line}"), reason });
                 continue;
             }
         };
-        let place = format!("{name}:{}", property.line);
+        let location = format!("{name}:{}", property.line);
         if property.key.starts_with('[') && property.value.is_empty() {
             let reason = format!("`{}` is a TOML table: give the file a name that ends in .toml", property.key);
-            values.fault(StartError::ConfigSyntax { place, reason });
+            values.fault(StartError::ConfigSyntax { location, reason });
             return;
         }
         if let Some(line) = last.get(&property.key).filter(|line| **line != property.line)
             && !values.may_be_pem(&property.key)
         {
-            values.notice(place, &property.key, &format!("line {line} sets it again, and the last value applies"));
+            values.notice(location, &property.key, &format!("line {line} sets it again, and the last value applies"));
             continue;
         }
         if property.value.contains(" #") {
             let reason = "the value goes on to the end of its line, ` #` included: put a comment on a line of its own";
-            values.notice(place.clone(), &property.key, reason);
+            values.notice(location.clone(), &property.key, reason);
         }
-        values.set(&property.key, &property.value, place, Origin::Properties);
+        values.set(&property.key, &property.value, location, Origin::Properties);
     }
     values.is_kafkas(name);
 }
@@ -85,26 +85,26 @@ fn read_toml(name: &str, text: &str, values: &mut Values) {
     let (table, errors) = DeTable::parse_recoverable(text);
     for error in errors {
         let span = error.span().unwrap_or(0..0);
-        let place = file.place(&span);
+        let location = file.location(&span);
         let odd = text.get(span).and_then(|text| text.chars().find(|c| c.is_whitespace() && !c.is_ascii()));
         let reason = match odd {
             Some(space) => format!("TOML does not allow this space character, U+{:04X}", u32::from(space)),
             None => error.message().to_owned(),
         };
-        values.fault(StartError::ConfigSyntax { place, reason });
+        values.fault(StartError::ConfigSyntax { location, reason });
     }
     let mut found = Vec::new();
     flatten("", table.get_ref(), &mut found);
     // Sort by position, so that errors are reported in file order.
     found.sort_by_key(|(_, start, _)| *start);
     for (key, start, value) in found {
-        let place = file.place(&(start..start));
+        let location = file.location(&(start..start));
         // The subject of a certificate contains commas, so semicolons separate the super users.
         match plain(value, if key == SUPER_USERS.name { ";" } else { "," }) {
-            Some(value) => values.set(&key, &value, place, Origin::Toml),
+            Some(value) => values.set(&key, &value, location, Origin::Toml),
             None => {
                 let reason = format!("`{key}` is a {}, which no key takes", value.type_str());
-                values.fault(StartError::ConfigSyntax { place, reason });
+                values.fault(StartError::ConfigSyntax { location, reason });
             }
         }
     }

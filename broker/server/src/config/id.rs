@@ -27,7 +27,7 @@ impl Config {
     pub(crate) fn set_id(&mut self, id: BrokerId) -> Result<(), StartError> {
         let id = id.to_string();
         self.broker = BrokerConfig::new(self.broker.iter().chain([(NODE_ID.name, id.as_str())]))
-            .map_err(|source| StartError::InvalidValue { place: "data directory".to_owned(), source })?;
+            .map_err(|source| StartError::InvalidValue { location: "data directory".to_owned(), source })?;
         Ok(())
     }
 }
@@ -52,5 +52,5 @@ pub(super) fn with_rack(broker: BrokerConfig, members: Option<&Members>) -> Resu
         return Ok(broker);
     };
     BrokerConfig::new(broker.iter().chain([(BROKER_RACK.name, rack)]))
-        .map_err(|source| StartError::InvalidValue { place: "cluster file".to_owned(), source })
+        .map_err(|source| StartError::InvalidValue { location: "cluster file".to_owned(), source })
 }

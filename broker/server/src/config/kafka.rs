@@ -20,7 +20,7 @@ pub(super) fn settle(values: &mut Values) {
     let nothing_left_out =
         all.is_some() && all.as_deref() == values.known.get(LISTENERS.name).map(|one| one.value.as_str());
     // Roles in a variable say nothing about listeners from another source.
-    let is_variable = |setting: Option<&Setting>| setting.is_some_and(|setting| name_in(&setting.place).is_some());
+    let is_variable = |setting: Option<&Setting>| setting.is_some_and(|setting| name_in(&setting.location).is_some());
     let is_same_source =
         !is_variable(values.foreign.get("process.roles")) || is_variable(values.known.get(LISTENERS.name));
     let nothing_left_out = nothing_left_out && is_same_source;
@@ -39,7 +39,7 @@ pub(super) fn settle(values: &mut Values) {
             ),
             "security.inter.broker.protocol"
                 if !matches!(value(key).to_ascii_uppercase().as_str(), "" | "PLAINTEXT")
-                    && [CLUSTER_KEY_FILE.name, SECURITY_DIR.name].iter().all(|key| values.place(key).is_none()) =>
+                    && [CLUSTER_KEY_FILE.name, SECURITY_DIR.name].iter().all(|key| values.location(key).is_none()) =>
             {
                 Some(
                     "traffic between brokers is not encrypted without `cluster.key.file`: set that, or remove this key \
@@ -50,17 +50,17 @@ pub(super) fn settle(values: &mut Values) {
             "controller.quorum.voters" | "controller.quorum.bootstrap.servers" => others(values, value(key)),
             _ => None,
         };
-        let Setting { place, .. } = setting.clone();
+        let Setting { location, .. } = setting.clone();
         match refused {
             Some(reason) => {
                 let reason = format!("`{key}` is {}: {reason}", value(key));
-                values.fault(StartError::ConfigSyntax { place, reason });
+                values.fault(StartError::ConfigSyntax { location, reason });
             }
-            None => values.notice(place, key, why_no_effect(key).unwrap_or_default()),
+            None => values.notice(location, key, why_no_effect(key).unwrap_or_default()),
         }
     }
     if let Some(file) = values.kafkas.clone()
-        && values.place(LISTENERS.name).is_none()
+        && values.location(LISTENERS.name).is_none()
         && !values.defaults.contains_key(LISTENERS.name)
     {
         let reason =

@@ -16,15 +16,15 @@ use crate::net::address::{ListenerAddress, host_name};
 /// closed, and other brokers join it at the default peer port.
 pub(super) fn find_peers(values: &mut Values) {
     let is_off = text(values, PEER_LISTENER.name).eq_ignore_ascii_case("off");
-    if is_off || [CLUSTER_FILE.name, CLUSTER_JOIN.name].iter().any(|key| values.place(key).is_some()) {
+    if is_off || [CLUSTER_FILE.name, CLUSTER_JOIN.name].iter().any(|key| values.location(key).is_some()) {
         return;
     }
-    if let Some(Setting { place, .. }) = variable(values, "zookeeper.connect") {
-        values.notice(place, "zookeeper.connect", "this broker starts alone; name other brokers in MILLRACE_JOIN");
+    if let Some(Setting { location, .. }) = variable(values, "zookeeper.connect") {
+        values.notice(location, "zookeeper.connect", "this broker starts alone; name other brokers in MILLRACE_JOIN");
         values.foreign.remove("zookeeper.connect");
     }
     let keys = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
-    let Some((key, Setting { value, place, .. })) = keys.iter().find_map(|key| Some((*key, variable(values, key)?)))
+    let Some((key, Setting { value, location, .. })) = keys.iter().find_map(|key| Some((*key, variable(values, key)?)))
     else {
         return;
     };
@@ -51,8 +51,8 @@ pub(super) fn find_peers(values: &mut Values) {
     for (key, value) in
         [(CLUSTER_JOIN.name, seeds), (PEER_LISTENER.name, listener), (ADVERTISED_PEER_LISTENER.name, advertised)]
     {
-        if let Some(value) = value.filter(|_| values.place(key).is_none()) {
-            values.set(key, &value, place.clone(), Origin::Flag);
+        if let Some(value) = value.filter(|_| values.location(key).is_none()) {
+            values.set(key, &value, location.clone(), Origin::Flag);
         }
     }
 }
@@ -62,10 +62,10 @@ pub(super) fn find_peers(values: &mut Values) {
 /// An advertised address without a host gets the machine's name. Without `listeners`, each advertised address gets a
 /// listener with its port, on the host of the default listener. Bitnami's image does not do that, and keeps port 9092.
 pub(super) fn complete_listeners(values: &mut Values) {
-    let Some(Setting { value, place, .. }) = variable(values, ADVERTISED_LISTENERS.name) else { return };
+    let Some(Setting { value, location, .. }) = variable(values, ADVERTISED_LISTENERS.name) else { return };
     let value = value.replace("://:", &format!("://{}:", host_name()));
-    values.set(ADVERTISED_LISTENERS.name, &value, place.clone(), Origin::Flag);
-    if values.place(LISTENERS.name).is_some() || place.contains("KAFKA_CFG_") {
+    values.set(ADVERTISED_LISTENERS.name, &value, location.clone(), Origin::Flag);
+    if values.location(LISTENERS.name).is_some() || location.contains("KAFKA_CFG_") {
         return;
     }
     let default = values.defaults.get(LISTENERS.name).and_then(|all| addresses(all).next());
@@ -73,7 +73,7 @@ pub(super) fn complete_listeners(values: &mut Values) {
     let bound = addresses(&value).map(|one| ListenerAddress { host: host.clone(), ..one }.to_string());
     let bound = bound.collect::<Vec<_>>().join(",");
     if !bound.is_empty() {
-        values.set(LISTENERS.name, &bound, place, Origin::Flag);
+        values.set(LISTENERS.name, &bound, location, Origin::Flag);
     }
 }
 
@@ -83,7 +83,7 @@ fn setting<'a>(values: &'a Values, key: &str) -> Option<&'a Setting> {
 
 /// Returns the setting of `key`, if one of Kafka's variables has made it.
 fn variable(values: &Values, key: &str) -> Option<Setting> {
-    setting(values, key).filter(|setting| name_in(&setting.place).is_some()).cloned()
+    setting(values, key).filter(|setting| name_in(&setting.location).is_some()).cloned()
 }
 
 fn text<'a>(values: &'a Values, key: &str) -> &'a str {

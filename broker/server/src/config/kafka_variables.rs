@@ -32,14 +32,14 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
         "none" => return,
         "" | "auto" | "all" => {}
         _ => {
-            let place = format!("environment variable {KAFKA_VARIABLES}");
+            let location = format!("environment variable {KAFKA_VARIABLES}");
             let reason = format!("`{mode}` is not one of auto, all and none");
-            return values.fault(StartError::ConfigSyntax { place, reason });
+            return values.fault(StartError::ConfigSyntax { location, reason });
         }
     }
     let keys = by_key(environment, values);
     // A broker with listeners of its own is another one than that of `KAFKA_LISTENERS`.
-    let is_another = keys.contains_key(LISTENERS.name) && values.place(LISTENERS.name).is_some();
+    let is_another = keys.contains_key(LISTENERS.name) && values.location(LISTENERS.name).is_some();
     let is_for_broker = mode == "all" || !is_another && OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
     let may_delete = mode == "all" || keys.contains_key("log.dirs") && set_elsewhere(values, "log.dirs").is_none();
     let is_uncertain = |key: &str| {
@@ -50,14 +50,14 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
     let overrides: Vec<Option<String>> = keys.keys().map(|key| set_elsewhere(values, key)).collect();
     let mut uncertain = Vec::new();
     for ((key, (name, value)), elsewhere) in keys.into_iter().zip(overrides) {
-        let place = format!("environment variable {name}");
+        let location = format!("environment variable {name}");
         if let Some(other) = elsewhere {
-            values.notice(place, &key, &format!("{other} overrides it"));
+            values.notice(location, &key, &format!("{other} overrides it"));
         } else if is_uncertain(&key) {
             uncertain.push(name);
         } else {
             let faults = values.faults.len();
-            values.set(&key, value, place, Origin::Properties);
+            values.set(&key, value, location, Origin::Properties);
             if !is_for_broker {
                 values.notices.extend(values.faults.drain(faults..).map(|fault| chain(&fault)));
             }
@@ -71,12 +71,12 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
 
 /// Returns the names of Kafka's variables that have set a key.
 pub(super) fn in_force(values: &Values) -> BTreeSet<String> {
-    values.known.values().filter_map(|setting| name_in(&setting.place)).map(str::to_owned).collect()
+    values.known.values().filter_map(|setting| name_in(&setting.location)).map(str::to_owned).collect()
 }
 
-/// Returns the name of the variable, if `place` is that of one of Kafka's.
-pub(super) fn name_in(place: &str) -> Option<&str> {
-    place.strip_prefix("environment variable ").filter(|name| is_kafkas(name))
+/// Returns the name of the variable, if `location` is that of one of Kafka's.
+pub(super) fn name_in(location: &str) -> Option<&str> {
+    location.strip_prefix("environment variable ").filter(|name| is_kafkas(name))
 }
 
 fn is_kafkas(name: &str) -> bool {
@@ -136,7 +136,7 @@ fn set_elsewhere(values: &Values, key: &str) -> Option<String> {
         synonyms.chain([one.name]).collect::<Vec<_>>()
     });
     let mut synonyms = names.filter(|names| names.contains(&key)).flatten();
-    values.place(key).or_else(|| synonyms.find_map(|name| values.place(name))).map(str::to_owned)
+    values.location(key).or_else(|| synonyms.find_map(|name| values.location(name))).map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use millrace_cluster::keys::KeyRing;
 use millrace_metadata::config::{BrokerConfig, CLUSTER_KEY_FILE};
 
 use crate::error::StartError;
-use crate::follower::{Followed, Follower};
+use crate::file_watcher::{FileWatcher, Reloadable};
 
 /// The cluster keys of this process. All clones share one `KeyRing`, the set of keys in the file.
 #[derive(Debug, Clone, Default)]
@@ -19,7 +19,7 @@ pub struct Keys(Option<Arc<KeyFile>>);
 struct KeyFile {
     path: PathBuf,
     ring: ArcSwap<KeyRing>,
-    follower: Follower,
+    file_watcher: FileWatcher,
 }
 
 impl Keys {
@@ -27,9 +27,9 @@ impl Keys {
     pub(super) fn of(config: &BrokerConfig) -> Result<Self, StartError> {
         let Some(path) = config.get(CLUSTER_KEY_FILE).map(PathBuf::from) else { return Ok(Self(None)) };
         let refused =
-            |reason| StartError::ConfigSyntax { place: format!("`cluster.key.file` {}", path.display()), reason };
+            |reason| StartError::ConfigSyntax { location: format!("`cluster.key.file` {}", path.display()), reason };
         let ring = ArcSwap::from_pointee(read(&path).map_err(refused)?);
-        Ok(Self(Some(Arc::new(KeyFile { path, ring, follower: Follower::default() }))))
+        Ok(Self(Some(Arc::new(KeyFile { path, ring, file_watcher: FileWatcher::default() }))))
     }
 
     /// Returns the current keys; `None` without a key file. This never blocks, so call it for each use and do not cache
@@ -43,7 +43,7 @@ impl Keys {
     /// `Keys` is dropped.
     pub fn follow(&self) {
         if let Some(file) = &self.0
-            && file.follower.start("keys", Arc::downgrade(file) as _)
+            && file.file_watcher.start("keys", Arc::downgrade(file) as _)
         {
             tracing::info!(keys = %file.ring.load(), "loaded the cluster keys");
         }
@@ -55,7 +55,7 @@ fn read(path: &Path) -> Result<KeyRing, String> {
     KeyRing::parse(&text).map_err(|error| error.to_string())
 }
 
-impl Followed for KeyFile {
+impl Reloadable for KeyFile {
     fn reread(&self) -> Result<(), String> {
         let ring = Arc::new(read(&self.path)?);
         if self.ring.swap(Arc::clone(&ring)) != ring {

@@ -26,7 +26,7 @@ pub(super) enum Origin {
 #[derive(Clone)]
 pub(super) struct Setting {
     pub(super) value: String,
-    pub(super) place: String,
+    pub(super) location: String,
     pub(super) is_of_file: bool,
 }
 
@@ -59,7 +59,7 @@ const PATHS: [&str; 7] = [
 
 impl Values {
     /// Sets a key, or records why it cannot be set.
-    pub(super) fn set(&mut self, key: &str, value: &str, place: String, origin: Origin) {
+    pub(super) fn set(&mut self, key: &str, value: &str, location: String, origin: Origin) {
         let value = match origin {
             // Strip quotation marks: Docker Compose and `env` leave them in the values of an environment file.
             Origin::Environment | Origin::Properties => unquoted(value.trim()),
@@ -74,27 +74,27 @@ impl Values {
                 Some(name) if name == SSL_PRINCIPAL_MAPPING_RULES.name => {}
                 // A Kafka configuration may have these keys although no listener uses them. Their values can be secret.
                 Some(name) if name.starts_with("ssl.") || name.starts_with("sasl.") || name == SUPER_USERS.name => {
-                    self.notice(place.clone(), key, REASON);
+                    self.notice(location.clone(), key, REASON);
                 }
                 Some(_) => {
                     let reason = format!("`{key}` holds `{value}`: {REASON}");
-                    return self.fault(StartError::ConfigSyntax { place, reason });
+                    return self.fault(StartError::ConfigSyntax { location, reason });
                 }
             }
         }
         if key == "log.dirs" {
-            return self.set_directories(value, place, origin);
+            return self.set_directories(value, location, origin);
         }
-        let Some(known) = known else { return self.set_foreign(key, value, place, origin) };
+        let Some(known) = known else { return self.set_foreign(key, value, location, origin) };
         if value.is_empty() && is_left_out(known.name, origin) {
             return;
         }
         if origin == Origin::Properties && [BROKER_ID.name, NODE_ID.name].contains(&known.name) && value == "-1" {
-            return self.notice(place, key, "the id is 1 unless something else sets it");
+            return self.notice(location, key, "the id is 1 unless something else sets it");
         }
         let value = match spelled(known.name, value) {
             Ok(value) => value,
-            Err(reason) => return self.fault(StartError::ConfigSyntax { place, reason }),
+            Err(reason) => return self.fault(StartError::ConfigSyntax { location, reason }),
         };
         match BrokerConfig::check_value(known.name, &value) {
             Ok(_) => {
@@ -104,56 +104,56 @@ impl Values {
                 let key = listener.unwrap_or_default() + known.name;
                 let is_of_file = matches!(origin, Origin::Toml | Origin::Properties);
                 if let Some(before) = self.known.get(&key).filter(|before| before.is_of_file && !is_of_file)
-                    && (place.starts_with("flag ") || place.starts_with("environment "))
+                    && (location.starts_with("flag ") || location.starts_with("environment "))
                     && BrokerConfig::check_value(known.name, &before.value).ok()
                         != BrokerConfig::check_value(known.name, &value).ok()
                 {
-                    self.notice(before.place.clone(), &key, &format!("the {place} overrides it"));
+                    self.notice(before.location.clone(), &key, &format!("the {location} overrides it"));
                 }
-                self.known.insert(key, Setting { value, place, is_of_file });
+                self.known.insert(key, Setting { value, location, is_of_file });
             }
             Err(ConfigError::Unsupported { reason, .. }) if origin == Origin::Properties => {
-                self.notice(place, &format!("{key}={value}"), &reason);
+                self.notice(location, &format!("{key}={value}"), &reason);
             }
             Err(error) => {
-                self.fault(StartError::InvalidValue { place, source: BrokerConfigErrors(vec![error]) });
+                self.fault(StartError::InvalidValue { location, source: BrokerConfigErrors(vec![error]) });
             }
         }
     }
 
     /// Applies Kafka's `log.dirs`. Millrace supports only one directory.
-    fn set_directories(&mut self, value: &str, place: String, origin: Origin) {
+    fn set_directories(&mut self, value: &str, location: String, origin: Origin) {
         let directories = list(value);
         match directories[..] {
             [] => {}
-            [one] => self.set(LOG_DIR.name, one, place, origin),
+            [one] => self.set(LOG_DIR.name, one, location, origin),
             _ => {
                 let reason = format!(
                     "`log.dirs` names {} directories, and a broker has one: join the disks into one filesystem and name a \
                      directory there",
                     directories.len()
                 );
-                self.fault(StartError::ConfigSyntax { place, reason });
+                self.fault(StartError::ConfigSyntax { location, reason });
             }
         }
     }
 
-    fn set_foreign(&mut self, key: &str, value: &str, place: String, origin: Origin) {
+    fn set_foreign(&mut self, key: &str, value: &str, location: String, origin: Origin) {
         if why_no_effect(key).is_some() {
-            self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), place, is_of_file: false });
+            self.foreign.insert(key.to_owned(), Setting { value: value.to_owned(), location, is_of_file: false });
         } else if self.may_be_pem(key) && matches!(origin, Origin::Properties | Origin::Toml) {
             if origin == Origin::Properties {
-                self.notice(place, "this line", "it has no key; continue each line of a PEM text with \\");
+                self.notice(location, "this line", "it has no key; continue each line of a PEM text with \\");
             } else {
                 let reason = "this line has no key; put a PEM text between \"\"\" and \"\"\"".to_owned();
-                self.fault(StartError::ConfigSyntax { place, reason });
+                self.fault(StartError::ConfigSyntax { location, reason });
             }
         } else if origin == Origin::Properties {
             // In a file written for Kafka, an unknown key is only a warning: it may belong to a Kafka plugin.
             let hint = similar(key).map(|similar| format!(" (did you mean `{similar}`?)")).unwrap_or_default();
-            self.notice(place, key, &format!("there is no such key{hint}"));
+            self.notice(location, key, &format!("there is no such key{hint}"));
         } else {
-            self.fault(StartError::UnknownKey { place, key: key.to_owned(), similar: similar(key) });
+            self.fault(StartError::UnknownKey { location, key: key.to_owned(), similar: similar(key) });
         }
     }
 
@@ -173,8 +173,8 @@ impl Values {
             Ok(value) => return Some(value),
             Err(error) => error,
         };
-        let fault = match self.place(key.name) {
-            Some(place) => StartError::ConfigSyntax { place: place.to_owned(), reason: chain(&error) },
+        let fault = match self.location(key.name) {
+            Some(location) => StartError::ConfigSyntax { location: location.to_owned(), reason: chain(&error) },
             None => error,
         };
         self.fault(fault);
@@ -182,8 +182,8 @@ impl Values {
     }
 
     /// Records a setting that has no effect.
-    pub(super) fn notice(&mut self, place: String, what: &str, reason: &str) {
-        self.notices.push(format!("{place}: {what}: {reason}"));
+    pub(super) fn notice(&mut self, location: String, what: &str, reason: &str) {
+        self.notices.push(format!("{location}: {what}: {reason}"));
     }
 
     /// Records that the file `name` is the configuration of a Kafka broker.
@@ -192,8 +192,8 @@ impl Values {
     }
 
     /// Returns where `key` was set (file, environment variable or flag), or `None` if it was not set.
-    pub(super) fn place(&self, key: &str) -> Option<&str> {
-        self.known.get(key).map(|setting| setting.place.as_str())
+    pub(super) fn location(&self, key: &str) -> Option<&str> {
+        self.known.get(key).map(|setting| setting.location.as_str())
     }
 
     /// Builds the configuration from all values. For each contradiction between values, records an error that names
@@ -202,8 +202,8 @@ impl Values {
         let (config, errors) = BrokerConfig::gather(self.known.iter().map(|(key, setting)| (key, &setting.value)));
         for error in errors {
             let text = error.to_string();
-            let place = text.split(' ').find_map(|word| self.place(word)).unwrap_or("configuration").to_owned();
-            self.fault(StartError::InvalidValue { place, source: BrokerConfigErrors(vec![error]) });
+            let location = text.split(' ').find_map(|word| self.location(word)).unwrap_or("configuration").to_owned();
+            self.fault(StartError::InvalidValue { location, source: BrokerConfigErrors(vec![error]) });
         }
         config
     }

@@ -73,7 +73,8 @@ impl Config {
         self.client_logins().all(|needed| needed) && !self.has_http_login()
     }
 
-    /// Refuses `admin.open` beside listeners that all need a login. A stranger could create a user there, and log in.
+    /// Refuses `admin.open` beside listeners that all need a login. An unauthenticated client could create a user
+    /// there, and log in.
     pub(super) fn check_open_interface(&self) -> Result<(), StartError> {
         if self.broker.get(ADMIN_OPEN) && self.is_http_a_way_around_logins() {
             let text = "`admin.open` (--dev) would let anybody create a user, but all listeners need a login: leave it \

@@ -34,7 +34,7 @@ pub enum PeerListener {
 
 /// The settings for meeting other brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peering {
+pub struct PeerConfig {
     /// `peer.listener`, or the address from the cluster file.
     pub listener: PeerListener,
     /// `advertised.peer.listener`, or the address from the cluster file. Port 0 stands for the bound port.
@@ -59,7 +59,7 @@ impl PeerListener {
     }
 }
 
-impl Peering {
+impl PeerConfig {
     /// Reads the settings, and checks them against each other and against the cluster file. On errors, records them in
     /// `values` and returns `None`.
     pub(super) fn new(values: &mut Values, config: &BrokerConfig, members: Option<&Members>) -> Option<Self> {
@@ -146,7 +146,7 @@ mod tests {
     use super::super::{Config, Flags};
     use super::*;
 
-    fn peering(values: &[(&str, &str)]) -> Result<Peering, String> {
+    fn peering(values: &[(&str, &str)]) -> Result<PeerConfig, String> {
         let values = values.iter().map(|(key, value)| ("--set", (*key).to_owned(), (*value).to_owned())).collect();
         let config = Config::load(&Flags { config: None, values }, std::iter::empty());
         config.map(|config| config.peering).map_err(|error| error.to_string())

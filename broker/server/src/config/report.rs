@@ -27,7 +27,7 @@ pub struct InForce {
     /// The key's value; `None` for Kafka's null. The value of a sensitive key reads `[hidden]`.
     pub value: Option<String>,
     /// Where the key was set; `None` if it has its default.
-    pub place: Option<String>,
+    pub location: Option<String>,
 }
 
 impl Config {
@@ -76,13 +76,13 @@ fn in_force(config: &Config, values: &Values) -> Vec<InForce> {
     let shown = |key: &Key, value: String| if key.sensitive { "[hidden]".to_owned() } else { value };
     let row = |key: &'static Key| {
         let synonyms = key.synonyms.iter().map(|synonym| synonym.name);
-        let place = std::iter::once(key.name).chain(synonyms).find_map(|name| values.place(name));
+        let location = std::iter::once(key.name).chain(synonyms).find_map(|name| values.location(name));
         let value = config.broker.value(key).map(|value| shown(key, value));
-        InForce { key: key.name.to_owned(), value, place: place.map(str::to_owned) }
+        InForce { key: key.name.to_owned(), value, location: location.map(str::to_owned) }
     };
     let of_listener = |(name, value): (&str, &str)| {
         let value = Some(shown(listener_key(name)?.1, value.to_owned()));
-        Some(InForce { key: name.to_owned(), value, place: values.place(name).map(str::to_owned) })
+        Some(InForce { key: name.to_owned(), value, location: values.location(name).map(str::to_owned) })
     };
     let mut rows: Vec<InForce> = broker_keys().map(row).chain(config.broker.iter().filter_map(of_listener)).collect();
     rows.sort_by(|one, other| one.key.cmp(&other.key));

@@ -28,12 +28,12 @@ pub const USERS: &str = "users.json";
 /// Sets the keys that `security.dir` implies, if it is set.
 pub(super) fn imply(values: &mut Values) {
     let Some(setting) = values.known.get(SECURITY_DIR.name).cloned() else { return };
-    let (folder, place) = (Path::new(&setting.value), setting.place);
+    let (folder, location) = (Path::new(&setting.value), setting.location);
     let users = match check(folder) {
         Ok(users) => users,
         Err(reason) => {
             let reason = format!("`{SECURITY_DIR}` {}: {reason}", folder.display());
-            return values.fault(StartError::ConfigSyntax { place, reason });
+            return values.fault(StartError::ConfigSyntax { location, reason });
         }
     };
     let file = |name: &str| folder.join(name).display().to_string();
@@ -50,11 +50,11 @@ pub(super) fn imply(values: &mut Values) {
         (AUDIT_LOG_FILE.name, Path::new(&data).join("audit.log").display().to_string()),
     ];
     for (key, value) in defaults {
-        if values.place(key).is_none() {
-            values.set(key, &value, place.clone(), Origin::Flag);
+        if values.location(key).is_none() {
+            values.set(key, &value, location.clone(), Origin::Flag);
         }
     }
-    secure_listeners(values, &place);
+    secure_listeners(values, &location);
 }
 
 /// Checks that `folder` has all files, and returns the names of its users.
@@ -76,14 +76,14 @@ pub fn user_names(path: &Path) -> Result<Vec<String>, String> {
 }
 
 /// Gives the protocol SASL_SSL to each listener that has no protocol, neither by its name nor by the protocol map.
-fn secure_listeners(values: &mut Values, place: &str) {
+fn secure_listeners(values: &mut Values, location: &str) {
     let secure = SecurityProtocol::SaslSsl;
     for typed in [LISTENERS, ADVERTISED_LISTENERS] {
         let key = typed.name;
         let before = value(values, typed);
         let named =
             |address: &str| if address.contains("://") { address.to_owned() } else { format!("{secure}://{address}") };
-        let named = match values.place(key) {
+        let named = match values.location(key) {
             _ if key != LISTENERS.name && list(&before).len() < 2 => {
                 check_only_advertised(values, &before);
                 continue;
@@ -91,8 +91,8 @@ fn secure_listeners(values: &mut Values, place: &str) {
             Some(_) => list(&before).into_iter().map(named).collect::<Vec<_>>().join(","),
             None => named(before.rsplit("://").next().unwrap_or_default()),
         };
-        let place = values.place(key).unwrap_or(place).to_owned();
-        values.set(key, &named, place, Origin::Flag);
+        let location = values.location(key).unwrap_or(location).to_owned();
+        values.set(key, &named, location, Origin::Flag);
     }
     let (listeners, mut map) = (value(values, LISTENERS), value(values, LISTENER_SECURITY_PROTOCOL_MAP));
     for listener in list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok()) {
@@ -102,8 +102,8 @@ fn secure_listeners(values: &mut Values, place: &str) {
         let is_protocol = SecurityProtocol::EVERY.iter().any(|protocol| protocol.name() == listener.name);
         if !is_mapped && !is_protocol {
             map = format!("{}:{secure},{map}", listener.name);
-            let place = values.place(LISTENER_SECURITY_PROTOCOL_MAP.name).unwrap_or(place).to_owned();
-            values.set(LISTENER_SECURITY_PROTOCOL_MAP.name, map.trim_end_matches(','), place, Origin::Flag);
+            let location = values.location(LISTENER_SECURITY_PROTOCOL_MAP.name).unwrap_or(location).to_owned();
+            values.set(LISTENER_SECURITY_PROTOCOL_MAP.name, map.trim_end_matches(','), location, Origin::Flag);
         }
     }
 }
@@ -115,10 +115,10 @@ fn check_only_advertised(values: &mut Values, address: &str) {
     let addresses = list(&listeners).into_iter().filter_map(|address| address.parse::<ListenerAddress>().ok());
     let names: BTreeSet<String> = addresses.map(|address| address.name).collect();
     if names.len() > 1 && !list(address).is_empty() && !address.contains("://") {
-        let (place, names) =
-            (values.place(ADVERTISED_LISTENERS.name).unwrap_or_default().to_owned(), Vec::from_iter(names));
+        let (location, names) =
+            (values.location(ADVERTISED_LISTENERS.name).unwrap_or_default().to_owned(), Vec::from_iter(names));
         let reason = format!("`{ADVERTISED_LISTENERS}`: write NAME://{address}, where NAME is {}", names.join(" or "));
-        values.fault(StartError::ConfigSyntax { place, reason });
+        values.fault(StartError::ConfigSyntax { location, reason });
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) fn with_store(broker: BrokerConfig, is_alone: bool) -> Result<BrokerC
         return Ok(broker);
     }
     BrokerConfig::new(broker.iter().chain([(REMOTE_STORE_URL.name, &*folder.to_string_lossy())]))
-        .map_err(|source| StartError::InvalidValue { place: LOG_DIR.name.to_owned(), source })
+        .map_err(|source| StartError::InvalidValue { location: LOG_DIR.name.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -214,9 +214,9 @@ fn a_kafka_brokers_own_file_starts_a_broker() {
             .iter()
             .any(|notice| notice.contains("server.properties:1: process.roles: there is no controller"))
     );
-    let place = |key: &str| report.in_force.iter().find(|row| row.key == key).and_then(|row| row.place.clone());
-    assert!(place("log.dir").expect("set").ends_with("server.properties:14"));
-    assert_eq!(place("fetch.max.bytes"), None);
+    let location = |key: &str| report.in_force.iter().find(|row| row.key == key).and_then(|row| row.location.clone());
+    assert!(location("log.dir").expect("set").ends_with("server.properties:14"));
+    assert_eq!(location("fetch.max.bytes"), None);
 }
 
 #[test]

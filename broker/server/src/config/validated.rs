@@ -13,7 +13,7 @@ use super::keys::Keys;
 use super::layers::Values;
 use super::listeners::{self, Advertised};
 use super::members::Members;
-use super::peering::Peering;
+use super::peering::PeerConfig;
 use super::{admin, cluster_file, id, kafka_variables, logins, store};
 use crate::logging;
 use crate::net::address::ListenerAddress;
@@ -65,7 +65,7 @@ pub struct Config {
     /// The brokers of the cluster file; `None` without one.
     pub members: Option<Members>,
     /// The broker's address for other brokers, the addresses in `cluster.join`, and its role.
-    pub peering: Peering,
+    pub peering: PeerConfig,
     /// The keys of `cluster.key.file`.
     pub keys: Keys,
     /// The operator's certificate and CAs for TLS between brokers; `None` if they are derived from the keys.
@@ -96,7 +96,7 @@ impl Config {
         let level = logging::check(&broker.get(LOG_LEVEL));
         values.noted(LOG_LEVEL, level);
         let members = members?;
-        let peering = Peering::new(values, &broker, members.as_ref());
+        let peering = PeerConfig::new(values, &broker, members.as_ref());
         let broker = values.noted(BROKER_RACK, id::with_rack(broker, members.as_ref()))?;
         let is_alone = members.is_none() && peering.as_ref().is_some_and(|peering| peering.seeds.is_empty());
         let broker = values.noted(REMOTE_STORE_URL, store::with_store(broker, is_alone))?;

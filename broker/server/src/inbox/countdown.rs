@@ -10,15 +10,15 @@ pub struct Countdown(#[allow(dead_code, reason = "it is held, not read")] Arc<mp
 
 /// The waiting side of a [`Countdown`].
 #[derive(Debug)]
-pub struct Done(mpsc::Receiver<()>);
+pub struct CountdownWaiter(mpsc::Receiver<()>);
 
 /// Returns a countdown and its waiting side.
-pub fn countdown() -> (Countdown, Done) {
+pub fn countdown() -> (Countdown, CountdownWaiter) {
     let (sender, receiver) = mpsc::channel(1);
-    (Countdown(Arc::new(sender)), Done(receiver))
+    (Countdown(Arc::new(sender)), CountdownWaiter(receiver))
 }
 
-impl Done {
+impl CountdownWaiter {
     /// Waits until every clone of the countdown is dropped.
     pub async fn wait(mut self) {
         // Nothing is ever sent: the channel ends with its last sender.

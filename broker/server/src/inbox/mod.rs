@@ -1,14 +1,14 @@
 //! The queues from other threads to one arbiter.
 //!
-//! *Parcels* are messages and orders from other threads. An arbiter sends them in batches, so one turn of a sending
-//! actor costs one lock and at most one wake-up. A parcel that is a call (a request that expects an answer) is refused
-//! when too many calls are queued. Other parcels are always accepted, since they result from work already admitted.
+//! An arbiter sends its messages to other threads in batches, so one turn of a sending
+//! actor costs one lock and at most one wake-up. A message that is a call (a request that expects an answer) is refused
+//! when too many calls are queued. Other messages are always accepted, since they result from work already admitted.
 //!
 //! *Completions* come from the storage threads over a bounded channel. A storage thread blocks while the channel is
 //! full, but an arbiter never blocks, so the two cannot deadlock.
 
 pub mod countdown;
-pub mod parcel;
+pub mod message;
 pub(crate) mod placement;
 
 use std::pin::Pin;
@@ -22,11 +22,11 @@ use futures_util::task::AtomicWaker;
 use millrace_node::host::Message;
 use parking_lot::Mutex;
 
-use self::parcel::{Completion, Parcel};
+use self::message::{ArbiterMessage, Completion};
 
 /// The inbox refuses further calls (requests that expect an answer) once this many are queued. Other messages are not
 /// limited.
-pub const PARCEL_BOUND: usize = 65_536;
+pub const MESSAGE_BOUND: usize = 65_536;
 
 /// The capacity of the completion queue. Storage threads block while it is full.
 pub const COMPLETION_BOUND: usize = 16_384;
@@ -36,8 +36,8 @@ pub const COMPLETION_BOUND: usize = 16_384;
 const KEPT_CAPACITY: usize = 2_048;
 
 #[derive(Debug, Default)]
-struct Parcels {
-    queue: Vec<Parcel>,
+struct MessageQueue {
+    queue: Vec<ArbiterMessage>,
     /// The number of calls sent to this inbox, accepted or not, since the arbiter last drained it.
     calls: usize,
 }
@@ -45,7 +45,7 @@ struct Parcels {
 /// The inbox of one arbiter.
 #[derive(Debug)]
 pub struct Inbox {
-    parcels: Mutex<Parcels>,
+    messages: Mutex<MessageQueue>,
     completed: Sender<Completion>,
     completions: Receiver<Completion>,
     waker: AtomicWaker,
@@ -57,7 +57,7 @@ impl Inbox {
     pub(crate) fn new() -> Arc<Self> {
         let (completed, completions) = bounded(COMPLETION_BOUND);
         Arc::new(Self {
-            parcels: Mutex::default(),
+            messages: Mutex::default(),
             completed,
             completions,
             waker: AtomicWaker::new(),
@@ -65,25 +65,26 @@ impl Inbox {
         })
     }
 
-    /// Queues a parcel even if the inbox is full. Calls must go through `send_batch` instead, which enforces the limit.
-    pub fn send(&self, parcel: Parcel) {
-        self.parcels.lock().queue.push(parcel);
+    /// Queues a message even if the inbox is full. Calls must go through `send_batch` instead, which enforces the
+    /// limit.
+    pub fn send(&self, arbiter_message: ArbiterMessage) {
+        self.messages.lock().queue.push(arbiter_message);
         self.wake();
     }
 
-    /// Moves the parcels of `batch` into the inbox, in order. Returns the calls that were refused because the inbox is
+    /// Moves the messages of `batch` into the inbox, in order. Returns the calls that were refused because the inbox is
     /// full.
-    pub(crate) fn send_batch(&self, batch: &mut Vec<Parcel>) -> Vec<Message> {
-        let (mut parcels, mut refused) = (self.parcels.lock(), Vec::new());
-        for parcel in batch.drain(..) {
-            let is_call = matches!(&parcel, Parcel::Message(message) if message.caller().is_some());
-            parcels.calls += usize::from(is_call);
-            match parcel {
-                Parcel::Message(call) if is_call && parcels.calls > PARCEL_BOUND => refused.push(call),
-                parcel => parcels.queue.push(parcel),
+    pub(crate) fn send_batch(&self, batch: &mut Vec<ArbiterMessage>) -> Vec<Message> {
+        let (mut messages, mut refused) = (self.messages.lock(), Vec::new());
+        for arbiter_message in batch.drain(..) {
+            let is_call = matches!(&arbiter_message, ArbiterMessage::Message(message) if message.caller().is_some());
+            messages.calls += usize::from(is_call);
+            match arbiter_message {
+                ArbiterMessage::Message(call) if is_call && messages.calls > MESSAGE_BOUND => refused.push(call),
+                arbiter_message => messages.queue.push(arbiter_message),
             }
         }
-        drop(parcels);
+        drop(messages);
         self.wake();
         batch.shrink_to(KEPT_CAPACITY);
         refused
@@ -96,13 +97,13 @@ impl Inbox {
         self.wake();
     }
 
-    /// Moves all queued parcels, in order, to `into`, which must be empty.
-    pub(crate) fn take_parcels(&self, into: &mut Vec<Parcel>) {
+    /// Moves all queued messages, in order, to `into`, which must be empty.
+    pub(crate) fn take_messages(&self, into: &mut Vec<ArbiterMessage>) {
         debug_assert!(into.is_empty());
         into.shrink_to(KEPT_CAPACITY);
-        let mut parcels = self.parcels.lock();
-        parcels.calls = 0;
-        std::mem::swap(&mut parcels.queue, into);
+        let mut messages = self.messages.lock();
+        messages.calls = 0;
+        std::mem::swap(&mut messages.queue, into);
     }
 
     /// Returns the next queued storage completion.
@@ -110,10 +111,10 @@ impl Inbox {
         self.completions.try_recv().ok()
     }
 
-    /// Returns the numbers of queued calls and of queued storage completions. Other parcels have no limit, and are not
+    /// Returns the numbers of queued calls and of queued storage completions. Other messages have no limit, and are not
     /// counted.
     pub fn depth(&self) -> (usize, usize) {
-        (self.parcels.lock().calls.min(PARCEL_BOUND), self.completions.len())
+        (self.messages.lock().calls.min(MESSAGE_BOUND), self.completions.len())
     }
 
     /// Wakes the arbiter's router, the actor that empties this inbox.

@@ -11,18 +11,18 @@ use millrace_node::metadata_core::MetadataCore;
 use millrace_raft::ReplicaKey;
 use millrace_types::Instant;
 
-use super::reminder::Reminder;
-use crate::state::{Expulsion, PeerState, ServerState};
+use super::reminder::WarningTimer;
+use crate::state::{PeerState, RemovalReason, ServerState};
 
 /// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often that wait checks the sessions.
 const INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long changes of the store wait for an answer, since a late refusal cannot undo them. The wait has an end since
 /// a leader must put its claim before it reads remote records.
-const STORE_PATIENCE: Duration = Duration::from_secs(10);
+const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a broker checks the sessions if it has begun to serve without one.
 const SERVING_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,13 +33,13 @@ pub(super) fn needs_acceptance(stored: &MetadataCore, me: ReplicaKey) -> bool {
 }
 
 /// Delays the start until another broker has a session with this one. Without a session the start continues after
-/// [`PATIENCE`], unless this broker was refused as a duplicate. A refusal that comes later stops the broker.
+/// [`TIMEOUT`], unless this broker was refused as a duplicate. A refusal that comes later stops the broker.
 pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
     let start = shared.clock.instant();
-    let mut reminder = Reminder::new(start);
+    let mut reminder = WarningTimer::new(start);
     while !is_accepted(&shared.peers) {
         let now = shared.clock.instant();
-        if !shared.life.was_refused_as_duplicate() && now >= start.after(PATIENCE) {
+        if !shared.life.was_refused_as_duplicate() && now >= start.after(TIMEOUT) {
             actix_rt::spawn(stop_if_refused(Arc::clone(shared)));
             return;
         }
@@ -53,15 +53,15 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
     }
 }
 
-/// Lets the broker change the store once it has a session, or [`STORE_PATIENCE`] after its `start` without a refusal
+/// Lets the broker change the store once it has a session, or [`STORE_TIMEOUT`] after its `start` without a refusal
 /// (tiered storage B16). A copy leads the same partitions with one replica as its original, and would overwrite their
 /// objects.
 pub(super) async fn release_store(shared: Arc<ServerState>, start: Instant) {
-    let mut reminder = Reminder::new(start);
+    let mut reminder = WarningTimer::new(start);
     while !is_accepted(&shared.peers) {
         let now = shared.clock.instant();
-        let is_refused = shared.life.was_refused_as_duplicate() || shared.life.expulsion().is_some();
-        if !is_refused && now >= start.after(STORE_PATIENCE) {
+        let is_refused = shared.life.was_refused_as_duplicate() || shared.life.removal_reason().is_some();
+        if !is_refused && now >= start.after(STORE_TIMEOUT) {
             break;
         }
         if is_refused && shared.store.has_held_changes() && reminder.is_due(now) {
@@ -75,7 +75,7 @@ pub(super) async fn release_store(shared: Arc<ServerState>, start: Instant) {
 async fn stop_if_refused(shared: Arc<ServerState>) {
     while !is_accepted(&shared.peers) {
         if shared.life.was_refused_as_duplicate() {
-            return shared.life.expel(Expulsion::Superseded);
+            return shared.life.expel(RemovalReason::Superseded);
         }
         tokio::time::sleep(SERVING_INTERVAL).await;
     }

@@ -1,11 +1,11 @@
 //! The first step of startup: determines the cluster and the broker id that the data directory belongs to (membership
 //! J1, J2, J9).
 //!
-//! Seeds are the addresses in `--join`. A blank directory is one that belongs to no cluster yet.
+//! Seeds are the addresses in `--join`. An unformatted directory is one that belongs to no cluster yet.
 //!
 //! | the directory | without seeds | with seeds |
 //! | --- | --- | --- |
-//! | empty or blank | founds a cluster, alone or by the cluster file | joins or founds with the seeds, unless a file is given |
+//! | empty or unformatted | founds a cluster, alone or by the cluster file | joins or founds with the seeds, unless a file is given |
 //! | has founded alone | starts | asks the seeds first, and may give up its cluster |
 //! | was removed by healing | joins again | joins again |
 //! | any other | starts | starts |
@@ -14,11 +14,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use millrace_cluster::Contact;
-use millrace_cluster::join::{Binding, JoinOptions, Loner, LonerDecision};
+use millrace_cluster::join::{Binding, JoinOptions, SoleBroker, SoleBrokerDecision};
 use millrace_metadata::config::CLUSTER_ID;
 use millrace_metadata::membership::Founder;
-use millrace_metadata::{Broker, BrokerRole, Image, Local, Replay};
-use millrace_storage::joining::{self, Affiliation, Blank, CoFounder, Joined};
+use millrace_metadata::{Broker, BrokerRole, Image, LocalState, Replay};
+use millrace_storage::joining::{self, Affiliation, CoFounder, Joined, Unformatted};
 use millrace_storage::{
     DataDir, DataDirError, Disk, Identity, Journal, JournalOptions, LockedDir, METADATA_DIR, NewIdentity, OverlayDisk,
     TOPICS_DIR,
@@ -26,14 +26,14 @@ use millrace_storage::{
 use millrace_types::DirectoryId;
 
 use super::peer_port::{self, PeerPort};
-use super::{banner, knocking, restored, returning};
+use super::{banner, discovery_server, restored, returning};
 use crate::config::{Config, MemberRole, own_id};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 use crate::random;
 
 /// A data directory that belongs to a cluster.
-pub(super) struct Entered {
+pub(super) struct JoinedDirectory {
     pub(super) data_dir: DataDir,
     /// Whether this is the first start on a restored directory.
     pub(super) is_restored: bool,
@@ -57,13 +57,13 @@ pub(super) async fn enter(
     config: &mut Config,
     locked: LockedDir,
     bound: &[ListenerAddress],
-) -> Result<Entered, StartError> {
+) -> Result<JoinedDirectory, StartError> {
     let disk = locked.disk();
     let affiliation = joining::affiliation(&**disk).map_err(|source| unusable(config, source))?;
     let is_removed = matches!(affiliation, Affiliation::Removed(_));
-    let (identity, blank) = match affiliation {
+    let (identity, unformatted) = match affiliation {
         Affiliation::Bound(identity) | Affiliation::Removed(identity) => (Some(identity), None),
-        Affiliation::Blank(blank) => (None, Some(blank)),
+        Affiliation::Unformatted(unformatted) => (None, Some(unformatted)),
         Affiliation::Empty => (None, None),
     };
     let image = identity.as_ref().filter(|_| config.members.is_none()).and_then(|_| preview(disk));
@@ -77,14 +77,14 @@ pub(super) async fn enter(
         let port = port.as_ref().ok_or_else(|| StartError::Removed { path: config.absolute_data_dir() })?;
         contacts = returning::rejoin(config, disk, old, image.as_ref(), port).await?;
     } else if let Some(port) = port.as_ref().filter(|_| config.members.is_none() && !config.peering.seeds.is_empty()) {
-        let blank = match (&identity, blank) {
+        let unformatted = match (&identity, unformatted) {
             (Some(identity), _) => give_up_false_start(config, &**disk, identity, image.as_ref(), port).await?,
-            (None, Some(blank)) => Some(blank),
-            (None, None) => Some(Blank { directory_id: DirectoryId(random::uuid()), names: None }),
+            (None, Some(unformatted)) => Some(unformatted),
+            (None, None) => Some(Unformatted { directory_id: DirectoryId(random::uuid()), names: None }),
         };
-        if let Some(blank) = blank {
+        if let Some(unformatted) = unformatted {
             (registered, role) = (None, None);
-            contacts = join(config, &**disk, blank, port).await?;
+            contacts = join(config, &**disk, unformatted, port).await?;
         }
     }
     let data_dir = open(config, locked)?;
@@ -98,7 +98,7 @@ pub(super) async fn enter(
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
     }
     let role = config.peering.role.map(MemberRole::of_log).or(role);
-    Ok(Entered { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
+    Ok(JoinedDirectory { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
 }
 
 /// Replays the metadata journal without changing it. Returns `None` after an error, which startup reports later, when
@@ -109,7 +109,7 @@ pub fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
     overlay.create_dir(Path::new(METADATA_DIR)).ok()?;
     let options = JournalOptions { create: true, ..JournalOptions::default() };
     let (_, records, _) = Journal::open(&overlay, Path::new(METADATA_DIR), "metadata", options).ok()?;
-    let mut replay = Replay::new(Local::default());
+    let mut replay = Replay::new(LocalState::default());
     records.iter().try_for_each(|record| replay.feed(record)).ok()?;
     // An empty metadata journal although partition logs exist means that the journal was lost. Return `None` in that
     // case, so that the directory is not mistaken for that of an empty cluster.
@@ -131,46 +131,54 @@ async fn give_up_false_start(
     identity: &Identity,
     image: Option<&Image>,
     port: &PeerPort,
-) -> Result<Option<Blank>, StartError> {
+) -> Result<Option<Unformatted>, StartError> {
     let Identity { directory_id, cluster_id, joined, .. } = identity;
     let image = image.filter(|_| joined.is_none());
-    let Some(loner) = image.and_then(|image| Loner::of(image, cluster_id, *directory_id, port.address.clone())) else {
+    let Some(sole_broker) =
+        image.and_then(|image| SoleBroker::of(image, cluster_id, *directory_id, port.address.clone()))
+    else {
         return Ok(None);
     };
-    match knocking::ask_seeds(config, port, &loner).await? {
-        LonerDecision::Yield => {
+    match discovery_server::ask_seeds(config, port, &sole_broker).await? {
+        SoleBrokerDecision::Yield => {
             tracing::warn!(cluster_id, "giving up this broker's own empty cluster to join the cluster of its seeds");
             Ok(Some(joining::give_up_cluster(disk, *directory_id, DirectoryId(random::uuid()))?))
         }
-        LonerDecision::Refuse(seed, other) => {
+        SoleBrokerDecision::Refuse(seed, other) => {
             let (path, own) = (config.absolute_data_dir(), cluster_id.clone());
             Err(StartError::SeedOfOtherCluster { path, own, seed: seed.to_string(), other })
         }
-        LonerDecision::RefuseCopy(seed) => {
+        SoleBrokerDecision::RefuseCopy(seed) => {
             Err(StartError::CopiedDirectory { path: config.absolute_data_dir(), seed: seed.to_string() })
         }
-        LonerDecision::Start | LonerDecision::Wait(_) => Ok(None),
+        SoleBrokerDecision::Start | SoleBrokerDecision::Wait(_) => Ok(None),
     }
 }
 
 /// Founds or joins a cluster, and records the cluster id and broker id in the data directory. Returns the members'
 /// addresses.
-async fn join(config: &Config, disk: &dyn Disk, blank: Blank, port: &PeerPort) -> Result<Vec<Contact>, StartError> {
-    joining::store_blank(disk, blank)?;
+async fn join(
+    config: &Config,
+    disk: &dyn Disk,
+    unformatted: Unformatted,
+    port: &PeerPort,
+) -> Result<Vec<Contact>, StartError> {
+    joining::store_unformatted(disk, unformatted)?;
     let options = JoinOptions {
-        directory: blank.directory_id,
-        names: blank.names,
+        directory: unformatted.directory_id,
+        names: unformatted.names,
         address: port.address.clone(),
         id: config.configured_id(),
         seeds: config.peering.seeds.clone(),
         new_cluster_id: new_cluster_id(config),
     };
     tracing::info!(address = %port.address, "looking for the cluster of the seeds");
-    let Binding { cluster_id, broker, founder, founders, contacts } = knocking::join(disk, port, options).await?;
+    let Binding { cluster_id, broker, founder, founders, contacts } =
+        discovery_server::join(disk, port, options).await?;
     let is_founder = !founders.is_empty();
     let stored = |one: Founder| CoFounder { directory_id: one.directory, host: one.peer.host, port: one.peer.port };
     let joined = Joined { broker_id: broker, founder, founders: founders.into_iter().map(stored).collect() };
-    joining::bind(disk, blank.directory_id, cluster_id.clone(), joined)?;
+    joining::bind(disk, unformatted.directory_id, cluster_id.clone(), joined)?;
     tracing::info!(cluster_id, id = %broker, is_founder, "this broker has entered a cluster");
     Ok(contacts)
 }

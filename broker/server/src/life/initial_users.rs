@@ -13,7 +13,7 @@ use crate::state::ServerState;
 const INTERVAL: Duration = Duration::from_millis(2);
 
 /// The longest wait. Creating the users takes one entry of the metadata log, unless a majority or the disk is missing.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Waits until the cluster has a user, if this broker has users to create. Otherwise a script that starts a broker and
 /// logs in at once could be refused.
@@ -33,7 +33,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
         }
     };
     let has_file = config.broker.configured(INITIAL_USERS_FILE).is_some_and(|path| !path.is_empty());
-    if has_file && tokio::time::timeout(PATIENCE, wait).await.is_err() {
+    if has_file && tokio::time::timeout(TIMEOUT, wait).await.is_err() {
         tracing::warn!("the users of `initial.users.file` do not exist yet; clients are served without them");
     }
 }

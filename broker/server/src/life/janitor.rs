@@ -11,7 +11,7 @@ use millrace_storage::{DataDir, Disk, StorageJob};
 
 use super::majority;
 use super::tier_watch::TierWatch;
-use crate::metrics::{SHARE_SESSIONS, figure};
+use crate::metrics::{SHARE_SESSIONS, gauge_value};
 use crate::repeated_log;
 use crate::state::ServerState;
 
@@ -22,7 +22,7 @@ const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 const DESCRIPTORS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often samples of histograms are sorted into their buckets. Until then each sample uses 16 bytes.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Starts the periodic background tasks.
 pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
@@ -39,13 +39,13 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     actix_rt::spawn(async move {
         let mut tiers = TierWatch::default();
         loop {
-            tokio::time::sleep(UPKEEP_INTERVAL).await;
+            tokio::time::sleep(MAINTENANCE_INTERVAL).await;
             recorder.run_upkeep();
             sums.replication.summarise(sums.clock.instant());
             sums.node.sweep_responses();
             sums.node.remote.sweep(sums.clock.instant());
             sums.node.quotas.sweep(sums.clock.instant());
-            metrics::gauge!(SHARE_SESSIONS).set(figure(sums.node.share_sessions.load(Relaxed)));
+            metrics::gauge!(SHARE_SESSIONS).set(gauge_value(sums.node.share_sessions.load(Relaxed)));
             tiers.check(&sums.node, sums.clock.instant());
             repeated_log::write_counts();
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millrace_types::BrokerId;
 
-use super::reminder::Reminder;
+use super::reminder::WarningTimer;
 use crate::state::ServerState;
 
 /// How often to check whether a majority of the brokers is reachable.
@@ -27,7 +27,7 @@ pub(crate) fn start(shared: &Arc<ServerState>) {
 }
 
 async fn watch(shared: Arc<ServerState>) {
-    let mut reminder = Some(Reminder::new(shared.clock.instant()));
+    let mut reminder = Some(WarningTimer::new(shared.clock.instant()));
     loop {
         tokio::time::sleep(INTERVAL).await;
         let now = shared.clock.instant();
@@ -37,7 +37,7 @@ async fn watch(shared: Arc<ServerState>) {
             }
             continue;
         };
-        if reminder.get_or_insert_with(|| Reminder::new(now)).is_due(now) {
+        if reminder.get_or_insert_with(|| WarningTimer::new(now)).is_due(now) {
             let file = if shared.peers.members.is_some() { "every cluster file has" } else { "they can connect to" };
             tracing::warn!(
                 unreachable = unreachable(&shared),
@@ -55,7 +55,7 @@ async fn watch(shared: Arc<ServerState>) {
 /// If clients were served earlier, they could see an empty cluster. They could also write to a cluster that is then
 /// abandoned in favor of another one founded at the same time (membership J8).
 pub(super) async fn until_open(shared: &ServerState) {
-    let mut reminder = Reminder::new(shared.clock.instant());
+    let mut reminder = WarningTimer::new(shared.clock.instant());
     loop {
         let image = shared.node.directory.image();
         let why = if image.cluster_id().is_empty() {

@@ -16,7 +16,7 @@ use millrace_storage::wal::Wal;
 use millrace_storage::{Disk, Identity, Journal, JournalOptions, METADATA_DIR};
 use millrace_types::BrokerId;
 
-use super::entering::Entered;
+use super::entering::JoinedDirectory;
 use crate::config::{self, Config, own_id};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
@@ -25,7 +25,7 @@ use crate::random;
 /// Opens the metadata core and its journal.
 pub(super) fn open(
     config: &Config,
-    entered: &Entered,
+    entered: &JoinedDirectory,
     wal: &Wal,
     bound: &[ListenerAddress],
 ) -> Result<(MetadataCore, Journal), StartError> {
@@ -96,7 +96,7 @@ fn founders(config: &Config, identity: &Identity) -> Members {
 }
 
 /// Fails if the broker was removed, or would wait forever for members that it cannot connect to.
-fn check_reach(config: &Config, entered: &Entered, core: &MetadataCore) -> Result<(), StartError> {
+fn check_reach(config: &Config, entered: &JoinedDirectory, core: &MetadataCore) -> Result<(), StartError> {
     let image = core.image();
     let (me, identity, path) = (own_id(&config.broker), entered.data_dir.identity(), config.absolute_data_dir());
     if image.membership().has_removed(identity.directory_id) {
@@ -128,7 +128,7 @@ fn deciders_without_address(image: &Image, me: BrokerId) -> Option<Vec<BrokerId>
 #[cfg(test)]
 mod tests {
     use millrace_metadata::membership::MembershipChange;
-    use millrace_metadata::{Acceptor, Change, Entry, Local, apply};
+    use millrace_metadata::{Acceptor, Change, Entry, LocalState, apply};
     use millrace_types::DirectoryId;
 
     use super::*;
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn the_cluster_file_is_needed_until_the_upgrade_is_finalized() {
         let acceptors = vec![Acceptor { broker: BrokerId(1), directory: DirectoryId(random::uuid()) }];
-        let mut image = Image::new(Local::default());
+        let mut image = Image::new(LocalState::default());
         apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".into(), acceptors, level: 0 }]))
             .expect("founded");
         assert_eq!(deciders_without_address(&image, BrokerId(1)), None);

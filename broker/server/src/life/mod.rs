@@ -1,11 +1,11 @@
 //! Broker startup, periodic background tasks, and shutdown.
 
 pub mod banner;
+mod discovery_server;
 mod duplicate;
 pub mod entering;
 mod initial_users;
 pub(crate) mod janitor;
-mod knocking;
 pub(crate) mod majority;
 mod member;
 mod metadata;

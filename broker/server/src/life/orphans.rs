@@ -9,7 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use millrace_metadata::Image;
-use millrace_node::host::Remembered;
+use millrace_node::host::StoredHardState;
 use millrace_node::metadata_core::Orphans;
 use millrace_raft::ReplicaKey;
 use millrace_replica::HardState;
@@ -53,7 +53,7 @@ pub(crate) fn forget(
     orphans: &Orphans,
     disk: &dyn Disk,
     wal: &mut Wal,
-    remembered: &mut BTreeMap<TopicPartition, Remembered>,
+    remembered: &mut BTreeMap<TopicPartition, StoredHardState>,
 ) -> Result<(), DiskError> {
     let records = orphans.records();
     if !records.is_empty() {
@@ -67,7 +67,7 @@ pub(crate) fn forget(
     for (partition, hard_state) in orphans.retired() {
         remove_partition_dir(disk, *partition)?;
         tracing::info!(%partition, "removed the data of an interrupted reassignment");
-        remembered.insert(*partition, Remembered::of_retired(hard_state));
+        remembered.insert(*partition, StoredHardState::of_retired(hard_state));
     }
     remembered.retain(|partition, _| wal.partition(*partition).is_some());
     // This also covers a removal that the previous process has not finished.

@@ -29,8 +29,8 @@ pub(crate) struct PeerPort {
 ///
 /// # Errors
 /// A configured address cannot be bound. It is no error if the default port is in use: any free port is bound instead,
-/// since several standalone brokers may share a machine. It is also an error if the port would let strangers bypass the
-/// protection of the client listeners.
+/// since several standalone brokers may share a machine. It is also an error if the port would let unauthenticated
+/// clients bypass the protection of the client listeners.
 pub(super) fn bind(
     config: &Config,
     bound: &[ListenerAddress],
@@ -81,11 +81,12 @@ fn candidates<'a>(
     }
 }
 
-/// Returns the warning for a peer port that other machines can reach, unless that port refuses strangers.
+/// Returns the warning for a peer port that other machines can reach, unless that port refuses unauthenticated clients.
 ///
-/// A stranger can join through a port without a key, and then create users and read all records. So a broker that
-/// restricts its clients opens such a port only if the operator has set `peer.tls=off`. ACLs that allow everyone by
-/// default cause only a warning, since such a broker is open to strangers by its operator's choice.
+/// An unauthenticated client can join through a port without a key, and then create users and read all records. So a
+/// broker that restricts its clients opens such a port only if the operator has set `peer.tls=off`. ACLs that allow
+/// everyone by default cause only a warning, since such a broker is open to unauthenticated clients by its operator's
+/// choice.
 fn exposure(
     config: &BrokerConfig,
     mode: PeerTlsMode,

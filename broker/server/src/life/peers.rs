@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_cluster::Contact;
 use millrace_cluster::join::Member;
 use millrace_cluster::leaders::Leaders;
-use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered, Sessions, Start};
+use millrace_cluster::sessions::{LocalBroker, PeerSettings, Sessions, StartId, StoredStart};
 use millrace_node::Settings;
 use millrace_node::host::HostedSessions;
 use millrace_storage::DataDir;
@@ -19,8 +19,8 @@ use super::peer_port::PeerPort;
 use crate::actor::sessions::SessionsParts;
 use crate::config::Config;
 use crate::error::StartError;
-use crate::peer::common::Common;
-use crate::peer::knock::MAX_KNOCKS;
+use crate::peer::common::PeerContext;
+use crate::peer::discovery::MAX_DISCOVERY_REQUESTS;
 use crate::peer::thread::{Parts, PeerThreads};
 use crate::random;
 use crate::state::{PeerReport, ServerState};
@@ -29,10 +29,10 @@ use crate::state::{PeerReport, ServerState};
 const GENERATION: u32 = 0;
 
 /// The number of keepalives per session timeout.
-const KEEPALIVES: u32 = 4;
+const KEEPALIVES_PER_TIMEOUT: u32 = 4;
 
-/// The interval between beats. Peers notice a snapshot that is older than two of them.
-const BEAT: Duration = Duration::from_millis(500);
+/// The interval between WAL heartbeats. Peers notice a snapshot that is older than two of them.
+const WAL_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The recorded process starts of this broker and its peers, each as a start counter (incarnation) and a random nonce.
 ///
@@ -40,24 +40,24 @@ const BEAT: Duration = Duration::from_millis(500);
 pub(crate) struct Identity {
     cluster_id: String,
     directory: DirectoryId,
-    starts: Vec<Start>,
-    seen: Vec<Remembered>,
-    reported: BTreeMap<BrokerId, Start>,
+    starts: Vec<StartId>,
+    seen: Vec<StoredStart>,
+    reported: BTreeMap<BrokerId, StartId>,
 }
 
 impl Identity {
     /// Reads the broker's identity from `wal`, in which the current process start must already be recorded.
     pub(crate) fn of(data_dir: &DataDir, wal: &Wal) -> Self {
-        let start = |boot: &ProcessStart| Start { incarnation: boot.incarnation, nonce: boot.nonce };
+        let start = |boot: &ProcessStart| StartId { incarnation: boot.incarnation, nonce: boot.nonce };
         let boots = wal.starts().earlier.iter().chain([&wal.starts().current]);
-        let seen = wal.seen_starts().map(|seen| Remembered {
+        let seen = wal.seen_starts().map(|seen| StoredStart {
             broker: seen.broker,
             directory: seen.directory,
-            start: Start { incarnation: seen.incarnation, nonce: seen.nonce },
-            beats: wal.beats_of(seen),
+            start: StartId { incarnation: seen.incarnation, nonce: seen.nonce },
+            wal_heartbeats: wal.wal_heartbeats_of(seen),
         });
         let reported = wal.reported_starts().map(|reported| {
-            let start = Start { incarnation: reported.incarnation, nonce: reported.nonce };
+            let start = StartId { incarnation: reported.incarnation, nonce: reported.nonce };
             (reported.broker, start)
         });
         Self {
@@ -84,7 +84,7 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
         generation: GENERATION,
     };
     let directory = Arc::clone(&shared.node.directory);
-    let leaders = Leaders::new(settings.broker_id, Arc::clone(&directory), settings.leader_patience);
+    let leaders = Leaders::new(settings.broker_id, Arc::clone(&directory), settings.leader_timeout);
     let file = shared.peers.members.as_ref().map(|members| members.load_full());
     let brokers = file.iter().flat_map(|members| members.brokers.keys().copied());
     let core = Sessions::new(&local, brokers, &identity.seen, &tuned, directory, random::seed());
@@ -98,7 +98,7 @@ pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<Sessi
     })
 }
 
-/// Starts the threads of the peer sockets, and the tasks that handle join requests and address announcements (knocks). Returns
+/// Starts the threads of the peer sockets, and the tasks that handle discovery requests. Returns
 /// `None` if `peer.listener` is off.
 ///
 /// # Errors
@@ -115,13 +115,13 @@ pub(crate) fn sockets(
     let (me, identity) = (shared.me(), data_dir.identity());
     let contact = Contact { broker: me.key.broker, directory: me.key.directory, incarnation: me.incarnation, address };
     let founder = identity.joined.as_ref().map_or(DirectoryId(uuid::Uuid::nil()), |joined| joined.founder);
-    let (visitors, visiting) = tokio::sync::mpsc::channel(MAX_KNOCKS);
+    let (inbound_connections, visiting) = tokio::sync::mpsc::channel(MAX_DISCOVERY_REQUESTS);
     let me = Member { cluster_id: identity.cluster_id.clone(), founder, contact };
     member::start(shared, tls.clone(), me, config.peering.seeds.clone(), visiting);
-    let common = Common {
+    let common = PeerContext {
         arrivals: Arc::clone(arrivals),
         meters: shared.meters.peers.clone(),
-        pulse: Arc::clone(&shared.arbiters.pulse),
+        watchdog: Arc::clone(&shared.arbiters.watchdog),
         clock: shared.clock,
         ends: Arc::clone(&shared.peers.ends),
         directory: Arc::clone(&shared.node.directory),
@@ -130,12 +130,12 @@ pub(crate) fn sockets(
     let parts = Parts {
         listener,
         members: shared.peers.members.clone(),
-        visitors,
+        inbound_connections,
         queue: Arc::clone(queue),
         common,
         cluster_id: identity.cluster_id.clone(),
         broker: shared.me().key.broker,
-        shards: shared.node.settings.replica_fetchers,
+        channels: shared.node.settings.replica_fetchers,
         arbiters: shared.arbiters.placement.arbiters(),
     };
     PeerThreads::start(parts).map(Some).map_err(StartError::Thread)
@@ -144,10 +144,10 @@ pub(crate) fn sockets(
 fn tuned(settings: &Settings) -> PeerSettings {
     let session_timeout = settings.peer_session_timeout;
     PeerSettings {
-        shards: settings.replica_fetchers,
+        channels: settings.replica_fetchers,
         session_timeout,
-        keepalive: (session_timeout / KEEPALIVES).max(Duration::from_millis(1)),
-        beat: Some(BEAT),
+        keepalive: (session_timeout / KEEPALIVES_PER_TIMEOUT).max(Duration::from_millis(1)),
+        wal_heartbeat: Some(WAL_HEARTBEAT_INTERVAL),
         catch_up_rate: settings.catch_up_bytes_per_second,
         ..PeerSettings::default()
     }

@@ -14,7 +14,7 @@ use millrace_metadata::{ShortTopic, acceptor_count, short_topics};
 use millrace_replica::PartitionView;
 use millrace_types::{BrokerId, Instant, Offset};
 
-use super::reminder::Reminder;
+use super::reminder::WarningTimer;
 use crate::state::ServerState;
 
 /// How often a starting broker checks its redundancy.
@@ -28,11 +28,11 @@ const TOPICS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a starting broker waits without any progress. It is then ready nevertheless, since the remedy may be the
 /// start of another broker that waits for this one.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Redundancy that the cluster is about to gain.
 #[derive(Debug, PartialEq, Eq)]
-struct Awaited {
+struct PendingRedundancy {
     reason: String,
     /// A figure that changes while the cluster gets closer.
     progress: u64,
@@ -58,7 +58,7 @@ pub(super) fn start(shared: &Arc<ServerState>) {
 
 /// Publishes the redundancy that the broker waits for. `last` is that of the previous check, with the time since which
 /// it has not changed. Returns whether to check again.
-fn check(shared: &ServerState, last: &mut Option<(Awaited, Instant)>) -> bool {
+fn check(shared: &ServerState, last: &mut Option<(PendingRedundancy, Instant)>) -> bool {
     let now = shared.clock.instant();
     // Without a majority the broker is not ready anyway, and cannot know how far its replicas are behind.
     if shared.without_majority().is_some() {
@@ -69,7 +69,7 @@ fn check(shared: &ServerState, last: &mut Option<(Awaited, Instant)>) -> bool {
         let since = last.take().filter(|(before, _)| *before == awaited).map_or(now, |(_, since)| since);
         (awaited, since)
     });
-    if let Some((Awaited { reason, .. }, _)) = last.take_if(|(_, since)| since.after(PATIENCE) <= now) {
+    if let Some((PendingRedundancy { reason, .. }, _)) = last.take_if(|(_, since)| since.after(TIMEOUT) <= now) {
         tracing::warn!(reason, "the broker counts as ready although the cluster has gained no redundancy for 30 s");
     }
     shared.life.set_awaited(last.as_ref().map(|(awaited, _)| awaited.reason.clone()));
@@ -77,14 +77,17 @@ fn check(shared: &ServerState, last: &mut Option<(Awaited, Instant)>) -> bool {
 }
 
 /// Returns the redundancy that the cluster can gain with the brokers that are reachable now.
-fn awaited(directory: &Directory, me: BrokerId) -> Option<Awaited> {
+fn awaited(directory: &Directory, me: BrokerId) -> Option<PendingRedundancy> {
     let image = directory.image();
     let reachable = |ids: &mut dyn Iterator<Item = BrokerId>| ids.filter(|id| directory.is_reachable(*id)).count();
     let staying = || image.staying_brokers().map(|broker| broker.id);
     let acceptors = acceptor_count(staying().count());
     let can_grow = image.membership().supports(Feature::DynamicMembership) && reachable(&mut staying()) >= acceptors;
     if image.acceptors().len() == 1 && acceptors > 1 && can_grow {
-        return Some(Awaited { reason: format!("the metadata log has 1 of {acceptors} acceptors"), progress: 0 });
+        return Some(PendingRedundancy {
+            reason: format!("the metadata log has 1 of {acceptors} acceptors"),
+            progress: 0,
+        });
     }
     let mut behind = directory.partitions_where(|_| true);
     behind.retain(|view| catches_up(directory, view, me));
@@ -98,7 +101,7 @@ fn awaited(directory: &Directory, me: BrokerId) -> Option<Awaited> {
         None if behind.is_empty() => return None,
         None => format!("{} replicas of this broker are catching up with their leaders", behind.len()),
     };
-    Some(Awaited { reason, progress })
+    Some(PendingRedundancy { reason, progress })
 }
 
 /// Whether the partition counts on this replica, and the replica is out of sync for no other cause than its absence.
@@ -117,7 +120,7 @@ async fn warn_of_short_topics(shared: &ServerState) {
         let (now, short) = (shared.clock.instant(), short_topics(&shared.node.directory.image()));
         if short.is_empty() {
             reminder = None;
-        } else if reminder.get_or_insert_with(|| Reminder::new(now)).is_due(now) {
+        } else if reminder.get_or_insert_with(|| WarningTimer::new(now)).is_due(now) {
             short.iter().for_each(|cause| tracing::warn!(%cause, "an internal topic has too few replicas"));
         }
     }

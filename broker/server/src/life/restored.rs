@@ -6,7 +6,7 @@ use millrace_storage::DataDir;
 use millrace_storage::restored::{self, Evidence};
 
 use super::majority;
-use super::reminder::Reminder;
+use super::reminder::WarningTimer;
 use crate::config::Config;
 use crate::error::StartError;
 use crate::state::ServerState;
@@ -38,7 +38,7 @@ pub(super) fn announce(config: &Config, data_dir: &DataDir, is_alone: bool) -> R
 
 /// Waits until the cluster has registered the restored broker, which publishes no metadata before that.
 pub(super) async fn until_registered(shared: &ServerState) {
-    let mut reminder = Reminder::new(shared.clock.instant());
+    let mut reminder = WarningTimer::new(shared.clock.instant());
     while shared.node.directory.image().cluster_id().is_empty() {
         if reminder.is_due(shared.clock.instant()) {
             tracing::warn!(

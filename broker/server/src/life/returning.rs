@@ -7,18 +7,18 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use millrace_cluster::Contact;
-use millrace_cluster::join::{Answer, Binding, JoinOptions, Knock, MAX_SEEDS, Purpose, Verdict};
+use millrace_cluster::join::{Answer, Binding, DiscoveryRequest, JoinDecision, JoinOptions, MAX_SEEDS, Purpose};
 use millrace_metadata::membership::returned_directory;
 use millrace_metadata::{Image, PeerAddress};
 use millrace_storage::joining::{self, Joined};
 use millrace_storage::{Disk, Identity};
 use millrace_types::DirectoryId;
 
-use super::knocking;
+use super::discovery_server;
 use super::peer_port::PeerPort;
 use crate::config::Config;
 use crate::error::StartError;
-use crate::peer::knock::knock;
+use crate::peer::discovery::discovery;
 use crate::peer::tls::PeerTls;
 use crate::state::ServerState;
 
@@ -29,10 +29,10 @@ async fn welcoming(
     address: &PeerAddress,
     members: &[PeerAddress],
 ) -> Option<PeerAddress> {
-    let question = &Knock { directory, address: address.clone(), purpose: Purpose::Ask };
+    let question = &DiscoveryRequest { directory, address: address.clone(), purpose: Purpose::Ask };
     let others = members.iter().filter(|member| *member != address).take(MAX_SEEDS);
-    let answers = join_all(others.map(async |member| (member, knock(tls, member, question).await))).await;
-    let is_welcome = |answer: &Answer| answer.bound().is_some_and(|answer| answer.verdict == Verdict::Healed);
+    let answers = join_all(others.map(async |member| (member, discovery(tls, member, question).await))).await;
+    let is_welcome = |answer: &Answer| answer.bound().is_some_and(|answer| answer.verdict == JoinDecision::Healed);
     answers.into_iter().find(|(_, all)| all.iter().flatten().any(is_welcome)).map(|(member, _)| member.clone())
 }
 
@@ -46,8 +46,8 @@ pub(super) async fn may_return(shared: &ServerState, own: &PeerAddress) -> bool 
 
 /// Joins the cluster again from the removed directory `old`, whose metadata are `image`. Returns the members' addresses.
 ///
-/// The directory changes only after the admission. A crash in between could otherwise leave a blank directory, on which
-/// a broker without seeds would found another cluster.
+/// The directory changes only after the admission. A crash in between could otherwise leave an unformatted directory,
+/// on which a broker without seeds would found another cluster.
 pub(super) async fn rejoin(
     config: &Config,
     disk: &Arc<dyn Disk>,
@@ -72,7 +72,7 @@ pub(super) async fn rejoin(
         seeds: vec![member],
         new_cluster_id: String::new(),
     };
-    let Binding { cluster_id, broker, founder, contacts, .. } = knocking::join(&**disk, port, options).await?;
+    let Binding { cluster_id, broker, founder, contacts, .. } = discovery_server::join(&**disk, port, options).await?;
     if cluster_id != old.cluster_id {
         return Err(StartError::Removed { path: config.absolute_data_dir() });
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_storage::{SetAside, StorageJob};
 use tokio::sync::oneshot;
 
-use crate::metrics::{SET_ASIDE_FILES, figure};
+use crate::metrics::{SET_ASIDE_FILES, gauge_value};
 use crate::state::{ServerState, StorageState};
 
 /// How often the files are listed. An operator ends the alarm by removing them.
@@ -27,7 +27,7 @@ async fn watch(shared: Arc<ServerState>) {
                     "committed records are set aside; `millrace restore list` shows them"
                 );
             }
-            metrics::gauge!(SET_ASIDE_FILES).set(figure(files.len()));
+            metrics::gauge!(SET_ASIDE_FILES).set(gauge_value(files.len()));
             let mut partitions: Vec<_> = files.iter().map(|file| file.partition).collect();
             partitions.dedup();
             shared.node.directory.observed().note_set_aside(shared.node.settings.broker_id, partitions);

@@ -22,36 +22,36 @@ use millrace_storage::{DataDir, StorageThreads, joining};
 use crate::actor::threads::Arbiters;
 use crate::error::StartError;
 use crate::inbox::countdown::{Countdown, countdown};
-use crate::inbox::parcel::Parcel;
+use crate::inbox::message::ArbiterMessage;
 use crate::peer::thread::PeerThreads;
 use crate::repeated_log;
-use crate::state::{ArbiterState, Expulsion, ServerState};
+use crate::state::{ArbiterState, RemovalReason, ServerState};
 
 /// The time limit at shutdown for answering pending requests and closing the connections.
-const DRAIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time limit at shutdown for handing over leaderships and learning the new leaders. Partitions not handed over in
 /// time get a new leader through a normal election.
-const HAND_OVER: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a stopping broker keeps answering clients once it knows the new leaders, to redirect them.
 ///
 /// Common clients pause for 0.1 to 5 seconds after a closed connection, but follow a redirect at once. This time is
 /// long enough for active producers and consumers to send a request and be redirected.
-const REDIRECT: Duration = Duration::from_secs(1);
+const REDIRECT_PERIOD: Duration = Duration::from_secs(1);
 
 /// How often to check whether clients are still connected, and whether the new leaders are known.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The time limit at shutdown for passing on the replicas' last messages to the other brokers.
-const DRAIN_PEERS: Duration = Duration::from_secs(1);
+const PEER_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The time limit for flushing the replicas at shutdown. If it expires, the stop is not clean, and the next start runs
 /// recovery.
-const FLUSH: Duration = Duration::from_secs(60);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The parts of a running broker.
-pub struct Running {
+pub struct RunningBroker {
     /// The state that all threads of the broker share.
     pub shared: Arc<ServerState>,
     /// The tasks that accept connections.
@@ -68,23 +68,23 @@ pub struct Running {
     pub(crate) data_dir: DataDir,
 }
 
-impl Running {
+impl RunningBroker {
     /// Records in the data directory why the cluster has expelled this broker, if it has, so that the next start knows.
     ///
     /// # Errors
     /// When the directory is outdated and cannot be marked as restored.
-    pub fn note_expulsion(&self) -> Result<Option<Expulsion>, StartError> {
-        let expulsion = self.shared.life.expulsion();
-        if expulsion == Some(Expulsion::Removed) {
+    pub fn set_removal_reason(&self) -> Result<Option<RemovalReason>, StartError> {
+        let removal_reason = self.shared.life.removal_reason();
+        if removal_reason == Some(RemovalReason::Removed) {
             note_removal(&self.data_dir);
         }
-        if let Some(Expulsion::Outdated { known }) = expulsion {
+        if let Some(RemovalReason::Outdated { known }) = removal_reason {
             tracing::error!(
                 "another broker knows a later state of this data directory; starting again as a restored one"
             );
             mark(&**self.data_dir.disk(), Evidence::Refused(known))?;
         }
-        Ok(expulsion)
+        Ok(removal_reason)
     }
 
     /// Whether healing has removed this broker, so that it can join again after a restart.
@@ -96,31 +96,35 @@ impl Running {
     /// Stops the broker; returns whether the stop was clean. `stop_http` runs once the leaderships are handed over.
     pub async fn stop(self, stop_http: impl Future<Output = ()>) -> bool {
         self.shared.life.set_ready(false);
-        if self.shared.peers.has_other_brokers() && self.shared.life.expulsion().is_none() {
+        if self.shared.peers.has_other_brokers() && self.shared.life.removal_reason().is_none() {
             leave(&self.shared).await;
         }
         for task in &self.accepting {
             task.abort();
         }
         stop_http.await;
-        let drained = everywhere(&self.shared.arbiters, DRAIN, Parcel::StopConnections).await;
+        let drained = everywhere(&self.shared.arbiters, DRAIN_TIMEOUT, ArbiterMessage::StopConnections).await;
         if !drained {
             tracing::info!("closing connections with pending requests");
-            send_to_all(&self.shared.arbiters, || Parcel::KillConnections);
+            send_to_all(&self.shared.arbiters, || ArbiterMessage::KillConnections);
         }
-        let settled =
-            everywhere(&self.shared.arbiters, DRAIN, |done| Parcel::Stop(Stage::StopCoordinators, done)).await;
+        let settled = everywhere(&self.shared.arbiters, DRAIN_TIMEOUT, |done| {
+            ArbiterMessage::Stop(Stage::StopCoordinators, done)
+        })
+        .await;
         if let Some(peers) = self.peers {
             close_peers(&self.shared.arbiters, peers).await;
         }
         let flushed =
-            everywhere(&self.shared.arbiters, FLUSH, |done| Parcel::Stop(Stage::StopReplicas, done)).await && settled;
+            everywhere(&self.shared.arbiters, FLUSH_TIMEOUT, |done| ArbiterMessage::Stop(Stage::StopReplicas, done))
+                .await
+                && settled;
         self.shared.store.stop();
         let storage = self.storage;
         let stopped = actix_rt::task::spawn_blocking(move || storage.handle().stop()).await;
         let durable = flushed && self.shared.life.is_flushed() && matches!(stopped, Ok(Ok(())));
         let clean = durable && marked(&self.data_dir);
-        self.shared.arbiters.pulse.stop();
+        self.shared.arbiters.watchdog.stop();
         self.arbiters.stop();
         self.shared.audit.close();
         repeated_log::write_counts();
@@ -143,11 +147,12 @@ fn note_removal(data_dir: &DataDir) {
 async fn leave(shared: &ServerState) {
     let directory = &shared.node.directory;
     let mut led = directory.partitions_where(|view| view.leader_epoch().is_some());
-    let mut limit = pin!(tokio::time::sleep(HAND_OVER));
-    if !everywhere(&shared.arbiters, HAND_OVER, |done| Parcel::Stop(Stage::HandOver, done)).await {
+    let mut limit = pin!(tokio::time::sleep(HANDOVER_TIMEOUT));
+    if !everywhere(&shared.arbiters, HANDOVER_TIMEOUT, |done| ArbiterMessage::Stop(Stage::HandOver, done)).await {
         tracing::warn!("not all partitions were handed over to other leaders");
     }
-    // A handover ends with the resignation. The election follows, and its flushes can take longer than `REDIRECT`.
+    // A handover ends with the resignation. The election follows, and its flushes can take longer than
+    // `REDIRECT_PERIOD`.
     let elected = until(|| {
         led.retain(|view| {
             directory.leader(&view.partition).is_none() && directory.partition(&view.partition).is_some()
@@ -159,7 +164,7 @@ async fn leave(shared: &ServerState) {
             () = elected => {}
             () = &mut limit => {}
         }
-        tokio::time::sleep(REDIRECT).await;
+        tokio::time::sleep(REDIRECT_PERIOD).await;
     };
     // Idle clients send no request, so they are not redirected and stay connected.
     tokio::select! {
@@ -184,10 +189,10 @@ async fn until(mut condition: impl FnMut() -> bool) {
 
 /// Sends the last messages of the replicas, such as leader resignations, then closes the peer sockets.
 async fn close_peers(arbiters: &ArbiterState, peers: PeerThreads) {
-    // `Parcel::Sample` normally asks for metrics, but here it only serves as a barrier. Once an arbiter has handled it,
-    // that arbiter has already passed on its replicas' messages.
-    let sent = everywhere(arbiters, DRAIN_PEERS, Parcel::Sample).await;
-    let drained = everywhere(arbiters, DRAIN_PEERS, Parcel::DrainSessions).await;
+    // `ArbiterMessage::Sample` normally asks for metrics, but here it only serves as a barrier. Once an arbiter has
+    // handled it, that arbiter has already passed on its replicas' messages.
+    let sent = everywhere(arbiters, PEER_DRAIN_TIMEOUT, ArbiterMessage::Sample).await;
+    let drained = everywhere(arbiters, PEER_DRAIN_TIMEOUT, ArbiterMessage::DrainSessions).await;
     let closed = actix_rt::task::spawn_blocking(move || peers.stop()).await.is_ok();
     if !(sent && drained && closed) {
         tracing::warn!("the last messages to other brokers may be lost");
@@ -204,18 +209,18 @@ fn marked(data_dir: &DataDir) -> bool {
     }
 }
 
-/// Sends the message that `parcel` builds to every arbiter, and waits until all have handled it. Returns `false` if
+/// Sends the message that `message` builds to every arbiter, and waits until all have handled it. Returns `false` if
 /// `limit` expires first.
-async fn everywhere(arbiters: &ArbiterState, limit: Duration, parcel: impl Fn(Countdown) -> Parcel) -> bool {
+async fn everywhere(arbiters: &ArbiterState, limit: Duration, message: impl Fn(Countdown) -> ArbiterMessage) -> bool {
     let (pending, done) = countdown();
-    send_to_all(arbiters, || parcel(pending.clone()));
+    send_to_all(arbiters, || message(pending.clone()));
     drop(pending);
     tokio::time::timeout(limit, done.wait()).await.is_ok()
 }
 
-fn send_to_all(arbiters: &ArbiterState, parcel: impl Fn() -> Parcel) {
+fn send_to_all(arbiters: &ArbiterState, message: impl Fn() -> ArbiterMessage) {
     for arbiter in 0..arbiters.placement.arbiters() {
-        arbiters.inbox(arbiter).send(parcel());
+        arbiters.inbox(arbiter).send(message());
     }
 }
 

@@ -15,19 +15,19 @@ use std::time::Duration;
 
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::config::{STORAGE_FLUSH_THREADS, STORAGE_JOURNAL_MAX_BYTES};
-use millrace_metadata::{Image, Local, PeerAddress};
-use millrace_node::host::{HostedMetadata, Remembered};
+use millrace_metadata::{Image, LocalState, PeerAddress};
+use millrace_node::host::{HostedMetadata, StoredHardState};
 use millrace_node::login::TokenVerifier;
 use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::Wal;
 use millrace_storage::{
-    DataDir, JournalOptions, LockedDir, OpenSegments, SharedJournalOptions, StorageOptions, StorageThreads, Upkeep,
+    DataDir, JournalOptions, LockedDir, OpenSegments, Scrubber, SharedJournalOptions, StorageOptions, StorageThreads,
 };
 use millrace_types::{Incarnation, TopicPartition};
 
-use super::entering::{self, Entered};
-use super::shutdown::Running;
+use super::entering::{self, JoinedDirectory};
+use super::shutdown::RunningBroker;
 use super::{banner, duplicate, initial_users, janitor, majority, metadata, orphans, peers, restored};
 use crate::actor::journal_thread::JournalThread;
 use crate::actor::threads::Arbiters;
@@ -39,21 +39,21 @@ use crate::listener::Listener;
 use crate::logging::Filter;
 use crate::metrics::Recorder;
 use crate::net::address::ListenerAddress;
-use crate::net::strangers::Strangers;
+use crate::net::unauthenticated_clients::UnauthenticatedConnections;
 use crate::remote::{self, StoreThreads};
 use crate::state::{Parts, ServerState, StorageState};
 use crate::{oauth, random};
 
 /// How long a standalone broker waits at startup for all its partitions to have leaders. After that it serves the
 /// partitions that have one.
-const LEADERS: Duration = Duration::from_secs(30);
+const LEADER_WAIT: Duration = Duration::from_secs(30);
 
 /// How long a cluster member waits at startup for partition leaders. It waits less than a standalone broker, since it
 /// can direct clients to leaders on other brokers.
-const CLUSTER_LEADERS: Duration = Duration::from_secs(5);
+const CLUSTER_LEADER_WAIT: Duration = Duration::from_secs(5);
 
 /// A broker that has locked its data directory and bound its listeners.
-pub struct Bound {
+pub struct BoundBroker {
     clock: Clock,
     tokens: Arc<dyn TokenVerifier>,
     locked: LockedDir,
@@ -61,24 +61,24 @@ pub struct Bound {
 }
 
 /// A broker that has entered its cluster, and has not opened its logs yet.
-pub struct Member {
+pub struct JoinedBroker {
     clock: Clock,
     tokens: Arc<dyn TokenVerifier>,
-    entered: Entered,
+    entered: JoinedDirectory,
     listeners: Vec<Listener>,
 }
 
 /// A broker whose threads run, and which does not accept clients yet.
-pub struct Opened {
+pub struct OpenedBroker {
     /// The broker. It can be asked through its state already.
-    pub running: Running,
+    pub running: RunningBroker,
     listeners: Vec<Listener>,
     peer: Option<PeerAddress>,
     /// Whether the data directory is restored, and whether it may be a copy.
     doubts: (bool, bool),
 }
 
-impl Bound {
+impl BoundBroker {
     /// Locks the data directory and binds the listeners.
     ///
     /// # Errors
@@ -96,26 +96,31 @@ impl Bound {
     ///
     /// # Errors
     /// When the cluster does not admit the broker.
-    pub async fn enter(self, config: &mut Config) -> Result<Member, StartError> {
+    pub async fn enter(self, config: &mut Config) -> Result<JoinedBroker, StartError> {
         let Self { clock, tokens, locked, listeners } = self;
         let entered = entering::enter(config, locked, &addresses(&listeners)).await?;
-        Ok(Member { clock, tokens, entered, listeners })
+        Ok(JoinedBroker { clock, tokens, entered, listeners })
     }
 }
 
-impl Member {
+impl JoinedBroker {
     /// Replays the stored state and starts the threads. With a `filter`, clients can change the log levels.
     ///
     /// # Errors
     /// When the stored state cannot be read, or a thread cannot be started.
-    pub fn open(self, config: &Config, recorder: &Recorder, filter: Option<Filter>) -> Result<Opened, StartError> {
+    pub fn open(
+        self,
+        config: &Config,
+        recorder: &Recorder,
+        filter: Option<Filter>,
+    ) -> Result<OpenedBroker, StartError> {
         let Self { clock, tokens, entered, listeners } = self;
         let listening = addresses(&listeners);
         let remote = StoreThreads::open(remote::options(config).as_ref(), clock)?;
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
-        let Entered { data_dir, port, contacts, .. } = entered;
+        let JoinedDirectory { data_dir, port, contacts, .. } = entered;
         let peer = port.as_ref().map(|port| port.address.clone());
         let disk = Arc::clone(data_dir.disk());
         let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
@@ -133,13 +138,13 @@ impl Member {
         filter.into_iter().for_each(|filter| filter.serve(&node.loggers));
 
         let identity = peers::Identity::of(&data_dir, &wal);
-        let (bound, upkeep) = (options.queue_capacity, Upkeep::new(node.settings.scrub_bytes_per_second));
+        let (bound, integrity) = (options.queue_capacity, Scrubber::new(node.settings.scrub_bytes_per_second));
         let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
         let shared = ServerState::new(Parts {
             clock,
             audit,
             data_dir: config.data_dir.clone(),
-            strangers: Strangers::of(&config.broker),
+            unauthenticated_clients: UnauthenticatedConnections::of(&config.broker),
             arbiters: config.arbiters,
             node: Arc::new(node),
             storage: StorageState {
@@ -147,7 +152,7 @@ impl Member {
                 bound,
                 disk,
                 open_segments: OpenSegments::default(),
-                upkeep,
+                integrity,
             },
             store: remote,
             directory_id: data_dir.identity().directory_id,
@@ -166,13 +171,13 @@ impl Member {
         orphans::remove(&found, &shared.storage.disk, &shared.storage.threads);
         super::set_aside::start(&shared);
         janitor::start(&shared, recorder.handle());
-        let running =
-            Running { shared, accepting: Vec::new(), arbiters, storage, peers, peer_address: peer.clone(), data_dir };
-        Ok(Opened { running, listeners, peer, doubts })
+        let peer_address = peer.clone();
+        let running = RunningBroker { shared, accepting: Vec::new(), arbiters, storage, peers, peer_address, data_dir };
+        Ok(OpenedBroker { running, listeners, peer, doubts })
     }
 }
 
-impl Opened {
+impl OpenedBroker {
     /// Returns the addresses of the client listeners, with the ports that were bound.
     #[must_use]
     pub fn listeners(&self) -> Vec<ListenerAddress> {
@@ -186,7 +191,7 @@ impl Opened {
     }
 
     /// Waits for leaders, then accepts clients. Returns the banner, which has the names and URLs in `http`.
-    pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (Running, String) {
+    pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (RunningBroker, String) {
         let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), .. } = self;
         let shared = &running.shared;
         tokio::select! {
@@ -194,7 +199,7 @@ impl Opened {
             () = shared.life.until_expelled() => {}
         }
         let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), http, peer.as_ref());
-        let may_serve = shared.life.expulsion().is_none();
+        let may_serve = shared.life.removal_reason().is_none();
         running.accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(shared)).collect();
         shared.life.set_ready(may_serve);
         (running, banner)
@@ -210,7 +215,7 @@ fn addresses(listeners: &[Listener]) -> Vec<ListenerAddress> {
 fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: Vec<Contact>) -> FrontState {
     let log_dir = config.absolute_data_dir().display().to_string();
     let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
-    let local = Local { broker: Some(settings.broker_id), config: config.broker.clone(), ..Local::default() };
+    let local = LocalState { broker: Some(settings.broker_id), config: config.broker.clone(), ..LocalState::default() };
     let directory = Arc::new(Directory::new(Image::new(local)));
     directory.contacts().follow(&directory.image(), replayed);
     for contact in contacts {
@@ -242,8 +247,8 @@ async fn led(
     if needs_acceptance {
         duplicate::until_accepted(shared).await;
     }
-    let patience = if shared.peers.has_other_brokers() { CLUSTER_LEADERS } else { LEADERS };
-    if tokio::time::timeout(patience, shared.life.starting.wait()).await.is_err() {
+    let timeout = if shared.peers.has_other_brokers() { CLUSTER_LEADER_WAIT } else { LEADER_WAIT };
+    if tokio::time::timeout(timeout, shared.life.starting.wait()).await.is_err() {
         let missing = shared.life.starting.missing();
         tracing::warn!(missing, "some partitions have no leader yet; the others are served");
     }
@@ -265,7 +270,10 @@ fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<Sto
 }
 
 /// Opens the write-ahead log and records this process start in it. Returns the log and each replica's stored state.
-fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition, Remembered>), StartError> {
+fn open(
+    entered: &JoinedDirectory,
+    clock: Clock,
+) -> Result<(Wal, BTreeMap<TopicPartition, StoredHardState>), StartError> {
     let data_dir = &entered.data_dir;
     let options = JournalOptions { create: data_dir.is_fresh(), ..JournalOptions::default() };
     let open = if entered.is_alone { DataDir::open_wal_alone } else { DataDir::open_wal };
@@ -273,6 +281,7 @@ fn open(entered: &Entered, clock: Clock) -> Result<(Wal, BTreeMap<TopicPartition
     // The logs have lost no written data if the last stop flushed them, or if the machine has not rebooted since: the
     // page cache survives even a killed process. A snapshot has not taken the page cache along.
     let clean = data_dir.was_clean() || (wal.starts().same_boot() && !entered.is_restored);
-    let remembered = wal.partitions().map(|(partition, state)| (partition, Remembered::of(state, clean))).collect();
+    let remembered =
+        wal.partitions().map(|(partition, state)| (partition, StoredHardState::of(state, clean))).collect();
     Ok((wal, remembered))
 }

@@ -1,4 +1,4 @@
-//! Tells the log why tiered storage does not advance: at once, then every minute, and when the trouble is over.
+//! Tells the log why tiered storage does not advance: at once, then every minute, and when the problem is over.
 
 use std::time::Duration;
 
@@ -16,14 +16,14 @@ pub(super) struct TierWatch {
 
 impl TierWatch {
     pub(super) fn check(&mut self, front: &FrontState, now: Instant) {
-        let TierTotals { trouble, purge_failure, lag_bytes, stalled, .. } = TierTotals::of(front, now);
-        if trouble.is_none() && purge_failure.is_none() {
+        let TierTotals { problem, purge_failure, lag_bytes, stalled, .. } = TierTotals::of(front, now);
+        if problem.is_none() && purge_failure.is_none() {
             if std::mem::take(&mut self.has_warned) {
                 tracing::info!("tiered storage works again");
             }
         } else if self.next_warning <= now {
             (self.next_warning, self.has_warned) = (now.after(REMINDER), true);
-            if let Some(cause) = trouble {
+            if let Some(cause) = problem {
                 tracing::warn!(cause, partitions = stalled.len(), lag_bytes, "uploads are stalled, so the disk grows");
             }
             if let Some(cause) = purge_failure {

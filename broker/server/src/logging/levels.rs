@@ -6,12 +6,12 @@ use tracing_subscriber::EnvFilter;
 use super::filter::filter;
 
 /// Replaces the filter of the log lines; returns false when that fails.
-pub(super) type Set = Box<dyn Fn(EnvFilter) -> bool + Send>;
+pub(super) type SetFilter = Box<dyn Fn(EnvFilter) -> bool + Send>;
 
 /// The log filter: `log.level`, plus the level changes that clients make at run time.
 pub struct Filter {
     pub(super) level: String,
-    pub(super) set: Set,
+    pub(super) set: SetFilter,
 }
 
 /// The crates that write log lines.

@@ -62,16 +62,16 @@ impl Lines {
         self.counts.lost.load(Ordering::Relaxed)
     }
 
-    /// Queues `line`, if any, and waits until all queued lines are written. The timeout `patience` applies separately
+    /// Queues `line`, if any, and waits until all queued lines are written. The timeout `timeout` applies separately
     /// to queueing the line, queueing the flush request, and waiting for the flush.
-    pub(super) fn finish(&self, line: Option<String>, patience: Duration) {
+    pub(super) fn finish(&self, line: Option<String>, timeout: Duration) {
         if let Some(line) = line {
             self.counts.waiting.fetch_add(line.len(), Ordering::Relaxed);
-            let _late = self.queue.send_timeout(Order::Write(line.into_bytes()), patience);
+            let _late = self.queue.send_timeout(Order::Write(line.into_bytes()), timeout);
         }
         let (done, written) = bounded(1);
-        if self.queue.send_timeout(Order::Flush(done), patience).is_ok() {
-            let _late = written.recv_timeout(patience);
+        if self.queue.send_timeout(Order::Flush(done), timeout).is_ok() {
+            let _late = written.recv_timeout(timeout);
         }
     }
 }
@@ -134,7 +134,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(60);
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     #[test]
     fn a_slow_reader_loses_lines_and_delays_no_thread() {
@@ -156,11 +156,11 @@ mod tests {
         let lost = lines.lost();
         assert!(lost >= 2 * LINES_MAX as u64 - 1, "{lost}");
         drop(release);
-        lines.finish(Some("last\n".to_owned()), PATIENCE);
+        lines.finish(Some("last\n".to_owned()), TIMEOUT);
         let written = String::from_utf8(written.lock().expect("no panic").clone()).expect("text");
         assert_eq!(written.lines().count() as u64, 3 * LINES_MAX as u64 - lost + 1);
         assert!(written.ends_with("last\n"));
-        assert_eq!(reported.recv_timeout(PATIENCE), Ok(lost), "the loss is reported");
+        assert_eq!(reported.recv_timeout(TIMEOUT), Ok(lost), "the loss is reported");
     }
 
     #[test]
@@ -188,7 +188,7 @@ mod tests {
         for line in ["first\n", "second\n", "third\n", "fourth\n", "fifth\n"] {
             (&lines).write_all(line.as_bytes()).expect("never fails");
         }
-        lines.finish(None, PATIENCE);
+        lines.finish(None, TIMEOUT);
         assert_eq!(disk.lock().expect("no panic").as_slice(), b"first\nsec\nfourth\nfifth\n");
         assert_eq!(lines.lost(), 2);
     }

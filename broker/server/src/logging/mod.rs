@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use filter::filter;
-use levels::Set;
+use levels::SetFilter;
 use lines::Lines;
 use millrace_metadata::config::{BrokerConfig, LOG_FORMAT, LOG_LEVEL};
 use tracing_subscriber::field::MakeExt;
@@ -32,7 +32,7 @@ pub use levels::Filter;
 static LINES: OnceLock<Arc<Lines>> = OnceLock::new();
 
 /// How long the process waits at exit for its remaining log lines to be written.
-const LAST_LINES: Duration = Duration::from_secs(1);
+const EXIT_FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts logging according to `log.level` and `log.format`, then logs `notices`, the warnings about ignored settings.
 ///
@@ -48,7 +48,7 @@ pub fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter, StartE
     // `log_internal_errors(false)` silently drops a line that cannot be formatted. Otherwise the subscriber would
     // report it on standard error, and panic if that write failed.
     let format = fmt().with_env_filter(filter).with_writer(Arc::clone(&lines)).log_internal_errors(false);
-    let (set, started): (Set, _) = if broker.get(LOG_FORMAT) == "json" {
+    let (set, started): (SetFilter, _) = if broker.get(LOG_FORMAT) == "json" {
         let format = format.json().with_filter_reloading();
         let handle = format.reload_handle();
         (Box::new(move |filter| handle.reload(filter).is_ok()), format.finish().with(JoinRepeated).try_init())
@@ -85,7 +85,7 @@ pub fn lost() -> u64 {
 /// Waits, for a limited time, until the log lines so far are written.
 pub fn finish() {
     if let Some(lines) = LINES.get() {
-        lines.finish(None, LAST_LINES);
+        lines.finish(None, EXIT_FLUSH_TIMEOUT);
     }
 }
 
@@ -101,7 +101,7 @@ pub fn abort_on_panic() {
             let thread = thread::current();
             let name = thread.name().unwrap_or("<unnamed>");
             let text = format!("thread '{name}' {info}\n{}\n", Backtrace::capture());
-            lines.finish(Some(text), LAST_LINES);
+            lines.finish(Some(text), EXIT_FLUSH_TIMEOUT);
         }
         std::process::abort();
     }));

@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use millrace_node::wire::Frame;
 use millrace_types::{ErrorCode, Instant};
 
-use super::Meters;
+use super::MetricHandles;
 use super::traffic::REQUEST_ERRORS;
 
 /// The maximum number of request arrival times stored per connection. The entry of a request that gets no response
@@ -33,7 +33,7 @@ impl Latencies {
 
     /// Records the latency of the request that the response `frame` answers. The two are matched by the correlation id,
     /// which follows the frame's 4-byte length.
-    pub(crate) fn end(&mut self, frame: &Frame, now: Instant, meters: &Meters) {
+    pub(crate) fn end(&mut self, frame: &Frame, now: Instant, meters: &MetricHandles) {
         let head = frame.chunks().first().and_then(|chunk| chunk.get(4..8));
         let Some(id) = head.and_then(|id| id.try_into().ok()).map(i32::from_be_bytes) else { return };
         while let Some((request, key, begun)) = self.pending.pop_front() {
@@ -44,7 +44,7 @@ impl Latencies {
     }
 }
 
-impl Meters {
+impl MetricHandles {
     fn served(&self, key: i16, time: Duration, error_code: i16) {
         if let Some(histogram) = usize::try_from(key).ok().and_then(|key| self.request_seconds.get(key)) {
             histogram.record(time.as_secs_f64());
@@ -73,7 +73,7 @@ mod tests {
         }
         assert_eq!(latencies.pending.len(), TIMED_REQUESTS);
         let head = [&[0, 0, 0, 4][..], &998i32.to_be_bytes()].concat();
-        latencies.end(&Frame::from(bytes::Bytes::from(head)), Instant::ZERO, &Meters::new());
+        latencies.end(&Frame::from(bytes::Bytes::from(head)), Instant::ZERO, &MetricHandles::new());
         assert_eq!(latencies.pending.len(), 1, "the entries of earlier requests are removed");
     }
 }

@@ -26,9 +26,9 @@ pub(crate) fn count(mechanism: Option<SaslMechanism>, result: LoginResult) {
 
 /// Counts a connection in [`CONNECTIONS_ANONYMOUS`] until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Anonymous(Gauge);
+pub(crate) struct AnonymousGuard(Gauge);
 
-impl Anonymous {
+impl AnonymousGuard {
     /// Returns `None` if the client has an identity, or must log in before it is served.
     pub(crate) fn of(origin: &Origin) -> Option<Self> {
         (origin.principal.is_anonymous() && !origin.protocol.has_sasl()).then(|| {
@@ -39,7 +39,7 @@ impl Anonymous {
     }
 }
 
-impl Drop for Anonymous {
+impl Drop for AnonymousGuard {
     fn drop(&mut self) {
         self.0.decrement(1);
     }

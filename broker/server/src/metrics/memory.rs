@@ -2,7 +2,7 @@
 
 use metrics::{counter, gauge};
 
-use super::{REQUESTS_ARRIVING_BYTES, REQUESTS_BYTES_BOUND, figure};
+use super::{REQUESTS_ARRIVING_BYTES, REQUESTS_BYTES_BOUND, gauge_value};
 use crate::net::memory::ClientMemory;
 
 super::rows! {
@@ -19,10 +19,10 @@ super::rows! {
 /// Copies the current figures into the metrics.
 pub fn sample(memory: &ClientMemory) {
     let (requests, responses) = (memory.requests(), memory.responses());
-    gauge!(REQUESTS_ARRIVING_BYTES).set(figure(requests.0));
-    gauge!(REQUESTS_BYTES_BOUND).set(figure(requests.1));
-    gauge!(RESPONSES).set(figure(responses.0));
-    gauge!(RESPONSES_BOUND).set(figure(responses.1));
-    gauge!(WAITING).set(figure(memory.waiting()));
+    gauge!(REQUESTS_ARRIVING_BYTES).set(gauge_value(requests.0));
+    gauge!(REQUESTS_BYTES_BOUND).set(gauge_value(requests.1));
+    gauge!(RESPONSES).set(gauge_value(responses.0));
+    gauge!(RESPONSES_BOUND).set(gauge_value(responses.1));
+    gauge!(WAITING).set(gauge_value(memory.waiting()));
     counter!(CLOSED).absolute(memory.closed());
 }

@@ -3,12 +3,12 @@
 use metrics::{Counter, Gauge};
 use millrace_node::group::GroupCoordinatorStats;
 
-use super::figure;
+use super::gauge_value;
 
 super::rows! {
-    LETTERS = "millrace_dead_letters_total", Counter, Count, "",
+    DEAD_LETTERS = "millrace_dead_letters_total", Counter, Count, "",
         "Dead letters that the share groups of this broker's coordinators have written.";
-    AWAITING_LETTER = "millrace_share_records_awaiting_letter", Gauge, Count, "",
+    AWAITING_DEAD_LETTER = "millrace_share_records_awaiting_letter", Gauge, Count, "",
         "Records that were given up, and whose dead letters are not written yet.";
     DELAYED = "millrace_share_records_delayed", Gauge, Count, "",
         "Records that share groups have seen, and that are not due.";
@@ -23,9 +23,9 @@ super::rows! {
 pub(crate) struct QueueMeters {
     delayed: Gauge,
     delayed_bytes: Gauge,
-    awaiting_letters: Gauge,
+    awaiting_dead_letters: Gauge,
     given_up: Counter,
-    letters: Counter,
+    dead_letters: Counter,
 }
 
 impl QueueMeters {
@@ -33,9 +33,9 @@ impl QueueMeters {
         Self {
             delayed: metrics::gauge!(DELAYED),
             delayed_bytes: metrics::gauge!(DELAYED_BYTES),
-            awaiting_letters: metrics::gauge!(AWAITING_LETTER),
+            awaiting_dead_letters: metrics::gauge!(AWAITING_DEAD_LETTER),
             given_up: metrics::counter!(GIVEN_UP),
-            letters: metrics::counter!(LETTERS),
+            dead_letters: metrics::counter!(DEAD_LETTERS),
         }
     }
 
@@ -45,12 +45,12 @@ impl QueueMeters {
         for (gauge, before, after) in [
             (&self.delayed, before.delayed, after.delayed),
             (&self.delayed_bytes, before.delayed_bytes, after.delayed_bytes),
-            (&self.awaiting_letters, before.awaiting_letters, after.awaiting_letters),
+            (&self.awaiting_dead_letters, before.awaiting_dead_letters, after.awaiting_dead_letters),
         ] {
-            gauge.increment(figure(after) - figure(before));
+            gauge.increment(gauge_value(after) - gauge_value(before));
         }
         // A coordinator counts from 0 again after each load.
         self.given_up.increment(after.given_up.saturating_sub(before.given_up));
-        self.letters.increment(after.letters.saturating_sub(before.letters));
+        self.dead_letters.increment(after.dead_letters.saturating_sub(before.dead_letters));
     }
 }

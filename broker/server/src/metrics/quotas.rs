@@ -3,7 +3,7 @@
 use metrics::{counter, gauge};
 use millrace_node::quota::Quotas;
 
-use super::figure;
+use super::gauge_value;
 
 super::rows! {
     PRINCIPAL_WAITS = "millrace_principal_in_flight_waits_total", Counter, Count, "",
@@ -22,7 +22,7 @@ super::rows! {
 /// waited because their user had too many bytes in flight.
 pub fn sample(quotas: &Quotas, principal_waits: u64) {
     counter!(PRINCIPAL_WAITS).absolute(principal_waits);
-    gauge!(QUOTA_RATES).set(figure(quotas.rates()));
+    gauge!(QUOTA_RATES).set(gauge_value(quotas.rates()));
     for waits in quotas.throttled() {
         let micros = u64::try_from(waits.time.as_micros()).unwrap_or(u64::MAX);
         counter!(QUOTA_THROTTLED, "quota" => waits.quota).absolute(waits.count);

@@ -3,7 +3,7 @@
 use metrics::{counter, gauge};
 use millrace_tier::Reader;
 
-use super::figure;
+use super::gauge_value;
 
 super::rows! {
     CACHE_BYTES = "millrace_remote_cache_bytes", Gauge, Bytes, "",
@@ -31,14 +31,14 @@ super::rows! {
 /// Copies the current figures of the reader into the metrics.
 pub fn sample(reader: &Reader) {
     let stats = reader.stats();
-    gauge!(CACHE_BYTES).set(figure(stats.used));
-    gauge!(CACHE_BOUND).set(figure(stats.capacity));
+    gauge!(CACHE_BYTES).set(gauge_value(stats.used));
+    gauge!(CACHE_BOUND).set(gauge_value(stats.capacity));
     counter!(CACHE_HITS).absolute(stats.hits);
-    gauge!(CACHE_PEAK).set(figure(stats.peak));
+    gauge!(CACHE_PEAK).set(gauge_value(stats.peak));
     counter!(READ_BYTES).absolute(stats.downloaded_bytes);
     counter!(CORRUPT_BLOCKS).absolute(stats.corrupt_blocks);
     counter!(DOWNLOADS).absolute(stats.downloads);
     counter!(FAILURES).absolute(stats.failures);
-    gauge!(QUEUED).set(figure(stats.queued));
-    gauge!(QUEUED_BOUND).set(figure(Reader::MAX_QUEUED));
+    gauge!(QUEUED).set(gauge_value(stats.queued));
+    gauge!(QUEUED_BOUND).set(gauge_value(Reader::MAX_QUEUED));
 }

@@ -11,15 +11,15 @@ const BUCKETS: usize = 256;
 
 /// Counts times in buckets whose widths grow with the time.
 #[derive(Debug)]
-pub(crate) struct Spread([AtomicU64; BUCKETS]);
+pub(crate) struct LatencyHistogram([AtomicU64; BUCKETS]);
 
-impl Default for Spread {
+impl Default for LatencyHistogram {
     fn default() -> Self {
         Self([const { AtomicU64::new(0) }; BUCKETS])
     }
 }
 
-impl Spread {
+impl LatencyHistogram {
     pub(super) fn add(&self, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let shift = (micros / STEPS).checked_ilog2().unwrap_or(0);
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn the_percentile_ignores_one_in_a_hundred_and_is_at_most_an_eighth_too_high() {
-        let spread = Spread::default();
+        let spread = LatencyHistogram::default();
         for micros in [8, 15, 16, 999, 1_024, 250_000, 30_000_000] {
             let time = Duration::from_micros(micros);
             (0..98).for_each(|_| spread.add(Duration::ZERO));

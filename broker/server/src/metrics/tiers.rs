@@ -20,7 +20,7 @@ super::rows! {
         "Size of the records in the remote store, of the partitions led by this broker.";
     REMOTE_OBJECTS = "millrace_tiered_remote_objects", Gauge, Count, "",
         "Objects with records in the remote store, of the partitions led by this broker.";
-    TROUBLE = "millrace_tiered_trouble", Gauge, Count, "",
+    PROBLEM = "millrace_tiered_trouble", Gauge, Count, "",
         "1 while this broker cannot verify the remote store, or its uploads, remote reads, deletions or backups fail.";
     UNEXPLAINED = "millrace_tiered_unexplained_objects", Gauge, Count, "",
         "Objects that may have records which the logs lack, of the partitions led by this broker, at their last sweep. Only `millrace remote clean` deletes them.";
@@ -33,7 +33,7 @@ super::rows! {
 /// Copies the current figures into the metrics.
 pub fn sample(front: &FrontState, now: Instant) {
     let tiers = TierTotals::of(front, now);
-    let causes = [tiers.trouble, tiers.purge_failure, tiers.read_failure, tiers.backup_failure];
+    let causes = [tiers.problem, tiers.purge_failure, tiers.read_failure, tiers.backup_failure];
     for (name, value) in [
         (POINT_AGE, tiers.points.0.age(now).map_or(0, |age| age.as_secs())),
         (POINT_LIMIT, tiers.points.1.as_secs()),
@@ -43,7 +43,7 @@ pub fn sample(front: &FrontState, now: Instant) {
         (PURGES, front.directory.image().tiering().purges.len() as u64),
         (REMOTE_BYTES, tiers.remote_bytes),
         (REMOTE_OBJECTS, tiers.objects),
-        (TROUBLE, u64::from(causes.iter().any(Option::is_some))),
+        (PROBLEM, u64::from(causes.iter().any(Option::is_some))),
         (LAG_BYTES, tiers.lag_bytes),
         (LAG_SECONDS, tiers.lag.as_secs()),
     ] {

@@ -3,7 +3,7 @@
 use metrics::{Counter, Gauge};
 use millrace_node::transaction::TransactionCoordinatorStats;
 
-use super::figure;
+use super::gauge_value;
 
 /// Handles of metrics that are sums over all transaction coordinators of the broker.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl TransactionMeters {
             (&self.waiting, before.backlog.waiting_requests, after.backlog.waiting_requests),
             (&self.queued_bytes, before.backlog.queued_bytes, after.backlog.queued_bytes),
         ] {
-            gauge.increment(figure(after) - figure(before));
+            gauge.increment(gauge_value(after) - gauge_value(before));
         }
         // A coordinator counts from 0 again after each load.
         self.timed_out.increment(after.counts.timed_out.saturating_sub(before.counts.timed_out));

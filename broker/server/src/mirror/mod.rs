@@ -1,4 +1,4 @@
-//! Hosts the follower of `core/mirror/`, and connects to the source (`docs/internals/adoption.md`).
+//! Hosts the mirror fetcher of `core/mirror/`, and connects to the source (`docs/internals/adoption.md`).
 
 mod source;
 mod thread;
@@ -11,5 +11,5 @@ use crate::state::ServerState;
 
 /// Describes the adopted partitions that this broker leads.
 pub fn reports(shared: &ServerState) -> Vec<Report> {
-    shared.mirror.follower.lock().reports()
+    shared.mirror.fetcher.lock().reports()
 }

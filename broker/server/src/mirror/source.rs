@@ -18,7 +18,7 @@ use crate::clock::Clock;
 use crate::state::ServerState;
 
 /// The interval at which the file is looked at.
-const REREAD: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The brokers of the source.
 pub struct Source {
@@ -71,7 +71,7 @@ impl Source {
 
     fn client(&self) -> Result<RawClient, ClientError> {
         let (now, mut current) = (self.clock.instant(), self.current.borrow_mut());
-        if let Some(current) = current.as_ref().filter(|current| now.since(current.looked_at) < REREAD) {
+        if let Some(current) = current.as_ref().filter(|current| now.since(current.looked_at) < RELOAD_INTERVAL) {
             return current.client.clone();
         }
         let modified = self.file.metadata().and_then(|file| file.modified()).ok();

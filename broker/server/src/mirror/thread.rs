@@ -1,4 +1,5 @@
-//! The follower's thread. It runs only while the cluster has a link, and keeps TLS and checksums off the arbiters.
+//! The mirror fetcher's thread. It runs only while the cluster has a link, and keeps TLS and checksums off the
+//! arbiters.
 
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
@@ -9,19 +10,19 @@ use futures_util::{FutureExt, StreamExt};
 use metrics::{counter, gauge};
 use millrace_ask::Brokers;
 use millrace_metadata::adoption::Link;
-use millrace_mirror::follower::{Effect, Event, Follower, TICK, outcome};
+use millrace_mirror::fetcher::{Effect, Event, MirrorFetcher, TICK, outcome};
 use millrace_node::{Answer, Call};
 use millrace_replica::{Core, PartitionOp};
 use millrace_types::ErrorCode;
 use tokio::time::MissedTickBehavior;
 
 use super::Source;
-use crate::metrics::follower::{BYTES, UNCOMMITTED};
+use crate::metrics::fetcher::{BYTES, UNCOMMITTED};
 use crate::own_client::cores::call;
 use crate::state::ServerState;
 
-/// The most jobs that load last batches at a time. The follower asks again for the others.
-const WARM_JOBS: usize = 256;
+/// The most jobs that load last batches at a time. The mirror fetcher asks again for the others.
+const MAX_WARM_JOBS: usize = 256;
 
 /// Starts the thread if the cluster has a link, unless it runs.
 pub(crate) fn start_if_linked(shared: &Arc<ServerState>) {
@@ -44,9 +45,9 @@ async fn run(shared: &Weak<ServerState>) {
     }
 }
 
-/// Lets the follower begin anew with the current link. Without one, the thread counts as ended.
+/// Lets the mirror fetcher begin anew with the current link. Without one, the thread counts as ended.
 fn next_link(shared: &ServerState) -> Option<(Link, Source)> {
-    *shared.mirror.follower.lock() = Follower::new(Arc::clone(&shared.node.directory));
+    *shared.mirror.fetcher.lock() = MirrorFetcher::new(Arc::clone(&shared.node.directory));
     gauge!(UNCOMMITTED).set(0);
     let mut is_running = shared.mirror.is_running.lock();
     let link = shared.node.directory.image().link().cloned();
@@ -55,7 +56,7 @@ fn next_link(shared: &ServerState) -> Option<(Link, Source)> {
     link.zip(source)
 }
 
-/// Steps the follower until the link leads elsewhere, or the broker is gone.
+/// Steps the mirror fetcher until the link leads elsewhere, or the broker is gone.
 async fn follow(shared: &Weak<ServerState>, link: &Link, source: &Rc<Source>) {
     let (mut pending, mut effects, warming) = (FuturesUnordered::new(), Vec::new(), Arc::new(()));
     let mut ticks = tokio::time::interval(TICK);
@@ -72,9 +73,9 @@ async fn follow(shared: &Weak<ServerState>, link: &Link, source: &Rc<Source>) {
             if !shared.node.directory.image().link().is_some_and(is_same) {
                 return;
             }
-            gauge!(UNCOMMITTED).set(shared.mirror.follower.lock().uncommitted_bytes() as f64);
+            gauge!(UNCOMMITTED).set(shared.mirror.fetcher.lock().uncommitted_bytes() as f64);
         }
-        shared.mirror.follower.lock().step(shared.clock.now(), event, &mut effects);
+        shared.mirror.fetcher.lock().step(shared.clock.now(), event, &mut effects);
         pending.extend(effects.drain(..).map(|effect| carry_out(&shared, source, &warming, effect)));
     }
 }
@@ -109,7 +110,7 @@ fn carry_out(
         }
         Effect::Propose(command) => Box::pin(call(shared, Call::Metadata(command)).map(|_| None)),
         Effect::Warm(job) => {
-            if Arc::strong_count(warming) <= WARM_JOBS {
+            if Arc::strong_count(warming) <= MAX_WARM_JOBS {
                 let held = Arc::clone(warming);
                 tokio::task::spawn_blocking(move || {
                     job.run();

@@ -1,10 +1,10 @@
 //! Splits a socket's byte stream into frames. Each frame is a 4-byte length followed by a payload of that length.
 //!
-//! Each connection has one buffer, initially of [`FIRST_ROOM`] bytes. Frames are slices of this buffer, and their
+//! Each connection has one buffer, initially of [`FIRST_READ_BYTES`] bytes. Frames are slices of this buffer, and their
 //! memory is reused once they are dropped. The buffer grows as bytes arrive, so a hostile client cannot force a large
 //! allocation just by announcing a large length.
 //!
-//! There is one exception. Once a client has sent [`READ_ROOM`] bytes of a single frame, memory for its frames is
+//! There is one exception. Once a client has sent [`READ_BYTES`] bytes of a single frame, memory for its frames is
 //! allocated in advance, up to [`TRUSTED_LENGTH`] bytes.
 //!
 //! With TLS, records are read into the same buffer and decrypted there. An incomplete record stays at its end.
@@ -16,10 +16,10 @@ use super::records::RecordError;
 
 /// The read size until the first frame is complete. It fits a handshake, and wastes little memory on a client that
 /// never sends a frame.
-const FIRST_ROOM: usize = 4 * 1024;
+const FIRST_READ_BYTES: usize = 4 * 1024;
 
 /// Bytes to read at a time when the length of the next frame is unknown.
-const READ_ROOM: usize = 64 * 1024;
+const READ_BYTES: usize = 64 * 1024;
 
 /// The most bytes allocated in advance for a client's frame. This fits the largest requests of common clients (1 MiB of
 /// records plus headers), so they are read without a copy.
@@ -85,18 +85,18 @@ impl FrameReader {
     }
 
     /// Whether the buffer can take another byte.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.buffer.len() < self.buffer.capacity()
     }
 
     /// The size of a buffer that is enough to learn the length of a frame.
     pub(crate) const fn smallest(&self) -> usize {
-        FIRST_ROOM + self.slack
+        FIRST_READ_BYTES + self.slack
     }
 
     /// The size of a buffer in which the current frame can be completed, or else its length be read.
     pub(crate) fn least(&self) -> Result<usize, FrameError> {
-        Ok(self.announced()?.map_or(FIRST_ROOM, |length| 4 + length) + self.slack)
+        Ok(self.announced()?.map_or(FIRST_READ_BYTES, |length| 4 + length) + self.slack)
     }
 
     /// Sets the largest allowed frame.
@@ -173,9 +173,9 @@ impl FrameReader {
     pub(crate) fn wanted(&mut self) -> Result<Option<usize>, FrameError> {
         let arrived = self.buffer.len();
         let usual = match self.longest {
-            _ if self.is_frugal => FIRST_ROOM,
-            1.. if self.trusts => READ_ROOM,
-            longest => (16 * longest).clamp(FIRST_ROOM, READ_ROOM),
+            _ if self.is_frugal => FIRST_READ_BYTES,
+            1.. if self.trusts => READ_BYTES,
+            longest => (16 * longest).clamp(FIRST_READ_BYTES, READ_BYTES),
         };
         let missing = match self.announced()? {
             Some(length) => (4 + length + self.slack).saturating_sub(arrived),
@@ -186,7 +186,7 @@ impl FrameReader {
         let trust = match self.longest.max(arrived) {
             _ if self.trusts => self.max.saturating_add(4),
             _ if self.is_frugal => usual,
-            ..READ_ROOM => usual,
+            ..READ_BYTES => usual,
             _ => TRUSTED_LENGTH,
         };
         // A client may announce a length that it never sends. So allocate at most `trust` bytes in advance. Beyond
@@ -266,7 +266,7 @@ mod tests {
         let mut arrived = 4;
         while arrived < 16 << 20 {
             let room = reader.room().expect("allowed");
-            let least = if arrived < READ_ROOM { READ_ROOM } else { TRUSTED_LENGTH };
+            let least = if arrived < READ_BYTES { READ_BYTES } else { TRUSTED_LENGTH };
             assert!(room.capacity() <= 2 * arrived.max(least), "{} for {arrived} bytes", room.capacity());
             let step = (room.capacity() - room.len()).min(256 * 1024);
             assert!(step > 0, "no room to read");
@@ -279,9 +279,9 @@ mod tests {
     #[test]
     fn a_client_without_a_large_frame_gets_a_small_buffer() {
         let mut reader = FrameReader::new(100 << 20);
-        assert!(reader.room().expect("nothing announced").capacity() <= FIRST_ROOM, "before the first byte");
+        assert!(reader.room().expect("nothing announced").capacity() <= FIRST_READ_BYTES, "before the first byte");
         feed(&mut reader, &1_000_000i32.to_be_bytes());
-        assert!(reader.room().expect("allowed").capacity() <= 2 * FIRST_ROOM, "for an announced length");
+        assert!(reader.room().expect("allowed").capacity() <= 2 * FIRST_READ_BYTES, "for an announced length");
         let mut reader = FrameReader::new(100 << 20);
         feed(&mut reader, &[&100_000i32.to_be_bytes()[..], &[1; 100_000]].concat());
         assert!(reader.next().expect("valid").is_some());
@@ -314,6 +314,6 @@ mod tests {
         }
         // Skip the first frames, which still use the small initial buffer.
         let (low, high) = places[100..].iter().fold((usize::MAX, 0), |(low, high), at| (low.min(*at), high.max(*at)));
-        assert!(high - low < READ_ROOM, "the frames are up to {} bytes apart", high - low);
+        assert!(high - low < READ_BYTES, "the frames are up to {} bytes apart", high - low);
     }
 }

@@ -59,7 +59,7 @@ impl InFlight {
 }
 
 /// A Produce request that waits until its user has room.
-struct Parked {
+struct ParkedProduce {
     frame: Bytes,
     granted: Rc<Cell<Option<OwnedSemaphorePermit>>>,
     task: JoinHandle<()>,
@@ -71,7 +71,7 @@ pub(crate) struct UserBytes {
     /// Set by the first Produce request. A connection's user never changes after its login.
     user: Option<(Principal, Arc<Semaphore>)>,
     held: Option<OwnedSemaphorePermit>,
-    parked: Option<Parked>,
+    parked: Option<ParkedProduce>,
     wake: Rc<dyn Fn()>,
 }
 
@@ -100,7 +100,7 @@ impl UserBytes {
             slot.set(free.acquire_many_owned(bytes).await.ok());
             wake();
         });
-        self.parked = Some(Parked { frame, granted, task });
+        self.parked = Some(ParkedProduce { frame, granted, task });
         None
     }
 

@@ -28,7 +28,7 @@ pub(crate) struct Permit {
 
 /// The limit that a connection would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Exceeded {
+pub(crate) enum ExceededLimit {
     /// The limit on all client connections, `max.connections`.
     Total,
     /// The limit on connections from one IP address, `max.connections.per.ip`.
@@ -38,15 +38,20 @@ pub(crate) enum Exceeded {
 impl Limits {
     /// Returns a permit for a new connection from `address`. Fails if the broker already has `total` connections, or
     /// `per_ip` connections from that address.
-    pub(crate) fn acquire(self: &Arc<Self>, address: IpAddr, total: usize, per_ip: usize) -> Result<Permit, Exceeded> {
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        address: IpAddr,
+        total: usize,
+        per_ip: usize,
+    ) -> Result<Permit, ExceededLimit> {
         // A dual-stack socket reports an IPv4 client as `::ffff:a.b.c.d`. Count it under its plain IPv4 address.
         let address = address.to_canonical();
         let mut counts = self.counts.lock();
         if counts.total >= total {
-            return Err(Exceeded::Total);
+            return Err(ExceededLimit::Total);
         }
         if counts.by_address.get(&address).copied().unwrap_or(0) >= per_ip {
-            return Err(Exceeded::PerAddress);
+            return Err(ExceededLimit::PerAddress);
         }
         counts.total += 1;
         *counts.by_address.entry(address).or_insert(0) += 1;
@@ -86,9 +91,9 @@ mod tests {
         let other = IpAddr::V6(Ipv6Addr::LOCALHOST);
         let first = limits.acquire(one, 3, 2).expect("free");
         let _second = limits.acquire(mapped, 3, 2).expect("free");
-        assert_eq!(limits.acquire(one, 3, 2).expect_err("two already"), Exceeded::PerAddress);
+        assert_eq!(limits.acquire(one, 3, 2).expect_err("two already"), ExceededLimit::PerAddress);
         let _third = limits.acquire(other, 3, 2).expect("free");
-        assert_eq!(limits.acquire(other, 3, 2).expect_err("three already"), Exceeded::Total);
+        assert_eq!(limits.acquire(other, 3, 2).expect_err("three already"), ExceededLimit::Total);
         drop(first);
         assert_eq!(limits.total(), 2);
         assert!(limits.acquire(one, 3, 2).is_ok());

@@ -11,32 +11,32 @@ use millrace_node::Settings;
 use millrace_types::Instant;
 use tokio::net::TcpStream;
 
-use super::pool::{Pool, Reservation, Turn};
-use super::presence::Presence;
+use super::pool::{NextWaiter, Pool, Reservation};
+use super::presence::IdleClientState;
 
 /// The memory of a connection that no pool counts: its state, and its smallest buffers.
 const CONNECTION_BYTES: usize = 16 << 10;
 
 /// The largest request in the pool of small ones, with room for a TLS record.
-const SMALL: usize = 96 << 10;
+const MAX_SMALL_REQUEST: usize = 96 << 10;
 
 /// Small requests pass side by side, however low `queued.max.request.bytes` is.
 const SMALL_POOL_MIN: usize = 1 << 20;
 
 /// A client counts as fast if it sends this much at once. A new connection's window is a little larger.
-const BURST: u64 = 56 << 10;
+const BURST_BYTES: u64 = 56 << 10;
 
 /// The pauses, in milliseconds, between the looks for such a burst. Later looks are a second apart.
 const LOOKS: [u64; 4] = [5, 15, 60, 170];
 
 /// The progress that a client must make while it holds memory that others need.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Pace {
+pub(super) struct MinProgress {
     bytes: u64,
     time: Duration,
 }
 
-impl Pace {
+impl MinProgress {
     const SLOW: Self = Self { bytes: 64 << 10, time: Duration::from_secs(10) };
     const FAST: Self = Self { bytes: 1 << 20, time: Duration::from_secs(2) };
 }
@@ -45,7 +45,7 @@ impl Pace {
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     moved: u64,
-    /// Since when the broker waits for the next bytes of the [`Pace`], and the count at that time.
+    /// Since when the broker waits for the next bytes of the [`MinProgress`], and the count at that time.
     mark: Option<(Instant, u64)>,
 }
 
@@ -64,7 +64,7 @@ impl Progress {
     }
 
     /// Notes that the broker waits for the client, and returns whether that is behind `pace`.
-    pub(super) fn is_behind(&mut self, pace: Pace, now: Instant) -> bool {
+    pub(super) fn is_behind(&mut self, pace: MinProgress, now: Instant) -> bool {
         self.mark.take_if(|(_, moved)| self.moved - *moved >= pace.bytes);
         now.since(self.mark.get_or_insert((now, self.moved)).0) >= pace.time
     }
@@ -88,10 +88,10 @@ impl ClientMemory {
     pub(crate) fn new(settings: &Settings) -> Arc<Self> {
         let (requests, eighth) = (settings.queued_max_request_bytes, settings.queued_max_request_bytes / 8);
         Arc::new(Self {
-            main: Pool::new(requests - 3 * eighth, Turn::Oldest),
-            fast: Pool::new(2 * eighth, Turn::Smallest),
-            small: Pool::new(eighth.max(SMALL_POOL_MIN), Turn::Oldest),
-            responses: Pool::new(settings.memory(Share::Responses), Turn::Oldest),
+            main: Pool::new(requests - 3 * eighth, NextWaiter::Oldest),
+            fast: Pool::new(2 * eighth, NextWaiter::Smallest),
+            small: Pool::new(eighth.max(SMALL_POOL_MIN), NextWaiter::Oldest),
+            responses: Pool::new(settings.memory(Share::Responses), NextWaiter::Oldest),
             connections: settings.memory(Share::Connections) / CONNECTION_BYTES,
             closed: AtomicU64::new(0),
         })
@@ -128,8 +128,8 @@ impl ClientMemory {
     }
 
     /// The pace for the holder of `reservation`.
-    pub(super) fn pace(&self, reservation: &Reservation) -> Pace {
-        if Arc::ptr_eq(reservation.pool(), &self.main) { Pace::SLOW } else { Pace::FAST }
+    pub(super) fn pace(&self, reservation: &Reservation) -> MinProgress {
+        if Arc::ptr_eq(reservation.pool(), &self.main) { MinProgress::SLOW } else { MinProgress::FAST }
     }
 
     /// Waits for the `bytes` of a request to the HTTP interface. They are reserved until the result is dropped.
@@ -146,11 +146,11 @@ impl ClientMemory {
             loop {
                 let (unread, pause) = (unread(), looks.next());
                 let is_complete = unread >= missing as u64;
-                if is_complete && bytes <= SMALL {
+                if is_complete && bytes <= MAX_SMALL_REQUEST {
                     return self.small.reserve(bytes).await;
                 }
                 // The kernel's buffer of a slow client fills too, but later.
-                if bytes <= self.fast.size() && (is_complete || (pause.is_some() && unread >= BURST)) {
+                if bytes <= self.fast.size() && (is_complete || (pause.is_some() && unread >= BURST_BYTES)) {
                     return self.fast.reserve(bytes).await;
                 }
                 tokio::time::sleep(Duration::from_millis(pause.unwrap_or(1_000))).await;
@@ -159,7 +159,7 @@ impl ClientMemory {
         let left = async {
             loop {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                if Presence::of(stream, 0) != Presence::Connected && unread() < missing as u64 {
+                if IdleClientState::of(stream, 0) != IdleClientState::Connected && unread() < missing as u64 {
                     return None;
                 }
             }
@@ -180,12 +180,12 @@ mod tests {
     #[test]
     fn a_client_is_behind_only_for_the_time_that_the_broker_has_waited() {
         let (mut progress, at) = (Progress::default(), |seconds| Instant::ZERO.after(Duration::from_secs(seconds)));
-        assert!(!progress.is_behind(Pace::SLOW, at(100)));
+        assert!(!progress.is_behind(MinProgress::SLOW, at(100)));
         progress.add(64 << 10);
-        assert!(!progress.is_behind(Pace::SLOW, at(115)));
+        assert!(!progress.is_behind(MinProgress::SLOW, at(115)));
         progress.add(1_000);
-        assert_eq!([124, 125].map(|now| progress.is_behind(Pace::SLOW, at(now))), [false, true]);
+        assert_eq!([124, 125].map(|now| progress.is_behind(MinProgress::SLOW, at(now))), [false, true]);
         progress.rest();
-        assert!(!progress.is_behind(Pace::SLOW, at(200)));
+        assert!(!progress.is_behind(MinProgress::SLOW, at(200)));
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod accept_rate;
 pub mod address;
+pub mod client_counts;
 pub(crate) mod frame;
 pub(crate) mod hang_up;
 pub(crate) mod in_flight;
@@ -10,6 +11,5 @@ pub mod memory;
 mod pool;
 pub(crate) mod presence;
 pub(crate) mod records;
-pub mod roster;
 pub(crate) mod socket;
-pub(crate) mod strangers;
+pub(crate) mod unauthenticated_clients;

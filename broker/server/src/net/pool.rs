@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 /// The waiter that gets memory next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum NextWaiter {
     Oldest,
     /// One of the smallest, by powers of two: the newest and the oldest of them in turn. The newest need not wait for a
     /// crowd that has stalled, and the oldest is not passed for ever.
@@ -23,7 +23,7 @@ pub(super) enum Turn {
 #[derive(Debug)]
 pub(super) struct Pool {
     size: usize,
-    turn: Turn,
+    turn: NextWaiter,
     /// Changes only under the lock.
     used: AtomicUsize,
     queue: Mutex<Queue>,
@@ -54,10 +54,10 @@ pub(super) struct Reservation {
 }
 
 /// A place in the queue, until this is dropped.
-struct Place<'a>(&'a Arc<Pool>, (u32, u64));
+struct WaiterGuard<'a>(&'a Arc<Pool>, (u32, u64));
 
 impl Pool {
-    pub(super) fn new(size: usize, turn: Turn) -> Arc<Self> {
+    pub(super) fn new(size: usize, turn: NextWaiter) -> Arc<Self> {
         Arc::new(Self { size, turn, used: AtomicUsize::new(0), queue: Mutex::default() })
     }
 
@@ -113,7 +113,8 @@ impl Pool {
     /// Waits for memory. Dropping the future leaves the queue.
     pub(super) async fn reserve(self: &Arc<Self>, bytes: usize) -> Option<Reservation> {
         let (grant, granted) = oneshot::channel();
-        let mut place = Place(self, (if self.turn == Turn::Smallest { bytes.max(1).ilog2() } else { 0 }, 0));
+        let mut place =
+            WaiterGuard(self, (if self.turn == NextWaiter::Smallest { bytes.max(1).ilog2() } else { 0 }, 0));
         self.change(|queue| {
             queue.last += 1;
             place.1.1 = queue.last;
@@ -129,7 +130,7 @@ impl Pool {
         while let Some((key, _)) = queue.next().filter(|(_, bytes)| self.fits(*bytes))
             && let Some((bytes, grant)) = queue.waiting.remove(&key)
         {
-            queue.is_newest_next ^= self.turn == Turn::Smallest;
+            queue.is_newest_next ^= self.turn == NextWaiter::Smallest;
             served.push((grant, self.take(bytes)));
         }
         // A waiter that has just left drops its reservation, which takes the lock.
@@ -154,7 +155,7 @@ impl Drop for Reservation {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.change(|queue| drop(queue.waiting.remove(&self.1)));
     }
@@ -168,7 +169,7 @@ mod tests {
 
     #[test]
     fn spare_memory_is_half_of_the_pool_and_leaves_room_for_any_request() {
-        let pool = Pool::new(100, Turn::Oldest);
+        let pool = Pool::new(100, NextWaiter::Oldest);
         let spare = pool.try_spare(50);
         assert!(spare.is_some() && pool.try_spare(1).is_none());
         let huge = pool.try_reserve(1_000);
@@ -179,7 +180,7 @@ mod tests {
 
     #[test]
     fn waiters_are_served_in_turn() {
-        for (turn, expected) in [(Turn::Oldest, [0, 1, 2, 3]), (Turn::Smallest, [2, 3, 0, 1])] {
+        for (turn, expected) in [(NextWaiter::Oldest, [0, 1, 2, 3]), (NextWaiter::Smallest, [2, 3, 0, 1])] {
             let pool = Pool::new(100, turn);
             let mut held = pool.try_reserve(100);
             let mut waiters: Vec<_> =
@@ -195,7 +196,7 @@ mod tests {
 
     #[test]
     fn a_waiter_is_not_overtaken_and_may_leave_at_any_time() {
-        let pool = Pool::new(100, Turn::Oldest);
+        let pool = Pool::new(100, NextWaiter::Oldest);
         let held = pool.try_reserve(90);
         let mut waiters = [(); 2].map(|()| Box::pin(pool.reserve(60)));
         assert!(waiters.iter_mut().all(|waiter| waiter.now_or_never().is_none()) && pool.try_reserve(1).is_none());

@@ -10,7 +10,7 @@ const SHORTEST_PRODUCE: u64 = 90;
 
 /// The state of a client whose connection is not being read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Presence {
+pub(crate) enum IdleClientState {
     /// The connection is open.
     Connected,
     /// The client has closed the connection, and the unread bytes may be records that it has sent with acks=0.
@@ -19,7 +19,7 @@ pub(crate) enum Presence {
     Left,
 }
 
-impl Presence {
+impl IdleClientState {
     /// Asks the kernel about `socket`. `buffered` is the number of bytes that were read but are not handled yet.
     pub(super) fn of(socket: &impl AsFd, buffered: usize) -> Self {
         if platform::closed(&[socket.as_fd()]) == [false] {

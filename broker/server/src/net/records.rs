@@ -18,13 +18,13 @@ use thiserror::Error;
 use cipher::Cipher;
 
 /// The length of a record's header: type, version and length.
-pub(crate) const HEADER: usize = 5;
+pub(crate) const HEADER_LEN: usize = 5;
 
 /// The most bytes of clear text in a record.
 pub(crate) const MAX_CONTENT: usize = 1 << 14;
 
 /// The most bytes of a record on the wire.
-pub(crate) const MAX_RECORD: usize = HEADER + MAX_CONTENT + 256;
+pub(crate) const MAX_RECORD: usize = HEADER_LEN + MAX_CONTENT + 256;
 
 pub(crate) const ALERT: u8 = 21;
 pub(crate) const HANDSHAKE: u8 = 22;
@@ -118,8 +118,8 @@ impl fmt::Debug for Records {
 
 /// Returns the length of the record at the start of `bytes`, with its header. Returns `None` until the header is there.
 pub(crate) fn record_length(bytes: &[u8]) -> Option<usize> {
-    let [.., high, low] = *bytes.first_chunk::<HEADER>()?;
-    Some(HEADER + usize::from(u16::from_be_bytes([high, low])))
+    let [.., high, low] = *bytes.first_chunk::<HEADER_LEN>()?;
+    Some(HEADER_LEN + usize::from(u16::from_be_bytes([high, low])))
 }
 
 impl Records {

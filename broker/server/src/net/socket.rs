@@ -24,11 +24,11 @@ use tokio::sync::Notify;
 use super::frame::{FrameError, FrameReader};
 use super::hang_up::HangUp;
 use super::memory::ClientMemory;
-use super::presence::Presence;
+use super::presence::IdleClientState;
 use super::records::HANDSHAKE;
 use crate::clock::Clock;
-use encrypted::Encrypted;
-use reserved::Reserved;
+use encrypted::TlsState;
+use reserved::SocketMemory;
 
 /// The limit on a connection's unsent response bytes. Above it, the broker reads no further requests from the client.
 const WRITE_BOUND: usize = 4 << 20;
@@ -43,11 +43,11 @@ const RESTRICTED_READ_PER_TURN: usize = 64 * 1024;
 const CHUNKS_PER_WRITE: usize = 64;
 
 /// How often the pace of a client that holds memory is checked.
-const PACE_CHECK: Duration = Duration::from_millis(500);
+const PROGRESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The result of a read.
 #[derive(Debug)]
-pub(crate) enum Incoming {
+pub(crate) enum ReadOutcome {
     /// A complete frame.
     Frame(Bytes),
     /// No complete frame yet; the actor is woken when more bytes arrive.
@@ -66,10 +66,10 @@ pub(crate) struct Socket {
     stream: Arc<TcpStream>,
     reader: RefCell<FrameReader>,
     /// Set when a TLS handshake is complete.
-    tls: OnceCell<Box<RefCell<Encrypted>>>,
+    tls: OnceCell<Box<RefCell<TlsState>>>,
     /// Whether the client has yet to log in.
     restricted: Cell<bool>,
-    reserved: RefCell<Reserved>,
+    reserved: RefCell<SocketMemory>,
     clock: Clock,
     /// Whether a request has got the memory for which it waited, and the actor does not know that yet.
     has_memory: Cell<bool>,
@@ -109,7 +109,7 @@ impl Socket {
             reader: RefCell::new(FrameReader::new(max_frame)),
             tls: OnceCell::new(),
             restricted: Cell::new(false),
-            reserved: RefCell::new(Reserved::new(memory)),
+            reserved: RefCell::new(SocketMemory::new(memory)),
             clock,
             has_memory: Cell::new(false),
             is_measured: Cell::new(false),
@@ -197,46 +197,46 @@ impl Socket {
     }
 
     /// Checks whether the client has closed the connection, without reading from it.
-    pub(crate) fn presence(&self) -> Presence {
-        Presence::of(&*self.stream, self.reader.borrow().progress().0)
+    pub(crate) fn presence(&self) -> IdleClientState {
+        IdleClientState::of(&*self.stream, self.reader.borrow().progress().0)
     }
 
     /// Reads the next frame.
-    pub(crate) fn receive(self: &Rc<Self>) -> Incoming {
+    pub(crate) fn receive(self: &Rc<Self>) -> ReadOutcome {
         let (mut reader, mut reserved) = (self.reader.borrow_mut(), self.reserved.borrow_mut());
         let mut tls = self.tls.get().map(|tls| tls.borrow_mut());
         if self.has_left.get() {
-            return Incoming::Ended;
+            return ReadOutcome::Ended;
         }
         if self.is_paused.get() || (!self.restricted.get() && reserved.must_await_response()) {
-            return Incoming::Nothing;
+            return ReadOutcome::Nothing;
         }
         loop {
             match reader.next() {
                 Ok(Some(frame)) => {
                     reserved.frame_read(&mut reader);
-                    return Incoming::Frame(frame);
+                    return ReadOutcome::Frame(frame);
                 }
                 Ok(None) => {}
-                Err(error) => return Incoming::Invalid(error),
+                Err(error) => return ReadOutcome::Invalid(error),
             }
             if let Some(end) = tls.as_ref().and_then(|tls| tls.end()) {
                 return end;
             }
             if self.starved.get() {
-                return Incoming::Nothing;
+                return ReadOutcome::Nothing;
             }
             if self.read_this_turn.get() > if self.restricted.get() { RESTRICTED_READ_PER_TURN } else { READ_PER_TURN }
             {
-                return Incoming::Enough;
+                return ReadOutcome::Enough;
             }
             let room = match self.make_room(&mut reader, &mut reserved) {
                 Ok(true) => reader.buffer(),
-                Ok(false) => return Incoming::Nothing,
-                Err(error) => return Incoming::Invalid(error),
+                Ok(false) => return ReadOutcome::Nothing,
+                Err(error) => return ReadOutcome::Invalid(error),
             };
             match if tls.is_some() { self.read_encrypted(room) } else { self.stream.try_read_buf(room) } {
-                Ok(0) => return Incoming::Ended,
+                Ok(0) => return ReadOutcome::Ended,
                 Ok(count) => {
                     let overhead = tls.as_mut().map_or(0, |tls| tls.decrypt(&mut reader, count));
                     self.read_this_turn.set(self.read_this_turn.get() + count + overhead);
@@ -248,7 +248,7 @@ impl Socket {
                     self.interest_changed.notify_one();
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(_) => return Incoming::Ended,
+                Err(_) => return ReadOutcome::Ended,
             }
         }
     }
@@ -329,7 +329,10 @@ impl Socket {
                 (false, false) => None,
             };
             // The time of a check stays, however often the actor is woken before it.
-            check = self.is_measured.get().then(|| check.unwrap_or_else(|| Box::pin(tokio::time::sleep(PACE_CHECK))));
+            check = self
+                .is_measured
+                .get()
+                .then(|| check.unwrap_or_else(|| Box::pin(tokio::time::sleep(PROGRESS_CHECK_INTERVAL))));
             let ready = tokio::select! {
                 Some(ready) = OptionFuture::from(interest.map(|interest| self.stream.ready(interest))) => ready,
                 () = self.interest_changed.notified() => continue,

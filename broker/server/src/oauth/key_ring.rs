@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use super::jwk::Key;
 use super::source::{JwksError, Source};
 use super::token::{Token, WRONG_SIGNATURE};
-use crate::metrics::figure;
+use crate::metrics::gauge_value;
 use crate::metrics::logins::{JWKS_KEYS, JWKS_READS};
 
-/// The pause after a failed read, and after a read that a token has caused. Strangers can send such tokens, and must
-/// not make the broker flood the issuer.
+/// The pause after a failed read, and after a read that a token has caused. Unauthenticated clients can send such
+/// tokens, and must not make the broker flood the issuer.
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// The most unknown ids of keys that are remembered.
@@ -28,7 +28,7 @@ const MAX_UNKNOWN: usize = 256;
 /// The keys of one listener. Dropping it ends its thread.
 #[derive(Debug)]
 pub(super) struct KeyRing {
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<KnownKeys>>,
     /// Asks the thread for a read.
     wanted: SyncSender<()>,
     /// Nothing is sent here. Its end interrupts a pause of the thread.
@@ -37,7 +37,7 @@ pub(super) struct KeyRing {
 
 /// The result of the reads so far. They are numbered from 1.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct KnownKeys {
     keys: Vec<Key>,
     /// The number of the latest read that has begun.
     begun: u64,
@@ -48,7 +48,7 @@ pub(super) struct Known {
     unknown: VecDeque<(String, u64)>,
 }
 
-impl Known {
+impl KnownKeys {
     pub(super) fn begin_read(&mut self) {
         self.begun += 1;
     }
@@ -125,7 +125,7 @@ impl KeyRing {
 struct Reader {
     listener: String,
     source: Source,
-    known: Arc<Mutex<Known>>,
+    known: Arc<Mutex<KnownKeys>>,
 }
 
 impl Reader {
@@ -157,7 +157,7 @@ impl Reader {
         }
         let result = if read.is_ok() { "ok" } else { "failed" };
         metrics::counter!(JWKS_READS, "listener" => self.listener.clone(), "result" => result).increment(1);
-        metrics::gauge!(JWKS_KEYS, "listener" => self.listener.clone()).set(figure(self.known.lock().keys.len()));
+        metrics::gauge!(JWKS_KEYS, "listener" => self.listener.clone()).set(gauge_value(self.known.lock().keys.len()));
         read
     }
 }
@@ -181,13 +181,13 @@ mod tests {
         let error = |token: &str| ring.claims(&Token::read(token).unwrap(), "sub").err();
         publish(issue(None, None).0);
         for id in [None, Some("new"), None] {
-            let ((key, token), stranger) = (issue(None, id), issue(None, id.map(|_| "other")).1);
-            for early in [&token, &stranger, &token] {
+            let ((key, token), unauthenticated_client) = (issue(None, id), issue(None, id.map(|_| "other")).1);
+            for early in [&token, &unauthenticated_client, &token] {
                 assert_eq!(error(early), Some(TokenError::KeyUnavailable), "{id:?}");
             }
             assert_eq!(requests.try_iter().count(), 1);
             publish(key);
-            assert_eq!((error(&token), error(&stranger)), (None, Some(WRONG_SIGNATURE)), "{id:?}");
+            assert_eq!((error(&token), error(&unauthenticated_client)), (None, Some(WRONG_SIGNATURE)), "{id:?}");
         }
     }
 

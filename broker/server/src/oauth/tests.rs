@@ -13,7 +13,7 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 
 use super::jwk::{Key, keys_of};
-use super::key_ring::{KeyRing, Known};
+use super::key_ring::{KeyRing, KnownKeys};
 use super::source::Source;
 use super::token::Token;
 
@@ -141,14 +141,18 @@ fn tokens_and_keys_need_no_id() {
         let ring = KeyRing::start("L", Source::File(file.path().into()), Duration::from_secs(3_600)).unwrap();
         let claims = |token: &str| ring.claims(&Token::read(token).unwrap(), "sub");
         assert_eq!(claims(&token).is_ok(), is_accepted, "{of_key:?} {of_token:?}");
-        let stranger = claims(&issue(of_key, of_token).1).unwrap_err();
-        assert_eq!(stranger == TokenError::KeyUnavailable, of_token != one, "only a named key is known to be wrong");
+        let unauthenticated_client = claims(&issue(of_key, of_token).1).unwrap_err();
+        assert_eq!(
+            unauthenticated_client == TokenError::KeyUnavailable,
+            of_token != one,
+            "only a named key is known to be wrong"
+        );
     }
 }
 
 #[test]
 fn an_unknown_key_is_refused_only_after_a_read_that_began_later() {
-    let mut known = Known::default();
+    let mut known = KnownKeys::default();
     known.begin_read();
     assert_eq!(known.with_id("new").err(), Some(TokenError::KeyUnavailable));
     known.finish_read(keys(&signed()));

@@ -24,7 +24,7 @@ const fn describe(reason: &CallRefusal) -> &'static str {
     match reason {
         CallRefusal::Busy => "is busy, or it starts or stops",
         CallRefusal::NotAuthenticated => {
-            "relays no records or changes, since it has logins or ACLs and its peer port accepts strangers. Set \
+            "relays no records or changes, since it has logins or ACLs and its peer port accepts anyone. Set \
              `cluster.key.file` on all brokers, and leave `peer.tls` at `require`"
         }
         CallRefusal::Unsupported => "does not support this request. If it runs an older release, upgrade it",

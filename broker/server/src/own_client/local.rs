@@ -14,13 +14,13 @@ use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::calls::joined;
-use crate::inbox::parcel::{LocalRequest, Parcel, Requester};
+use crate::inbox::message::{ArbiterMessage, LocalRequest, Requester};
 use crate::own_client::frames;
 use crate::state::ServerState;
 
 /// The maximum number of requests in progress at a time; further ones wait. Other brokers may have 768 of them, and
 /// these may be long polls.
-const CONCURRENT: usize = 1_024;
+const MAX_CONCURRENCY: usize = 1_024;
 
 /// Why an in-process request got no response.
 #[derive(Debug, Error)]
@@ -44,7 +44,7 @@ pub struct LocalClient {
 impl LocalClient {
     /// Creates an in-process client for this broker.
     pub fn new(shared: Arc<ServerState>) -> Self {
-        Self { shared, permits: Arc::new(Semaphore::new(CONCURRENT)), next: Arc::default() }
+        Self { shared, permits: Arc::new(Semaphore::new(MAX_CONCURRENCY)), next: Arc::default() }
     }
 
     /// Sends an encoded request in the name of `requester`, and waits for its response.
@@ -75,7 +75,7 @@ impl LocalClient {
         let (requester, (reply, response)) = (requester.clone(), oneshot::channel());
         let _permit = self.permits.acquire().await.ok()?;
         let arbiter = self.next.fetch_add(1, Ordering::Relaxed) % self.shared.arbiters.placement.arbiters();
-        self.shared.arbiters.inbox(arbiter).send(Parcel::Local(LocalRequest { requester, frame, reply }));
+        self.shared.arbiters.inbox(arbiter).send(ArbiterMessage::Local(LocalRequest { requester, frame, reply }));
         response.await.ok()
     }
 }

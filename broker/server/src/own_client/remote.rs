@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::calls::{BrokerCall, CallRefusal};
-use millrace_cluster::sessions::Plane;
+use millrace_cluster::sessions::Subsystem;
 use millrace_types::BrokerId;
 
 use super::error::RemoteError;
 use super::frames;
 use super::old_releases::OldBrokers;
-use crate::calls::Failure;
-use crate::inbox::parcel::Requester;
+use crate::calls::CallFailure;
+use crate::inbox::message::Requester;
 use crate::state::ServerState;
 
 /// The receiver, the user and the time limit of a request.
 #[derive(Debug, Clone, Copy)]
-pub struct Errand<'a> {
+pub struct RequestContext<'a> {
     /// The broker to ask.
     pub to: BrokerId,
     /// The user whose ACLs apply.
@@ -46,12 +46,15 @@ impl RemoteClient {
     ///
     /// # Errors
     /// When the broker cannot be reached, refuses the request, or does not answer in time.
-    pub async fn call(&self, errand: Errand<'_>, request: Bytes) -> Result<Bytes, RemoteError> {
-        if self.takes_calls(errand.to)? {
-            return self.send(errand, None, frames::is_guarded(&request), request).await.map(frames::without_prefix);
+    pub async fn call(&self, request_context: RequestContext<'_>, request: Bytes) -> Result<Bytes, RemoteError> {
+        if self.takes_calls(request_context.to)? {
+            return self
+                .send(request_context, None, frames::is_guarded(&request), request)
+                .await
+                .map(frames::without_prefix);
         }
         let api_key = request.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
-        self.old.ask(errand.requester, errand.to, api_key, &request).await
+        self.old.ask(request_context.requester, request_context.to, api_key, &request).await
     }
 
     /// Asks the handler of the questions of `kind`. A question `is_guarded` if it carries records or a change.
@@ -60,15 +63,15 @@ impl RemoteClient {
     /// When the broker cannot be reached, refuses the question, or does not answer in time.
     pub async fn question(
         &self,
-        errand: Errand<'_>,
+        request_context: RequestContext<'_>,
         kind: &str,
         is_guarded: bool,
         body: Bytes,
     ) -> Result<Bytes, RemoteError> {
-        if !self.takes_calls(errand.to)? {
-            return Err(RemoteError::Refused(errand.to, CallRefusal::Unsupported));
+        if !self.takes_calls(request_context.to)? {
+            return Err(RemoteError::Refused(request_context.to, CallRefusal::Unsupported));
         }
-        self.send(errand, Some(kind.into()), is_guarded, body).await
+        self.send(request_context, Some(kind.into()), is_guarded, body).await
     }
 
     /// Whether the release of `broker` knows calls to a broker. Fails if there is no session with it.
@@ -76,12 +79,12 @@ impl RemoteClient {
         let report = self.shared.peers.report();
         let found = report.sessions.iter().find(|(id, status)| *id == broker && status.session.is_some());
         let (_, status) = found.ok_or_else(|| RemoteError::Unreachable(broker, "it is not connected".to_owned()))?;
-        Ok(status.protocol >= Plane::BrokerCalls.first_protocol())
+        Ok(status.protocol >= Subsystem::BrokerCalls.first_protocol())
     }
 
     async fn send(
         &self,
-        Errand { to, requester, timeout }: Errand<'_>,
+        RequestContext { to, requester, timeout }: RequestContext<'_>,
         question: Option<Arc<str>>,
         is_guarded: bool,
         body: Bytes,
@@ -92,9 +95,9 @@ impl RemoteClient {
         let Requester { principal, host } = requester.clone();
         let answer = self.shared.peers.calls.ask(to, BrokerCall { principal, host, timeout, question, body }).await;
         answer.map_err(|failure| match failure {
-            Failure::Refused(reason) => RemoteError::Refused(to, reason),
-            Failure::Lost => RemoteError::Unreachable(to, "the connection has ended".to_owned()),
-            Failure::Timeout => RemoteError::Timeout(to, timeout),
+            CallFailure::Refused(reason) => RemoteError::Refused(to, reason),
+            CallFailure::Lost => RemoteError::Unreachable(to, "the connection has ended".to_owned()),
+            CallFailure::Timeout => RemoteError::Timeout(to, timeout),
         })
     }
 }

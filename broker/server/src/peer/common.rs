@@ -4,33 +4,33 @@ use std::sync::Arc;
 
 use millrace_cluster::Directory;
 
-use super::ends::Ends;
-use super::handoff::Arrivals;
+use super::ends::SocketHandles;
+use super::handoff::SocketEventQueue;
 use super::tls::PeerTls;
 use crate::clock::Clock;
 use crate::metrics::PeerMeters;
-use crate::pulse::Pulse;
+use crate::watchdog::Watchdog;
 
 /// The parts of the broker that every thread of the peer sockets uses.
 #[derive(Clone)]
-pub(crate) struct Common {
+pub(crate) struct PeerContext {
     /// Events for the sessions actor.
-    pub(crate) arrivals: Arc<Arrivals>,
+    pub(crate) arrivals: Arc<SocketEventQueue>,
     pub(crate) meters: PeerMeters,
     /// Tells whether an arbiter hangs.
-    pub(crate) pulse: Arc<Pulse>,
+    pub(crate) watchdog: Arc<Watchdog>,
     pub(crate) clock: Clock,
     /// Lets other threads check whether a peer has closed its connections.
-    pub(crate) ends: Arc<Ends>,
+    pub(crate) ends: Arc<SocketHandles>,
     /// This broker's view of the cluster.
     pub(crate) directory: Arc<Directory>,
     /// The cluster keys and certificates.
     pub(crate) tls: PeerTls,
 }
 
-impl Common {
+impl PeerContext {
     /// Whether an arbiter hangs. If so, this broker drops all peer connections so that its peers consider it dead.
     pub(super) fn is_mute(&self) -> bool {
-        self.pulse.is_silent()
+        self.watchdog.is_silent()
     }
 }

@@ -10,29 +10,29 @@ use millrace_cluster::sessions::LinkId;
 use millrace_types::BrokerId;
 use tokio::sync::mpsc;
 
-use super::common::Common;
+use super::common::PeerContext;
 use super::handoff::{CONTROL_THREAD, SocketQueue};
 use super::links::Links;
-use super::names::Names;
-use super::opened::Opened;
-use super::reception::{Reception, Visitor};
+use super::names::DnsCache;
+use super::opened::OpenedConnection;
+use super::peer_acceptor::{InboundConnection, PeerAcceptor};
 use crate::config::{Members, PeerAddress};
 
 /// The state that the tasks of the control thread share.
 pub(super) struct Io {
     pub(super) members: Option<Arc<ArcSwap<Members>>>,
-    pub(super) visitors: mpsc::Sender<Visitor>,
-    pub(super) names: Names,
-    pub(super) common: Common,
+    pub(super) inbound_connections: mpsc::Sender<InboundConnection>,
+    pub(super) names: DnsCache,
+    pub(super) common: PeerContext,
     /// Accepted connections that have not sent a hello yet.
-    pub(super) reception: Reception,
+    pub(super) peer_acceptor: PeerAcceptor,
     pub(super) cluster_id: String,
     pub(super) links: Rc<Links>,
     pub(super) queue: Arc<SocketQueue>,
     /// The number of connections so far.
     pub(super) opened: Cell<u64>,
     pub(super) broker: BrokerId,
-    pub(super) shards: u8,
+    pub(super) channels: u8,
 }
 
 /// Returns the peer address of `broker`. An address in the cluster file (`members`) overrides the one that the broker
@@ -52,14 +52,14 @@ impl Io {
     }
 
     /// Returns the id for a new connection with `broker`. It is never reused, and decides the connection's thread.
-    pub(super) fn new_link(&self, broker: BrokerId, shard: u8) -> LinkId {
-        let thread = thread_for(self.broker, broker, shard, self.shards, self.queue.record_threads());
+    pub(super) fn new_link(&self, broker: BrokerId, channel: u8) -> LinkId {
+        let thread = thread_for(self.broker, broker, channel, self.channels, self.queue.record_threads());
         self.opened.set(self.opened.get() + 1);
         self.queue.link_id(thread, self.opened.get())
     }
 
     /// Has a new connection served by its thread.
-    pub(super) fn hand_over(&self, opened: Opened) {
+    pub(super) fn hand_over(&self, opened: OpenedConnection) {
         match self.queue.thread_of(opened.id) {
             CONTROL_THREAD => self.links.open(opened),
             thread => self.queue.of_thread(thread).send_opened(opened),
@@ -67,12 +67,12 @@ impl Io {
     }
 }
 
-/// Returns the thread for a shard of the session with `peer`. The shards of peers with consecutive ids go round the
+/// Returns the thread for a channel of the session with `peer`. The channels of peers with consecutive ids go round the
 /// record threads, so that few peers still use all threads.
-fn thread_for(me: BrokerId, peer: BrokerId, shard: u8, shards: u8, record_threads: usize) -> usize {
-    let Some(number) = usize::from(shard).checked_sub(1) else { return CONTROL_THREAD };
+fn thread_for(me: BrokerId, peer: BrokerId, channel: u8, channels: u8, record_threads: usize) -> usize {
+    let Some(number) = usize::from(channel).checked_sub(1) else { return CONTROL_THREAD };
     let rank = (peer.0.unsigned_abs() as usize).saturating_sub(usize::from(peer > me));
-    1 + (rank % record_threads * usize::from(shards) + number) % record_threads
+    1 + (rank % record_threads * usize::from(channels) + number) % record_threads
 }
 
 #[cfg(test)]
@@ -83,7 +83,7 @@ mod tests {
     fn each_of_three_brokers_uses_four_record_threads() {
         for me in 1..=3 {
             let peers = (1..=3).filter(|peer| *peer != me);
-            let of = |peer, shard| thread_for(BrokerId(me), BrokerId(peer), shard, 2, 4);
+            let of = |peer, channel| thread_for(BrokerId(me), BrokerId(peer), channel, 2, 4);
             let mut threads: Vec<usize> = peers.flat_map(|peer| [of(peer, 0), of(peer, 1), of(peer, 2)]).collect();
             threads.sort_unstable();
             assert_eq!(threads, [CONTROL_THREAD, CONTROL_THREAD, 1, 2, 3, 4], "broker {me}");

@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use metrics::Counter;
 use millrace_cluster::keys::{
-    ClusterTag, Freshness, KeyRing, MAX_DATAGRAM, NONCE_LENGTH, ReplayGuard, SEAL_LENGTH, Unopened, nonce_of,
+    ClusterTag, DatagramError, Freshness, KeyRing, MAX_DATAGRAM, NONCE_LENGTH, ReplayGuard, SEAL_LENGTH, nonce_of,
 };
 use millrace_metadata::gossip::{MAX_PAYLOAD, Process, sender_of};
 use millrace_types::{BrokerId, Instant};
@@ -22,7 +22,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 
 use super::control::Io;
-use super::names::Known;
+use super::names::CachedAddresses;
 use crate::config::PeerAddress;
 use crate::metrics::{
     GOSSIP_CHALLENGES, GOSSIP_RECEIVED, GOSSIP_RECEIVED_BYTES, GOSSIP_REFUSED, GOSSIP_SENT, GOSSIP_SENT_BYTES,
@@ -44,7 +44,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// The last look-up of a broker's host name.
 struct Lookup {
     address: PeerAddress,
-    known: watch::Receiver<Known>,
+    known: watch::Receiver<CachedAddresses>,
     began: Instant,
 }
 
@@ -106,7 +106,7 @@ impl Datagrams {
         if io.common.is_mute() {
             return;
         }
-        let keys = io.reception.tls.keys().filter(|_| io.reception.tls.mode().sends_secured());
+        let keys = io.peer_acceptor.tls.keys().filter(|_| io.peer_acceptor.tls.mode().sends_secured());
         let datagram =
             self.cluster(io).and_then(|(tag, keyless)| keys.as_ref().unwrap_or(keyless).seal(*tag, nonce, payload));
         let (Some(datagram), Some(target)) = (datagram, self.resolve(io, to)) else {
@@ -154,10 +154,10 @@ impl Datagrams {
 
     fn deliver(&self, io: &Io, datagram: &[u8], from: SocketAddr) {
         let Some((tag, keyless)) = self.cluster(io).filter(|_| !io.common.is_mute()) else { return };
-        let (keys, mode) = (io.reception.tls.keys(), io.reception.tls.mode());
+        let (keys, mode) = (io.peer_acceptor.tls.keys(), io.peer_acceptor.tls.mode());
         let ring = keys.as_ref().unwrap_or(keyless);
         let opened = match ring.open(*tag, datagram) {
-            Err(Unopened::Key) if keys.is_some() && mode.accepts_plain() => keyless.open(*tag, datagram),
+            Err(DatagramError::Key) if keys.is_some() && mode.accepts_plain() => keyless.open(*tag, datagram),
             opened => opened,
         };
         let reason = match opened {
@@ -165,9 +165,9 @@ impl Datagrams {
                 Ok(()) => return,
                 Err(reason) => reason,
             },
-            Err(Unopened::Format) => "format",
-            Err(Unopened::Cluster) => "cluster",
-            Err(Unopened::Key) => {
+            Err(DatagramError::Format) => "format",
+            Err(DatagramError::Cluster) => "cluster",
+            Err(DatagramError::Key) => {
                 self.warn_of_key(io.common.clock.instant(), from, ring);
                 "key"
             }

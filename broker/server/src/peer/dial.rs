@@ -13,25 +13,25 @@ use tokio::time::timeout;
 
 use super::control::Io;
 use super::link::prepare;
-use super::names::Known;
-use super::opened::Opened;
-use super::reception::Reception;
+use super::names::CachedAddresses;
+use super::opened::OpenedConnection;
+use super::peer_acceptor::PeerAcceptor;
 use super::stream::PeerStream;
 use super::tls::advice::{CLOSED, OTHER_BROKER, advice};
 
 /// The time limit for connecting and for the TLS handshake together. The sessions actor, which requests the connections,
 /// gives up on an attempt after the same time.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connects to a broker, and hands the connection to its thread. The sessions actor learns the result.
 ///
-/// `shard` says which of the parallel connections to that broker this is, and `attempt` numbers the tries.
-pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) {
+/// `channel` says which of the parallel connections to that broker this is, and `attempt` numbers the tries.
+pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, channel: u8, attempt: u64) {
     let address = io.address_of(broker);
     let connected = match &address {
         Some(address) => {
             let secured = async { secure(&io, broker, reach(io.names.look_up(address)).await?).await };
-            timeout(PATIENCE, secured).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            timeout(TIMEOUT, secured).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         }
         None => Err(io::Error::new(io::ErrorKind::NotFound, "its address is not known")),
     };
@@ -39,14 +39,15 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
         .and_then(|stream| if io.common.is_mute() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(stream) })
     {
         Ok(stream) => {
-            let id = io.new_link(broker, shard);
-            let event = SessionsEvent::Peer { broker, event: PeerEvent::Connected { shard, attempt, connection: id } };
-            io.hand_over(Opened { id, broker, stream, event, permit: None });
+            let id = io.new_link(broker, channel);
+            let event =
+                SessionsEvent::Peer { broker, event: PeerEvent::Connected { channel, attempt, connection: id } };
+            io.hand_over(OpenedConnection { id, broker, stream, event, permit: None });
         }
         Err(error) => {
-            tracing::debug!(%broker, shard, %error, "cannot connect to a peer");
+            tracing::debug!(%broker, shard = channel, %error, "cannot connect to a peer");
             let refused = error.kind() == io::ErrorKind::ConnectionRefused;
-            let event = PeerEvent::DialFailed { shard, attempt, refused };
+            let event = PeerEvent::DialFailed { channel, attempt, refused };
             io.common.arrivals.push(SessionsEvent::Peer { broker, event });
         }
     }
@@ -54,7 +55,7 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, shard: u8, attempt: u64) 
 
 /// Runs the TLS handshake if `peer.tls` asks for one, and checks that the other end is `broker`.
 async fn secure(io: &Io, broker: BrokerId, stream: TcpStream) -> io::Result<PeerStream> {
-    let Reception { tls, handshakes, .. } = &io.reception;
+    let PeerAcceptor { tls, handshakes, .. } = &io.peer_acceptor;
     if !tls.mode().sends_secured() {
         return Ok(PeerStream::Plain(stream));
     }
@@ -68,9 +69,9 @@ async fn secure(io: &Io, broker: BrokerId, stream: TcpStream) -> io::Result<Peer
 }
 
 /// Connects to the cached addresses of a host name, and starts over if a DNS lookup returns different addresses.
-async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
+async fn reach(mut name: watch::Receiver<CachedAddresses>) -> io::Result<TcpStream> {
     loop {
-        let Known { addresses, failure } = name.borrow_and_update().clone();
+        let CachedAddresses { addresses, failure } = name.borrow_and_update().clone();
         if let Some(failure) = failure.filter(|_| addresses.is_empty()) {
             return Err(io::Error::new(io::ErrorKind::NotFound, failure));
         }
@@ -84,7 +85,7 @@ async fn reach(mut name: watch::Receiver<Known>) -> io::Result<TcpStream> {
 /// Tries the addresses in turn, splitting the connect timeout evenly among them since some may never respond. Returns
 /// "connection refused" only if all addresses refuse, which shows that the peer's process is gone.
 async fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
-    let share = PATIENCE / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
+    let share = TIMEOUT / u32::try_from(addresses.len()).unwrap_or(u32::MAX).max(1);
     let mut failure: Option<io::Error> = None;
     for candidate in addresses {
         let connected = timeout(share, TcpStream::connect(candidate)).await;
@@ -115,16 +116,16 @@ mod tests {
     use tokio::sync::oneshot;
     use tokio::task::{LocalSet, yield_now};
 
-    use super::super::names::Names;
+    use super::super::names::DnsCache;
     use super::*;
 
     type Asked = Rc<RefCell<Vec<oneshot::Sender<io::Result<Vec<SocketAddr>>>>>>;
 
     /// Returns a cache of host names whose DNS lookups are answered by the test.
-    fn names() -> (Names, Asked) {
+    fn names() -> (DnsCache, Asked) {
         let asked = Asked::default();
         let questions = Rc::clone(&asked);
-        let names = Names::new(move |_| {
+        let names = DnsCache::new(move |_| {
             let (question, answer) = oneshot::channel();
             questions.borrow_mut().push(question);
             Box::pin(async move { answer.await.unwrap_or_else(|_| Err(io::ErrorKind::Interrupted.into())) })

@@ -15,12 +15,12 @@ use parking_lot::Mutex;
 
 /// A duplicate file descriptor for each peer connection, so that any thread can poll it for a close.
 #[derive(Debug, Default)]
-pub(crate) struct Ends {
+pub(crate) struct SocketHandles {
     links: Mutex<BTreeMap<LinkId, (BrokerId, OwnedFd)>>,
 }
 
-impl Ends {
-    /// Starts watching a connection to `broker` for a close, until [`Ends::remove`] is called.
+impl SocketHandles {
+    /// Starts watching a connection to `broker` for a close, until [`SocketHandles::remove`] is called.
     ///
     /// # Errors
     /// When the process has no descriptor left.
@@ -60,7 +60,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").expect("bound");
         let address = listener.local_addr().expect("an address");
         let connect = || (TcpStream::connect(address).expect("connected"), listener.accept().expect("accepted").0);
-        let ends = Ends::default();
+        let ends = SocketHandles::default();
         let pairs: Vec<_> = (0..3).map(|_| connect()).collect();
         for (id, (_, served)) in (1..).zip(&pairs) {
             ends.add(id, BrokerId(7), served).expect("watched");

@@ -4,8 +4,8 @@
 //! lets the sessions actor queue at most one send window plus one frame per connection. If the queue fills up anyway,
 //! each further frame is dropped and its connection is reset.
 //!
-//! [`Arrivals`] carries incoming frames, which are limited by a memory budget per connection. When a connection's
-//! budget is used up, reading from it pauses until the actor catches up.
+//! [`SocketEventQueue`] carries incoming frames, which are limited by a memory budget per connection. When a
+//! connection's budget is used up, reading from it pauses until the actor catches up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use millrace_types::{BrokerId, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::opened::Opened;
+use super::opened::OpenedConnection;
 use crate::inbox::Inbox;
 use crate::metrics::GOSSIP_UNSENT;
 
@@ -33,7 +33,7 @@ const READ_BOUND: usize = 4 << 20;
 /// The memory overhead charged for each queued frame, on top of its length.
 const FRAME_COST: usize = 256;
 
-/// The number of the thread that serves the control shards. The record threads follow.
+/// The number of the thread that serves the control channels. The record threads follow.
 pub(super) const CONTROL_THREAD: usize = 0;
 
 /// Returns the number of record threads. Sockets and TLS take up to half as much processor time as the arbiters.
@@ -45,7 +45,7 @@ pub(crate) fn record_threads(arbiters: usize) -> usize {
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     /// New connections. The limits on accepted connections and on dials bound their number.
-    pub(crate) opened: Vec<Opened>,
+    pub(crate) opened: Vec<OpenedConnection>,
     pub(crate) effects: Vec<SocketEffect>,
     /// Connections that must be reset, because a frame for them was dropped.
     pub(crate) overflowed: BTreeSet<LinkId>,
@@ -136,7 +136,7 @@ impl ThreadQueue {
         });
     }
 
-    pub(super) fn send_opened(&self, opened: Opened) {
+    pub(super) fn send_opened(&self, opened: OpenedConnection) {
         self.add(|batch| batch.opened.push(opened));
     }
 
@@ -201,13 +201,13 @@ impl Drop for Charge {
 
 /// An event from a thread of the peer sockets for the sessions actor.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct SocketEvent {
     pub(crate) event: SessionsEvent,
     /// The memory charged for the event's frame, if the event carries one.
     pub(crate) charge: Option<Charge>,
 }
 
-impl From<SessionsEvent> for Arrival {
+impl From<SessionsEvent> for SocketEvent {
     fn from(event: SessionsEvent) -> Self {
         Self { event, charge: None }
     }
@@ -216,14 +216,14 @@ impl From<SessionsEvent> for Arrival {
 /// The events that the sessions actor has not taken yet.
 #[derive(Debug, Default)]
 struct Waiting {
-    arrivals: VecDeque<Arrival>,
+    arrivals: VecDeque<SocketEvent>,
     /// For each connection, the peer broker and the time at which bytes were last received.
     progress: BTreeMap<LinkId, (BrokerId, Instant)>,
 }
 
 /// The queue of events from the threads of the peer sockets to the sessions actor.
 #[derive(Debug)]
-pub struct Arrivals {
+pub struct SocketEventQueue {
     waiting: Mutex<Waiting>,
     /// The payloads of gossip.
     datagrams: Mutex<Vec<Bytes>>,
@@ -231,14 +231,14 @@ pub struct Arrivals {
     inbox: Arc<Inbox>,
 }
 
-impl Arrivals {
+impl SocketEventQueue {
     /// Creates an empty queue that wakes the arbiter that owns `inbox`.
     pub(crate) fn new(inbox: Arc<Inbox>) -> Arc<Self> {
         Arc::new(Self { waiting: Mutex::default(), datagrams: Mutex::default(), inbox })
     }
 
     /// Queues an event for the sessions actor.
-    pub(crate) fn push(&self, arrival: impl Into<Arrival>) {
+    pub(crate) fn push(&self, arrival: impl Into<SocketEvent>) {
         self.waiting.lock().arrivals.push_back(arrival.into());
         self.inbox.wake();
     }
@@ -271,7 +271,7 @@ impl Arrivals {
 
     /// Takes all queued events, in order. They are preceded by one event per connection that says when it last received
     /// bytes. Those must come first, since a queued event may close the connection.
-    pub(crate) fn take(&self) -> impl Iterator<Item = Arrival> {
+    pub(crate) fn take(&self) -> impl Iterator<Item = SocketEvent> {
         let Waiting { arrivals, progress } = std::mem::take(&mut *self.waiting.lock());
         let progress = progress.into_iter().map(|(connection, (broker, at))| {
             SessionsEvent::Peer { broker, event: PeerEvent::Progress { connection, at } }.into()
@@ -301,7 +301,7 @@ mod tests {
         let queues = SocketQueue::new(1);
         let (queue, [first, second]) = (queues.of_thread(CONTROL_THREAD), [1, 2].map(|n| queues.link_id(0, n)));
         queues.send(&mut (0..SOCKET_QUEUE_BOUND).map(|_| write(first)).collect());
-        queues.send(&mut vec![SocketEffect::Dial { broker: BrokerId(2), shard: 0, attempt: 1 }, write(second)]);
+        queues.send(&mut vec![SocketEffect::Dial { broker: BrokerId(2), channel: 0, attempt: 1 }, write(second)]);
         let mut taken = Batch::default();
         assert_eq!(queue.take(&mut taken).now_or_never(), Some(true));
         assert!(matches!(taken.effects.as_slice(), [.., SocketEffect::Dial { .. }]));
@@ -341,7 +341,7 @@ mod tests {
 
     #[test]
     fn the_time_of_the_last_bytes_comes_before_other_events() {
-        let arrivals = Arrivals::new(Inbox::new());
+        let arrivals = SocketEventQueue::new(Inbox::new());
         let closed = SessionsEvent::Peer { broker: BrokerId(2), event: PeerEvent::Closed { connection: 7 } };
         arrivals.push(closed);
         for micros in 1..=1_000 {
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn datagrams_beyond_the_bound_are_dropped() {
-        let (queue, arrivals, mut taken) = (SocketQueue::new(1), Arrivals::new(Inbox::new()), Batch::default());
+        let (queue, arrivals, mut taken) = (SocketQueue::new(1), SocketEventQueue::new(Inbox::new()), Batch::default());
         for count in 1..=DATAGRAM_BOUND + 1 {
             queue.send_datagram(BrokerId(2), Bytes::new());
             assert_eq!(arrivals.push_datagram(Bytes::new()), count <= DATAGRAM_BOUND);

@@ -1,7 +1,7 @@
 //! A thread for the TLS handshakes of the peer port.
 //!
-//! A handshake with an RSA key takes milliseconds of processor time, and any stranger can cause one. On the thread of
-//! the peer sockets, a burst of them would delay keepalives and end sessions.
+//! A handshake with an RSA key takes milliseconds of processor time, and any unauthenticated client can cause one. On
+//! the thread of the peer sockets, a burst of them would delay keepalives and end sessions.
 
 use std::convert::Infallible;
 use std::io;

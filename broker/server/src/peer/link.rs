@@ -22,17 +22,17 @@ use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use super::common::Common;
-use super::handoff::{Arrival, Budget};
+use super::common::PeerContext;
+use super::handoff::{Budget, SocketEvent};
 use super::stream::PeerStream;
 use super::tls::advice::advice;
-use super::tls::{Certified, PeerTls};
+use super::tls::{PeerCertificate, PeerTls};
 use crate::clock::Clock;
 use crate::metrics::peer_tls::PEER_PLAIN_CONNECTIONS;
 use crate::net::frame::FrameReader;
 
 /// How long a closing connection may take to send its queued frames.
-const CLOSE_PATIENCE: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The limit on unsent bytes in the kernel's socket buffer.
 ///
@@ -56,7 +56,7 @@ const USER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Whether and how a connection has been asked to close.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum CloseRequest {
     /// The connection stays open.
     Open,
     /// Close after sending the queued frames. The sessions actor requested the close, so it is not notified.
@@ -71,13 +71,13 @@ pub(super) struct Link {
     broker: BrokerId,
     out: RefCell<VecDeque<Frame>>,
     keepalive: Cell<Option<Duration>>,
-    end: Cell<End>,
+    end: Cell<CloseRequest>,
     /// Wakes the writer when a frame is queued or an end is requested.
     changed: Notify,
     ended: Notify,
     budget: Arc<Budget>,
     /// The certificate of the other broker; `None` without TLS.
-    certified: RefCell<Option<Certified>>,
+    certified: RefCell<Option<PeerCertificate>>,
 }
 
 impl Link {
@@ -88,7 +88,7 @@ impl Link {
             broker,
             out: RefCell::default(),
             keepalive: Cell::new(None),
-            end: Cell::new(End::Open),
+            end: Cell::new(CloseRequest::Open),
             changed: Notify::new(),
             ended: Notify::new(),
             budget: Arc::default(),
@@ -98,7 +98,7 @@ impl Link {
 
     /// Queues a frame to be sent after the earlier ones.
     pub(super) fn write(&self, frame: Frame) {
-        if self.end.get() == End::Open {
+        if self.end.get() == CloseRequest::Open {
             self.out.borrow_mut().push_back(frame);
             self.changed.notify_one();
         }
@@ -113,16 +113,16 @@ impl Link {
 
     /// Closes the connection once the queued frames are sent.
     pub(super) fn close(&self) {
-        self.finish(End::Drain);
+        self.finish(CloseRequest::Drain);
     }
 
     /// Resets the connection, and notifies the sessions.
     pub(super) fn give_up(&self) {
-        self.finish(End::GiveUp);
+        self.finish(CloseRequest::GiveUp);
     }
 
-    fn finish(&self, end: End) {
-        if self.end.get() == End::Open {
+    fn finish(&self, end: CloseRequest) {
+        if self.end.get() == CloseRequest::Open {
             self.end.set(end);
             self.changed.notify_one();
             self.ended.notify_one();
@@ -141,25 +141,25 @@ impl Link {
     }
 
     /// Serves the connection until it ends. Calls `forget` before the sessions actor learns of the end.
-    pub(super) async fn run(&self, common: &Common, stream: PeerStream, forget: impl FnOnce()) {
+    pub(super) async fn run(&self, common: &PeerContext, stream: PeerStream, forget: impl FnOnce()) {
         match stream {
             PeerStream::Plain(mut stream) => {
                 self.watch(common, &stream);
                 let plain = metrics::gauge!(PEER_PLAIN_CONNECTIONS);
                 plain.increment(1);
-                self.serve(common, stream.split(), Turn::new(usize::MAX), forget).await;
+                self.serve(common, stream.split(), TurnBudget::new(usize::MAX), forget).await;
                 plain.decrement(1);
             }
             PeerStream::Tls(secured) => {
                 let (socket, certified) = *secured;
                 self.watch(common, socket.get_ref().0.get_ref());
                 self.certified.replace(Some(certified));
-                self.serve(common, tokio::io::split(socket), Turn::new(TLS_TURN_BYTES), forget).await;
+                self.serve(common, tokio::io::split(socket), TurnBudget::new(TLS_TURN_BYTES), forget).await;
             }
         }
     }
 
-    fn watch(&self, common: &Common, stream: &TcpStream) {
+    fn watch(&self, common: &PeerContext, stream: &TcpStream) {
         if let Err(error) = common.ends.add(self.id, self.broker, stream) {
             tracing::debug!(broker = %self.broker, %error, "cannot duplicate a peer socket to poll for disconnects");
         }
@@ -167,9 +167,9 @@ impl Link {
 
     async fn serve(
         &self,
-        common: &Common,
+        common: &PeerContext,
         halves: (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
-        turn: Turn,
+        turn: TurnBudget,
         forget: impl FnOnce(),
     ) {
         let (read, write) = halves;
@@ -180,8 +180,8 @@ impl Link {
                 ended = self.reading(common, read, turn) => (ended, false),
                 ended = &mut writing => (ended, true),
             };
-            if self.end.get() == End::Drain && !wrote {
-                let _late = tokio::time::timeout(CLOSE_PATIENCE, writing).await;
+            if self.end.get() == CloseRequest::Drain && !wrote {
+                let _late = tokio::time::timeout(CLOSE_TIMEOUT, writing).await;
             }
             ended
         };
@@ -192,12 +192,12 @@ impl Link {
                 tracing::warn!(broker = %self.broker, why, "a TLS connection with another broker has failed");
             }
         }
-        if self.end.get() != End::Drain {
+        if self.end.get() != CloseRequest::Drain {
             // Requests for leaders now wait until the sessions actor has handled the close, and name no dead leader.
             common.directory.note_disconnect(common.clock.instant(), self.broker);
         }
         forget();
-        if self.end.get() != End::Drain {
+        if self.end.get() != CloseRequest::Drain {
             self.tell(common, PeerEvent::Closed { connection: self.id });
         }
     }
@@ -211,7 +211,7 @@ impl Link {
         }
     }
 
-    fn tell(&self, common: &Common, event: PeerEvent) {
+    fn tell(&self, common: &PeerContext, event: PeerEvent) {
         common.arrivals.push(SessionsEvent::Peer { broker: self.broker, event });
     }
 
@@ -219,7 +219,12 @@ impl Link {
     ///
     /// A keepalive is passed on only if it is the connection's first frame. The actor does not need the others: every
     /// read is already reported to it as a sign of life, even in the middle of a long frame.
-    async fn reading(&self, common: &Common, mut read: impl AsyncRead + Unpin, mut turn: Turn) -> io::Result<()> {
+    async fn reading(
+        &self,
+        common: &PeerContext,
+        mut read: impl AsyncRead + Unpin,
+        mut turn: TurnBudget,
+    ) -> io::Result<()> {
         let mut reader = FrameReader::new(MAX_FRAME);
         reader.trust();
         let mut greeted = false;
@@ -232,7 +237,7 @@ impl Link {
                 self.budget.room().await;
                 let charge = Some(self.budget.charge(frame.len()));
                 let event = PeerEvent::Frame { connection: self.id, frame };
-                common.arrivals.push(Arrival { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
+                common.arrivals.push(SocketEvent { event: SessionsEvent::Peer { broker: self.broker, event }, charge });
             }
             self.budget.room().await;
             let count = read_some(&mut read, &mut reader, common).await?;
@@ -245,7 +250,12 @@ impl Link {
     }
 
     /// Writes frames and keepalives until a close has been requested and all queued frames are sent.
-    async fn writing(&self, common: &Common, mut write: impl AsyncWrite + Unpin, mut turn: Turn) -> io::Result<()> {
+    async fn writing(
+        &self,
+        common: &PeerContext,
+        mut write: impl AsyncWrite + Unpin,
+        mut turn: TurnBudget,
+    ) -> io::Result<()> {
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
         let (mut tick, mut unreported, mut due) = (0, 0, false);
@@ -278,7 +288,7 @@ impl Link {
             if !self.out.borrow().is_empty() {
                 continue;
             }
-            if self.end.get() != End::Open {
+            if self.end.get() != CloseRequest::Open {
                 return write.shutdown().await;
             }
             tokio::select! {
@@ -291,12 +301,12 @@ impl Link {
 
 /// Counts the bytes that one direction of a connection has handled since it last let the other connections run.
 #[derive(Clone, Copy)]
-struct Turn {
+struct TurnBudget {
     bytes: usize,
     limit: usize,
 }
 
-impl Turn {
+impl TurnBudget {
     const fn new(limit: usize) -> Self {
         Self { bytes: 0, limit }
     }
@@ -348,7 +358,7 @@ fn next_frame(reader: &mut FrameReader) -> io::Result<Option<Bytes>> {
 async fn read_some(
     read: &mut (impl AsyncRead + Unpin),
     reader: &mut FrameReader,
-    common: &Common,
+    common: &PeerContext,
 ) -> io::Result<usize> {
     let room = reader.room().map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     let count = read.read_buf(room).await?;

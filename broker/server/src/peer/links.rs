@@ -8,32 +8,32 @@ use std::time::Duration;
 use millrace_cluster::sessions::{LinkId, SocketEffect};
 use tokio::task::{spawn_local, yield_now};
 
-use super::common::Common;
+use super::common::PeerContext;
 use super::handoff::{Batch, ThreadQueue};
 use super::link::Link;
-use super::opened::Opened;
-use crate::pulse::BEAT;
+use super::opened::OpenedConnection;
+use crate::watchdog::CHECK_INTERVAL;
 
 /// How long the connections get to send their queued frames when the thread stops.
-const DRAIN: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often to check whether all connections have ended.
-const POLL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How often to check whether the cluster keys or the trusted CAs have changed.
 const TRUST_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The connections of one thread.
 pub(super) struct Links {
-    pub(super) common: Common,
+    pub(super) common: PeerContext,
     links: RefCell<BTreeMap<LinkId, Rc<Link>>>,
-    /// The number under which `pulse` watches this thread. A record thread can hang on the pages of a segment.
+    /// The number under which `watchdog` watches this thread. A record thread can hang on the pages of a segment.
     watched_as: Option<usize>,
 }
 
 impl Links {
-    pub(super) fn new(common: Common, watched_as: Option<usize>) -> Rc<Self> {
-        watched_as.inspect(|number| common.pulse.begin(*number));
+    pub(super) fn new(common: PeerContext, watched_as: Option<usize>) -> Rc<Self> {
+        watched_as.inspect(|number| common.watchdog.begin(*number));
         Rc::new(Self { common, links: RefCell::default(), watched_as })
     }
 
@@ -57,12 +57,12 @@ impl Links {
             batch.effects.drain(..).for_each(|effect| self.carry_out(effect));
         }
         watching.abort();
-        self.watched_as.inspect(|number| self.common.pulse.end(*number));
+        self.watched_as.inspect(|number| self.common.watchdog.end(*number));
         verifying.abort();
     }
 
     /// Serves a new connection. The sessions actor learns of it only now, so no effect can arrive before it.
-    pub(super) fn open(self: &Rc<Self>, Opened { id, broker, stream, event, permit }: Opened) {
+    pub(super) fn open(self: &Rc<Self>, OpenedConnection { id, broker, stream, event, permit }: OpenedConnection) {
         let (link, links) = (Link::new(id, broker), Rc::clone(self));
         self.links.borrow_mut().insert(id, Rc::clone(&link));
         self.common.meters.connections.increment(1);
@@ -86,18 +86,18 @@ impl Links {
         self.links.borrow().values().for_each(|link| link.close());
         let closed = async {
             while !self.links.borrow().is_empty() {
-                tokio::time::sleep(POLL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let _late = tokio::time::timeout(DRAIN, closed).await;
+        let _late = tokio::time::timeout(DRAIN_TIMEOUT, closed).await;
     }
 
     /// Resets all connections when an arbiter hangs. No new connection is made until the arbiter resumes, so that the
     /// other brokers treat this one as dead.
     async fn fall_silent(self: Rc<Self>) {
         loop {
-            self.watched_as.inspect(|number| self.common.pulse.beat(*number));
-            tokio::time::sleep(BEAT).await;
+            self.watched_as.inspect(|number| self.common.watchdog.beat(*number));
+            tokio::time::sleep(CHECK_INTERVAL).await;
             if self.common.is_mute() {
                 self.links.borrow().values().for_each(|link| link.give_up());
             }

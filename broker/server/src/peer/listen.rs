@@ -1,12 +1,12 @@
-//! Accepts connections from other brokers. The first frame must be a hello (which begins a session), a knock (a request
-//! to join or to announce an address), or the head of a Kafka request that the other broker relays for a user.
+//! Accepts connections from other brokers. The first frame must be a hello (which begins a session), a discovery
+//! request (to join or to announce an address), or the head of a Kafka request that the other broker relays for a user.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_cluster::join::wire::is_knock;
+use millrace_cluster::join::wire::is_discovery;
 use millrace_cluster::sessions::{LENGTH_LEN, PeerFrame, SessionsEvent, decode};
 use millrace_cluster::trust::Relay;
 use tokio::net::{TcpListener, TcpStream};
@@ -15,8 +15,8 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 
 use super::control::Io;
-use super::opened::Opened;
-use super::reception::Visitor;
+use super::opened::OpenedConnection;
+use super::peer_acceptor::InboundConnection;
 use super::tls::advice::OTHER_BROKER;
 
 /// The maximum number of accepted connections. New connections beyond this limit are closed.
@@ -56,15 +56,15 @@ pub(super) async fn listen(io: Rc<Io>, listener: TcpListener) {
 
 /// Reads the hello of an accepted connection, and hands the connection to its thread.
 async fn greet(io: Rc<Io>, stream: TcpStream, from: SocketAddr, permit: OwnedSemaphorePermit) {
-    let Some(visitor) = io.reception.receive(stream, from).await else { return };
-    io.common.meters.bytes_in.increment((LENGTH_LEN + visitor.first.len()) as u64);
-    if is_knock(&visitor.first) || Relay::read(&visitor.first).is_some() {
+    let Some(inbound) = io.peer_acceptor.receive(stream, from).await else { return };
+    io.common.meters.bytes_in.increment((LENGTH_LEN + inbound.first.len()) as u64);
+    if is_discovery(&inbound.first) || Relay::read(&inbound.first).is_some() {
         // The answer may have to wait for the metadata log or a partition, so pass the connection to another thread. If
         // that thread's queue is full, the connection is dropped.
-        let _busy = io.visitors.try_send(visitor);
+        let _busy = io.inbound_connections.try_send(inbound);
         return;
     }
-    let Visitor { stream, from, first } = visitor;
+    let InboundConnection { stream, from, first } = inbound;
     // Decode the hello here to learn the sender's broker id, which the events for the sessions actor must carry.
     let Ok(PeerFrame::Hello(hello)) = decode(first.clone()) else {
         io.common.meters.refused.increment(1);
@@ -74,7 +74,7 @@ async fn greet(io: Rc<Io>, stream: TcpStream, from: SocketAddr, permit: OwnedSem
         io.common.meters.refused.increment(1);
         return tracing::warn!(%from, claimed = %hello.broker, why = OTHER_BROKER, "refused a peer connection");
     }
-    let id = io.new_link(hello.broker, hello.shard);
+    let id = io.new_link(hello.broker, hello.channel);
     let event = SessionsEvent::Accepted { connection: id, frame: first };
-    io.hand_over(Opened { id, broker: hello.broker, stream, event, permit: Some(permit) });
+    io.hand_over(OpenedConnection { id, broker: hello.broker, stream, event, permit: Some(permit) });
 }

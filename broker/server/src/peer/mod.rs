@@ -1,8 +1,8 @@
 //! Sockets to other brokers, on threads of their own that touch no disk and wait for no partition.
 //!
 //! ```text
-//! arbiter: actor of the sessions <- Arrivals    <- | control thread | <-> control shards, dials, gossip
-//!                                -> SocketQueue -> | record threads | <-> shards with records
+//! arbiter: actor of the sessions <- event queue <- | control thread | <-> control channels, dials, gossip
+//!                                -> SocketQueue -> | record threads | <-> channels with records
 //! ```
 //!
 //! `millrace_cluster::sessions` encodes and decodes the messages. This module splits incoming bytes into frames, writes
@@ -14,16 +14,16 @@ pub(crate) mod common;
 pub(crate) mod control;
 mod datagrams;
 mod dial;
+pub(crate) mod discovery;
 pub(crate) mod ends;
 pub mod handoff;
 pub(crate) mod handshakes;
-pub(crate) mod knock;
 mod link;
 mod links;
 mod listen;
 mod names;
 mod opened;
-pub(crate) mod reception;
+pub(crate) mod peer_acceptor;
 pub(crate) mod stream;
 pub(crate) mod thread;
 pub(crate) mod tls;

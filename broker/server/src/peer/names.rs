@@ -23,7 +23,7 @@ type Answer = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>>>>;
 
 /// The cached DNS results for one host name.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Known {
+pub(super) struct CachedAddresses {
     /// The addresses from the last successful lookup.
     pub(super) addresses: Vec<SocketAddr>,
     /// The error of the last look-up, if it found no address.
@@ -32,17 +32,17 @@ pub(super) struct Known {
 
 #[derive(Debug, Default)]
 struct Name {
-    known: watch::Sender<Known>,
+    known: watch::Sender<CachedAddresses>,
     is_asked: Cell<bool>,
 }
 
 /// A cache of resolved peer addresses, keyed by host name and port.
-pub(super) struct Names {
+pub(super) struct DnsCache {
     resolve: Box<dyn Fn(PeerAddress) -> Answer>,
     names: RefCell<BTreeMap<String, Rc<Name>>>,
 }
 
-impl Names {
+impl DnsCache {
     /// Creates an empty cache of host names that uses the operating system's resolver.
     pub(super) fn of_system() -> Self {
         Self::new(|address| {
@@ -56,7 +56,7 @@ impl Names {
     }
 
     /// Subscribes to the addresses of a host name, and starts a look-up unless one is running.
-    pub(super) fn look_up(&self, address: &PeerAddress) -> watch::Receiver<Known> {
+    pub(super) fn look_up(&self, address: &PeerAddress) -> watch::Receiver<CachedAddresses> {
         let name = Rc::clone(self.names.borrow_mut().entry(address.to_string()).or_default());
         let known = name.known.subscribe();
         if !name.is_asked.replace(true) {
@@ -88,7 +88,7 @@ impl Name {
     }
 }
 
-impl Known {
+impl CachedAddresses {
     /// Records a failed lookup; returns whether waiting connection attempts must be woken.
     fn fail(&mut self, why: String) -> bool {
         self.failure = Some(why);

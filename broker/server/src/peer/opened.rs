@@ -8,7 +8,7 @@ use super::stream::PeerStream;
 
 /// A new connection, on its way to the thread that serves it.
 #[derive(Debug)]
-pub(crate) struct Opened {
+pub(crate) struct OpenedConnection {
     pub(super) id: LinkId,
     pub(super) broker: BrokerId,
     pub(super) stream: PeerStream,

@@ -9,7 +9,7 @@ use millrace_types::BrokerId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::tls::{Certified, PeerTls, TlsSocket};
+use super::tls::{PeerCertificate, PeerTls, TlsSocket};
 
 /// A connection to another broker. Any thread can use it while the runtime that has opened its socket runs.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(crate) enum PeerStream {
     /// The other end has proved nothing.
     Plain(TcpStream),
     /// The other end has shown a trusted certificate.
-    Tls(Box<(TlsSocket, Certified)>),
+    Tls(Box<(TlsSocket, PeerCertificate)>),
 }
 
 trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}

@@ -1,5 +1,5 @@
-//! The threads of the peer sockets. The control thread opens every connection and serves the control shards. It hands
-//! the other shards, which carry the records, to the record threads.
+//! The threads of the peer sockets. The control thread opens every connection and serves the control channels. It hands
+//! the other channels, which carry the records, to the record threads.
 
 use std::cell::Cell;
 use std::io;
@@ -14,7 +14,7 @@ use millrace_types::BrokerId;
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 
-use super::common::Common;
+use super::common::PeerContext;
 use super::control::Io;
 use super::datagrams::Datagrams;
 use super::dial::dial;
@@ -22,13 +22,13 @@ use super::handoff::{Batch, CONTROL_THREAD, SocketQueue};
 use super::handshakes::Handshakes;
 use super::links::Links;
 use super::listen::listen;
-use super::names::Names;
-use super::reception::{Reception, Visitor};
+use super::names::DnsCache;
+use super::peer_acceptor::{InboundConnection, PeerAcceptor};
 use crate::config::Members;
 
 /// The maximum number of concurrent DNS lookups for brokers that are not in the cluster file. Each lookup needs a
 /// thread, which is started on demand.
-const JOINED_NAMES: usize = 128;
+const MAX_DNS_LOOKUPS: usize = 128;
 
 /// Everything needed to start the threads.
 pub(crate) struct Parts {
@@ -36,17 +36,17 @@ pub(crate) struct Parts {
     pub(crate) listener: TcpListener,
     /// The brokers of the cluster file, if there is one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
-    /// The queue to the task that answers knocks (join requests and address announcements) and relayed requests.
-    pub(crate) visitors: mpsc::Sender<Visitor>,
+    /// The queue to the task that answers discovery requests and relayed requests.
+    pub(crate) inbound_connections: mpsc::Sender<InboundConnection>,
     /// Socket effects from the sessions actor.
     pub(crate) queue: Arc<SocketQueue>,
-    pub(crate) common: Common,
+    pub(crate) common: PeerContext,
     /// The id of the cluster, which the metadata of a new broker does not have yet.
     pub(crate) cluster_id: String,
     /// The id of this broker.
     pub(crate) broker: BrokerId,
     /// `num.replica.fetchers`.
-    pub(crate) shards: u8,
+    pub(crate) channels: u8,
     /// The number of arbiters.
     pub(crate) arbiters: usize,
 }
@@ -78,13 +78,13 @@ impl PeerThreads {
         }
         // One blocking thread per broker is enough: only DNS lookups block, and each host name has one lookup at a
         // time.
-        let names = parts.members.as_ref().map_or(0, |members| members.load().brokers.len()) + JOINED_NAMES;
+        let names = parts.members.as_ref().map_or(0, |members| members.load().brokers.len()) + MAX_DNS_LOOKUPS;
         threads.push(spawn("peers".to_owned(), names, async move || control(parts, handshakes).await)?);
         Ok(Self { queue, threads })
     }
 
     /// Blocks until the threads have sent their queued frames, closed all connections and exited. The control thread
-    /// is the last, since a peer drops the other shards when the control shard closes.
+    /// is the last, since a peer drops the other channels when the control channel closes.
     pub(crate) fn stop(mut self) {
         let control = self.threads.pop();
         (1..=self.threads.len()).for_each(|number| self.queue.of_thread(number).stop());
@@ -107,19 +107,19 @@ fn spawn(name: String, blocking: usize, work: impl AsyncFnOnce() + Send + 'stati
 }
 
 async fn control(parts: Parts, handshakes: Handshakes) {
-    let Parts { listener, members, visitors, queue, common, cluster_id, broker, shards, .. } = parts;
+    let Parts { listener, members, inbound_connections, queue, common, cluster_id, broker, channels, .. } = parts;
     let io = Rc::new(Io {
         members,
-        visitors,
-        names: Names::of_system(),
-        reception: Reception::new(common.tls.clone(), handshakes),
+        inbound_connections,
+        names: DnsCache::of_system(),
+        peer_acceptor: PeerAcceptor::new(common.tls.clone(), handshakes),
         links: Links::new(common.clone(), None),
         common,
         cluster_id,
         queue,
         opened: Cell::new(0),
         broker,
-        shards,
+        channels,
     });
     let datagrams = Datagrams::bind(broker, listener.local_addr());
     let receiving = datagrams.clone().map(|datagrams| spawn_local(datagrams.receive(Rc::clone(&io))));
@@ -129,8 +129,8 @@ async fn control(parts: Parts, handshakes: Handshakes) {
     };
     let dial_and_gossip = |batch: &mut Batch| {
         batch.effects.retain(|effect| {
-            let &SocketEffect::Dial { broker, shard, attempt } = effect else { return true };
-            spawn_local(dial(Rc::clone(&io), broker, shard, attempt));
+            let &SocketEffect::Dial { broker, channel, attempt } = effect else { return true };
+            spawn_local(dial(Rc::clone(&io), broker, channel, attempt));
             false
         });
         for (to, payload) in batch.datagrams.drain(..) {

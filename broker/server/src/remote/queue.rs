@@ -12,14 +12,14 @@ use millrace_types::Instant;
 pub(super) const BOUND: usize = 65_536;
 
 /// The receiver of a call's outcome.
-pub(super) type Done = Box<dyn FnOnce(Instant, Outcome) -> Vec<Call> + Send>;
+pub(super) type OutcomeCallback = Box<dyn FnOnce(Instant, Outcome) -> Vec<Call> + Send>;
 
 #[derive(Default)]
 pub(super) struct Queue {
     /// The calls without a thread, with the times of their arrival.
     waiting: VecDeque<(Instant, Call)>,
     /// Each running call by its ticket: its deadline unless it shows progress, and its receiver unless it has expired.
-    running: BTreeMap<u64, (Instant, Arc<Progress>, Option<Done>)>,
+    running: BTreeMap<u64, (Instant, Arc<Progress>, Option<OutcomeCallback>)>,
     tickets: u64,
     /// When the store last answered or moved bytes. While it does, a long queue is a backlog and no failure.
     answered: Instant,
@@ -48,7 +48,7 @@ impl Queue {
     }
 
     /// Returns the receiver of a call that has returned, unless the call has expired.
-    pub(super) fn end(&mut self, now: Instant, ticket: u64, outcome: &Outcome) -> Option<Done> {
+    pub(super) fn end(&mut self, now: Instant, ticket: u64, outcome: &Outcome) -> Option<OutcomeCallback> {
         if !outcome.as_ref().is_err_and(|error| error.failure == Failure::Unavailable) {
             self.answered = now;
         }
@@ -56,7 +56,7 @@ impl Queue {
     }
 
     /// Takes the receivers of the calls without progress, and of those that have waited as long for a silent store.
-    pub(super) fn expire(&mut self, now: Instant, timeout: Duration) -> Vec<Done> {
+    pub(super) fn expire(&mut self, now: Instant, timeout: Duration) -> Vec<OutcomeCallback> {
         if self.running.values().filter(|(_, progress, _)| progress.take_moved()).count() > 0 {
             self.answered = now;
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
-use millrace_stores::Store;
+use millrace_stores::RemoteStore;
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, Response};
 use millrace_types::Instant;
 
@@ -12,12 +12,12 @@ use super::StoreThreads;
 use super::queue::{BOUND, Queue};
 use crate::clock::Clock;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A put reports its start, and hangs until the test ends.
 struct Hanging(Sender<()>, Receiver<()>);
 
-impl Store for Hanging {
+impl RemoteStore for Hanging {
     fn call(&self, request: &Request) -> Outcome {
         if matches!(request, Request::Put(..)) {
             let _ = (self.0.send(()), self.1.recv());
@@ -39,34 +39,34 @@ fn call(lane: Lane, outcomes: &Sender<Outcome>, next: Vec<Call>) -> Call {
 
 #[test]
 fn a_hung_lane_is_bounded_and_holds_up_neither_other_lanes_nor_the_stop() {
-    let ((threads, started, _hold), (sender, outcomes)) = (hanging(PATIENCE * 10), bounded(9));
+    let ((threads, started, _hold), (sender, outcomes)) = (hanging(TIMEOUT * 10), bounded(9));
     for _ in 0..4 {
         threads.call(call(Lane::Upload, &sender, vec![]));
-        started.recv_timeout(PATIENCE).unwrap();
+        started.recv_timeout(TIMEOUT).unwrap();
     }
     (0..=BOUND).for_each(|_| threads.call(call(Lane::Upload, &sender, vec![])));
     assert_eq!(outcomes.try_recv().unwrap().unwrap_err().cause, "65536 calls already wait for the store");
 
     threads.call(call(Lane::Read, &sender, vec![call(Lane::Delete, &sender, vec![])]));
-    (0..2).for_each(|_| assert_eq!(outcomes.recv_timeout(PATIENCE), Ok(Ok(Response::Done))));
+    (0..2).for_each(|_| assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Ok(Response::Done))));
     assert!(started.is_empty());
     drop((threads, sender));
-    assert_eq!(outcomes.recv_timeout(PATIENCE), Err(RecvTimeoutError::Disconnected));
+    assert_eq!(outcomes.recv_timeout(TIMEOUT), Err(RecvTimeoutError::Disconnected));
 }
 
 #[test]
 fn hung_calls_and_those_behind_them_fail_at_their_deadline() {
     let ((threads, _started, _hold), (sender, outcomes)) = (hanging(Duration::from_millis(20)), bounded(9));
     (0..6).for_each(|_| threads.call(call(Lane::Upload, &sender, vec![])));
-    (0..6).for_each(|_| assert_eq!(outcomes.recv_timeout(PATIENCE), Ok(Err(millrace_stores::timed_out()))));
+    (0..6).for_each(|_| assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Err(millrace_stores::timed_out()))));
 }
 
 #[test]
 fn held_changes_are_bounded_and_wait_for_their_release_while_reads_go_on() {
-    let ((threads, _started, _hold), (sender, outcomes)) = (hanging(PATIENCE * 10), bounded(BOUND));
+    let ((threads, _started, _hold), (sender, outcomes)) = (hanging(TIMEOUT * 10), bounded(BOUND));
     threads.hold_changes();
     threads.call(Call { request: Request::Get("a".into(), None), ..call(Lane::Read, &sender, vec![]) });
-    assert_eq!((outcomes.recv_timeout(PATIENCE), threads.has_held_changes()), (Ok(Ok(Response::Done)), false));
+    assert_eq!((outcomes.recv_timeout(TIMEOUT), threads.has_held_changes()), (Ok(Ok(Response::Done)), false));
 
     (0..BOUND).for_each(|_| threads.call(call(Lane::Delete, &sender, vec![])));
     threads.call(call(Lane::Upload, &sender, vec![]));
@@ -74,7 +74,7 @@ fn held_changes_are_bounded_and_wait_for_their_release_while_reads_go_on() {
     assert!(outcomes.is_empty() && threads.has_held_changes());
 
     threads.release_changes();
-    (0..BOUND).for_each(|_| assert_eq!(outcomes.recv_timeout(PATIENCE), Ok(Ok(Response::Done))));
+    (0..BOUND).for_each(|_| assert_eq!(outcomes.recv_timeout(TIMEOUT), Ok(Ok(Response::Done))));
 }
 
 #[test]
@@ -91,5 +91,5 @@ fn a_backlog_does_not_expire_while_the_store_answers() {
 fn a_broker_without_a_store_refuses_calls() {
     let (threads, (sender, outcomes)) = (StoreThreads::open(None, Clock::start()).unwrap(), bounded(1));
     threads.call(call(Lane::Control, &sender, vec![]));
-    assert_eq!(outcomes.recv_timeout(PATIENCE).unwrap().unwrap_err().failure, Failure::Refused);
+    assert_eq!(outcomes.recv_timeout(TIMEOUT).unwrap().unwrap_err().failure, Failure::Refused);
 }

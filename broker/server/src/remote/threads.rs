@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use millrace_stores::{OpenError, Store, StoreOptions};
+use millrace_stores::{OpenError, RemoteStore, StoreOptions};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::queue::{BOUND, Done, Queue};
+use super::queue::{BOUND, OutcomeCallback, Queue};
 use crate::clock::Clock;
 use crate::metrics::{self as meters, store};
 
@@ -20,15 +20,15 @@ use crate::metrics::{self as meters, store};
 /// The allocator keeps about 2 MiB for each thread, which counts against `remote.cache.bytes`.
 const LANES: [(&str, usize); 4] = [("upload", 4), ("control", 16), ("read", 16), ("delete", 8)];
 /// The time without a call after which a thread ends.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest pause between two looks of the watch.
-const WATCH: Duration = Duration::from_secs(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Makes calls to the store. Dropping it stops the threads.
 pub struct StoreThreads(Arc<Shared>);
 
 struct Shared {
-    store: Option<Arc<dyn Store>>,
+    store: Option<Arc<dyn RemoteStore>>,
     timeout: Duration,
     clock: Clock,
     state: Mutex<State>,
@@ -52,10 +52,10 @@ impl StoreThreads {
     /// Opens the store of `options`. Without one, every call is refused.
     pub(crate) fn open(options: Option<&StoreOptions>, clock: Clock) -> Result<Self, OpenError> {
         let store = options.map(millrace_stores::open).transpose()?;
-        Ok(Self::new(store, options.map_or(IDLE, |options| options.timeout), clock))
+        Ok(Self::new(store, options.map_or(IDLE_TIMEOUT, |options| options.timeout), clock))
     }
 
-    pub(super) fn new(store: Option<Arc<dyn Store>>, timeout: Duration, clock: Clock) -> Self {
+    pub(super) fn new(store: Option<Arc<dyn RemoteStore>>, timeout: Duration, clock: Clock) -> Self {
         let (state, arrived, stopped) = Default::default();
         Self(Arc::new(Shared { store, timeout, clock, state, arrived, stopped }))
     }
@@ -162,7 +162,9 @@ impl Shared {
         while !state.is_stopped {
             let begun = self.clock.instant();
             let Some((ticket, request, progress)) = state.queues[lane].begin(begun, self.timeout) else {
-                if self.arrived[lane].wait_for(&mut state, IDLE).timed_out() && state.queues[lane].waiting() == 0 {
+                if self.arrived[lane].wait_for(&mut state, IDLE_TIMEOUT).timed_out()
+                    && state.queues[lane].waiting() == 0
+                {
                     break;
                 }
                 continue;
@@ -183,7 +185,7 @@ impl Shared {
     fn watch(self: Arc<Self>) {
         let mut state = self.state.lock();
         while !state.is_stopped && state.threads.iter().any(|threads| *threads > 0) {
-            self.stopped.wait_for(&mut state, WATCH.min(self.timeout));
+            self.stopped.wait_for(&mut state, MAX_CHECK_INTERVAL.min(self.timeout));
             let mut expired = Vec::new();
             for (queue, (name, _)) in state.queues.iter_mut().zip(LANES) {
                 expired.extend(queue.expire(self.clock.instant(), self.timeout));
@@ -200,7 +202,7 @@ impl Shared {
     }
 
     /// Passes on an outcome, and returns the calls that follow from it. The lock must not be held.
-    fn finish(&self, done: Done, outcome: Outcome) -> Vec<Call> {
+    fn finish(&self, done: OutcomeCallback, outcome: Outcome) -> Vec<Call> {
         done(self.clock.instant(), outcome.inspect_err(|error| store::count_failure(error.failure)))
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::inbox::Inbox;
 use crate::inbox::placement::Placement;
 use crate::peer::handoff::record_threads;
-use crate::pulse::Pulse;
+use crate::watchdog::Watchdog;
 
 /// The arbiters as other threads see them.
 #[derive(Debug)]
@@ -14,11 +14,11 @@ pub struct ArbiterState {
     /// The assignment of actors to arbiters.
     pub placement: Placement,
     /// Tracks whether an arbiter or the disk hangs.
-    pub pulse: Arc<Pulse>,
+    pub watchdog: Arc<Watchdog>,
     inboxes: Vec<Arc<Inbox>>,
     /// The number of connections per arbiter, which decides where the next one goes.
     loads: Vec<AtomicUsize>,
-    counted: Vec<Counted>,
+    counted: Vec<ArbiterStats>,
 }
 
 impl ArbiterState {
@@ -27,10 +27,10 @@ impl ArbiterState {
         let count = placement.arbiters();
         Self {
             placement,
-            pulse: Arc::new(Pulse::new(count + record_threads(count))),
+            watchdog: Arc::new(Watchdog::new(count + record_threads(count))),
             inboxes: (0..count).map(|_| Inbox::new()).collect(),
             loads: (0..count).map(|_| AtomicUsize::new(0)).collect(),
-            counted: (0..count).map(|_| Counted::default()).collect(),
+            counted: (0..count).map(|_| ArbiterStats::default()).collect(),
         }
     }
 
@@ -51,14 +51,14 @@ impl ArbiterState {
     }
 
     /// Returns the latest statistics of an arbiter.
-    pub fn counted(&self, arbiter: usize) -> &Counted {
+    pub fn counted(&self, arbiter: usize) -> &ArbiterStats {
         &self.counted[arbiter % self.counted.len()]
     }
 }
 
 /// The statistics that an arbiter last published for `/metrics`.
 #[derive(Debug, Default)]
-pub struct Counted {
+pub struct ArbiterStats {
     /// Number of events queued for the arbiter's actors.
     pub events: AtomicUsize,
     /// Number of timers that are set.

@@ -7,13 +7,13 @@ use millrace_node::command::ClientCommand;
 use millrace_types::schema::SchemaUse;
 
 use crate::calls::ServiceQueue;
-use crate::descriptors::Shares;
+use crate::descriptors::DescriptorBudget;
+use crate::net::client_counts::ClientCounts;
 use crate::net::hang_up::HangUps;
 use crate::net::in_flight::InFlight;
 use crate::net::limits::Limits;
 use crate::net::memory::ClientMemory;
-use crate::net::roster::Roster;
-use crate::net::strangers::Strangers;
+use crate::net::unauthenticated_clients::UnauthenticatedConnections;
 
 /// The most commands that wait, and the most validations.
 const COMMANDS_MAX: usize = 32;
@@ -25,9 +25,9 @@ pub struct ClientState {
     /// The number of client connections, and its limits.
     pub limits: Arc<Limits>,
     /// The connections that have not finished their TLS handshake and login, and their limits.
-    pub strangers: Arc<Strangers>,
+    pub unauthenticated_clients: Arc<UnauthenticatedConnections>,
     /// How the process's file descriptors are divided between connections and files. This also limits the connections.
-    pub descriptors: Shares,
+    pub descriptors: DescriptorBudget,
     /// Lets another thread close the client connections when their arbiters hang.
     pub(crate) hang_ups: Arc<HangUps>,
     /// The memory for connections, requests and responses.
@@ -35,7 +35,7 @@ pub struct ClientState {
     /// Limits the bytes of each user's unanswered Produce requests.
     pub in_flight: Arc<InFlight>,
     /// The connections by client.
-    pub roster: Arc<Roster>,
+    pub client_counts: Arc<ClientCounts>,
     /// The commands that wait for the HTTP thread.
     pub commands: ServiceQueue<ClientCommand>,
     /// The schemas of batches that wait for the registry.
@@ -43,14 +43,14 @@ pub struct ClientState {
 }
 
 impl ClientState {
-    pub(super) fn new(settings: &Settings, strangers: Arc<Strangers>) -> Self {
+    pub(super) fn new(settings: &Settings, unauthenticated_clients: Arc<UnauthenticatedConnections>) -> Self {
         Self {
             limits: Arc::default(),
-            strangers,
-            roster: Arc::default(),
+            unauthenticated_clients,
+            client_counts: Arc::default(),
             commands: ServiceQueue::new(COMMANDS_MAX),
             validations: ServiceQueue::new(VALIDATIONS_MAX),
-            descriptors: Shares::of_process(),
+            descriptors: DescriptorBudget::of_process(),
             memory: ClientMemory::new(settings),
             hang_ups: Arc::default(),
             in_flight: InFlight::new(settings.principal_max_in_flight_bytes),

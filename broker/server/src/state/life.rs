@@ -12,12 +12,12 @@ use tokio::sync::{Notify, watch};
 #[derive(Debug, Default)]
 pub struct LifeState {
     /// Counts the replicas that are still starting and have no leader epoch yet.
-    pub(crate) starting: Starting,
+    pub(crate) starting: StartingReplicas,
     pub(super) ready: AtomicBool,
     /// See [`Self::set_awaited`].
     pub(super) awaited: arc_swap::ArcSwapOption<String>,
     /// The reason why this broker must stop, once the cluster has given one.
-    expulsion: watch::Sender<Option<Expulsion>>,
+    removal_reason: watch::Sender<Option<RemovalReason>>,
     /// Whether another broker has refused this one because it knows a different process with the same broker id.
     refused_as_duplicate: AtomicBool,
     /// Whether a log was closed with records that may not be durable.
@@ -28,19 +28,19 @@ pub struct LifeState {
 
 impl LifeState {
     /// Makes this broker stop.
-    pub(crate) fn expel(&self, why: Expulsion) {
-        self.expulsion.send_replace(Some(why));
+    pub(crate) fn expel(&self, why: RemovalReason) {
+        self.removal_reason.send_replace(Some(why));
     }
 
     /// The reason why this broker must stop, if there is one.
-    pub fn expulsion(&self) -> Option<Expulsion> {
-        *self.expulsion.borrow()
+    pub fn removal_reason(&self) -> Option<RemovalReason> {
+        *self.removal_reason.borrow()
     }
 
     /// Waits for a call of `Self::expel`.
     pub async fn until_expelled(&self) {
         // The wait cannot fail, since `self` holds the sender.
-        let _expelled = self.expulsion.subscribe().wait_for(Option::is_some).await.is_ok();
+        let _expelled = self.removal_reason.subscribe().wait_for(Option::is_some).await.is_ok();
     }
 
     pub(crate) fn set_refused_as_duplicate(&self) {
@@ -83,7 +83,7 @@ impl LifeState {
 
 /// The reason why the cluster no longer accepts this process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Expulsion {
+pub enum RemovalReason {
     /// The cluster has removed this broker.
     Removed,
     /// The cluster has accepted another process on a copy of this broker's data directory.
@@ -97,13 +97,13 @@ pub enum Expulsion {
 
 /// Counts the replicas that are starting, so that the broker knows when it is ready.
 #[derive(Debug, Default)]
-pub(crate) struct Starting {
+pub(crate) struct StartingReplicas {
     registered: AtomicBool,
     replicas: AtomicUsize,
     changed: Notify,
 }
 
-impl Starting {
+impl StartingReplicas {
     /// Records that the broker is registered, and that all its known replicas are counted.
     pub(crate) fn set_registered(&self) {
         if !self.registered.swap(true, Ordering::AcqRel) {

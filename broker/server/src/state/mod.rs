@@ -9,9 +9,9 @@ mod server;
 mod storage;
 mod workers;
 
-pub use arbiters::{ArbiterState, Counted};
+pub use arbiters::{ArbiterState, ArbiterStats};
 pub use clients::ClientState;
-pub use life::{Expulsion, LifeState};
+pub use life::{LifeState, RemovalReason};
 pub use peers::{PeerReport, PeerState};
 pub(crate) use server::Parts;
 pub use server::ServerState;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use millrace_cluster::sessions::PeerStatus;
-use millrace_replica::{ROOM_BOUND, Room};
+use millrace_replica::{SEND_BUDGET_BYTES, SendBudget};
 use millrace_types::BrokerId;
 
 use super::arbiters::ArbiterState;
-use crate::calls::Switchboard;
+use crate::calls::CallRouter;
 use crate::config::Members;
-use crate::peer::ends::Ends;
-use crate::peer::handoff::{Arrivals, SocketQueue};
+use crate::peer::ends::SocketHandles;
+use crate::peer::handoff::{SocketEventQueue, SocketQueue};
 use crate::peer::tls::PeerTls;
 
 /// The other brokers, and the queues to them.
@@ -20,30 +20,30 @@ pub struct PeerState {
     /// The brokers of the cluster file; `None` without one.
     pub(crate) members: Option<Arc<ArcSwap<Members>>>,
     /// The queues to and from the threads of the peer sockets; `None` if `peer.listener` is off.
-    pub queues: Option<(Arc<SocketQueue>, Arc<Arrivals>)>,
+    pub queues: Option<(Arc<SocketQueue>, Arc<SocketEventQueue>)>,
     /// The protection of connections to other brokers; `None` if `peer.listener` is off.
     pub(crate) tls: Option<PeerTls>,
     /// Lets any thread check whether a peer has closed its connections.
-    pub(crate) ends: Arc<Ends>,
+    pub(crate) ends: Arc<SocketHandles>,
     /// The memory budget for messages queued for other brokers.
-    pub(crate) room: Arc<Room>,
+    pub(crate) send_budget: Arc<SendBudget>,
     /// The calls to and from other brokers in the name of a user.
-    pub calls: Switchboard,
+    pub calls: CallRouter,
     report: ArcSwap<PeerReport>,
 }
 
 impl PeerState {
     pub(super) fn new(members: Option<Members>, tls: Option<PeerTls>, arbiters: &ArbiterState, windows: usize) -> Self {
         let (placement, inbox) = (arbiters.placement, arbiters.inbox(arbiters.placement.sessions()));
-        let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), Arrivals::new(Arc::clone(inbox)));
+        let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), SocketEventQueue::new(Arc::clone(inbox)));
         let queues = tls.is_some().then(queues);
         Self {
-            calls: Switchboard::new(queues.as_ref().map(|(_, arrivals)| Arc::clone(arrivals))),
+            calls: CallRouter::new(queues.as_ref().map(|(_, arrivals)| Arc::clone(arrivals))),
             members: members.map(|members| Arc::new(ArcSwap::from_pointee(members))),
             queues,
             tls,
             ends: Arc::default(),
-            room: Arc::new(Room::new(ROOM_BOUND).with_windows(windows.min(4 * ROOM_BOUND))),
+            send_budget: Arc::new(SendBudget::new(SEND_BUDGET_BYTES).with_windows(windows.min(4 * SEND_BUDGET_BYTES))),
             report: ArcSwap::default(),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use millrace_metadata::config::Share;
-use millrace_mirror::follower::Follower;
+use millrace_mirror::fetcher::MirrorFetcher;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId};
 
@@ -19,9 +19,9 @@ use super::workers::WorkerState;
 use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::config::Members;
-use crate::election_log::Replication;
-use crate::metrics::Meters;
-use crate::net::strangers::Strangers;
+use crate::election_log::ReplicationLogger;
+use crate::metrics::MetricHandles;
+use crate::net::unauthenticated_clients::UnauthenticatedConnections;
 use crate::peer::tls::PeerTls;
 use crate::remote::StoreThreads;
 
@@ -35,9 +35,9 @@ pub struct ServerState {
     /// The audit log.
     pub audit: AuditLog,
     /// The metrics of the serving path.
-    pub(crate) meters: Meters,
+    pub(crate) meters: MetricHandles,
     /// Metrics and rate-limited logging for elections and changes of in-sync replicas.
-    pub(crate) replication: Replication,
+    pub(crate) replication: ReplicationLogger,
     /// Identity of the data directory.
     pub(crate) directory_id: DirectoryId,
     /// The listener whose addresses appear in responses to the broker's own requests.
@@ -67,7 +67,7 @@ pub(crate) struct Parts {
     /// The audit log.
     pub(crate) audit: AuditLog,
     /// The limits of connections that are not authenticated yet.
-    pub(crate) strangers: Arc<Strangers>,
+    pub(crate) unauthenticated_clients: Arc<UnauthenticatedConnections>,
     /// The path of the data directory.
     pub(crate) data_dir: std::path::PathBuf,
     /// Number of arbiters.
@@ -102,18 +102,18 @@ impl ServerState {
         Arc::new(Self {
             clock: parts.clock,
             audit: parts.audit,
-            meters: Meters::new(),
-            replication: Replication::new(),
+            meters: MetricHandles::new(),
+            replication: ReplicationLogger::new(),
             directory_id: parts.directory_id,
             internal_listener: parts.internal_listener,
             storage: parts.storage,
             store: parts.store,
             mirror: MirrorState {
-                follower: Follower::new(Arc::clone(&parts.node.directory)).into(),
+                fetcher: MirrorFetcher::new(Arc::clone(&parts.node.directory)).into(),
                 is_running: false.into(),
                 data_dir: parts.data_dir,
             },
-            clients: ClientState::new(&parts.node.settings, parts.strangers),
+            clients: ClientState::new(&parts.node.settings, parts.unauthenticated_clients),
             peers: PeerState::new(parts.members, parts.peer_tls, &arbiters, parts.node.settings.memory(Share::Streams)),
             workers: WorkerState::default(),
             life: LifeState::default(),
@@ -145,7 +145,7 @@ impl ServerState {
 
     /// Whether clients can be served: not during start and stop, and not while the disk hangs.
     pub fn is_ready(&self) -> bool {
-        self.life.ready.load(Ordering::Acquire) && self.arbiters.pulse.is_well()
+        self.life.ready.load(Ordering::Acquire) && self.arbiters.watchdog.is_well()
     }
 
     /// Whether ACLs are on, but this broker has not loaded them yet. A broker with a new data directory has no metadata
@@ -156,7 +156,7 @@ impl ServerState {
 
     /// Whether client connections must be closed, because this broker hangs and others may serve the clients.
     pub(crate) fn leaves_clients(&self) -> bool {
-        self.arbiters.pulse.is_silent() && self.peers.has_other_brokers()
+        self.arbiters.watchdog.is_silent() && self.peers.has_other_brokers()
     }
 
     /// Returns an explanation if the reachable brokers, counting this broker, are not a majority. Returns `None` if

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_storage::{Disk, OpenSegments, StorageHandle, Upkeep};
+use millrace_storage::{Disk, OpenSegments, Scrubber, StorageHandle};
 
 /// The data directory and its threads.
 #[derive(Debug)]
@@ -16,5 +16,5 @@ pub struct StorageState {
     /// The bound on open segment files.
     pub(crate) open_segments: OpenSegments,
     /// The rate of the scrub (the background check of old segments), and the counts of corrupt and repaired records.
-    pub upkeep: Upkeep,
+    pub integrity: Scrubber,
 }

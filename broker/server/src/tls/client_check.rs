@@ -13,24 +13,24 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 
 use super::mapping::{NoPrincipal, Rules};
-use super::reloaded::{Reloaded, Source, trusted};
+use super::reloaded::{ReloadableStore, Source, trusted};
 use super::{certificate, options};
 
 /// The most bytes of CA names that are sent to a client. Java refuses handshake messages above 32 KiB.
 const HINT_BYTES: usize = 16 * 1024;
 
 /// Loads the truststore. The CAs of the system are no fallback, since everybody can get a certificate from them.
-pub(super) fn load_trust(config: &BrokerConfig) -> Result<Reloaded<Trust>, String> {
+pub(super) fn load_trust(config: &BrokerConfig) -> Result<ReloadableStore<Trust>, String> {
     options::require_pem(config, "truststore", SSL_TRUSTSTORE_TYPE, SSL_TRUSTSTORE_LOCATION)?;
     let source = Source::of(config, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES)?;
     let missing = "`ssl.client.auth` needs the CAs of the clients: set `ssl.truststore.location` to a PEM file";
-    Reloaded::load(vec![source.ok_or(missing)?], trusted)
+    ReloadableStore::load(vec![source.ok_or(missing)?], trusted)
 }
 
 /// The check of client certificates on one listener.
 #[derive(Debug, Clone)]
 pub(super) struct ClientCheck {
-    pub(super) trust: Arc<Reloaded<Trust>>,
+    pub(super) trust: Arc<ReloadableStore<Trust>>,
     pub(super) is_required: bool,
     /// `None` on a SASL listener, where the login names the user.
     pub(super) rules: Option<Arc<Rules>>,

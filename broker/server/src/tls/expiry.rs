@@ -4,7 +4,7 @@ use millrace_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 
 use super::certificate;
-use crate::metrics::figure;
+use crate::metrics::gauge_value;
 use crate::metrics::tls::TLS_CERTIFICATE_EXPIRY;
 
 const DAY: Timestamp = 86_400_000;
@@ -37,7 +37,7 @@ impl Expiry {
         let ends = all.iter().filter_map(|one| Some((certificate::expiry(one)?, one)));
         let Some((end, first)) = ends.min_by_key(|(end, _)| *end) else { return };
         let gauge = metrics::gauge!(TLS_CERTIFICATE_EXPIRY, "listener" => listener.to_owned(), "store" => store);
-        gauge.set(figure(usize::try_from(end / 1_000).unwrap_or(0)));
+        gauge.set(gauge_value(usize::try_from(end / 1_000).unwrap_or(0)));
         let subject = certificate::subject(first).unwrap_or_default();
         let expiry = jiff::Timestamp::from_millisecond(end).unwrap_or(jiff::Timestamp::MAX);
         if end <= now {

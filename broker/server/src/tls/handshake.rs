@@ -18,22 +18,22 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 use super::{Failure, ServerTls};
-use crate::net::records::{ALERT, FATAL, HANDSHAKE, HEADER, MAX_CONTENT, Records, record_length};
-use crate::net::strangers::Stranger;
+use crate::net::records::{ALERT, FATAL, HANDSHAKE, HEADER_LEN, MAX_CONTENT, Records, record_length};
+use crate::net::unauthenticated_clients::UnauthenticatedGuard;
 use crate::workers::Workers;
 
 /// The most bytes that a client may send during its handshake. rustls limits a chain of certificates to 64 KiB.
 const MAX_RECEIVED: usize = 128 * 1024;
 
 /// The bytes of one read.
-const READ_ROOM: usize = 4 * 1024;
+const READ_BYTES: usize = 4 * 1024;
 
 /// How long a failed connection stays open for the client to read the alert.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// The result of a successful handshake.
 #[derive(Debug)]
-pub(crate) struct Established {
+pub(crate) struct TlsSession {
     pub(crate) records: Records,
     pub(crate) principal: Principal,
     /// The bytes that arrived after the last record of the handshake.
@@ -70,7 +70,7 @@ impl Handshake {
     /// it, and then accept it or send decode_error.
     fn is_oversized(&self) -> bool {
         let length = self.incoming.get(self.fed..).and_then(record_length);
-        self.is_in_clear() && length.is_some_and(|length| length > HEADER + MAX_CONTENT)
+        self.is_in_clear() && length.is_some_and(|length| length > HEADER_LEN + MAX_CONTENT)
     }
 
     /// Whether the broker's records are not encrypted yet. TLS 1.2 encrypts only the last record of its handshake.
@@ -136,10 +136,10 @@ impl Handshake {
     }
 
     /// Turns a complete handshake into the record layer and the client's identity.
-    pub(crate) fn finish(self, tls: &ServerTls) -> Result<Established, Failure> {
+    pub(crate) fn finish(self, tls: &ServerTls) -> Result<TlsSession, Failure> {
         let principal = tls.principal(self.connection.peer_certificates().unwrap_or_default()).map_err(Error::from)?;
         let received = self.incoming[self.fed..].to_vec();
-        Ok(Established { records: Records::new(self.connection)?, principal, received })
+        Ok(TlsSession { records: Records::new(self.connection)?, principal, received })
     }
 }
 
@@ -148,8 +148,8 @@ pub(crate) async fn accept(
     stream: &TcpStream,
     tls: &ServerTls,
     workers: &Workers,
-    stranger: &mut Stranger,
-) -> Result<Option<Established>, Failure> {
+    unauthenticated_client: &mut UnauthenticatedGuard,
+) -> Result<Option<TlsSession>, Failure> {
     let (mut handshake, mut received) = (Box::new(Handshake::new(tls.current())?), 0);
     while !handshake.is_complete() {
         while handshake.next_end().is_none() && !handshake.is_oversized() {
@@ -168,13 +168,13 @@ pub(crate) async fn accept(
                 return Err(Failure::new("invalid", "the handshake is too long"));
             }
             // rustls may keep a message twice: parsed, and for the hash of the handshake.
-            stranger.holds(handshake.incoming.capacity() + 2 * received);
+            unauthenticated_client.holds(handshake.incoming.capacity() + 2 * received);
         }
         let (reply, replied) = oneshot::channel();
         let _job = workers.run(move || (handshake.advance(), handshake), move |done| drop(reply.send(done)));
         let result;
         (result, handshake) = replied.await.map_err(|_| Failure::closed())?;
-        stranger.progress();
+        unauthenticated_client.progress();
         let sent = write_all(stream, &std::mem::take(&mut handshake.outgoing)).await;
         result?;
         sent.map_err(|_| Failure::closed())?;
@@ -203,8 +203,8 @@ pub(crate) async fn linger(stream: &TcpStream) {
 async fn read(stream: &TcpStream, buffer: &mut Vec<u8>) -> io::Result<usize> {
     loop {
         stream.readable().await?;
-        buffer.reserve(READ_ROOM);
-        match stream.try_read_buf(&mut buffer.limit(READ_ROOM)) {
+        buffer.reserve(READ_BYTES);
+        match stream.try_read_buf(&mut buffer.limit(READ_BYTES)) {
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             result => return result,
         }

@@ -13,11 +13,11 @@ use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
 use super::options;
-use super::reloaded::{Reloaded, Source, Text};
+use super::reloaded::{ReloadableStore, Source, Text};
 
 /// The keystores of a listener. The first is the default, and the others are those of `ssl.sni.keystore.locations`.
 #[derive(Debug)]
-pub(super) struct Keystores(pub(super) Vec<Reloaded<CertifiedKey>>);
+pub(super) struct Keystores(pub(super) Vec<ReloadableStore<CertifiedKey>>);
 
 impl Keystores {
     pub(super) fn load(config: &BrokerConfig) -> Result<Self, String> {
@@ -27,9 +27,9 @@ impl Keystores {
              key. `millrace secure` creates one",
         )?;
         let key = Source::of(config, SSL_KEY_LOCATION, SSL_KEYSTORE_KEY)?;
-        let mut keystores = vec![Reloaded::load(std::iter::once(chain).chain(key).collect(), pair)?];
+        let mut keystores = vec![ReloadableStore::load(std::iter::once(chain).chain(key).collect(), pair)?];
         for path in config.get(SSL_SNI_KEYSTORE_LOCATIONS) {
-            keystores.push(Reloaded::load(vec![Source::file(SSL_SNI_KEYSTORE_LOCATIONS.name, &path)], pair)?);
+            keystores.push(ReloadableStore::load(vec![Source::file(SSL_SNI_KEYSTORE_LOCATIONS.name, &path)], pair)?);
         }
         Ok(Self(keystores))
     }
@@ -51,8 +51,9 @@ impl ResolvesServerCert for Keystores {
     /// default.
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let name = hello.server_name().filter(|_| self.0.len() > 1).and_then(|name| ServerName::try_from(name).ok());
-        let fitting = name.and_then(|name| self.0.iter().map(Reloaded::current).find(|pair| is_for(pair, &name)));
-        fitting.or_else(|| self.0.first().map(Reloaded::current))
+        let fitting =
+            name.and_then(|name| self.0.iter().map(ReloadableStore::current).find(|pair| is_for(pair, &name)));
+        fitting.or_else(|| self.0.first().map(ReloadableStore::current))
     }
 }
 

@@ -16,10 +16,10 @@ use x509_parser::extensions::GeneralName;
 use super::certificate::warn_of_unmarked_roots;
 use super::expiry::Expiry;
 use super::keystore::pair;
-use super::reloaded::{Reloaded, Source, Text, trusted};
+use super::reloaded::{ReloadableStore, Source, Text, trusted};
 use crate::clock::Clock;
 use crate::error::StartError;
-use crate::follower::{Followed, Follower};
+use crate::file_watcher::{FileWatcher, Reloadable};
 use crate::metrics::tls::TLS_RELOAD_FAILED;
 
 /// The value of the label `listener` in metrics and log lines. The names of client listeners are in upper case.
@@ -28,10 +28,10 @@ const LISTENER: &str = "peer";
 /// The files of `peer.ssl.keystore.location` and `peer.ssl.truststore.location`.
 #[derive(Debug)]
 pub(crate) struct PeerCertificates {
-    keystore: Reloaded<CertifiedKey>,
-    truststore: Option<Reloaded<Trust>>,
+    keystore: ReloadableStore<CertifiedKey>,
+    truststore: Option<ReloadableStore<Trust>>,
     expiry: Mutex<Expiry>,
-    follower: Follower,
+    file_watcher: FileWatcher,
 }
 
 impl PeerCertificates {
@@ -44,14 +44,15 @@ impl PeerCertificates {
             config.configured(key).filter(|path| !path.trim().is_empty()).map(|path| Source::file(key.name, path))
         };
         let Some(chain) = source(PEER_SSL_KEYSTORE_LOCATION) else { return Ok(None) };
-        let refused = |reason| StartError::ConfigSyntax { place: "TLS between brokers".to_owned(), reason };
-        let keystore = Reloaded::load(std::iter::once(chain).chain(source(PEER_SSL_KEY_LOCATION)).collect(), own_pair);
-        let truststore = source(PEER_SSL_TRUSTSTORE_LOCATION).map(|file| Reloaded::load(vec![file], trusted));
+        let refused = |reason| StartError::ConfigSyntax { location: "TLS between brokers".to_owned(), reason };
+        let keystore =
+            ReloadableStore::load(std::iter::once(chain).chain(source(PEER_SSL_KEY_LOCATION)).collect(), own_pair);
+        let truststore = source(PEER_SSL_TRUSTSTORE_LOCATION).map(|file| ReloadableStore::load(vec![file], trusted));
         Ok(Some(Arc::new(Self {
             keystore: keystore.map_err(refused)?,
             truststore: truststore.transpose().map_err(refused)?,
             expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS))),
-            follower: Follower::default(),
+            file_watcher: FileWatcher::default(),
         })))
     }
 
@@ -62,12 +63,12 @@ impl PeerCertificates {
 
     /// Returns the trusted CAs, if a truststore is configured. The result is the same allocation until it changes.
     pub(crate) fn truststore(&self) -> Option<Arc<Trust>> {
-        self.truststore.as_ref().map(Reloaded::current)
+        self.truststore.as_ref().map(ReloadableStore::current)
     }
 
     /// Reports the expiry of the certificates, and starts the thread that rereads the files.
     pub(crate) fn follow(self: &Arc<Self>) {
-        if self.follower.start("certificates", Arc::<Self>::downgrade(self)) {
+        if self.file_watcher.start("certificates", Arc::<Self>::downgrade(self)) {
             self.report(false, false);
         }
     }
@@ -85,10 +86,10 @@ impl PeerCertificates {
     }
 }
 
-impl Followed for PeerCertificates {
+impl Reloadable for PeerCertificates {
     /// Rereads each store on its own, so that a broken keystore does not delay the removal of a CA.
     fn reread(&self) -> Result<(), String> {
-        let results = [self.keystore.reread(), self.truststore.as_ref().map_or(Ok(false), Reloaded::reread)];
+        let results = [self.keystore.reread(), self.truststore.as_ref().map_or(Ok(false), ReloadableStore::reread)];
         let has_changed = results.contains(&Ok(true));
         if has_changed {
             tracing::info!("the certificates for TLS between brokers have changed");

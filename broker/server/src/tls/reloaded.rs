@@ -16,18 +16,18 @@ use ring::digest::{Context, SHA256};
 pub(super) struct Source {
     /// The configuration key that names the file or holds the text.
     key: &'static str,
-    place: Place,
+    place: PemLocation,
 }
 
 #[derive(Debug, Clone)]
-enum Place {
+enum PemLocation {
     File(PathBuf),
     Inline(Secret),
 }
 
 impl Source {
     pub(super) fn file(key: &'static str, path: &str) -> Self {
-        Self { key, place: Place::File(path.trim().into()) }
+        Self { key, place: PemLocation::File(path.trim().into()) }
     }
 
     /// Returns the file that `file_key` names or the text that `inline_key` holds, or `None` if neither is set.
@@ -40,30 +40,30 @@ impl Source {
         match (set(file_key), set(inline_key)) {
             (Some(_), Some(_)) => Err(format!("`{file_key}` and `{inline_key}` are both set: remove one of them")),
             (Some(path), None) => Ok(Some(Self::file(file_key.name, path))),
-            (None, text) => Ok(text.map(|text| Self { key: inline_key.name, place: Place::Inline(text.into()) })),
+            (None, text) => Ok(text.map(|text| Self { key: inline_key.name, place: PemLocation::Inline(text.into()) })),
         }
     }
 
     /// Returns the configuration key, and the path if there is one.
     pub(super) fn name(&self) -> String {
         match &self.place {
-            Place::File(path) => format!("`{}` {}", self.key, path.display()),
-            Place::Inline(_) => format!("`{}`", self.key),
+            PemLocation::File(path) => format!("`{}` {}", self.key, path.display()),
+            PemLocation::Inline(_) => format!("`{}`", self.key),
         }
     }
 
     fn read(&self) -> Result<Text<'_>, String> {
         let bytes = match &self.place {
-            Place::File(path) => pem::read(path).map_err(|error| self.explain(error))?,
-            Place::Inline(text) => Secret::new(text.expose().as_bytes().to_vec()),
+            PemLocation::File(path) => pem::read(path).map_err(|error| self.explain(error))?,
+            PemLocation::Inline(text) => Secret::new(text.expose().as_bytes().to_vec()),
         };
         Ok(Text { source: self, bytes })
     }
 
     fn explain(&self, error: PemError) -> String {
         match &self.place {
-            Place::File(path) => format!("`{}`: {}", self.key, error.in_file(path)),
-            Place::Inline(_) => format!("`{}`: {error}", self.key),
+            PemLocation::File(path) => format!("`{}`: {}", self.key, error.in_file(path)),
+            PemLocation::Inline(_) => format!("`{}`: {error}", self.key),
         }
     }
 }
@@ -100,7 +100,7 @@ type Parse<T> = fn(&[Text<'_>]) -> Result<T, String>;
 
 /// A keystore or a truststore. Its value is replaced only as a whole, and only by one that is valid (security S18).
 #[derive(Debug)]
-pub(super) struct Reloaded<T> {
+pub(super) struct ReloadableStore<T> {
     sources: Vec<Source>,
     parse: Parse<T>,
     value: ArcSwap<T>,
@@ -108,7 +108,7 @@ pub(super) struct Reloaded<T> {
     digest: Mutex<Vec<u8>>,
 }
 
-impl<T> Reloaded<T> {
+impl<T> ReloadableStore<T> {
     pub(super) fn load(sources: Vec<Source>, parse: Parse<T>) -> Result<Self, String> {
         let (texts, digest) = read(&sources)?;
         let value = ArcSwap::from_pointee(parse(&texts)?);

@@ -18,7 +18,7 @@ use super::mapping::{NoPrincipal, Rules};
 use super::options::{self, ClientAuth};
 use crate::clock::Clock;
 use crate::error::StartError;
-use crate::follower::{Followed, Follower};
+use crate::file_watcher::{FileWatcher, Reloadable};
 use crate::metrics::tls::TLS_RELOAD_FAILED;
 
 /// The TLS settings of one listener.
@@ -34,7 +34,7 @@ pub struct ServerTls {
     /// The configured versions and cipher suites that the broker does not have.
     ignored: Vec<String>,
     expiry: Mutex<Expiry>,
-    follower: Follower,
+    file_watcher: FileWatcher,
 }
 
 impl ServerTls {
@@ -47,7 +47,7 @@ impl ServerTls {
         listener: &str,
         protocol: SecurityProtocol,
     ) -> Result<Arc<Self>, StartError> {
-        let refused = |reason| StartError::ConfigSyntax { place: format!("listener {listener}"), reason };
+        let refused = |reason| StartError::ConfigSyntax { location: format!("listener {listener}"), reason };
         Self::new(broker, listener, protocol).map(Arc::new).map_err(refused)
     }
 
@@ -76,7 +76,7 @@ impl ServerTls {
             check,
             ignored,
             expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS))),
-            follower: Follower::default(),
+            file_watcher: FileWatcher::default(),
         })
     }
 
@@ -103,7 +103,7 @@ impl ServerTls {
     /// Reports the expiry of the certificates, and starts the thread that rereads the files. Logging and metrics must
     /// be set up before this call.
     pub fn follow(self: &Arc<Self>) {
-        if self.follower.start("certificates", Arc::<Self>::downgrade(self)) {
+        if self.file_watcher.start("certificates", Arc::<Self>::downgrade(self)) {
             if !self.ignored.is_empty() {
                 let (listener, names) = (&self.listener, self.ignored.join(", "));
                 tracing::warn!(
@@ -132,7 +132,7 @@ impl ServerTls {
     }
 }
 
-impl Followed for ServerTls {
+impl Reloadable for ServerTls {
     /// Rereads each store on its own, so that a broken keystore does not delay the removal of a CA.
     fn reread(&self) -> Result<(), String> {
         let mut results: Vec<_> =

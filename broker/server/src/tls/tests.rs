@@ -9,9 +9,9 @@ use millrace_types::SecurityProtocol::{self, SaslSsl, Ssl};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ClientConnection, HandshakeKind};
 
-use super::handshake::{Established, Handshake};
+use super::handshake::{Handshake, TlsSession};
 use super::{Failure, ServerTls};
-use crate::follower::Followed;
+use crate::file_watcher::Reloadable;
 
 pub(crate) fn load(protocol: SecurityProtocol, settings: &[(&str, &str)]) -> Result<Arc<ServerTls>, String> {
     ServerTls::load(&BrokerConfig::new(settings.iter().copied()).unwrap(), "A", protocol).map_err(|why| why.to_string())
@@ -33,7 +33,7 @@ fn shake(
     tls: &ServerTls,
     client: Arc<ClientConfig>,
     host: &'static str,
-) -> Result<(Established, ClientConnection), Failure> {
+) -> Result<(TlsSession, ClientConnection), Failure> {
     let mut client = ClientConnection::new(client, host.try_into().unwrap()).unwrap();
     let mut server = Handshake::new(tls.current()).unwrap();
     while !server.is_complete() {
@@ -58,7 +58,7 @@ fn shake(
     Ok((server.finish(tls)?, client))
 }
 
-pub(crate) fn connect(tls: &ServerTls, client: Arc<ClientConfig>) -> Result<(Established, ClientConnection), Failure> {
+pub(crate) fn connect(tls: &ServerTls, client: Arc<ClientConfig>) -> Result<(TlsSession, ClientConnection), Failure> {
     shake(tls, client, "localhost")
 }
 
@@ -151,7 +151,7 @@ fn no_session_is_resumed() {
 #[test]
 fn settings_that_cannot_work_are_refused_with_the_remedy() {
     let (ca, folder) = (Ca::new("ours"), tempfile::tempdir().unwrap());
-    let (stranger, jks) = (ca.server().key.serialize_pem(), folder.path().join("key.jks"));
+    let (unauthenticated_client, jks) = (ca.server().key.serialize_pem(), folder.path().join("key.jks"));
     std::fs::write(&jks, [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2]).unwrap();
     let asks = ("ssl.client.auth", "required");
     for (settings, expected) in [
@@ -159,7 +159,7 @@ fn settings_that_cannot_work_are_refused_with_the_remedy() {
         (&[("ssl.truststore.type", "PKCS12"), ("ssl.truststore.location", "/no/a.p12"), asks], "openssl pkcs12 -in"),
         (&[("ssl.keystore.type", "jks")], "only PEM is read: set it to PEM"),
         (&[("ssl.sni.keystore.locations", text(&jks))], "keytool -importkeystore"),
-        (&[("ssl.keystore.key", &stranger)], "fits no certificate"),
+        (&[("ssl.keystore.key", &unauthenticated_client)], "fits no certificate"),
         (&[("ssl.key.location", "/no/such/file")], "`ssl.key.location`: cannot read /no/such/file"),
         (&[("ssl.keystore.location", "x")], "are both set"),
         (&[("ssl.truststore.certificates", ""), asks], "needs the CAs of the clients"),

@@ -1,4 +1,4 @@
-//! The troubles of adoption that one broker knows, for its metrics and for the cluster's verdict.
+//! The problems of adoption that one broker knows, for its metrics and for the cluster's verdict.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,9 @@ use super::progress::{Mirror, MirrorState, seconds_since};
 use crate::caller::Caller;
 
 /// Each election at the source causes errors, so only those that last for this time are an alarm.
-const LASTING: Duration = Duration::from_secs(30);
+const MIN_ERROR_AGE: Duration = Duration::from_secs(30);
 
-/// A trouble of one partition.
+/// A problem of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Alarm {
     /// The source has records above the cut.
@@ -56,7 +56,7 @@ impl Alarms {
                 MirrorState::Behind => all.raise(Alarm::Behind, id),
                 _ => {}
             }
-            let is_stuck = progress.copied_per_second == 0 && progress.lag_seconds >= LASTING.as_secs();
+            let is_stuck = progress.copied_per_second == 0 && progress.lag_seconds >= MIN_ERROR_AGE.as_secs();
             all.is_link_failing |= report.error.is_some() && is_stuck;
             (all.mirrors, all.lag) = (all.mirrors + 1, all.lag.saturating_add(progress.lag));
             all.lag_seconds = all.lag_seconds.max(if adopted.is_copied { progress.lag_seconds } else { 0 });
@@ -67,7 +67,7 @@ impl Alarms {
             for topic in findings.stray.iter().filter_map(|stray| image.topic(&stray.topic)) {
                 all.raise(Alarm::StrayWrite, topic.id);
             }
-            all.is_link_failing |= executor.failing_since.is_some_and(|at| clock.instant().since(at) >= LASTING);
+            all.is_link_failing |= executor.failing_since.is_some_and(|at| clock.instant().since(at) >= MIN_ERROR_AGE);
             all.offsets_age_seconds = findings.imported_at.map_or(0, |at| seconds_since(at, now));
         }
         all

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::SCHEMAS;
-use millrace_mirror::host::Here;
+use millrace_mirror::host::LocalCluster;
 use millrace_mirror::plan::{self, Selection};
-use millrace_mirror::promotion::{self, Dropped, Order};
+use millrace_mirror::promotion::{self, Dropped, PromotionOrder};
 use millrace_mirror::readiness::{self, Condition};
 use millrace_mirror::timing::Timing;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
@@ -21,8 +21,8 @@ use super::documents::{
     RecopyRequest, conditions,
 };
 use crate::caller::Caller;
+use crate::caller_client::CallerClient;
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::ours::Ours;
 
 /// The most changes that run on a broker at a time.
 const CHANGES_MAX: usize = 16;
@@ -185,7 +185,7 @@ pub fn promote(caller: Caller, wanted: PromotionRequest) -> Reply<'static, Promo
                     &*source(caller)?,
                     caller,
                     timing,
-                    Order { topics: chosen, fence, waived: &waived },
+                    PromotionOrder { topics: chosen, fence, waived: &waived },
                 )
                 .await;
                 (done, if fence { "with a fence and a check" } else { "with a check" })
@@ -215,7 +215,8 @@ pub fn recopy(caller: Caller, wanted: RecopyRequest) -> Reply<'static, Recopied>
         caller.require(Operation::Delete, ResourceType::Topic, &topic)?;
         let change = async move |caller: &Caller| {
             let outcome =
-                promotion::recopy(&*source(caller)?, caller, &topic, &Ours::new(&caller.as_broker()), confirm).await?;
+                promotion::recopy(&*source(caller)?, caller, &topic, &CallerClient::new(&caller.as_broker()), confirm)
+                    .await?;
             if outcome.done {
                 caller.changed(format!("deleted topic {topic}, to copy it anew"));
             }

@@ -6,7 +6,7 @@ use millrace_ask::Brokers;
 use millrace_client::ClientError;
 use millrace_client::core::raw::Target;
 use millrace_mirror::error::Error;
-use millrace_mirror::host::Here;
+use millrace_mirror::host::LocalCluster;
 
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};

@@ -271,8 +271,8 @@ impl From<promotion::Cut> for PromotedPartition {
     }
 }
 
-impl From<readiness::Unmet> for UnmetCondition {
-    fn from(unmet: readiness::Unmet) -> Self {
+impl From<readiness::FailedCondition> for UnmetCondition {
+    fn from(unmet: readiness::FailedCondition) -> Self {
         let effect = match unmet.effect {
             readiness::Effect::Stops => ConditionEffect::Stops,
             readiness::Effect::Delays => ConditionEffect::Delays,
@@ -283,8 +283,11 @@ impl From<readiness::Unmet> for UnmetCondition {
     }
 }
 
-impl From<Vec<readiness::Unmet>> for AdoptionReadiness {
-    fn from(unmet: Vec<readiness::Unmet>) -> Self {
-        Self { ready: !unmet.iter().any(readiness::Unmet::blocks), unmet: unmet.into_iter().map(Into::into).collect() }
+impl From<Vec<readiness::FailedCondition>> for AdoptionReadiness {
+    fn from(unmet: Vec<readiness::FailedCondition>) -> Self {
+        Self {
+            ready: !unmet.iter().any(readiness::FailedCondition::blocks),
+            unmet: unmet.into_iter().map(Into::into).collect(),
+        }
     }
 }

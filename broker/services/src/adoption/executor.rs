@@ -9,21 +9,21 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::adoption::Link;
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor::{self, Findings};
-use millrace_mirror::host::Here;
+use millrace_mirror::host::LocalCluster;
 use millrace_mirror::report::Reports;
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
 use millrace_types::BrokerId;
 
 use super::connect::source;
-use super::gather::{Executor, LastRound, Wanted, gather, rooms};
+use super::gather::{AdoptionQuery, Executor, LastRound, gather, rooms};
 use crate::caller::Caller;
 
 /// The time between two looks at the link.
-const POLL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// No ACL applies here, so the route must have checked its user.
-impl Here for Caller {
+impl LocalCluster for Caller {
     fn image(&self) -> Arc<Image> {
         self.node.directory.image()
     }
@@ -37,7 +37,7 @@ impl Here for Caller {
     }
 
     fn reports(&self) -> LocalBoxFuture<'_, Reports> {
-        Box::pin(async { gather(self, Wanted::default()).await.reports })
+        Box::pin(async { gather(self, AdoptionQuery::default()).await.reports })
     }
 
     fn rooms(&self) -> LocalBoxFuture<'_, BTreeMap<BrokerId, u64>> {
@@ -53,7 +53,7 @@ pub(crate) async fn run(broker: Caller) {
         let link = duty();
         let changed = async {
             while duty() == link {
-                broker.host.sleep(POLL).await;
+                broker.host.sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {
@@ -77,6 +77,6 @@ async fn execute(broker: &Caller, link: Option<&Link>) {
             Ok(source) => executor::run(&*source, broker, Timing::default(), &publish).await,
             Err(error) => publish(&Findings { errors: vec![error.message().to_owned()], ..Findings::default() }),
         }
-        broker.host.sleep(POLL).await;
+        broker.host.sleep(POLL_INTERVAL).await;
     }
 }

@@ -39,7 +39,7 @@ pub(super) type LastRound = parking_lot::Mutex<Option<Executor>>;
 
 /// The question.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(crate) struct Wanted {
+pub(crate) struct AdoptionQuery {
     /// `None` asks for all topics.
     pub(crate) topic: Option<TopicId>,
     pub(crate) findings: bool,
@@ -49,13 +49,13 @@ type Answer = (Vec<Report>, Option<Findings>);
 
 /// The answers of all brokers. They are not filtered by any user's ACLs.
 #[derive(Debug, Default)]
-pub(crate) struct Gathered {
+pub(crate) struct BrokerReports {
     pub(super) reports: Reports,
     /// Without an executor's answer, only those that the metadata hold.
     pub(crate) findings: Findings,
 }
 
-impl Gathered {
+impl BrokerReports {
     /// Returns `None` unless the topic is adopted.
     pub(crate) fn mirror<'a>(&'a self, image: &'a Image, topic: &'a Topic, number: i32) -> Option<Mirror<'a>> {
         let report = self.reports.get(&TopicPartition::new(topic.id, number));
@@ -68,7 +68,7 @@ impl Gathered {
 }
 
 /// A broker that is down or slow is left out.
-pub(crate) async fn gather(caller: &Caller, wanted: Wanted) -> Gathered {
+pub(crate) async fn gather(caller: &Caller, wanted: AdoptionQuery) -> BrokerReports {
     let (broker, image) = (caller.as_broker(), caller.node.directory.image());
     let ask = async |id| from_json::<Answer>(&broker.question_within(id, KIND, to_json(&wanted), TIMEOUT).await?);
     let answers = join_all(image.brokers().keys().copied().map(&ask)).await;
@@ -79,7 +79,7 @@ pub(crate) async fn gather(caller: &Caller, wanted: Wanted) -> Gathered {
     if wanted.findings {
         findings.add_noted(&image);
     }
-    Gathered { reports: newest(reports.into_iter().flatten()), findings }
+    BrokerReports { reports: newest(reports.into_iter().flatten()), findings }
 }
 
 /// Asks all brokers for the bytes that fit beside the reserve of their disks.
@@ -105,7 +105,7 @@ pub(super) fn questions() -> Vec<Question> {
 
 async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
-    let wanted: Wanted = from_json(&body)?;
+    let wanted: AdoptionQuery = from_json(&body)?;
     let host = caller.host.clone();
     let own = move || {
         let mut reports = caller.host.mirror_reports();

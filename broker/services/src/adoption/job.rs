@@ -16,12 +16,12 @@ use super::connect::source;
 use super::documents::UnmetCondition;
 use super::progress::seconds_since;
 use crate::caller::Caller;
+use crate::caller_client::CallerClient;
 use crate::error::ServiceError;
 use crate::host::Task;
-use crate::ours::Ours;
 
 /// The jobs that a broker remembers.
-const KEPT: usize = 5;
+const MAX_JOBS_KEPT: usize = 5;
 
 /// The most texts in each list of a job.
 const TEXTS_MAX: usize = 100;
@@ -174,7 +174,7 @@ impl Jobs {
         let task: Task = Box::new(move || Box::pin(async move { run(&broker, &running).await }));
         self.thread = Some(host.spawn_apart("adopt-job", task)?);
         self.last.push_front(job);
-        self.last.truncate(KEPT);
+        self.last.truncate(MAX_JOBS_KEPT);
         Ok(())
     }
 }
@@ -192,7 +192,7 @@ async fn run(broker: &Caller, state: &Mutex<AdoptionJob>) {
     let work = async {
         let source = source(broker).map_err(|error| Error::Invalid(error.message().to_owned()))?;
         let progress = &|step| state.lock().advance(step);
-        let job = Job { source: &*source, ours: &Ours::new(broker), here: broker, progress, timing, waived };
+        let job = Job { source: &*source, ours: &CallerClient::new(broker), here: broker, progress, timing, waived };
         let topics = (!named.is_empty()).then_some(&named[..]);
         if kind == JobKind::Verify { verify(job, topics).await } else { give_back(job, topics).await }
     };

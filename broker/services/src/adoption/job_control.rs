@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, join_all};
-use millrace_mirror::host::Here;
+use millrace_mirror::host::LocalCluster;
 use millrace_mirror::job::Kind;
 use millrace_types::BrokerId;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};

@@ -16,7 +16,7 @@ pub use alarms::{Alarm, Alarms};
 pub use changes::{EndOptions, catch_up, end, plan_link, promote, recopy, start};
 pub use documents::*;
 pub(crate) use executor::run;
-pub(crate) use gather::{Gathered, Wanted, gather};
+pub(crate) use gather::{AdoptionQuery, BrokerReports, gather};
 pub(crate) use job::cancel_job;
 pub use job::{AdoptionJob, JobKind, JobState};
 pub use job_control::{JobRequest, adoption_jobs, cancel_adoption_job, return_adoption, verify_adoption};

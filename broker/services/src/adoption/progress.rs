@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 const BEHIND_SECONDS: u64 = 30;
 
 /// Below this lag a mirror has no backlog, but only records that are on their way.
-const LEVEL_SECONDS: u64 = 2;
+const CAUGHT_UP_SECONDS: u64 = 2;
 
 /// The state of an adopted partition, from best to worst.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -116,7 +116,7 @@ impl Mirror<'_> {
             lag_seconds,
             copied_per_second: report.copied_per_second,
             added_per_second: report.added_per_second,
-            backlog: lag.map(|lag| if is_copied && lag_seconds < LEVEL_SECONDS { 0 } else { lag }),
+            backlog: lag.map(|lag| if is_copied && lag_seconds < CAUGHT_UP_SECONDS { 0 } else { lag }),
             ..only(state)
         };
         progress.with_estimate()

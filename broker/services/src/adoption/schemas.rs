@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{Ask, Brokers, EARLIEST, FetchLimits, LATEST, Patience, Read};
+use millrace_ask::{Brokers, EARLIEST, FetchLimits, LATEST, LeaderClient, Read, RetryBudget};
 use millrace_metadata::SCHEMAS;
 use millrace_mirror::source;
 use millrace_protocol::legacy::upgrade;
@@ -15,14 +15,14 @@ use crate::host::Pool;
 use crate::schema_pages::{self, PAGE_BYTES, max_bytes};
 
 /// The time after which the plan says that it has not checked all.
-const TIME: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// The most lines about single schemas and settings.
 const LINES_MAX: usize = 30;
 
 /// Held during a survey, which keeps all schemas in memory.
 #[derive(Default)]
-struct Alone(Mutex<()>);
+struct SurveyGuard(Mutex<()>);
 
 /// Returns lines for the list of things that a link does not carry.
 pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String> {
@@ -31,9 +31,9 @@ pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String>
         count += 1;
         lines.extend((count <= LINES_MAX).then_some(line));
     };
-    let outcome = caller.host.within(TIME, look(caller, source, &mut add)).await;
+    let outcome = caller.host.within(TIME_LIMIT, look(caller, source, &mut add)).await;
     lines.extend((count > LINES_MAX).then(|| format!("{} more things in {SCHEMAS}", count - LINES_MAX)));
-    let failure = outcome.unwrap_or_else(|| Err(format!("that takes more than {} s", TIME.as_secs()))).err();
+    let failure = outcome.unwrap_or_else(|| Err(format!("that takes more than {} s", TIME_LIMIT.as_secs()))).err();
     lines.extend(failure.map(|cause| format!("possibly more in {SCHEMAS}, which was not checked to its end: {cause}")));
     if !caller.options.has_registry {
         lines.push("the registry's HTTP API, until all brokers have schema.registry.enable=true".to_owned());
@@ -42,7 +42,7 @@ pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String>
 }
 
 async fn look(caller: &Caller, source: &dyn Brokers, add: &mut dyn FnMut(String)) -> Result<(), String> {
-    let _alone = caller.state::<Alone>().0.lock().await;
+    let _alone = caller.state::<SurveyGuard>().0.lock().await;
     let (view, mut from) = (Arc::new(load(caller, source, add).await?.view()), Some(0));
     while let Some(first) = from {
         let view = Arc::clone(&view);
@@ -59,7 +59,7 @@ async fn load(caller: &Caller, brokers: &dyn Brokers, add: &mut dyn FnMut(String
     let cluster = source::cluster(brokers).await.map_err(|error| error.to_string())?;
     let topic = cluster.topics.get(SCHEMAS).filter(|topic| topic.leaders.len() == 1);
     let leader = topic.ok_or("the registry needs it with exactly one partition")?.leader(0);
-    let ask = Ask { brokers, leaders: &|_: &str, _| leader, patience: Patience::NONE };
+    let ask = LeaderClient { brokers, leaders: &|_: &str, _| leader, retry_budget: RetryBudget::NONE };
     let offset =
         async |at| ask.list_offsets(&[(SCHEMAS, 0)], at, false).await.remove(0).map_err(|failure| failure.reason());
     let (mut from, end) = (Position { offset: offset(EARLIEST).await?.0, epoch: -1 }, offset(LATEST).await?.0);

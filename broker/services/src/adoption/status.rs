@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::documents::{LeftOut, OffsetRange};
-use super::gather::{Gathered, Wanted, gather};
+use super::gather::{AdoptionQuery, BrokerReports, gather};
 use super::progress::{Mirror, MirrorProgress, seconds_since};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
 use crate::paging::Paging;
 
 /// The most rows of a list, unless `limit` asks for more topics.
-const ROWS: usize = 100;
+const MAX_ROWS: usize = 100;
 
 /// The link and its topics, as far as the user may describe them. Each list has at most 100 rows.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -136,14 +136,14 @@ pub struct AdoptedPartition {
 /// The link, the progress of its topics, and everything that needs attention.
 pub fn status(caller: Caller, paging: Paging) -> Reply<'static, AdoptionStatus> {
     Box::pin(async move {
-        let paging = paging.with_default_limit(ROWS);
+        let paging = paging.with_default_limit(MAX_ROWS);
         let order = paging.order(&["state", "name", "partitions", "lag", "lag_seconds"])?;
         let (image, now) = (caller.node.directory.image(), caller.host.now().wall);
-        let gathered = gather(&caller, Wanted { topic: None, findings: true }).await;
+        let gathered = gather(&caller, AdoptionQuery { topic: None, findings: true }).await;
         let is_visible = |name: &str| caller.may(Operation::Describe, ResourceType::Topic, name);
         let mut all = AdoptionStatus::of(&image, gathered, now, &is_visible);
         all.moved_groups.retain(|group| caller.may(Operation::Describe, ResourceType::Group, group));
-        all.moved_groups.truncate(ROWS);
+        all.moved_groups.truncate(MAX_ROWS);
         all.topics.retain(|topic| paging.matches(&topic.name));
         all.topics.sort_by(|a, b| {
             let by = |key: fn(&MirrorProgress) -> u64| order.compare(Some(key(&a.progress)), Some(key(&b.progress)));
@@ -170,7 +170,7 @@ pub fn partitions(caller: Caller, name: String) -> Reply<'static, Vec<AdoptedPar
                 format!("there is no adopted topic {name}"),
             ));
         };
-        let gathered = gather(&caller, Wanted { topic: Some(topic.id), findings: false }).await;
+        let gathered = gather(&caller, AdoptionQuery { topic: Some(topic.id), findings: false }).await;
         let row = |mirror: Mirror<'_>| AdoptedPartition {
             partition: mirror.number,
             progress: mirror.progress(now),
@@ -184,7 +184,7 @@ pub fn partitions(caller: Caller, name: String) -> Reply<'static, Vec<AdoptedPar
 }
 
 impl AdoptionStatus {
-    fn of(image: &Image, gathered: Gathered, now: Timestamp, is_visible: &dyn Fn(&str) -> bool) -> Self {
+    fn of(image: &Image, gathered: BrokerReports, now: Timestamp, is_visible: &dyn Fn(&str) -> bool) -> Self {
         let link = |Link { name, addresses, pattern, exclude, cluster_id }| AdoptionLink {
             name,
             addresses,
@@ -217,7 +217,7 @@ impl AdoptionStatus {
             1 => format!("{topic}-{number}: {error}"),
             _ => format!("{topic}-{number} and {} more: {error}", count - 1),
         }));
-        all.errors.truncate(ROWS);
+        all.errors.truncate(MAX_ROWS);
         all
     }
 
@@ -231,7 +231,7 @@ impl AdoptionStatus {
                 from: gap.start,
                 to: gap.end,
             };
-            self.gaps.extend(gaps.iter().map(row).take(ROWS - self.gaps.len()));
+            self.gaps.extend(gaps.iter().map(row).take(MAX_ROWS - self.gaps.len()));
             self.gaps_count += gaps.len();
         }
         self.topics.push(AdoptedTopic { name: topic.name.to_string(), fenced, progress });
@@ -240,7 +240,7 @@ impl AdoptionStatus {
     fn add_stop(&mut self, topic: &Topic, mirror: &Mirror<'_>) {
         let Some(stop) = mirror.stop() else { return };
         self.stopped_count += 1;
-        if self.stopped.len() < ROWS {
+        if self.stopped.len() < MAX_ROWS {
             let (topic, state, cause) = (topic.name.to_string(), stop.state().to_owned(), stop.to_string());
             self.stopped.push(StoppedMirror { topic, partition: mirror.number, state, cause });
         }
@@ -254,9 +254,9 @@ impl AdoptionStatus {
         }
         (self.stray_count, self.existing_count) = (found.stray.len(), found.existing.len());
         let range = |Stray { topic, partition, from, to }| OffsetRange { topic, partition, from, to };
-        self.stray = found.stray.into_iter().take(ROWS).map(range).collect();
-        self.existing = found.existing.into_iter().take(ROWS).collect();
-        self.left_out = found.left_out.into_iter().take(ROWS).map(LeftOut::from).collect();
+        self.stray = found.stray.into_iter().take(MAX_ROWS).map(range).collect();
+        self.existing = found.existing.into_iter().take(MAX_ROWS).collect();
+        self.left_out = found.left_out.into_iter().take(MAX_ROWS).map(LeftOut::from).collect();
         (self.moved_groups, self.missing_permissions) = (found.moved_groups, found.hidden);
         self.read_seconds_ago = found.read_at.map(|at| seconds_since(at, now));
         self.offsets_age_seconds = found.imported_at.map(|at| seconds_since(at, now));

@@ -13,20 +13,20 @@ use millrace_node::api::reports::{self, ReplicaReport};
 use millrace_types::{BrokerId, TopicPartition};
 
 use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts};
-use crate::adoption::{self, Wanted};
+use crate::adoption::{self, AdoptionQuery};
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::error::ServiceError;
 use crate::status::has_majority;
 
 /// The answer of one broker.
-struct Reported {
+struct ReportedFacts {
     unreachable: Vec<BrokerId>,
     replicas: BTreeMap<i32, ReplicaReport>,
 }
 
 /// The facts about some partitions of a topic.
-pub(super) struct Gathered {
+pub(super) struct GatheredFacts {
     pub(super) topic: TopicFacts,
     pub(super) partitions: Vec<PartitionFacts>,
     /// A sentence for each running broker that has not reported, and for records that are set aside.
@@ -34,7 +34,7 @@ pub(super) struct Gathered {
 }
 
 /// Gathers the facts about the partitions `numbers`. Each of their brokers gets one request, all at the same time.
-pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, numbers: Range<i32>) -> Gathered {
+pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, numbers: Range<i32>) -> GatheredFacts {
     let (directory, me) = (&caller.node.directory, caller.me());
     let assignments = || numbers.clone().filter_map(|number| Some((number, topic.assignment(number)?)));
     let ids: BTreeSet<BrokerId> = assignments().flat_map(|(_, one)| one.involved()).chain([me]).collect();
@@ -48,7 +48,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
         (crate::tiers::gather(caller, &topic.name), crate::queues::notes_of_topic(caller, &topic.name));
     let (answers, mut tiers, adoption, queues) = join4(join_all(answers), tiers, mirrors(caller, topic), queues).await;
     let (now, bytes_per_second) = (caller.host.now().wall, image.adopt_bytes_per_second());
-    let mut answers: BTreeMap<BrokerId, Result<Reported, String>> = answers.into_iter().collect();
+    let mut answers: BTreeMap<BrokerId, Result<ReportedFacts, String>> = answers.into_iter().collect();
     let broker = |id: &BrokerId| BrokerFacts {
         has_session: directory.is_reachable(*id),
         gossip: gossip(*id),
@@ -87,16 +87,16 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
             }),
         }
     });
-    Gathered { partitions: partitions.collect(), topic: facts, notes }
+    GatheredFacts { partitions: partitions.collect(), topic: facts, notes }
 }
 
 /// Asks nobody unless the topic is adopted.
-async fn mirrors(caller: &Caller, topic: &Topic) -> adoption::Gathered {
-    let wanted = Wanted { topic: Some(topic.id), findings: !topic.is_mirror() };
-    if topic.adopted.is_some() { adoption::gather(caller, wanted).await } else { adoption::Gathered::default() }
+async fn mirrors(caller: &Caller, topic: &Topic) -> adoption::BrokerReports {
+    let wanted = AdoptionQuery { topic: Some(topic.id), findings: !topic.is_mirror() };
+    if topic.adopted.is_some() { adoption::gather(caller, wanted).await } else { adoption::BrokerReports::default() }
 }
 
-fn stray_write(adoption: &adoption::Gathered, topic: &Topic, numbers: &Range<i32>) -> Option<String> {
+fn stray_write(adoption: &adoption::BrokerReports, topic: &Topic, numbers: &Range<i32>) -> Option<String> {
     let text = "The source has records above the cut, which are missing here. `millrace adopt status` names them.";
     let mut stray = adoption.findings.stray.iter();
     stray.any(|one| one.topic == *topic.name && numbers.contains(&one.partition)).then(|| text.to_owned())
@@ -120,7 +120,7 @@ fn wiped(image: &Image, assignment: &Assignment) -> Vec<BrokerId> {
     changed.map(|(id, _)| id).collect()
 }
 
-async fn ask(caller: &Caller, broker: BrokerId, topic: &str, numbers: Vec<i32>) -> Result<Reported, String> {
+async fn ask(caller: &Caller, broker: BrokerId, topic: &str, numbers: Vec<i32>) -> Result<ReportedFacts, String> {
     let wanted = DescribableLogDirTopic::default().with_topic(topic_name(topic)).with_partitions(numbers);
     let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
     let request = request.with_unknown_tagged_fields(reports::asking());
@@ -130,5 +130,5 @@ async fn ask(caller: &Caller, broker: BrokerId, topic: &str, numbers: Vec<i32>) 
     let partitions = response.results.iter().flat_map(|result| &result.topics).flat_map(|topic| &topic.partitions);
     let replicas =
         partitions.filter_map(|one| Some((one.partition_index, ReplicaReport::read(&one.unknown_tagged_fields)?)));
-    Ok(Reported { unreachable, replicas: replicas.collect() })
+    Ok(ReportedFacts { unreachable, replicas: replicas.collect() })
 }

@@ -23,7 +23,7 @@ use utoipa::ToSchema;
 
 use self::facts::{PartitionFacts, TopicFacts};
 use self::findings::Findings;
-use self::gather::{Gathered, gather};
+use self::gather::{GatheredFacts, gather};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
 
@@ -68,7 +68,7 @@ pub fn explanation<'a>(caller: &'a Caller, name: &'a str, partition: Option<i32>
     })
 }
 
-fn explain_all(Gathered { topic, partitions, notes }: Gathered) -> Explanation {
+fn explain_all(GatheredFacts { topic, partitions, notes }: GatheredFacts) -> Explanation {
     let mut partitions: Vec<PartitionExplanation> = partitions.iter().map(|one| explain(&topic, one)).collect();
     let mut counts = BTreeMap::new();
     partitions.iter().for_each(|one| *counts.entry(one.health).or_default() += 1);

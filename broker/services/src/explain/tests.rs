@@ -14,12 +14,12 @@ fn ids(ids: &[i32]) -> Vec<BrokerId> {
 }
 
 /// The facts about partition `t-7`, which has replicas on brokers 1 to 3. Broker 4 builds the explanation.
-struct Scene {
+struct Fixture {
     topic: TopicFacts,
     partition: PartitionFacts,
 }
 
-impl Scene {
+impl Fixture {
     /// Broker 1 leads, and all logs end at offset 50,000.
     fn healthy() -> Self {
         let broker = BrokerFacts { has_session: true, unreachable: Some(Vec::new()), ..BrokerFacts::default() };
@@ -43,9 +43,9 @@ impl Scene {
             tiers: None,
             mirror: None,
         };
-        let mut scene = Self { topic, partition };
-        scene.in_sync(&[1, 2, 3]);
-        scene
+        let mut fixture = Self { topic, partition };
+        fixture.in_sync(&[1, 2, 3]);
+        fixture
     }
 
     fn broker(&mut self, id: i32) -> &mut BrokerFacts {
@@ -79,7 +79,7 @@ impl Scene {
     }
 
     fn stop(&mut self, id: i32) -> &mut Self {
-        (1..=4).filter(|other| *other != id).fold(self.silence(id), |scene, other| scene.cut(id, other))
+        (1..=4).filter(|other| *other != id).fold(self.silence(id), |fixture, other| fixture.cut(id, other))
     }
 
     /// Makes all replicas report that there is no leader. Broker 4, which builds the explanation, still believes that
@@ -130,15 +130,15 @@ impl Scene {
     }
 }
 
-/// A test case: a change to the healthy scene, the expected health, text expected in the summary, and texts expected in
-/// the findings or advice. A text that begins with `!` must not appear.
-type Case = (fn(&mut Scene) -> &mut Scene, Health, &'static str, &'static [&'static str]);
+/// A test case: a change to the healthy fixture, the expected health, text expected in the summary, and texts expected
+/// in the findings or advice. A text that begins with `!` must not appear.
+type Case = (fn(&mut Fixture) -> &mut Fixture, Health, &'static str, &'static [&'static str]);
 
 fn check(cases: &[Case]) {
     for (change, health, summary, parts) in cases {
-        let mut scene = Scene::healthy();
-        change(&mut scene);
-        let found = explain(&scene.topic, &scene.partition);
+        let mut fixture = Fixture::healthy();
+        change(&mut fixture);
+        let found = explain(&fixture.topic, &fixture.partition);
         assert!(found.health == *health && found.summary.contains(summary), "{health:?}, {summary}: {found:#?}");
         let text = [found.findings.join("\n"), found.advice.join("\n")].concat();
         assert_eq!(text.is_empty(), *health == Health::Healthy, "a healthy partition has one line: {found:#?}");
@@ -303,14 +303,14 @@ fn a_mirror_names_the_cause_of_its_lag_or_its_stop() {
 
 #[test]
 fn of_ten_thousand_partitions_the_worst_are_explained_and_all_are_counted() {
-    let (healthy, mut ill) = (Scene::healthy(), Scene::healthy());
+    let (healthy, mut ill) = (Fixture::healthy(), Fixture::healthy());
     ill.depose();
     let partition = |number| {
-        let scene = if number == 9_000 { &ill } else { &healthy };
-        PartitionFacts { number, ..scene.partition.clone() }
+        let fixture = if number == 9_000 { &ill } else { &healthy };
+        PartitionFacts { number, ..fixture.partition.clone() }
     };
     let partitions = (0..10_000).map(partition).collect();
-    let found = explain_all(Gathered { topic: healthy.topic.clone(), partitions, notes: Vec::new() });
+    let found = explain_all(GatheredFacts { topic: healthy.topic.clone(), partitions, notes: Vec::new() });
     let first: Vec<i32> = found.partitions.iter().take(3).map(|one| one.partition).collect();
     assert_eq!((first, found.partitions.len(), found.omitted), (vec![9_000, 0, 1], 100, 9_900));
     let counts = serde_json::to_value(&found.counts).expect("JSON");

@@ -17,7 +17,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
         sizes =
             format!("{sizes} {count} objects may have records that the log lacks; `millrace remote check` lists them.");
     }
-    if let Some(cause) = &tiers.trouble {
+    if let Some(cause) = &tiers.problem {
         findings.say(format!("Uploads are stalled: {cause}."));
         findings.say("The disks of its replicas grow, because only uploaded segments may leave them.".to_owned());
         findings.advise(crate::tiers::ADVICE.to_owned());

@@ -101,7 +101,7 @@ pub fn describe_group(caller: Caller, id: String) -> Reply<'static, GroupDescrip
         .await;
         let (is_classic, now) = (is_classic?, caller.host.now().wall);
         let lag = Lag::total(positions.iter().map(|position| position.lag(now)));
-        let trend = sampled.values().next().map(|figures| figures.trend.as_slice()).unwrap_or_default();
+        let trend = sampled.values().next().map(|stats| stats.trend.as_slice()).unwrap_or_default();
         let member = |member: DescribedGroupMember| Member {
             id: member.member_id.to_string(),
             instance_id: member.group_instance_id.map(|id| id.to_string()),

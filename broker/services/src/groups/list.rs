@@ -14,7 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::summary::GroupSummary;
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError};
-use crate::history::{self, GroupFigures};
+use crate::history::{self, GroupStats};
 use crate::lag::coordinators::{self, NO_LEADER};
 use crate::paging::Paging;
 
@@ -93,19 +93,19 @@ pub fn list_groups(caller: Caller, paging: Paging, filter: GroupFilter) -> Reply
     })
 }
 
-fn row(figures: Option<GroupFigures>, summary: GroupSummary) -> GroupRow {
-    let lag = figures.as_ref().map(|figures| figures.lag);
+fn row(stats: Option<GroupStats>, summary: GroupSummary) -> GroupRow {
+    let lag = stats.as_ref().map(|stats| stats.lag);
     GroupRow {
         summary,
         // The Kafka protocol refuses to describe the members of a group that is assigned a hidden topic.
-        members: figures.as_ref().filter(|figures| figures.is_whole).map(|figures| figures.members),
-        topics: figures.iter().flat_map(|figures| &figures.topics).map(ToString::to_string).collect(),
+        members: stats.as_ref().filter(|stats| stats.is_whole).map(|stats| stats.members),
+        topics: stats.iter().flat_map(|stats| &stats.topics).map(ToString::to_string).collect(),
         lag: lag.and_then(|lag| lag.records),
         lag_at_most: lag.is_some_and(|lag| lag.at_most),
         lag_seconds: lag.and_then(|lag| lag.seconds),
         lag_at_least: lag.is_some_and(|lag| lag.records_at_least),
         lag_seconds_at_least: lag.is_some_and(|lag| lag.seconds_at_least),
-        trend: figures.map(|figures| figures.trend).unwrap_or_default(),
+        trend: stats.map(|stats| stats.trend).unwrap_or_default(),
     }
 }
 

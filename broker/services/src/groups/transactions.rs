@@ -101,8 +101,8 @@ pub fn list_transactions(caller: Caller, filter: TransactionFilter) -> LocalBoxF
             join3(join_all(asked), offsets(&caller, &wanted, LATEST), history::groups(&caller, |_| true)).await;
         let firsts: BTreeMap<_, _> = firsts.into_iter().flatten().collect();
         let mut readers = BTreeMap::<&str, Vec<&String>>::new();
-        for (id, figures) in &groups {
-            figures.topics.iter().for_each(|topic| readers.entry(topic).or_default().push(id));
+        for (id, stats) in &groups {
+            stats.topics.iter().for_each(|topic| readers.entry(topic).or_default().push(id));
         }
         let now = caller.host.now().wall;
         let transaction = |one: &TransactionState| {

@@ -14,7 +14,7 @@ use super::state::{History, Sample, Samples};
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
 use crate::host::Pool;
-use crate::lag::coordinators::PATIENCE;
+use crate::lag::coordinators::TIMEOUT;
 use crate::lag::positions::Lag;
 use crate::missing::Missing;
 use crate::questions::{from_json, to_json};
@@ -26,7 +26,7 @@ const GATHERED_VALIDITY: Duration = Duration::from_secs(2);
 
 /// The figures of a topic in the last samples.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct TopicFigures {
+pub(crate) struct TopicStats {
     /// The size of the leaders' logs; `None` unless the samples have every partition.
     pub(crate) bytes: Option<u64>,
     pub(crate) remote_bytes: Option<u64>,
@@ -41,7 +41,7 @@ pub(crate) struct TopicFigures {
 
 /// The figures of a group in the last sample of its coordinator.
 #[derive(Debug, Clone)]
-pub(crate) struct GroupFigures {
+pub(crate) struct GroupStats {
     pub(crate) members: usize,
     /// The topics that the user may describe, and the lag in them.
     pub(crate) topics: Vec<Arc<str>>,
@@ -54,37 +54,37 @@ pub(crate) struct GroupFigures {
 
 /// Returns the figures of the topics that the caller may describe, by name. A topic that is newer than the samples has
 /// none.
-pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicFigures> {
+pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicStats> {
     let samples = gather(caller).await;
-    let mut by_id = BTreeMap::<TopicId, (usize, TopicFigures)>::new();
+    let mut by_id = BTreeMap::<TopicId, (usize, TopicStats)>::new();
     for topic in samples.known.iter().flat_map(|sample| &sample.topics) {
-        let (led, figures) = by_id.entry(topic.id).or_default();
+        let (led, stats) = by_id.entry(topic.id).or_default();
         if topic.led > 0 {
-            let sum = if *led == 0 { Some(0) } else { figures.remote_bytes };
-            figures.remote_bytes = sum.and_then(|sum| sum.checked_add(topic.remote_bytes?));
+            let sum = if *led == 0 { Some(0) } else { stats.remote_bytes };
+            stats.remote_bytes = sum.and_then(|sum| sum.checked_add(topic.remote_bytes?));
         }
         *led += topic.led;
-        *figures.bytes.get_or_insert(0) += topic.bytes;
-        *figures.bytes_in_per_second.get_or_insert(0.0) += topic.bytes_in_per_second;
+        *stats.bytes.get_or_insert(0) += topic.bytes;
+        *stats.bytes_in_per_second.get_or_insert(0.0) += topic.bytes_in_per_second;
     }
     // While a group moves, both of its coordinators may have sampled it.
     let groups = samples.known.iter().flat_map(|sample| &sample.groups).map(|(group, _)| (&group.id, &group.topics));
     for (id, topics) in groups.collect::<BTreeMap<_, _>>() {
         for (topic, lag) in topics.iter().filter(|_| caller.may(Operation::Describe, ResourceType::Group, id)) {
-            let (_, figures) = by_id.entry(*topic).or_default();
-            (figures.groups, figures.lag) = (figures.groups + 1, figures.lag.max(lag.records));
-            figures.lacks_lag |= lag.all_records().is_none();
+            let (_, stats) = by_id.entry(*topic).or_default();
+            (stats.groups, stats.lag) = (stats.groups + 1, stats.lag.max(lag.records));
+            stats.lacks_lag |= lag.all_records().is_none();
         }
     }
     let image = caller.node.directory.image();
-    let named = |(id, (led, figures)): (TopicId, (usize, TopicFigures))| {
+    let named = |(id, (led, stats)): (TopicId, (usize, TopicStats))| {
         let is_complete = image.topic_by_id(id)?.partitions.len() <= led;
-        let figures = if is_complete {
-            figures
+        let stats = if is_complete {
+            stats
         } else {
-            TopicFigures { bytes: None, remote_bytes: None, bytes_in_per_second: None, ..figures }
+            TopicStats { bytes: None, remote_bytes: None, bytes_in_per_second: None, ..stats }
         };
-        Some((visible(caller, &image, id)?, figures))
+        Some((visible(caller, &image, id)?, stats))
     };
     by_id.into_iter().filter_map(named).collect()
 }
@@ -94,7 +94,7 @@ pub(crate) async fn topics(caller: &Caller) -> BTreeMap<Arc<str>, TopicFigures> 
 pub(crate) async fn groups(
     caller: &Caller,
     is_wanted: impl Fn(&str) -> bool,
-) -> (BTreeMap<String, GroupFigures>, Vec<Missing>) {
+) -> (BTreeMap<String, GroupStats>, Vec<Missing>) {
     let samples = gather(caller).await;
     let image = caller.node.directory.image();
     let mut by_id = BTreeMap::new();
@@ -106,7 +106,7 @@ pub(crate) async fn groups(
         let (topics, lags): (Vec<_>, Vec<_>) = shown.unzip();
         let (lag, is_whole) = (Lag::total(lags.into_iter()), topics.len() == group.topics.len());
         let trend = if is_whole { trend.clone() } else { Vec::new() };
-        by_id.insert(group.id.clone(), GroupFigures { members: group.members, topics, lag, is_whole, trend });
+        by_id.insert(group.id.clone(), GroupStats { members: group.members, topics, lag, is_whole, trend });
     }
     (by_id, samples.missing.clone())
 }
@@ -137,7 +137,7 @@ async fn ask(caller: &Caller, broker: BrokerId) -> Result<Arc<Sample>, ServiceEr
     if broker == caller.me() {
         return own(caller);
     }
-    let answer = caller.question_within(broker, KIND, Bytes::new(), PATIENCE).await?;
+    let answer = caller.question_within(broker, KIND, Bytes::new(), TIMEOUT).await?;
     caller.host.work(Pool::Blocking, move || from_json(&answer).map(Arc::new)).await?
 }
 

@@ -23,7 +23,7 @@ mod table;
 mod tables;
 mod traffic;
 
-pub(crate) use latest::{GroupFigures, groups, topics};
+pub(crate) use latest::{GroupStats, groups, topics};
 pub use query::{HistoryOptions, HistoryPoints, series};
 pub(crate) use sampler::run;
 pub use scrape::{Scrape, write_series};

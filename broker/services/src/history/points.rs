@@ -13,7 +13,7 @@ use super::state::History;
 use super::tables::{Subject, Tables};
 use crate::caller::{Caller, Question};
 use crate::error::ServiceError;
-use crate::lag::coordinators::PATIENCE;
+use crate::lag::coordinators::TIMEOUT;
 use crate::questions::{from_json, to_json};
 
 const KIND: &str = "history";
@@ -23,14 +23,14 @@ pub(super) type Points = Vec<Vec<Option<f64>>>;
 
 /// A part of one series.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Wanted {
+pub(super) struct SeriesQuery {
     pub(super) subject: Subject,
     pub(super) key: String,
     pub(super) span: Span,
     pub(super) steps: RangeInclusive<Slot>,
 }
 
-impl Wanted {
+impl SeriesQuery {
     pub(super) fn read(&self, tables: &Tables) -> Points {
         let Some(series) = tables.of(self.subject).get(&self.key) else { return Points::new() };
         let values =
@@ -39,7 +39,7 @@ impl Wanted {
     }
 
     pub(super) async fn ask(&self, caller: &Caller, broker: BrokerId) -> Result<Points, ServiceError> {
-        from_json(&caller.question_within(broker, KIND, to_json(self), PATIENCE).await?)
+        from_json(&caller.question_within(broker, KIND, to_json(self), TIMEOUT).await?)
     }
 }
 
@@ -48,6 +48,6 @@ pub(super) fn question() -> Question {
 }
 
 async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
-    let points = from_json::<Wanted>(&body)?.read(&caller.state::<History>().tables.lock());
+    let points = from_json::<SeriesQuery>(&body)?.read(&caller.state::<History>().tables.lock());
     Ok(to_json(&points))
 }

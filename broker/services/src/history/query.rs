@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::latest;
-use super::points::{Points, Wanted};
+use super::points::{Points, SeriesQuery};
 use super::series::{SLOT_MS, Slot, Span};
 use super::state::History;
 use super::tables::Subject;
@@ -58,12 +58,12 @@ pub fn series(caller: Caller, options: HistoryOptions) -> Reply<'static, History
         let steps = &span.until(Slot::try_from((caller.host.now().wall - SETTLING_MS) / SLOT_MS).unwrap_or(0));
         let image = &caller.node.directory.image();
         let read = |(broker, key): (BrokerId, String)| async move {
-            let wanted = Wanted { subject, key, span, steps: steps.clone() };
+            let wanted = SeriesQuery { subject, key, span, steps: steps.clone() };
             let answer =
                 if image.broker(broker).is_some() { wanted.ask(caller, broker).await } else { Ok(Points::new()) };
             let missing =
                 answer.as_ref().err().map(|error| Missing { broker: Some(broker.0), reason: error.message().into() });
-            let totals = Wanted { subject: Subject::Broker, key: broker.to_string(), ..wanted };
+            let totals = SeriesQuery { subject: Subject::Broker, key: broker.to_string(), ..wanted };
             let copy = totals.read(&caller.state::<History>().tables.lock());
             let (copy, lost) = match subject {
                 Subject::Broker => (copy, Points::new()),

@@ -11,7 +11,7 @@ use millrace_metadata::TRANSACTION_STATE;
 use millrace_types::{BrokerId, Instant, TopicId};
 
 use super::file;
-use super::points::Wanted;
+use super::points::SeriesQuery;
 use super::series::{SLOT_MS, Slot, Span};
 use super::state::{History, Sample, TopicSample};
 use super::table::Row;
@@ -26,7 +26,7 @@ use crate::lag::{self, coordinators, positions};
 /// The time between two saves, and so the part of the history that a crash can lose.
 const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a stop waits for the last save. The disk may hang.
-const SAVE_PATIENCE: Duration = Duration::from_secs(2);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most points in the trend of a group.
 const TREND: Slot = 30;
 /// How many of its last totals another broker is asked for. It may take its sample later than this one.
@@ -39,7 +39,7 @@ struct Sampler {
     /// The slot of the last sample; 0 before the first.
     slot: Slot,
     /// Whether a figure has changed since the last save. An idle broker so leaves its disk alone.
-    has_news: bool,
+    has_changes: bool,
     saved: Instant,
     saving: Option<Reply<'static, ()>>,
 }
@@ -50,7 +50,7 @@ pub(crate) async fn run(broker: Caller, stopped: impl Future<Output = ()>) {
     let tables = file::load(&*host.disk());
     *broker.state::<History>().tables.lock() = tables;
     let counted = (Traffic::default(), now);
-    let mut sampler = Sampler { broker, counted, slot: 0, has_news: false, saved: now, saving: None };
+    let mut sampler = Sampler { broker, counted, slot: 0, has_changes: false, saved: now, saving: None };
     let mut stopped = pin!(stopped);
     loop {
         tokio::select! {
@@ -66,7 +66,7 @@ pub(crate) async fn run(broker: Caller, stopped: impl Future<Output = ()>) {
             sampler.finish_saving().await;
         }
     };
-    let _late = host.within(SAVE_PATIENCE, save).await;
+    let _late = host.within(SAVE_TIMEOUT, save).await;
 }
 
 impl Sampler {
@@ -87,7 +87,7 @@ impl Sampler {
         let sample = Arc::new(Sample { topics, groups, oldest_transaction_seconds });
         let _dropped_without_the_lock = self.broker.state::<History>().last.lock().replace((clock.instant(), sample));
         let is_due = clock.instant().since(self.saved) >= SAVE_INTERVAL;
-        if self.has_news && is_due && self.saving.as_mut().is_none_or(|saving| saving.now_or_never().is_some()) {
+        if self.has_changes && is_due && self.saving.as_mut().is_none_or(|saving| saving.now_or_never().is_some()) {
             self.save();
         }
     }
@@ -128,8 +128,8 @@ impl Sampler {
                 .of_mut(Subject::Topic)
                 .retain(|key| key.parse().is_ok_and(|id| image.topic_by_id(TopicId(id)).is_some()));
         }
-        self.has_news |= tables.of_mut(Subject::Topic).record(self.slot, &rows);
-        self.has_news |= tables.of_mut(Subject::Broker).record(self.slot, &[own]);
+        self.has_changes |= tables.of_mut(Subject::Topic).record(self.slot, &rows);
+        self.has_changes |= tables.of_mut(Subject::Broker).record(self.slot, &[own]);
         self.counted = (traffic, now);
         topics
     }
@@ -144,7 +144,7 @@ impl Sampler {
         };
         let rows: Vec<Row> = groups.iter().map(row).collect();
         let mut tables = self.broker.state::<History>().tables.lock();
-        self.has_news |= tables.of_mut(Subject::Group).record(self.slot, &rows);
+        self.has_changes |= tables.of_mut(Subject::Group).record(self.slot, &rows);
         let with_trend = |group: GroupLag| {
             let (series, slots) =
                 (tables.of(Subject::Group).get(&group.id), self.slot.saturating_sub(TREND - 1)..=self.slot);
@@ -158,7 +158,7 @@ impl Sampler {
     fn save(&mut self) {
         let (disk, plain) = (self.broker.host.disk(), self.broker.state::<History>().tables.lock().encode());
         self.saving = Some(self.broker.host.work(Pool::Blocking, move || file::save(&*disk, &plain)));
-        (self.has_news, self.saved) = (false, self.broker.host.instant());
+        (self.has_changes, self.saved) = (false, self.broker.host.instant());
     }
 
     async fn finish_saving(&mut self) {
@@ -182,7 +182,7 @@ async fn copy_totals(broker: &Caller, slot: Slot) {
     let (image, me) = (broker.node.directory.image(), broker.me());
     let copy = |other: BrokerId| async move {
         let steps = slot.saturating_sub(OVERLAP - 1)..=slot;
-        let wanted = Wanted { subject: Subject::Broker, key: other.to_string(), span: Span::Hour, steps };
+        let wanted = SeriesQuery { subject: Subject::Broker, key: other.to_string(), span: Span::Hour, steps };
         let points = wanted.ask(broker, other).await.unwrap_or_default();
         let mut tables = broker.state::<History>().tables.lock();
         for (slot, values) in wanted.steps.zip(points).filter(|(_, values)| values.iter().any(Option::is_some)) {

@@ -10,7 +10,7 @@ use super::state::History;
 use crate::caller::Caller;
 
 /// The most topics, and the most groups, that have series. It bounds the size of a scrape.
-const SHOWN: usize = 1_000;
+const MAX_SERIES: usize = 1_000;
 
 /// The figures of one broker. Traffic is given as bytes in, records in, bytes out and records out.
 #[derive(Debug, Default)]
@@ -41,21 +41,21 @@ impl Scrape {
                 (0..topic.partition_count()).filter_map(|at| directory.partition(&TopicPartition::new(topic.id, at)))
             {
                 bytes += view.log.size_bytes();
-                all.corrupt_ranges += view.log.quarantined().len() + usize::from(view.log.has_gap());
+                all.corrupt_ranges += view.log.quarantined().len() + usize::from(view.log.has_corrupt_range());
             }
             all.sizes.push((Arc::clone(&topic.name), bytes));
             all.busiest.extend(counted.topics.get(&topic.id).map(|counts| (Arc::clone(&topic.name), *counts)));
         }
         // The sort is stable, so equal topics stay in the order of their names.
         all.busiest.sort_by_key(|(_, [bytes_in, _, bytes_out, _])| Reverse(bytes_in + bytes_out));
-        all.busiest.truncate(SHOWN);
-        all.sizes.truncate(SHOWN);
+        all.busiest.truncate(MAX_SERIES);
+        all.sizes.truncate(MAX_SERIES);
         let Some(sample) = history.sample(broker.host.instant()) else { return all };
         // An id can have 32 kB, and clients choose it.
         let short = sample.groups.iter().filter(|(group, _)| u8::try_from(group.id.len()).is_ok());
         let mut lags: Vec<_> = short.map(|(group, _)| (group.id.as_str(), group.total())).collect();
         lags.sort_unstable_by_key(|(id, lag)| (Reverse((lag.seconds.map(|seconds| seconds as u64), lag.records)), *id));
-        all.lags = lags.iter().take(SHOWN).map(|(id, lag)| ((*id).to_owned(), lag.records, lag.seconds)).collect();
+        all.lags = lags.iter().take(MAX_SERIES).map(|(id, lag)| ((*id).to_owned(), lag.records, lag.seconds)).collect();
         Self { oldest_transaction_seconds: sample.oldest_transaction_seconds, ..all }
     }
 }

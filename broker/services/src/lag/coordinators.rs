@@ -12,7 +12,7 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 
 /// How long a page waits for another broker. A hung broker is reachable but never answers.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The reason why the partitions that [`of_topic`] lists under `None` cannot be asked.
 pub(crate) const NO_LEADER: &str = "these partitions have no reachable leader";
@@ -54,7 +54,7 @@ pub(crate) async fn find(caller: &Caller, group: &str) -> Result<BrokerId, Servi
     Ok(BrokerId(found.node_id.0))
 }
 
-/// Sends a request that only reads. Another broker gets [`PATIENCE`] for its response.
+/// Sends a request that only reads. Another broker gets [`TIMEOUT`] for its response.
 pub(crate) async fn read<R: Request>(
     caller: &Caller,
     from: BrokerId,
@@ -64,5 +64,5 @@ pub(crate) async fn read<R: Request>(
     if from == caller.me() {
         return caller.call(request, version).await;
     }
-    caller.ask_within(from, request, version, PATIENCE).await
+    caller.ask_within(from, request, version, TIMEOUT).await
 }

@@ -13,8 +13,8 @@ use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
 use tokio::sync::{Mutex, oneshot};
 
-use super::coordinators::PATIENCE;
-use super::unread::{Findings, Found, PartitionLog};
+use super::coordinators::TIMEOUT;
+use super::unread::{Found, PartitionLog, UnreadCache};
 use crate::caller::{Caller, Question};
 use crate::error::{ServiceError, StatusCode};
 use crate::host::Pool;
@@ -26,19 +26,19 @@ const KIND: &str = "unread";
 /// How long a leader reads logs for one question. Afterwards it answers with what it remembers.
 const SEARCH_TIME: Duration = Duration::from_millis(800);
 /// The last part of that time is not spent on waiting for the store, so that the local logs are read once more.
-const LAST_ROUND: Duration = Duration::from_millis(200);
+const LOCAL_SEARCH_RESERVE: Duration = Duration::from_millis(200);
 
 /// The question: offsets by partition. An offset below the log's start means the start.
-type Asked = Vec<(TopicPartition, BTreeSet<Offset>)>;
+type OffsetQuery = Vec<(TopicPartition, BTreeSet<Offset>)>;
 /// The answer, in the order of the question: the high watermark, and a finding for each offset.
 type Answer = Vec<Option<(Offset, Vec<Found>)>>;
 
 /// The findings of this broker. Its lock also lets only one question read logs at a time.
-type Searcher = Arc<Mutex<Findings>>;
+type Searcher = Arc<Mutex<UnreadCache>>;
 
 /// The first unread record of a partition.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Unread {
+pub(crate) struct FirstUnread {
     pub(crate) high_watermark: Offset,
     pub(crate) found: Found,
 }
@@ -52,12 +52,12 @@ pub(crate) fn questions() -> Vec<Question> {
 pub(super) async fn ask(
     caller: &Caller,
     places: impl Iterator<Item = (TopicPartition, Offset)>,
-) -> BTreeMap<(TopicPartition, Offset), Unread> {
+) -> BTreeMap<(TopicPartition, Offset), FirstUnread> {
     let mut by_partition: BTreeMap<TopicPartition, BTreeSet<Offset>> = BTreeMap::new();
     for (partition, offset) in places {
         by_partition.entry(partition).or_default().insert(offset);
     }
-    let mut by_leader: BTreeMap<BrokerId, Asked> = BTreeMap::new();
+    let mut by_leader: BTreeMap<BrokerId, OffsetQuery> = BTreeMap::new();
     for (partition, offsets) in by_partition {
         if let Some(leader) = caller.node.directory.leader(&partition) {
             by_leader.entry(leader.broker).or_default().push((partition, offsets));
@@ -68,15 +68,15 @@ pub(super) async fn ask(
     for (asked, answer) in by_leader.into_values().zip(answers) {
         for ((partition, offsets), answer) in asked.into_iter().zip(answer) {
             let Some((high_watermark, findings)) = answer else { continue };
-            let entry = |(offset, found)| ((partition, offset), Unread { high_watermark, found });
+            let entry = |(offset, found)| ((partition, offset), FirstUnread { high_watermark, found });
             unread.extend(offsets.into_iter().zip(findings).map(entry));
         }
     }
     unread
 }
 
-async fn ask_leader(caller: &Caller, leader: BrokerId, asked: &Asked) -> Answer {
-    match caller.question_within(leader, KIND, to_json(asked), PATIENCE).await {
+async fn ask_leader(caller: &Caller, leader: BrokerId, asked: &OffsetQuery) -> Answer {
+    match caller.question_within(leader, KIND, to_json(asked), TIMEOUT).await {
         Ok(answer) => from_json(&answer).unwrap_or_default(),
         Err(error) if error.status() == StatusCode::CONFLICT => ask_older_release(caller, asked).await,
         Err(error) => {
@@ -87,7 +87,7 @@ async fn ask_leader(caller: &Caller, leader: BrokerId, asked: &Asked) -> Answer 
 }
 
 /// A leader of an older release knows no questions. It can tell only the ends of its logs.
-async fn ask_older_release(caller: &Caller, asked: &Asked) -> Answer {
+async fn ask_older_release(caller: &Caller, asked: &OffsetQuery) -> Answer {
     let image = caller.node.directory.image();
     let named = |at: &TopicPartition| Some((image.topic_by_id(at.topic)?.name.to_string(), at.partition));
     let mut wanted = Partitions::new();
@@ -108,7 +108,7 @@ async fn ask_older_release(caller: &Caller, asked: &Asked) -> Answer {
 async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     let mut findings = Arc::clone(caller.state::<Searcher>()).lock_owned().await;
     let deadline = caller.host.instant().after(SEARCH_TIME);
-    let asked = Arc::new(caller.host.work(Pool::Blocking, move || from_json::<Asked>(&body)).await??);
+    let asked = Arc::new(caller.host.work(Pool::Blocking, move || from_json::<OffsetQuery>(&body)).await??);
     loop {
         let (user, asked) = (caller.clone(), Arc::clone(&asked));
         let round = move || {
@@ -139,14 +139,16 @@ async fn await_store(caller: &Caller, downloads: Downloads, deadline: Instant) -
     const WAITER: u64 = u64::MAX;
     let Some(awaited) = downloads.awaited else { return false };
     let (reader, now) = (&caller.node.remote, caller.host.instant());
-    let Some(time) = deadline.since(now).checked_sub(LAST_ROUND).filter(|_| !awaited.is_empty()) else { return false };
+    let Some(time) = deadline.since(now).checked_sub(LOCAL_SEARCH_RESERVE).filter(|_| !awaited.is_empty()) else {
+        return false;
+    };
     let (wake, woken) = oneshot::channel();
     !reader.wait(WAITER, &awaited, move || _ = wake.send(())) || caller.host.within(time, woken).await == Some(Ok(()))
 }
 
 fn search(
     caller: &Caller,
-    findings: &mut Findings,
+    findings: &mut UnreadCache,
     downloads: &mut Downloads,
     partition: &TopicPartition,
     offsets: &BTreeSet<Offset>,

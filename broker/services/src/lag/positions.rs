@@ -14,7 +14,7 @@ use millrace_types::{BrokerId, Offset, Timestamp, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::coordinators::read;
-use super::leaders::{self, Unread};
+use super::leaders::{self, FirstUnread};
 use crate::caller::Caller;
 use crate::error::ServiceError;
 
@@ -36,7 +36,7 @@ pub(crate) struct Position {
     /// The member that reads the partition. A share group can have several, of which this is one.
     pub(crate) member: Option<StrBytes>,
     /// `None` until [`measure`] has an answer of the leader.
-    pub(crate) unread: Option<Unread>,
+    pub(crate) unread: Option<FirstUnread>,
 }
 
 /// The lag in one or more partitions. `None` means unknown.
@@ -164,7 +164,8 @@ mod tests {
     use crate::lag::unread::Found;
 
     fn lag(committed: Option<Offset>, found: Option<(Offset, Option<Timestamp>)>) -> Lag {
-        let unread = found.map(|(next, timestamp)| Unread { high_watermark: 10, found: Found { next, timestamp } });
+        let unread =
+            found.map(|(next, timestamp)| FirstUnread { high_watermark: 10, found: Found { next, timestamp } });
         let partition = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
         Position { topic: "t".into(), partition, committed, metadata: None, member: None, unread }.lag(100_000)
     }

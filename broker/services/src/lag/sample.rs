@@ -11,7 +11,7 @@ use crate::caller::Caller;
 use crate::error::ServiceError;
 
 /// The most groups in one request, so that it does not occupy a coordinator's thread for long.
-const GROUPS_AT_ONCE: usize = 200;
+const GROUPS_PER_REQUEST: usize = 200;
 
 /// The lag of one group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub(crate) async fn sample(broker: &Caller) -> Result<Vec<GroupLag>, ServiceErro
     ServiceError::check(listed.error_code, None)?;
     let ids: Vec<GroupId> = listed.groups.into_iter().map(|group| group.group_id).collect();
     let mut groups = Vec::with_capacity(ids.len());
-    for ids in ids.chunks(GROUPS_AT_ONCE) {
+    for ids in ids.chunks(GROUPS_PER_REQUEST) {
         let loaded = positions::load(broker, broker.me(), ids).await?;
         groups.extend(loaded.into_iter().flatten().filter(|group| group.described.group_state.as_str() != "Dead"));
     }

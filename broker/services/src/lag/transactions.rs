@@ -13,7 +13,7 @@ use crate::error::ServiceError;
 const OPEN: [&str; 3] = ["Ongoing", "PrepareCommit", "PrepareAbort"];
 
 /// The most transactions in one request, so that it does not occupy a coordinator's thread for long.
-const AT_ONCE: usize = 1_000;
+const TRANSACTIONS_PER_REQUEST: usize = 1_000;
 
 /// Returns the incomplete transactions of `coordinator` that the caller may describe.
 pub(crate) async fn open(caller: &Caller, coordinator: BrokerId) -> Result<Vec<TransactionState>, ServiceError> {
@@ -21,7 +21,7 @@ pub(crate) async fn open(caller: &Caller, coordinator: BrokerId) -> Result<Vec<T
     let listed = read(caller, coordinator, &request, 0).await?;
     ServiceError::check(listed.error_code, None)?;
     let mut open = Vec::new();
-    for listed in listed.transaction_states.chunks(AT_ONCE) {
+    for listed in listed.transaction_states.chunks(TRANSACTIONS_PER_REQUEST) {
         let ids = listed.iter().map(|one| one.transactional_id.clone()).collect();
         let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
         let described = read(caller, coordinator, &request, 0).await?.transaction_states;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// The bytes of a read after the first one, which takes a single batch.
 const READ_BYTES: usize = 256 << 10;
 /// A finding that no question has used for once or twice this time is forgotten.
-const GENERATION: Duration = Duration::from_secs(15);
+const CACHE_TTL: Duration = Duration::from_secs(15);
 /// The most findings of one generation.
 const FINDINGS_MAX: usize = 50_000;
 /// How long a finding in a compacted log holds, since compaction may remove its record.
@@ -39,13 +39,13 @@ pub(crate) struct Found {
 
 /// Remembers recent findings, so that the log is not read again for a group that has not moved.
 #[derive(Debug, Default)]
-pub(crate) struct Findings {
+pub(crate) struct UnreadCache {
     current: HashMap<(TopicPartition, Offset), (Found, Instant)>,
     previous: HashMap<(TopicPartition, Offset), (Found, Instant)>,
     begun: Option<Instant>,
 }
 
-impl Findings {
+impl UnreadCache {
     /// Returns the first record in `from..end`. A search ends when `has_time` is false, and the next one continues it.
     pub(super) fn find(
         &mut self,
@@ -60,7 +60,7 @@ impl Findings {
         if from >= end {
             return Found { next: end, timestamp: None };
         }
-        if self.begun.is_none_or(|begun| now.since(begun) >= GENERATION) {
+        if self.begun.is_none_or(|begun| now.since(begun) >= CACHE_TTL) {
             (self.previous, self.begun) = (std::mem::take(&mut self.current), Some(now));
         }
         let (key, stable) = ((partition, from), log.last_stable_offset());
@@ -152,21 +152,21 @@ mod tests {
     use std::sync::Arc;
 
     use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
-    use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
+    use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk};
     use millrace_types::{Marker, Now, Producer, TopicId, TransactionFlow, TransactionOutcome, VerificationToken};
 
     use super::*;
 
     const PARTITION: TopicPartition = TopicPartition { topic: TopicId(uuid::Uuid::nil()), partition: 0 };
 
-    struct Leader(Log, Findings);
+    struct Leader(Log, UnreadCache);
 
     impl Leader {
         fn new() -> Self {
             let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
             let config = LogConfig { segment_bytes: 1 << 20, ..LogConfig::default() };
-            let log = Log::open(&disk, Path::new("t-0"), PARTITION, config, &Known::default(), Now::default());
-            Self(log.expect("opens").0, Findings::default())
+            let log = Log::open(&disk, Path::new("t-0"), PARTITION, config, &RecoveryInput::default(), Now::default());
+            Self(log.expect("opens").0, UnreadCache::default())
         }
 
         /// Appends a compressed batch. With a producer, it begins a transaction.

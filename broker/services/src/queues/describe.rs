@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join;
-use millrace_ask::{EARLIEST, LATEST, Patience, routed, together};
+use millrace_ask::{EARLIEST, LATEST, RetryBudget, routed, together};
 use millrace_cluster::calls::RoutedCall;
-use millrace_metadata::config::{LETTER_TOPIC, is_queue_key};
+use millrace_metadata::config::{DEAD_LETTER_TOPIC, is_queue_key};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
-use millrace_node::group::{DelayRoom, JobCounts, ShareCall};
-use millrace_node::letters::{Envelope, Obstacle};
+use millrace_node::dead_letters::{DeadLetterError, Envelope};
+use millrace_node::group::{DelayCapacity, JobCounts, ShareCall};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{ErrorCode, Offset};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use crate::error::{Reply, ServiceError, StatusCode};
 use crate::offsets::{Partitions, offsets};
 
 /// How long a coordinator has to answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most queues that a list or an explanation asks about.
 const MAX_QUEUES: usize = 200;
 
@@ -37,8 +37,9 @@ pub struct Jobs {
     pub running: i64,
     /// Jobs in their back-off.
     pub retrying: i64,
-    /// Jobs that were given up, and whose letters are not written yet.
-    pub awaiting_letter: i64,
+    /// Jobs that were given up, and whose dead letters are not written yet.
+    #[serde(rename = "awaiting_letter")]
+    pub awaiting_dead_letter: i64,
 }
 
 /// The jobs in one partition.
@@ -63,10 +64,10 @@ pub struct Queue {
     /// The jobs of all partitions.
     #[serde(flatten)]
     pub jobs: Jobs,
-    /// The topic that gets the letters; `null` if jobs that are given up are dropped.
+    /// The topic that gets the dead letters; `null` if jobs that are given up are dropped.
     pub dead_letter_topic: Option<String>,
-    /// The letters that were neither sent again nor discarded. It includes those of other groups with the same topic.
-    /// `null` without such a topic, or if its offsets are unknown.
+    /// The dead letters that were neither sent again nor discarded. It includes those of other groups with the same
+    /// topic. `null` without such a topic, or if its offsets are unknown.
     pub dead: Option<i64>,
     /// The group's own settings, if the user may read them.
     pub configs: BTreeMap<String, String>,
@@ -76,13 +77,13 @@ pub struct Queue {
     pub problems: Vec<String>,
 }
 
-/// The share group whose start offsets say how far the letters of the queue `id` were sent again.
+/// The share group whose start offsets say how far the dead letters of the queue `id` were sent again.
 pub(super) fn redrive_group(id: &str) -> String {
     format!("{id}.redrive")
 }
 
-pub(super) fn letter_topic(image: &Image, id: &str) -> Option<String> {
-    image.group_configs().get(id)?.get(LETTER_TOPIC.name).filter(|name| !name.is_empty()).cloned()
+pub(super) fn dead_letter_topic_name(image: &Image, id: &str) -> Option<String> {
+    image.group_configs().get(id)?.get(DEAD_LETTER_TOPIC.name).filter(|name| !name.is_empty()).cloned()
 }
 
 /// Asks the coordinator of `id`. Returns `None` if there is no such share group.
@@ -96,8 +97,8 @@ pub(super) async fn counts(caller: &Caller, id: &str) -> Result<Option<Vec<JobCo
         return Ok(None);
     }
     let call = RoutedCall::Share { group: id.into(), body: ShareCall::CountJobs.encode() };
-    let (send, patience) = (&|call| caller.host.call(call), Patience::new(caller, PATIENCE));
-    match routed(send, patience, call, &[ErrorCode::GroupIdNotFound], |body| JobCounts::decode(&body).ok()).await {
+    let (send, retry_budget) = (&|call| caller.host.call(call), RetryBudget::new(caller, TIMEOUT));
+    match routed(send, retry_budget, call, &[ErrorCode::GroupIdNotFound], |body| JobCounts::decode(&body).ok()).await {
         Ok(counts) => Ok(Some(counts)),
         Err(failure) => match failure.into_cause() {
             ErrorCode::GroupIdNotFound => Ok(None),
@@ -124,8 +125,9 @@ async fn unread(caller: &Caller, wanted: &Partitions, read: &[JobCounts]) -> BTr
     ends.into_iter().filter_map(rest).collect()
 }
 
-/// Returns the offsets of the letters that were not sent again, for each partition of the dead-letter topic `name`.
-pub(super) async fn letters(caller: &Caller, id: &str, name: &str) -> Result<Vec<(Offset, Offset)>, ServiceError> {
+/// Returns the offsets of the dead letters that were not sent again, for each partition of the dead-letter topic
+/// `name`.
+pub(super) async fn dead_letters(caller: &Caller, id: &str, name: &str) -> Result<Vec<(Offset, Offset)>, ServiceError> {
     let missing = || ServiceError::missing(ErrorCode::UnknownTopicOrPartition, format!("there is no topic {name}"));
     let count = caller.node.directory.image().topic(name).ok_or_else(missing)?.partition_count();
     let done = counts(caller, &redrive_group(id)).await?.unwrap_or_default();
@@ -142,7 +144,7 @@ pub(super) async fn letters(caller: &Caller, id: &str, name: &str) -> Result<Vec
 /// The reasons why the jobs of a partition do not move.
 fn problems(name: &str, it: &JobCounts) -> Vec<String> {
     let place = format!("{name}-{}", it.partition.partition);
-    let letters =
+    let dead_letters =
         it.problem.iter().map(|why| format!("{} jobs of {place} wait for their dead letters. {why}", it.dead));
     let full = (it.is_full && it.free == 0 && it.running < it.blocked + it.retrying + it.dead).then(|| {
         format!(
@@ -152,13 +154,15 @@ fn problems(name: &str, it: &JobCounts) -> Vec<String> {
         )
     });
     let crowded = match it.room {
-        DelayRoom::Ample => None,
-        DelayRoom::Scarce => Some(format!("{place} takes no more delayed jobs")),
-        DelayRoom::Full => Some(format!("The jobs of {place} from offset {} on wait, and it takes no more", it.next)),
+        DelayCapacity::Ample => None,
+        DelayCapacity::Scarce => Some(format!("{place} takes no more delayed jobs")),
+        DelayCapacity::Full => {
+            Some(format!("The jobs of {place} from offset {} on wait, and it takes no more", it.next))
+        }
     };
     let crowded =
         crowded.map(|it| it + ", because the coordinator lacks memory for delayed jobs. Raise memory.budget.bytes.");
-    letters.chain(full).chain(crowded).collect()
+    dead_letters.chain(full).chain(crowded).collect()
 }
 
 async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceError> {
@@ -167,7 +171,7 @@ async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceErr
     if read.is_none() && !configs.is_some_and(|own| own.keys().any(|key| is_queue_key(key))) {
         return Ok(None);
     }
-    let (read, dead_letter_topic) = (read.unwrap_or_default(), letter_topic(&image, id));
+    let (read, dead_letter_topic) = (read.unwrap_or_default(), dead_letter_topic_name(&image, id));
     let may_see = |name: &str| caller.may(Operation::Describe, ResourceType::Topic, name);
     let visible = read
         .iter()
@@ -176,7 +180,8 @@ async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceErr
     // A partition that was added has jobs before the group knows it.
     let wanted =
         visible.iter().map(|(topic, _)| (topic.name.to_string(), (0..topic.partition_count()).collect())).collect();
-    let dead = async { letters(caller, id, dead_letter_topic.as_deref().filter(|name| may_see(name))?).await.ok() };
+    let dead =
+        async { dead_letters(caller, id, dead_letter_topic.as_deref().filter(|name| may_see(name))?).await.ok() };
     let (unread, dead) = join(unread(caller, &wanted, &read), dead).await;
     let known: BTreeMap<_, _> =
         visible.iter().map(|(topic, it)| ((&*topic.name, it.partition.partition), *it)).collect();
@@ -188,7 +193,7 @@ async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceErr
             delayed: of(|it| it.delayed),
             running: of(|it| it.running),
             retrying: of(|it| it.retrying),
-            awaiting_letter: of(|it| it.dead),
+            awaiting_dead_letter: of(|it| it.dead),
         };
         QueuePartition { topic: topic.clone(), partition, jobs, next_due: it.and_then(|it| it.next_due) }
     };
@@ -199,7 +204,7 @@ async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceErr
         let check = |name: &String| {
             Envelope::new(&image, &caller.node.settings.authorizer, id.into(), image.topic(name)?, 0).err()
         };
-        if let Some(Obstacle::Refused(why)) = wanted.keys().find_map(check) {
+        if let Some(DeadLetterError::Refused(why)) = wanted.keys().find_map(check) {
             problems.push(format!("No dead letter can be written. {why}"));
         }
     }
@@ -209,7 +214,7 @@ async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceErr
         delayed: sum(|it| it.delayed),
         running: sum(|it| it.running),
         retrying: sum(|it| it.retrying),
-        awaiting_letter: sum(|it| it.awaiting_letter),
+        awaiting_dead_letter: sum(|it| it.awaiting_dead_letter),
     };
     let configs = configs.filter(|_| caller.may(Operation::DescribeConfigs, ResourceType::Group, id));
     let (configs, dead) =
@@ -246,11 +251,11 @@ pub fn list_queues(caller: Caller) -> Reply<'static, Vec<Queue>> {
     })
 }
 
-/// Tells why jobs of the topic `name` do not move, and why letters for it are not written.
+/// Tells why jobs of the topic `name` do not move, and why dead letters for it are not written.
 pub(crate) async fn notes_of_topic(caller: &Caller, name: &str) -> Vec<String> {
     let (image, ids) = (caller.node.directory.image(), ids(caller));
     let of_group = async |id: &String| {
-        let is_target = letter_topic(&image, id).is_some_and(|target| target == name);
+        let is_target = dead_letter_topic_name(&image, id).is_some_and(|target| target == name);
         let found = counts(caller, id).await.ok().flatten().unwrap_or_default();
         let found = found.iter().filter_map(|it| Some((&*image.topic_by_id(it.partition.topic)?.name, it)));
         let found = found.filter(|(topic, it)| {
@@ -264,5 +269,5 @@ pub(crate) async fn notes_of_topic(caller: &Caller, name: &str) -> Vec<String> {
             .collect::<Vec<_>>()
     };
     let all = together(ids.iter().take(MAX_QUEUES).map(of_group));
-    caller.host.within(PATIENCE, all).await.unwrap_or_default().concat()
+    caller.host.within(TIMEOUT, all).await.unwrap_or_default().concat()
 }

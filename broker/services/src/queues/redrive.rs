@@ -1,31 +1,31 @@
-//! Sends dead jobs again: appends the record of each letter to the partition that it came from.
+//! Sends dead jobs again: appends the record of each dead letter to the partition that it came from.
 //!
 //! The progress is stored after the records, so a redrive that is interrupted can send some jobs twice, but skips none.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::{Ask, Failure, FetchLimits, Leader, Patience, Read};
+use millrace_ask::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
 use millrace_client::ClientError;
+use millrace_node::dead_letters::HEADERS;
 use millrace_node::group::JobCounts;
-use millrace_node::letters::HEADERS;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RawRecord, RecordFields, RecordIter};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{ErrorCode, Offset, Timestamp, TopicPartition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::describe::{counts, letter_topic, letters, redrive_group};
+use super::describe::{counts, dead_letter_topic_name, dead_letters, redrive_group};
 use crate::caller::Caller;
+use crate::caller_client::CallerClient;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::groups::set_starts;
-use crate::ours::Ours;
 
 /// One request begins no further fetch after this time.
-const STEP: Duration = Duration::from_secs(2);
+const STEP_TIME_LIMIT: Duration = Duration::from_secs(2);
 /// How long a leader may be missing.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The size of a fetch of letters, and so about that of a batch of jobs.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The size of a fetch of dead letters, and so about that of a batch of jobs.
 const FETCH_BYTES: i32 = 256 << 10;
 
 /// A step of a redrive.
@@ -34,7 +34,7 @@ const FETCH_BYTES: i32 = 256 << 10;
 pub struct Redrive {
     /// The `ends` of the previous step. Without them, jobs that die again meanwhile would be sent again too.
     pub ends: Option<Vec<i64>>,
-    /// Passes over the letters without sending their jobs.
+    /// Passes over the dead letters without sending their jobs.
     pub discard: bool,
 }
 
@@ -43,11 +43,11 @@ pub struct Redrive {
 pub struct Redriven {
     /// The jobs that were sent again.
     pub sent: i64,
-    /// The letters that were discarded.
+    /// The dead letters that were discarded.
     pub discarded: i64,
-    /// The letters whose jobs cannot be sent: the record is deleted and was not copied, or its topic is gone.
+    /// The dead letters whose jobs cannot be sent: the record is deleted and was not copied, or its topic is gone.
     pub lost: i64,
-    /// The letters that are left. Repeat the request with `ends` until there are none.
+    /// The dead letters that are left. Repeat the request with `ends` until there are none.
     pub remaining: i64,
     /// The end of each partition of the dead-letter topic.
     pub ends: Vec<i64>,
@@ -55,7 +55,7 @@ pub struct Redriven {
 
 /// A record with all its parts.
 #[derive(Debug)]
-struct Whole {
+struct OwnedRecord {
     offset: Offset,
     timestamp: Timestamp,
     key: Option<Bytes>,
@@ -63,7 +63,7 @@ struct Whole {
     headers: Vec<(Bytes, Option<Bytes>)>,
 }
 
-impl Whole {
+impl OwnedRecord {
     fn read(header: &BatchHeader, record: &RawRecord<'_>, memory: &Bytes) -> Self {
         let part = |bytes: Option<&[u8]>| bytes.map(|bytes| memory.slice_ref(bytes));
         let headers = record.headers().into_iter().flatten().flatten();
@@ -72,7 +72,7 @@ impl Whole {
         Self { offset, timestamp, key: part(record.key), value: part(record.value), headers }
     }
 
-    /// The value of one of a letter's own headers.
+    /// The value of one of a dead letter's own headers.
     fn about(&self, name: &str) -> Option<&str> {
         let (_, value) =
             self.headers.iter().rfind(|(key, _)| key.strip_prefix(HEADERS.as_bytes()) == Some(name.as_bytes()))?;
@@ -95,12 +95,12 @@ fn failed(topic: &str, partition: i32, failure: Failure<ClientError>) -> Service
 
 /// Returns the records from `offset` on, and the offset after them. There are none if `offset` is deleted.
 async fn fetch(
-    ask: Ask<'_>,
+    ask: LeaderClient<'_>,
     topic: &str,
     partition: i32,
     offset: Offset,
     max_bytes: i32,
-) -> Result<(Vec<Whole>, Offset), ServiceError> {
+) -> Result<(Vec<OwnedRecord>, Offset), ServiceError> {
     let reads = [Read { partition, offset, last_epoch: -1, max_bytes }];
     let limits = FetchLimits { max_bytes, wait: Duration::ZERO, is_committed: false };
     let mut rest = match ask.fetch(topic, &reads, limits).await.answers.pop() {
@@ -121,7 +121,7 @@ async fn fetch(
             return Err(unreadable(&"the batch is corrupt"));
         }
         let mut all = RecordIter::new(&batch).map_err(|error| unreadable(&error))?;
-        while let Some(record) = all.read_next(|header, record, memory| Ok(Whole::read(header, record, memory))) {
+        while let Some(record) = all.read_next(|header, record, memory| Ok(OwnedRecord::read(header, record, memory))) {
             records.extend(
                 Some(record.map_err(|error| unreadable(&error))?)
                     .filter(|it| it.offset >= offset && !header.is_control()),
@@ -144,21 +144,22 @@ async fn fetch(
 /// The state of one request.
 struct Run<'a> {
     caller: &'a Caller,
-    ask: Ask<'a>,
+    ask: LeaderClient<'a>,
     id: &'a str,
-    /// The partitions that the group reads. A forged letter must not make the user write to another topic.
+    /// The partitions that the group reads. A forged dead letter must not make the user write to another topic.
     read: Vec<JobCounts>,
-    step: Patience<'a>,
+    step: RetryBudget<'a>,
     done: Redriven,
 }
 
 impl Run<'_> {
-    /// Returns the partition and the record of a letter's job, unless it is lost.
-    async fn job(&self, letter: Whole) -> Result<Option<((String, i32), Whole)>, ServiceError> {
+    /// Returns the partition and the record of a dead letter's job, unless it is lost.
+    async fn job(&self, dead_letter: OwnedRecord) -> Result<Option<((String, i32), OwnedRecord)>, ServiceError> {
         let image = self.caller.node.directory.image();
         let origin = || {
-            let (topic, number) = (image.topic(letter.about("topic")?)?, letter.about("partition")?.parse().ok()?);
-            Some((topic, number, letter.about("offset")?.parse().ok().filter(|at| (0..Offset::MAX).contains(at))?))
+            let (topic, number) =
+                (image.topic(dead_letter.about("topic")?)?, dead_letter.about("partition")?.parse().ok()?);
+            Some((topic, number, dead_letter.about("offset")?.parse().ok().filter(|at| (0..Offset::MAX).contains(at))?))
         };
         let Some((topic, number, offset)) = origin().filter(|(topic, at, _)| topic.assignment(*at).is_some()) else {
             return Ok(None);
@@ -167,21 +168,23 @@ impl Run<'_> {
             let (name, id) = (&topic.name, self.id);
             let text = format!(
                 "letter {} is from topic {name}, which {id} does not read; start a worker first",
-                letter.offset
+                dead_letter.offset
             );
             return Err(ServiceError::new(StatusCode::CONFLICT, "INVALID_REQUEST", text));
         }
         let place = (topic.name.to_string(), number);
-        let has_headers = letter.headers.iter().any(|(name, _)| !name.starts_with(HEADERS.as_bytes()));
-        if letter.key.is_some() || letter.value.is_some() || has_headers {
-            return Ok(Some((place, letter)));
+        let has_headers = dead_letter.headers.iter().any(|(name, _)| !name.starts_with(HEADERS.as_bytes()));
+        if dead_letter.key.is_some() || dead_letter.value.is_some() || has_headers {
+            return Ok(Some((place, dead_letter)));
         }
         let (records, _) = fetch(self.ask, &place.0, place.1, offset, 1).await?;
-        // Kafka's letters have no id. There, a newer record belongs to a new topic of the same name.
+        // Kafka's dead letters have no id. There, a newer record belongs to a new topic of the same name.
         let own = [topic.id, topic.public_id()].map(|id| id.to_string());
-        let is_same_topic = letter.about("topic.id").map(|ids| ids.split(',').any(|id| own.iter().any(|it| it == id)));
-        let is_job =
-            |record: &Whole| record.offset == offset && is_same_topic.unwrap_or(record.timestamp <= letter.timestamp);
+        let is_same_topic =
+            dead_letter.about("topic.id").map(|ids| ids.split(',').any(|id| own.iter().any(|it| it == id)));
+        let is_job = |record: &OwnedRecord| {
+            record.offset == offset && is_same_topic.unwrap_or(record.timestamp <= dead_letter.timestamp)
+        };
         Ok(records.into_iter().find(is_job).map(|record| (place, record)))
     }
 
@@ -189,7 +192,7 @@ impl Run<'_> {
     async fn send<'j>(
         &self,
         place: &(String, i32),
-        jobs: impl Iterator<Item = &'j Whole>,
+        jobs: impl Iterator<Item = &'j OwnedRecord>,
     ) -> (usize, Result<(), ServiceError>) {
         let (topic, partition) = place;
         let limit = self.caller.node.directory.image().topic(topic).map_or(0, |it| it.settings.max_message_bytes);
@@ -204,7 +207,7 @@ impl Run<'_> {
             // A record above the limit must have come in a compressed batch.
             let codec = if batch.size() > limit { Codec::Zstd } else { Codec::None };
             let mut sealed = batch.seal(codec).map_err(|error| ServiceError::internal(error.to_string()))?;
-            let answers = self.ask.produce(topic, &[(*partition, sealed.stamp(-1, -1, -1))], PATIENCE).await.answers;
+            let answers = self.ask.produce(topic, &[(*partition, sealed.stamp(-1, -1, -1))], TIMEOUT).await.answers;
             answers
                 .into_iter()
                 .try_for_each(|answer| answer.map(drop).map_err(|failure| failed(topic, *partition, failure)))
@@ -212,8 +215,8 @@ impl Run<'_> {
         (count, append.await)
     }
 
-    /// Sends the jobs of some letters below `end`, and moves `from` past them. After an error, `from` is at the letter
-    /// that has failed.
+    /// Sends the jobs of some dead letters below `end`, and moves `from` past them. After an error, `from` is at the
+    /// dead letter that has failed.
     async fn send_some(
         &mut self,
         topic: &str,
@@ -221,12 +224,14 @@ impl Run<'_> {
         from: &mut Offset,
         end: Offset,
     ) -> Result<(), ServiceError> {
-        let (begun, (letters, mut next), mut jobs) =
+        let (begun, (dead_letters, mut next), mut jobs) =
             (*from, fetch(self.ask, topic, partition, *from, FETCH_BYTES).await?, Vec::new());
-        for letter in letters.into_iter().filter(|letter| letter.offset < end && letter.about("group") == Some(self.id))
+        for dead_letter in dead_letters
+            .into_iter()
+            .filter(|dead_letter| dead_letter.offset < end && dead_letter.about("group") == Some(self.id))
         {
-            let offset = letter.offset;
-            match if self.step.is_over() && offset > begun { None } else { Some(self.job(letter).await) } {
+            let offset = dead_letter.offset;
+            match if self.step.is_over() && offset > begun { None } else { Some(self.job(dead_letter).await) } {
                 Some(Ok(job)) => jobs.push((offset, job)),
                 Some(Err(error)) if offset == begun => return Err(error),
                 _ => {
@@ -259,7 +264,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Handles the letters of one partition from `from` to `end` while there is time. Returns the offset after them.
+    /// Handles the dead letters of one partition from `from` to `end` while there is time. Returns the offset after
+    /// them.
     async fn pass(
         &mut self,
         name: &str,
@@ -268,9 +274,10 @@ impl Run<'_> {
         end: Offset,
         discards: bool,
     ) -> Result<Offset, ServiceError> {
-        let (broker, group, patience) = (self.caller.as_broker(), redrive_group(self.id), self.ask.patience);
-        let store =
-            async |next| patience.read(async || set_starts(&broker, &group, &[(name, partition, next)]).await).await;
+        let (broker, group, retry_budget) = (self.caller.as_broker(), redrive_group(self.id), self.ask.retry_budget);
+        let store = async |next| {
+            retry_budget.read(async || set_starts(&broker, &group, &[(name, partition, next)]).await).await
+        };
         if from < end && !self.step.is_over() {
             // No job is sent unless the progress can be stored.
             store(if discards { end } else { from }).await?;
@@ -293,7 +300,7 @@ impl Run<'_> {
         Ok(from)
     }
 
-    /// Handles the letters that are `left` in each partition of the topic `name`.
+    /// Handles the dead letters that are `left` in each partition of the topic `name`.
     async fn pass_all(&mut self, name: &str, left: Vec<(Offset, Offset)>, asked: &Redrive) -> Result<(), ServiceError> {
         for (partition, (from, end)) in (0..).zip(left) {
             let bound = |ends: &Vec<i64>| ends.get(self.done.ends.len()).map_or(0, |asked| end.min(*asked));
@@ -306,8 +313,8 @@ impl Run<'_> {
     }
 }
 
-/// The record of a job, without the headers of its letter.
-fn fields(job: &Whole) -> RecordFields<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone> {
+/// The record of a job, without the headers of its dead letter.
+fn fields(job: &OwnedRecord) -> RecordFields<'_, impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone> {
     let headers = job.headers.iter().filter(|(name, _)| !name.starts_with(HEADERS.as_bytes()));
     RecordFields {
         key: job.key.as_deref(),
@@ -328,25 +335,35 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
                 format!("there is no queue {id} with a dead-letter topic"),
             )
         };
-        let name = letter_topic(&directory.image(), &id).ok_or_else(missing)?;
+        let name = dead_letter_topic_name(&directory.image(), &id).ok_or_else(missing)?;
         caller.require(Operation::Read, ResourceType::Topic, &name)?;
-        let _turn = caller.state::<Turn>().0.lock().await;
-        let (left, read) = (letters(&caller, &id, &name).await?, counts(&caller, &id).await?.unwrap_or_default());
+        let _turn = caller.state::<RedriveLock>().0.lock().await;
+        let (left, read) = (dead_letters(&caller, &id, &name).await?, counts(&caller, &id).await?.unwrap_or_default());
         let leaders = &|name: &str, partition| {
             let image = directory.image();
             let topic = image.topic(name)?;
             let broker = directory.leader(&TopicPartition::new(topic.id, partition))?.broker;
             Some(Leader { broker, epoch: -1, topic_id: topic.public_id().0 })
         };
-        let ask = Ask { brokers: &Ours::new(&caller), leaders, patience: Patience::new(&caller, STEP + PATIENCE) };
-        let mut run =
-            Run { caller: &caller, ask, id: &id, read, step: Patience::new(&caller, STEP), done: Redriven::default() };
+        let ask = LeaderClient {
+            brokers: &CallerClient::new(&caller),
+            leaders,
+            retry_budget: RetryBudget::new(&caller, STEP_TIME_LIMIT + TIMEOUT),
+        };
+        let mut run = Run {
+            caller: &caller,
+            ask,
+            id: &id,
+            read,
+            step: RetryBudget::new(&caller, STEP_TIME_LIMIT),
+            done: Redriven::default(),
+        };
         let result = run.pass_all(&name, left, &asked).await;
         let Redriven { sent, discarded, lost, .. } = run.done;
         if result.is_ok() || sent + discarded + lost > 0 {
             caller.changed(format!("sent {sent} dead jobs of queue {id} again, and discarded {discarded}"));
         }
-        // The next redrive begins behind these letters, so it will not report them.
+        // The next redrive begins behind these dead letters, so it will not report them.
         let before = format!("Before that, it has sent {sent} job(s), and skipped {lost} whose records are gone.");
         result.map_err(|error| if sent + lost > 0 { error.with_line(&before) } else { error })?;
         Ok(run.done)
@@ -355,4 +372,4 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
 
 /// Lets the redrives of one broker take turns. That bounds their memory, and a double click sends nothing twice.
 #[derive(Default)]
-struct Turn(tokio::sync::Mutex<()>);
+struct RedriveLock(tokio::sync::Mutex<()>);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use millrace_ask::{Patience, text};
+use millrace_ask::{RetryBudget, text};
 use millrace_metadata::Image;
 use millrace_metadata::config::{
-    DELIVERY_MODE, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT, LETTER_COPY, LETTER_PREFIX, LETTER_TOPIC, MAX_MESSAGE_BYTES,
-    RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT, SHARE_ISOLATION_LEVEL, SHARE_ORDERING,
-    SHARE_RETRY_BACKOFF_MS, TAKES_LETTERS,
+    DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT,
+    MAX_MESSAGE_BYTES, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT, SHARE_ISOLATION_LEVEL,
+    SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS,
 };
 use millrace_node::group::JobCounts;
 use millrace_protocol::crc32c;
@@ -19,7 +19,7 @@ use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::describe::{Queue, counts, describe_queue, letter_topic};
+use super::describe::{Queue, counts, dead_letter_topic_name, describe_queue};
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::configs::{alter_group, alter_topic};
@@ -27,11 +27,11 @@ use crate::error::{Reply, ServiceError, StatusCode};
 use crate::groups::{delete_group, is_of_other_type, set_starts};
 
 /// How long a new topic or a new coordinator may take.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A letter is not compressed, so it can be much larger than its record's batch.
-const LETTER_TOPIC_CONFIGS: [(&str, &str); 3] =
-    [(TAKES_LETTERS.name, "true"), (MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
+/// A dead letter is not compressed, so it can be much larger than its record's batch.
+const DEAD_LETTER_TOPIC_CONFIGS: [(&str, &str); 3] =
+    [(TAKES_DEAD_LETTERS.name, "true"), (MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
 
 /// A queue to create or to change. A setting that the group has already stays, unless it is named here.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -88,16 +88,18 @@ async fn ensure_topic(
 fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Option<String>> {
     let image = caller.node.directory.image();
     let (layers, own) = (image.layers(), image.group_configs().get(id));
-    let legal = |letter: char| if letter.is_ascii_alphanumeric() || "._-".contains(letter) { letter } else { '_' };
-    let prefix = Some(layers.get(LETTER_PREFIX)).filter(|prefix| !prefix.is_empty());
+    let legal = |dead_letter: char| {
+        if dead_letter.is_ascii_alphanumeric() || "._-".contains(dead_letter) { dead_letter } else { '_' }
+    };
+    let prefix = Some(layers.get(DEAD_LETTER_PREFIX)).filter(|prefix| !prefix.is_empty());
     let mut name: String = id.chars().map(legal).collect();
     if name != id {
         // Other ids could have the same legal form.
         name += &format!("-{:08x}", crc32c(id.as_bytes()));
     }
     let defaults = [
-        (LETTER_COPY.name, "true".to_owned()),
-        (LETTER_TOPIC.name, format!("{}{name}", prefix.as_deref().unwrap_or("dlq."))),
+        (DEAD_LETTER_COPY.name, "true".to_owned()),
+        (DEAD_LETTER_TOPIC.name, format!("{}{name}", prefix.as_deref().unwrap_or("dlq."))),
         (SHARE_AUTO_OFFSET_RESET.name, "earliest".to_owned()),
         (SHARE_DELIVERY_COUNT_LIMIT.name, layers.get(GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT).min(10).to_string()),
         (SHARE_ISOLATION_LEVEL.name, "read_committed".to_owned()),
@@ -122,11 +124,11 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
         alter_group(&caller, &id, changes.clone(), true).await?;
         let target = changes
-            .get(LETTER_TOPIC.name)
+            .get(DEAD_LETTER_TOPIC.name)
             .cloned()
-            .unwrap_or_else(|| letter_topic(&image, &id))
+            .unwrap_or_else(|| dead_letter_topic_name(&image, &id))
             .filter(|it| !it.is_empty());
-        let prefix = image.layers().get(LETTER_PREFIX);
+        let prefix = image.layers().get(DEAD_LETTER_PREFIX);
         if let Some(target) = target.as_ref().filter(|target| !target.starts_with(&prefix) || **target == name) {
             let text =
                 format!("the dead-letter topic {target} must begin with '{prefix}', and must not be that of the jobs");
@@ -136,7 +138,7 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         ensure_topic(&caller, &name, wanted.partitions.unwrap_or(-1), if wanted.delayed { &scheduled } else { &[] })
             .await?;
         if let Some(target) = target {
-            ensure_topic(&caller, &target, 1, &LETTER_TOPIC_CONFIGS).await?;
+            ensure_topic(&caller, &target, 1, &DEAD_LETTER_TOPIC_CONFIGS).await?;
         }
         alter_group(&caller, &id, changes, false).await?;
         caller.changed(format!("set up queue {id} on topic {name}"));
@@ -179,7 +181,7 @@ async fn begin(caller: &Caller, id: &str, name: &str, read: &[JobCounts]) -> Res
         Err(error) if error.status() == StatusCode::CONFLICT => Ok(()),
         other => other,
     };
-    Patience::new(caller, PATIENCE).read(set).await
+    RetryBudget::new(caller, TIMEOUT).read(set).await
 }
 
 /// Deletes the group of a queue without workers, and its settings. The topics stay.

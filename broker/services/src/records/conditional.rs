@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::ProduceRequest;
-use millrace_ask::Patience;
+use millrace_ask::RetryBudget;
 use millrace_client::core::kv;
 use millrace_client::{ClientError, ProducerRecord};
 use millrace_cluster::calls::CALL_TIMEOUT;
 use millrace_protocol::conditional::known_header;
 use millrace_types::{ErrorCode, Offset};
 
-use super::topic::{PATIENCE, Topic};
+use super::topic::{TIMEOUT, Topic};
 use crate::error::{ServiceError, StatusCode};
 
 /// The first version of `Produce` that names a topic by its id.
@@ -41,9 +41,9 @@ pub(super) async fn append(
     wait: Duration,
 ) -> Result<Offset, ServiceError> {
     request.topic_data.iter_mut().for_each(|data| data.topic_id = topic.public_id.0);
-    let (mutes, patience) = (&topic.caller.records.produces, Patience::new(&topic.caller, PATIENCE));
-    topic.wait_for_quota(mutes, topic.now().after(PATIENCE)).await?;
-    let leader = topic.wait_for_leader(partition, patience).await?;
+    let (mutes, retry_budget) = (&topic.caller.records.produces, RetryBudget::new(&topic.caller, TIMEOUT));
+    topic.wait_for_quota(mutes, topic.now().after(TIMEOUT)).await?;
+    let leader = topic.wait_for_leader(partition, retry_budget).await?;
     let response = topic.caller.ask_within(leader, &request, VERSION, CALL_TIMEOUT + wait).await;
     let response = response.map_err(|it| if it.status() == StatusCode::FORBIDDEN { it } else { unknown(&it) })?;
     topic.throttle(mutes, response.throttle_time_ms);

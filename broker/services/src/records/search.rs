@@ -13,11 +13,11 @@ use super::form::Start;
 use super::reading::cursor::{Cursor, Order};
 use super::reading::query::{Query, SHARED};
 use super::reading::report::{Reasons, SkippedOffsets, Stopped, UnreachablePartition};
-use super::reading::scan::{Found, Goal, scan};
+use super::reading::scan::{ScanResult, SearchGoal, scan};
 use super::reading::source::Source;
 use super::topic::Topic;
 use crate::caller::Caller;
-use crate::capacity::Rendered;
+use crate::capacity::RenderedBody;
 use crate::error::Reply;
 
 /// The records of an answer, unless the request has a `limit`.
@@ -30,7 +30,7 @@ const ANSWER_BYTES: usize = 4 << 20;
 const READ_BYTES: u64 = 256 << 20;
 
 /// The time of one request.
-const TIME: Duration = Duration::from_secs(5);
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// The records that were found, and how far the search has come.
 #[derive(Debug, Serialize, ToSchema)]
@@ -76,32 +76,37 @@ pub(crate) struct SearchedOffsets {
 }
 
 /// Finds the records that the parameters `pairs` describe, as a [`SearchResult`].
-pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Reply<'static, Rendered> {
+pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Reply<'static, RenderedBody> {
     Box::pin(async move {
         let query = Query::of(&pairs, &[&SHARED[..], &["to", "order", "limit"]].concat(), caller.host.now().wall)?;
         let topic = Topic::open(caller, &name)?;
         let mut cursor = query.cursor_in(&topic, Some(query.order.unwrap_or(Order::Oldest)))?;
         let place = topic.caller.records.searches.take().await?;
-        let goal = Goal {
+        let goal = SearchGoal {
             as_changes: false,
             filter: Arc::new(query.filter),
             order: cursor.order.unwrap_or(Order::Oldest),
             records: query.limit.unwrap_or(LIMIT),
             answer_bytes: ANSWER_BYTES,
             read_bytes: READ_BYTES,
-            deadline: topic.now().after(TIME),
+            deadline: topic.now().after(TIME_LIMIT),
         };
         let source = Source::new(topic, query.is_committed);
         let (from, to) = (query.from.unwrap_or(Start::Beginning), query.to.unwrap_or(Start::End));
         let unreachable = source.begin(&mut cursor, query.cursor.is_none(), from, to).await?;
         let ranges = cursor.unread.iter().filter_map(|(partition, range)| Some((*partition, range.clone()?))).collect();
         let found = scan(&source, &ranges, goal).await?;
-        Ok(Rendered { json: answer(found, cursor, &ranges, unreachable), place })
+        Ok(RenderedBody { json: answer(found, cursor, &ranges, unreachable), place })
     })
 }
 
 /// Returns the JSON of a [`SearchResult`]. `cursor` and `ranges` are those from before the scan.
-fn answer(found: Found, mut cursor: Cursor, ranges: &BTreeMap<i32, Range<Offset>>, mut unreachable: Reasons) -> String {
+fn answer(
+    found: ScanResult,
+    mut cursor: Cursor,
+    ranges: &BTreeMap<i32, Range<Offset>>,
+    mut unreachable: Reasons,
+) -> String {
     let searched = |((partition, before), after): ((&i32, &Range<Offset>), &Range<Offset>)| {
         let (from, to) = if after.start > before.start { (before.start, after.start) } else { (after.end, before.end) };
         (from < to).then_some(SearchedOffsets { partition: *partition, from, to })

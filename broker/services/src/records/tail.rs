@@ -21,7 +21,7 @@ use super::kv::partition::KvPartition;
 use super::reading::cursor::{Cursor, Order};
 use super::reading::query::{Query, SHARED};
 use super::reading::report::{Reasons, SkippedOffsets, Stopped, UnreachablePartition};
-use super::reading::scan::{Goal, scan};
+use super::reading::scan::{SearchGoal, scan};
 use super::reading::source::Source;
 use super::topic::Topic;
 use crate::caller::Caller;
@@ -36,12 +36,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(800);
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// The most records of one round, and their bytes.
-const ROUND_RECORDS: usize = 2_000;
+const RECORDS_PER_ROUND: usize = 2_000;
 const ANSWER_BYTES: usize = 1 << 20;
 
 /// The bytes that one round unpacks, and its time.
 const READ_BYTES: u64 = 16 << 20;
-const TIME: Duration = Duration::from_secs(3);
+const TIME_LIMIT: Duration = Duration::from_secs(3);
 
 /// With more partitions, only the last event of a round has an id. Otherwise the ids would outweigh the records.
 const EXACT_PARTITIONS: usize = 64;
@@ -137,7 +137,7 @@ impl Subscription {
             let mut source = Source::new(topic, query.is_committed);
             source.begin(&mut cursor, query.cursor.is_none(), from, Start::Beginning).await?;
             // From now on, the next round is the next attempt.
-            source.patience = Duration::ZERO;
+            source.retry_budget = Duration::ZERO;
             // The end of a partition that answers later would hide the records that have arrived meanwhile.
             let from = if from == Start::End { Start::Time(began) } else { from };
             let (filter, follows_topic) = (Arc::new(query.filter), query.partitions.is_empty());
@@ -155,11 +155,11 @@ impl Tail {
     async fn run(mut self) {
         let (mut events, mut written, mut is_behind) = (String::new(), Instant::ZERO, true);
         // With an id from the start, a client that reconnects before the first record misses nothing.
-        self.tell_position(&mut events);
+        self.report_position(&mut events);
         let (reason, message) = loop {
             let now = self.source.topic.now();
             if events.is_empty() && now.since(written) >= HEARTBEAT {
-                self.tell_position(&mut events);
+                self.report_position(&mut events);
                 events.push_str(":\n\n");
             }
             if !events.is_empty() {
@@ -180,7 +180,7 @@ impl Tail {
                 Err(error) => break ending_by(&error),
             }
         };
-        self.tell_position(&mut events);
+        self.report_position(&mut events);
         let _infallible = write!(events, "event: end\ndata: {}\n\n", json!({"reason": reason, "message": message}));
         self.client.send(events.as_bytes()).await;
     }
@@ -214,17 +214,17 @@ impl Tail {
         let new = ends.into_iter().filter_map(|(partition, (end, _))| Some((partition, *next.get(&partition)?..end)));
         let new: BTreeMap<_, _> = new.filter(|(_, range)| !range.is_empty()).collect();
         if new.is_empty() {
-            self.tell_trouble(unreachable, &[], events);
+            self.report_problem(unreachable, &[], events);
             return Ok(Stopped::End);
         }
-        let goal = Goal {
+        let goal = SearchGoal {
             filter: Arc::clone(&self.filter),
             order: Order::Oldest,
             as_changes: self.watch.is_some(),
-            records: ROUND_RECORDS,
+            records: RECORDS_PER_ROUND,
             answer_bytes: ANSWER_BYTES,
             read_bytes: READ_BYTES,
-            deadline: source.topic.now().after(TIME),
+            deadline: source.topic.now().after(TIME_LIMIT),
         };
         let head = if goal.as_changes { "event: change\ndata: " } else { "event: record\ndata: " };
         let epoch = self.watch.as_ref().and_then(Watch::epoch);
@@ -233,7 +233,7 @@ impl Tail {
             watch.confirm(&self.cursor, epoch, &mut found).await?;
         }
         unreachable.extend(found.unreachable);
-        self.tell_trouble(unreachable, &found.skipped, events);
+        self.report_problem(unreachable, &found.skipped, events);
         let mut hits = found.hits.into_iter().peekable();
         while let Some((partition, offset, record)) = hits.next() {
             self.cursor.unread.insert(partition, Some(offset + 1..offset + 1));
@@ -250,7 +250,7 @@ impl Tail {
     }
 
     /// Appends an event with only an id, if the tail has moved on. A client remembers it, but shows nothing.
-    fn tell_position(&mut self, events: &mut String) {
+    fn report_position(&mut self, events: &mut String) {
         let id = self.cursor.text();
         if id != self.told.0 {
             events.extend(["id: ", id.as_str(), "\n\n"]);
@@ -258,7 +258,7 @@ impl Tail {
         }
     }
 
-    fn tell_trouble(&mut self, unreachable: Reasons, skipped: &[SkippedOffsets], events: &mut String) {
+    fn report_problem(&mut self, unreachable: Reasons, skipped: &[SkippedOffsets], events: &mut String) {
         if !unreachable.keys().eq(self.told.1.keys()) || !skipped.is_empty() {
             let notice = json!({"unreachable": UnreachablePartition::list(unreachable.clone()), "skipped": skipped});
             let _infallible = write!(events, "event: notice\ndata: {notice}\n\n");

@@ -23,7 +23,7 @@ const SPANS: i64 = 60;
 const MAX_TIMESTAMP: i64 = -3;
 
 /// The time of one request.
-const TIME: Duration = Duration::from_secs(10);
+const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// The records of a topic over time.
 #[derive(Debug, Serialize, ToSchema)]
@@ -54,8 +54,8 @@ pub fn timeline(caller: Caller, name: String, pairs: Vec<(String, String)>) -> R
         let (partitions, mut unreachable) = (query.partitions_of(&source.topic)?, Reasons::new());
         let _place = source.topic.caller.records.timelines.take().await?;
         let counting = count(&source, partitions, from, to, &mut unreachable);
-        let spans = source.topic.caller.host.within(TIME, counting).await.ok_or_else(|| {
-            let message = format!("the timeline takes more than {} s; name fewer partitions", TIME.as_secs());
+        let spans = source.topic.caller.host.within(TIME_LIMIT, counting).await.ok_or_else(|| {
+            let message = format!("the timeline takes more than {} s; name fewer partitions", TIME_LIMIT.as_secs());
             ServiceError::new(StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT", message)
         })??;
         Ok(Timeline { spans, unreachable: UnreachablePartition::list(unreachable) })

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{Leader, Patience};
+use millrace_ask::{Leader, RetryBudget};
 use millrace_metadata::config::TopicSettings;
 use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 
 use crate::caller::Caller;
-use crate::capacity::Mutes;
+use crate::capacity::ThrottleDeadlines;
 use crate::error::{ServiceError, StatusCode};
 
 /// The reason for a partition whose leader is unknown or cannot be reached.
 pub(super) const NO_LEADER: &str = "the partition has no leader";
 
 /// How long a request waits for a leader, or for the user's quota.
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a leader waits for its replicas. [`Caller::ask`] waits a little longer.
 pub(super) const REPLICA_WAIT: Duration = Duration::from_secs(8);
@@ -72,19 +72,23 @@ impl Topic {
         self.caller.node.directory.leader(&TopicPartition::new(self.id, partition)).map(|leader| leader.epoch)
     }
 
-    /// Fails with 503 if the partition has no leader within `patience`.
+    /// Fails with 503 if the partition has no leader within `retry_budget`.
     pub(super) async fn wait_for_leader(
         &self,
         partition: i32,
-        patience: Patience<'_>,
+        retry_budget: RetryBudget<'_>,
     ) -> Result<BrokerId, ServiceError> {
         let missing =
             || ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "LEADER_NOT_AVAILABLE", NO_LEADER.to_owned());
-        patience.read(async || self.partitions().and_then(|_| self.leader(partition).ok_or_else(missing))).await
+        retry_budget.read(async || self.partitions().and_then(|_| self.leader(partition).ok_or_else(missing))).await
     }
 
     /// Waits as long as a leader has told the user to. Fails with 429 if that ends after `deadline`.
-    pub(super) async fn wait_for_quota(&self, mutes: &Mutes, deadline: Instant) -> Result<(), ServiceError> {
+    pub(super) async fn wait_for_quota(
+        &self,
+        mutes: &ThrottleDeadlines,
+        deadline: Instant,
+    ) -> Result<(), ServiceError> {
         loop {
             let now = self.now();
             let wait = mutes.left(now, &self.caller.requester.principal);
@@ -100,7 +104,7 @@ impl Topic {
     }
 
     /// Remembers the wait that a leader's response demands of the user.
-    pub(super) fn throttle(&self, mutes: &Mutes, throttle_time_ms: i32) {
+    pub(super) fn throttle(&self, mutes: &ThrottleDeadlines, throttle_time_ms: i32) {
         if let Ok(wait @ 1..) = u64::try_from(throttle_time_ms) {
             mutes.add(self.now(), &self.caller.requester.principal, Duration::from_millis(wait));
         }

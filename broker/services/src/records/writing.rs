@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::ProduceRequest;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use millrace_ask::{Answer, Ask, Failure, Patience, Produced};
+use millrace_ask::{Answer, Failure, LeaderClient, Produced, RetryBudget};
 use millrace_client::ProducerRecord;
 use millrace_client::core::producer::partitioner::partition_of_key;
 use millrace_protocol::conditional::{TAG, WAIT_MS};
@@ -16,15 +16,15 @@ use millrace_protocol::{BatchBuilder, Codec, RecordFields};
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use super::conditional::{append, has_conditions, has_header};
-use super::topic::{NO_LEADER, PATIENCE, REPLICA_WAIT, Topic};
+use super::topic::{NO_LEADER, REPLICA_WAIT, TIMEOUT, Topic};
+use crate::caller_client::CallerClient;
 use crate::error::ServiceError;
-use crate::ours::Ours;
 
 /// Up to this many records are read on the calling thread, so that they do not wait for a worker behind searches.
-const FEW: usize = 100;
+const MAX_INLINE_RECORDS: usize = 100;
 
 /// No batch is sent later than this after the start of its request.
-const TIME: Duration = Duration::from_secs(30);
+const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// The partition and the offset of a record, or the reason why it has none.
 pub(super) type Outcome = Result<(i32, Offset), (ErrorCode, String)>;
@@ -50,20 +50,24 @@ pub(super) async fn produce<T: Send + 'static>(
         let one = |(at, document)| convert(document, ProducerRecord::to(name.clone())).map_err(|reason| (at, reason));
         documents.into_iter().enumerate().map(one).collect::<Result<Vec<_>, (usize, String)>>()
     };
-    let records = if count <= FEW && !is_slow { convert_all() } else { topic.caller.records.work(convert_all).await? };
+    let records = if count <= MAX_INLINE_RECORDS && !is_slow {
+        convert_all()
+    } else {
+        topic.caller.records.work(convert_all).await?
+    };
     let records = records.map_err(|(at, reason)| ServiceError::bad(&format!("records[{at}]: {reason}")))?;
     write(topic, records).await
 }
 
 async fn write(topic: &Topic, records: Vec<ProducerRecord>) -> Result<Vec<Outcome>, ServiceError> {
-    let (began, patience) = (topic.now(), Patience::new(&topic.caller, PATIENCE));
-    topic.wait_for_quota(&topic.caller.records.produces, began.after(PATIENCE)).await?;
+    let (began, retry_budget) = (topic.now(), RetryBudget::new(&topic.caller, TIMEOUT));
+    topic.wait_for_quota(&topic.caller.records.produces, began.after(TIMEOUT)).await?;
     let mut writer = Writer::new(topic, records)?;
     if has_conditions(topic, &writer.records) {
         return writer.all_or_nothing().await;
     }
     while !writer.queues.is_empty() {
-        writer.round(began, patience).await;
+        writer.round(began, retry_budget).await;
     }
     Ok(writer.outcomes.into_values().collect())
 }
@@ -114,11 +118,11 @@ impl<'a> Writer<'a> {
     }
 
     /// Sends the next batch of each partition that has a leader.
-    async fn round(&mut self, began: Instant, patience: Patience<'_>) {
+    async fn round(&mut self, began: Instant, retry_budget: RetryBudget<'_>) {
         let topic = self.topic;
-        let refusal = match topic.wait_for_quota(&topic.caller.records.produces, began.after(TIME)).await {
+        let refusal = match topic.wait_for_quota(&topic.caller.records.produces, began.after(TIME_LIMIT)).await {
             Err(error) => Some((ErrorCode::ThrottlingQuotaExceeded, error.message().to_owned())),
-            Ok(()) if topic.now().since(began) > TIME => {
+            Ok(()) if topic.now().since(began) > TIME_LIMIT => {
                 Some((ErrorCode::RequestTimedOut, "the time is over".to_owned()))
             }
             Ok(()) => None,
@@ -127,7 +131,7 @@ impl<'a> Writer<'a> {
         for partition in self.queues.keys().copied().collect::<Vec<_>>() {
             match (&refusal, topic.leader(partition)) {
                 (Some((code, reason)), _) => self.give_up(partition, *code, reason),
-                (None, None) if !patience.is_over() => {}
+                (None, None) if !retry_budget.is_over() => {}
                 (None, None) => self.give_up(partition, ErrorCode::LeaderNotAvailable, NO_LEADER),
                 (None, Some(leader)) => {
                     let (batch, count) = self.batch(partition, topic.setting(|it| it.max_message_bytes) as usize);
@@ -137,10 +141,11 @@ impl<'a> Writer<'a> {
             }
         }
         if batches.is_empty() && !self.queues.is_empty() {
-            patience.pause().await;
+            retry_budget.pause().await;
         }
-        let (brokers, leaders) = (&Ours::new(&topic.caller), &|_: &str, partition| Some(sent.get(&partition)?.0));
-        let ask = Ask { brokers, leaders, patience: Patience::NONE };
+        let (brokers, leaders) =
+            (&CallerClient::new(&topic.caller), &|_: &str, partition| Some(sent.get(&partition)?.0));
+        let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
         let Produced { answers, blamed, throttle_time_ms } = ask.produce(&topic.name, &batches, REPLICA_WAIT).await;
         topic.throttle(&topic.caller.records.produces, throttle_time_ms);
         for (((partition, (_, count)), answer), blamed) in sent.iter().zip(answers).zip(blamed) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use millrace_client::ConsumerRecord;
 use millrace_schemas::format::Schema;
-use millrace_schemas::registry::{Code, Id, RegistryError, Wanted};
+use millrace_schemas::registry::{Code, Id, RegistryError, SchemaSelector};
 use millrace_types::schema::{Framed, Part, SchemaId};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -18,7 +18,7 @@ use super::worker::Worker;
 use crate::caller::Caller;
 
 /// How long records wait for a schema that this broker does not know yet. They are shown without it afterwards.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A schema as one part of a topic's records names it. The key and the value may have different contexts.
 pub type Name = (Part, SchemaId);
@@ -128,12 +128,12 @@ impl<'a> Lookup<'a> {
     async fn schema(&mut self, worker: Worker<'_>, name: Name) -> Result<(Id, Arc<Schema>), (String, bool)> {
         let (part, id) = name;
         loop {
-            let (wanted, access) = (Wanted::InRecord(id, self.topic.to_owned(), part), access(self.caller));
+            let (wanted, access) = (SchemaSelector::InRecord(id, self.topic.to_owned(), part), access(self.caller));
             let found = worker.ask(move |view| view.schema(&wanted, &access)).await;
             match (found.map_err(|busy| (busy.to_string(), false))?, self.is_current) {
                 (Ok(schema), _) => return Ok(schema),
                 (Err(RegistryError::Refused(Code::SchemaNotFound, _)), None) => {
-                    let waited = self.caller.host.within(PATIENCE, catch_up(self.caller, worker)).await;
+                    let waited = self.caller.host.within(TIMEOUT, catch_up(self.caller, worker)).await;
                     self.is_current = Some(matches!(waited, Some(Ok(()))));
                 }
                 (Err(RegistryError::Refused(Code::SchemaNotFound, _)), Some(false)) => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_ask::{EARLIEST, LATEST, Patience};
+use millrace_ask::{EARLIEST, LATEST, RetryBudget};
 use millrace_schemas::registry::{Code, Page, Position, Registry, View};
 
 use super::log::{Fetched, Log};
@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const INDEX_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long a round waits for a leader. An election takes a fraction of this.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Follows the log for as long as the broker runs, if the registry is on. It does not create the topic.
 pub(crate) async fn run(broker: Caller) {
@@ -55,7 +55,7 @@ pub(super) async fn catch_up(caller: &Caller, worker: Worker<'_>) -> Result<(), 
     if round.number <= begun_before {
         let number = worker.state.rounds.fetch_add(1, Ordering::AcqRel) + 1;
         let outcome =
-            Patience::new(caller, PATIENCE).read(async || read_to_end(caller, worker, &mut round).await).await;
+            RetryBudget::new(caller, TIMEOUT).read(async || read_to_end(caller, worker, &mut round).await).await;
         if outcome.as_ref().is_err_and(Refusal::is_unavailable) {
             worker.run(|registry| registry.is_loading().then(|| registry.reload())).await?;
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::{Ask, Failure, FetchLimits, Leader, Patience, Read};
+use millrace_ask::{Failure, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
 use millrace_metadata::config::FLUSH_MESSAGES;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, Codec};
@@ -11,9 +11,9 @@ use millrace_schemas::registry::{Code, Position, Record};
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition, generation_of};
 
 use super::refusal::Refusal;
-use crate::adoption::{Wanted, gather};
+use crate::adoption::{AdoptionQuery, gather};
 use crate::caller::Caller;
-use crate::ours::Ours;
+use crate::caller_client::CallerClient;
 use crate::schema_pages::PAGE_BYTES;
 
 /// How long an append waits for its commit.
@@ -58,7 +58,7 @@ impl Log {
         let directory = &caller.node.directory;
         if !Self::exists(caller)
             && directory.image().link().is_some()
-            && gather(caller, Wanted { topic: None, findings: true }).await.findings.read_at.is_none()
+            && gather(caller, AdoptionQuery { topic: None, findings: true }).await.findings.read_at.is_none()
         {
             return Err(Refusal::unavailable("the source may have it, and the link has not read its topics yet"));
         }
@@ -100,16 +100,17 @@ impl Log {
     /// Returns the offset at one of the special timestamps of `ListOffsets`. A new leader names no end before it knows
     /// all that its predecessors have committed.
     pub(super) async fn offset(&self, timestamp: i64) -> Result<Offset, Refusal> {
-        let (brokers, leaders) = (&Ours::new(&self.broker), &|_: &str, _| Some(self.leader));
-        let ask = Ask { brokers, leaders, patience: Patience::NONE };
+        let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
         Ok(ask.list_offsets(&[(SCHEMAS, 0)], timestamp, false).await.remove(0).map_err(unread)?.0)
     }
 
     pub(super) async fn fetch(&self, from: Position) -> Result<Fetched, Refusal> {
-        let (brokers, leaders) = (&Ours::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
         let reads = [Read { partition: 0, offset: from.offset, last_epoch: from.epoch, max_bytes: PAGE_BYTES }];
         let limits = FetchLimits { max_bytes: PAGE_BYTES, wait: Duration::ZERO, is_committed: false };
-        let mut fetched = Ask { brokers, leaders, patience: Patience::NONE }.fetch(SCHEMAS, &reads, limits).await;
+        let mut fetched =
+            LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }.fetch(SCHEMAS, &reads, limits).await;
         match fetched.answers.remove(0) {
             Ok(found) if found.diverging_epoch.epoch < 0 => Ok(Fetched::Batches(found.records.unwrap_or_default())),
             Err(failure) if failure.code() != ErrorCode::OffsetOutOfRange => Err(unread(failure)),
@@ -131,8 +132,8 @@ impl Log {
         let batch = batch.build().map_err(|error| Refusal::of(Code::Log, error.to_string()))?;
         // The base offset is the first field of a batch, and the checksum does not cover it.
         let batch = [&at.to_be_bytes()[..], batch.get(size_of::<Offset>()..).unwrap_or_default()].concat();
-        let (brokers, leaders) = (&Ours::new(&self.broker), &|_: &str, _| Some(self.leader));
-        let ask = Ask { brokers, leaders, patience: Patience::NONE };
+        let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
+        let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
         let answer = ask.produce(SCHEMAS, &[(0, batch.into())], COMMIT_TIMEOUT).await.answers.remove(0);
         let Err(failure) = answer else { return Ok(()) };
         match failure.code() {

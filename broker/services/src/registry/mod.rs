@@ -16,7 +16,7 @@ pub(crate) use decoder::Lookup;
 pub use decoder::{Decoded, Decoder, Name, add_decoded, name_of, parts_of};
 pub(crate) use follow::run;
 pub(crate) use query::encoder;
-pub use query::{Form, admit, answer};
+pub use query::{ResponseFormat, admit, answer};
 pub use refusal::Refusal;
 pub use validate::serve_validations;
 pub use write::change;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use millrace_metadata::SCHEMAS;
 use millrace_schemas::format::Encoder;
-use millrace_schemas::registry::{Choice, Query, RegistryError, Wishes};
+use millrace_schemas::registry::{Choice, Query, RegistryError, ResponseOptions};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::schema::Part;
 use serde_json::Value;
@@ -18,7 +18,7 @@ use crate::questions::to_json;
 
 /// The form of an answer.
 #[derive(Debug, Clone, Copy)]
-pub enum Form {
+pub enum ResponseFormat {
     /// Only the text of the schema.
     Text,
     /// JSON.
@@ -30,7 +30,7 @@ pub enum Form {
     },
 }
 
-impl Form {
+impl ResponseFormat {
     /// Returns the body of the response.
     pub fn render(self, answer: Value) -> Bytes {
         match (self, answer) {
@@ -83,12 +83,17 @@ pub(super) fn refusal(caller: &Caller, error: RegistryError) -> Refusal {
 ///
 /// An answer that only a deletion can change is given at once, so clients go on while the log has no leader. All
 /// others, and every "not found", wait for the log.
-pub fn answer(caller: &Caller, query: Query, wishes: Wishes, form: Form) -> LocalBoxFuture<'_, Result<Bytes, Refusal>> {
+pub fn answer(
+    caller: &Caller,
+    query: Query,
+    options: ResponseOptions,
+    form: ResponseFormat,
+) -> LocalBoxFuture<'_, Result<Bytes, Refusal>> {
     Box::pin(async move {
         let worker = worker(caller)?;
         let ask = |query: Query| {
             let access = access(caller);
-            worker.ask(move |view| view.read(&query, wishes, &access).map(|found| form.render(found)))
+            worker.ask(move |view| view.read(&query, options, &access).map(|found| form.render(found)))
         };
         if query.is_lasting()
             && let Ok(found) = ask(query.clone()).await?

@@ -17,7 +17,7 @@ use super::worker::Worker;
 use crate::caller::Caller;
 
 /// The most questions in progress. They leave half of a worker's queue to others.
-const CONCURRENT: usize = 128;
+const MAX_CONCURRENCY: usize = 128;
 
 /// Answers questions until the broker stops. One that cannot be answered is dropped.
 pub fn serve_validations(
@@ -31,7 +31,7 @@ pub fn serve_validations(
                 let _has_left = reply.send(registered::encode(&objections));
             }
         };
-        poll_fn(|context| questions.poll_recv(context)).for_each_concurrent(CONCURRENT, serve).await;
+        poll_fn(|context| questions.poll_recv(context)).for_each_concurrent(MAX_CONCURRENCY, serve).await;
     })
 }
 

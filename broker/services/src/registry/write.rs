@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use millrace_ask::{Failure, Patience};
+use millrace_ask::{Failure, RetryBudget};
 use millrace_schemas::registry::{Change, Code, RegistryError};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -21,7 +21,7 @@ use crate::questions::{from_json, to_json};
 const CHANGE: &str = "registry.change";
 
 /// The time after which a change is not tried again.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Serialize, Deserialize)]
 struct Done {
@@ -45,7 +45,7 @@ pub fn change<'a>(caller: &'a Caller, change: &'a Change) -> LocalBoxFuture<'a, 
             Err(failure) if failure.is_uncertain() => Err(Failure::Unknown(doubt.insert(failure).clone())),
             outcome => outcome.map_err(Failure::Refused),
         };
-        let done = match Patience::new(caller, PATIENCE).write(change.is_repeatable(), attempt).await {
+        let done = match RetryBudget::new(caller, TIMEOUT).write(change.is_repeatable(), attempt).await {
             Ok(done) => done,
             Err(Failure::Refused(failure)) => return Err(failure),
             Err(Failure::Unknown(failure)) => {

@@ -24,7 +24,7 @@ use millrace_types::{BrokerId, DirectoryId, Instant, Now};
 use parking_lot::Mutex;
 
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::host::{Errand, Host, Job, Pool, Task};
+use crate::host::{Host, Job, Pool, RequestContext, Task};
 
 thread_local! {
     static TASKS: RefCell<Vec<LocalBoxFuture<'static, ()>>> = RefCell::default();
@@ -61,9 +61,9 @@ impl Fake {
         }
     }
 
-    fn hang<'a>(&'a self, errand: Errand<'a>) -> Reply<'a, Bytes> {
+    fn hang<'a>(&'a self, request_context: RequestContext<'a>) -> Reply<'a, Bytes> {
         let error = ServiceError::new(StatusCode::GATEWAY_TIMEOUT, "REQUEST_TIMED_OUT", "it hangs".to_owned());
-        Box::pin(self.sleep(errand.timeout).map(|()| Err(error)))
+        Box::pin(self.sleep(request_context.timeout).map(|()| Err(error)))
     }
 }
 
@@ -97,13 +97,13 @@ impl Host for Fake {
         job();
     }
 
-    fn request<'a>(&'a self, errand: Errand<'a>, _: Bytes) -> Reply<'a, Bytes> {
-        self.requests.lock().push(errand.to);
-        self.hang(errand)
+    fn request<'a>(&'a self, request_context: RequestContext<'a>, _: Bytes) -> Reply<'a, Bytes> {
+        self.requests.lock().push(request_context.to);
+        self.hang(request_context)
     }
 
-    fn question<'a>(&'a self, errand: Errand<'a>, _: &'a str, _: bool, _: Bytes) -> Reply<'a, Bytes> {
-        self.hang(errand)
+    fn question<'a>(&'a self, request_context: RequestContext<'a>, _: &'a str, _: bool, _: Bytes) -> Reply<'a, Bytes> {
+        self.hang(request_context)
     }
 
     fn submit(&self, _: Command) -> LocalBoxFuture<'_, CommandResult> {

@@ -10,7 +10,7 @@ use millrace_cluster::leaders::Hint;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipCommand};
 use millrace_metadata::{
-    Acceptor, Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, Local, NewTopic, SCHEMAS,
+    Acceptor, Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, LocalState, NewTopic, SCHEMAS,
     TopicIds, apply, plan,
 };
 use millrace_node::{FrontState, Settings};
@@ -28,7 +28,7 @@ fn start(host: &Arc<Fake>) -> Caller {
     let config = BrokerConfig::new([("node.id", "1"), ("schema.registry.enable", "true")]).unwrap();
     let settings = Arc::new(Settings::new(&config, 1, "/data".to_owned()));
     let (mut image, mut ids) =
-        (Image::new(Local { broker: Some(BrokerId(1)), config, ..Local::default() }), TopicIds::new(1));
+        (Image::new(LocalState { broker: Some(BrokerId(1)), config, ..LocalState::default() }), TopicIds::new(1));
     let acceptors = vec![Acceptor { broker: BrokerId(1), directory: directory(1) }];
     apply(&mut image, &Entry::new(vec![Change::Genesis { cluster_id: "c".to_owned(), acceptors, level: 0 }])).unwrap();
     let register = |id| {
@@ -106,8 +106,12 @@ fn the_history_has_a_point_for_each_ten_seconds_after_a_restart() {
 #[test]
 fn the_registry_gives_up_on_a_log_without_a_leader_after_three_seconds() {
     let host = Fake::new();
-    let (answer, time) =
-        host.run(registry::answer(&start(&host), Query::Schema(1.into()), Default::default(), registry::Form::Text));
+    let (answer, time) = host.run(registry::answer(
+        &start(&host),
+        Query::Schema(1.into()),
+        Default::default(),
+        registry::ResponseFormat::Text,
+    ));
     assert_eq!(answer.unwrap_err().to_string(), "The topic _schemas is not available: it has no leader");
     assert_eq!(time.as_secs(), 3);
 }

@@ -1,4 +1,4 @@
-//! Words the troubles of a survey for operators.
+//! Describes the problems of a survey for operators.
 
 use std::cmp::Reverse;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::report::Fault;
-use super::survey::{Affected, Survey, Trouble, survey};
+use super::survey::{AffectedPartitions, Problem, Survey, survey};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::Reply;
@@ -76,91 +76,91 @@ pub fn status(caller: &Caller) -> Reply<'_, Status> {
 
 /// Returns the verdict. It names only topics that `is_visible` accepts.
 pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Verdict {
-    let cause = |(trouble, affected): (&Trouble, &Affected)| {
+    let cause = |(problem, affected): (&Problem, &AffectedPartitions)| {
         let topics = affected.names(is_visible);
-        let (kind, broker, summary, advice) = words(trouble, affected.partitions);
-        let status = match trouble {
-            Trouble::NoMajority | Trouble::NoLeader | Trouble::Unwritable => Status::Unavailable,
-            Trouble::SingleCopy(_) | Trouble::Differs(_) => Status::Healthy,
+        let (kind, broker, summary, advice) = words(problem, affected.partitions);
+        let status = match problem {
+            Problem::NoMajority | Problem::NoLeader | Problem::Unwritable => Status::Unavailable,
+            Problem::SingleCopy(_) | Problem::Differs(_) => Status::Healthy,
             _ => Status::Degraded,
         };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
     };
-    let mut causes: Vec<Cause> = survey.troubles.iter().map(cause).collect();
+    let mut causes: Vec<Cause> = survey.problems.iter().map(cause).collect();
     causes.sort_by_key(|cause| Reverse(cause.status));
     let status = causes.first().map_or(Status::Healthy, |worst| worst.status);
     Verdict { status, causes, restore_point_age_seconds: survey.point_age }
 }
 
 /// The kind, the broker, the summary and the advice of a cause.
-type Words = (&'static str, Option<BrokerId>, String, String);
+type CauseText = (&'static str, Option<BrokerId>, String, String);
 
-fn words(trouble: &Trouble, count: u64) -> Words {
+fn words(problem: &Problem, count: u64) -> CauseText {
     let they = |one: &str, many: &str| partitions(count, one, many);
     let explain = || "`millrace explain TOPIC` shows what each partition waits for.".to_owned();
-    match *trouble {
-        Trouble::NoMajority => (
+    match *problem {
+        Problem::NoMajority => (
             "no-majority",
             None,
             "No majority of the acceptors is reachable: topics, settings and brokers cannot change".to_owned(),
             "Start the brokers that are down, or repair the network to them.".to_owned(),
         ),
-        Trouble::Halted(id, ref why) => (
+        Problem::Halted(id, ref why) => (
             "metadata-halted",
             Some(id),
             format!("The metadata log of broker {id} has stopped: {why}"),
             format!("Read the errors in the log of broker {id}, remove their cause, and restart it."),
         ),
-        Trouble::Down(id) => down(id, count),
-        Trouble::Cut(one, other) => (
+        Problem::Down(id) => down(id, count),
+        Problem::Cut(one, other) => (
             "no-session",
             None,
             format!("Brokers {one} and {other} run, but have no session with each other"),
             "Check that they reach each other's peer address, and look for refusals in their logs.".to_owned(),
         ),
-        Trouble::Disk(id, fault) => disk(id, fault, count),
-        Trouble::Violated(id, ref invariant) => violated(id, invariant, count),
-        Trouble::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
-        Trouble::Unwritable => {
+        Problem::Disk(id, fault) => disk(id, fault, count),
+        Problem::Violated(id, ref invariant) => violated(id, invariant, count),
+        Problem::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
+        Problem::Unwritable => {
             ("unwritable", None, format!("{} writes with acks=all", they("refuses", "refuse")), explain())
         }
-        Trouble::SetAside(id) => (
+        Problem::SetAside(id) => (
             "records-set-aside",
             Some(id),
             format!("{} lost committed records, which broker {id} has set aside", they("has", "have")),
             format!("Run `millrace restore list` on broker {id}."),
         ),
-        Trouble::Behind(id) => behind(id, count),
-        Trouble::Store(id, ref why) => {
+        Problem::Behind(id) => behind(id, count),
+        Problem::Store(id, ref why) => {
             store("uploads-stalled", Some(id), &format!("Uploads of broker {id} are stalled, so its disk grows"), why)
         }
-        Trouble::Purge(id, ref why) => store("purge-stalled", Some(id), "Deleted records stay in the store", why),
-        Trouble::RemoteRead(id, ref why) => {
+        Problem::Purge(id, ref why) => store("purge-stalled", Some(id), "Deleted records stay in the store", why),
+        Problem::RemoteRead(id, ref why) => {
             store("remote-read-failed", Some(id), &format!("A remote read of broker {id} has just failed"), why)
         }
-        Trouble::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
-        Trouble::Link => link(),
-        Trouble::Mirror(alarm) => mirror(alarm, count),
-        Trouble::NearlyFull(id, free) => {
+        Problem::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
+        Problem::Link => link(),
+        Problem::Mirror(alarm) => mirror(alarm, count),
+        Problem::NearlyFull(id, free) => {
             let summary = format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free));
             ("disk-nearly-full", Some(id), summary, MAKE_ROOM.to_owned())
         }
-        Trouble::NotReady(id, ref why) => {
+        Problem::NotReady(id, ref why) => {
             let advice = format!("After a start this passes by itself. Otherwise read the log of broker {id}.");
             ("not-ready", Some(id), format!("Broker {id} is not ready: {why}"), advice)
         }
-        Trouble::SingleCopy(brokers) => {
+        Problem::SingleCopy(brokers) => {
             let advice = format!("`millrace cluster rebalance --replicas {}` adds replicas.", brokers.min(3));
             ("single-copy", None, format!("{} a single copy", they("has", "have")), advice)
         }
-        Trouble::Differs(ref key) => {
+        Problem::Differs(ref key) => {
             let advice = format!("Give all the same configuration, or run: millrace cluster config --set {key}=VALUE.");
             ("settings-differ", None, format!("The brokers have different values of {key}"), advice)
         }
     }
 }
 
-fn down(id: BrokerId, count: u64) -> Words {
+fn down(id: BrokerId, count: u64) -> CauseText {
     let effect = if count == 0 { String::new() } else { format!(": {} a replica", partitions(count, "lacks", "lack")) };
     // A decommission would be refused if the other brokers are too few for the replicas.
     let advice = format!(
@@ -170,29 +170,29 @@ fn down(id: BrokerId, count: u64) -> Words {
     ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
 }
 
-fn behind(id: BrokerId, count: u64) -> Words {
+fn behind(id: BrokerId, count: u64) -> CauseText {
     let summary = format!("Broker {id} is behind: {} a replica that is out of sync", partitions(count, "has", "have"));
     let advice =
         format!("After a restart it catches up by itself. Otherwise check the disk and the network of broker {id}.");
     ("out-of-sync", Some(id), summary, advice)
 }
 
-fn violated(id: BrokerId, invariant: &str, count: u64) -> Words {
+fn violated(id: BrokerId, invariant: &str, count: u64) -> CauseText {
     let have = partitions(count, "has", "have");
     let summary = format!("{have} a replica that broker {id} has stopped at a violated invariant: {invariant}");
     ("invariant-violated", Some(id), summary, advice_for_violation(id))
 }
 
-fn link() -> Words {
+fn link() -> CauseText {
     let advice = "`millrace adopt status` names the cause. If the source is retired, run `millrace adopt end`.";
     ("link-failing", None, "The link to the source keeps failing".to_owned(), advice.to_owned())
 }
 
-fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> Words {
+fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> CauseText {
     (kind, broker, format!("{summary}: {why}"), ADVICE.to_owned())
 }
 
-fn mirror(alarm: Alarm, count: u64) -> Words {
+fn mirror(alarm: Alarm, count: u64) -> CauseText {
     let (have, are) = (partitions(count, "has", "have"), partitions(count, "is", "are"));
     let explain = "`millrace explain TOPIC` names the cause and the remedies.";
     let (kind, summary, advice) = match alarm {
@@ -210,7 +210,7 @@ fn mirror(alarm: Alarm, count: u64) -> Words {
 const MAKE_ROOM: &str = "Enlarge the disk. Or find the largest topics with `millrace topic sizes`, and lower their \
     retention.bytes or retention.ms.";
 
-fn disk(id: BrokerId, fault: Fault, count: u64) -> Words {
+fn disk(id: BrokerId, fault: Fault, count: u64) -> CauseText {
     let repair = || format!("Read the errors in the log of broker {id}, and check its disk.");
     let (kind, state, advice) = match fault {
         Fault::Failed => ("disk-failed", "has failed", format!("{} Then restart it.", repair())),
@@ -233,16 +233,16 @@ mod tests {
 
     #[test]
     fn outages_come_first_and_hidden_topics_stay_hidden() {
-        let affected = |partitions, topics: &[&str]| Affected {
+        let affected = |partitions, topics: &[&str]| AffectedPartitions {
             partitions,
             topics: topics.iter().map(|name| (*name).into()).collect(),
         };
         let mut survey = Survey::default();
         assert_eq!(verdict(&survey, &|_| true).status, Status::Healthy);
-        survey.troubles.insert(Trouble::Down(BrokerId(3)), affected(1_540, &["__consumer_offsets", "a", "secret"]));
-        survey.troubles.insert(Trouble::Disk(BrokerId(2), Fault::Full), affected(1, &["a"]));
+        survey.problems.insert(Problem::Down(BrokerId(3)), affected(1_540, &["__consumer_offsets", "a", "secret"]));
+        survey.problems.insert(Problem::Disk(BrokerId(2), Fault::Full), affected(1, &["a"]));
         assert_eq!(verdict(&survey, &|_| true).status, Status::Degraded);
-        survey.troubles.insert(Trouble::NoLeader, affected(1, &["a"]));
+        survey.problems.insert(Problem::NoLeader, affected(1, &["a"]));
         let Verdict { status, causes, .. } = verdict(&survey, &|topic| topic != "secret");
         let summaries: Vec<&str> = causes.iter().map(|cause| cause.summary.as_str()).collect();
         let expected = [

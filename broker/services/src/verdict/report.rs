@@ -52,7 +52,8 @@ pub(super) struct Report {
     /// have [`Fault::Failed`], since an older release reads only the faults.
     pub(super) violations: BTreeMap<uuid::Uuid, BTreeMap<i32, String>>,
     /// Whether it cannot verify the remote store or upload to it, with the cause.
-    pub(super) store_trouble: Option<String>,
+    #[serde(rename = "store_trouble")]
+    pub(super) store_problem: Option<String>,
     /// The topic of each partition whose uploads are stalled, in order.
     pub(super) stalled: Vec<uuid::Uuid>,
     /// The reason why it cannot delete objects in the store.
@@ -113,7 +114,7 @@ impl Report {
             disk: directory.space().free().zip(directory.space().total()),
             faults,
             violations,
-            store_trouble: tiers.trouble,
+            store_problem: tiers.problem,
             stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
             purge_failure: tiers.purge_failure,
             read_failure: tiers.read_failure,

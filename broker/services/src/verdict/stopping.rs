@@ -16,13 +16,13 @@ use utoipa::ToSchema;
 
 use super::causes::{Cause, Status, partitions};
 use super::report::Fault;
-use super::survey::{Affected, Brokers, Trouble, survey, survey_within};
+use super::survey::{AffectedPartitions, Brokers, Problem, survey, survey_within};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::host::Pool;
 
 /// How long a drain waits for an obstacle to pass, such as an election or the start of the previous broker of a roll.
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The effects that the stop of a broker would have now.
@@ -46,7 +46,7 @@ enum Effect {
 /// The effects of one broker's stop.
 #[derive(Debug, Default)]
 struct Effects {
-    partitions: BTreeMap<Effect, Affected>,
+    partitions: BTreeMap<Effect, AffectedPartitions>,
     ends_majority: bool,
     /// The brokers that cannot be counted on meanwhile, with the reason.
     absent: BTreeMap<BrokerId, String>,
@@ -78,11 +78,11 @@ pub fn may_stop(caller: &Caller, broker: Option<i32>) -> Reply<'_, StopVerdict> 
 /// Refuses the drain of a broker that may not stop. Other refusals, as for an unknown broker, are the metadata log's.
 pub fn admit_drain(caller: &Caller, broker: BrokerId) -> Reply<'_, ()> {
     Box::pin(async move {
-        let deadline = caller.host.instant().after(PATIENCE);
+        let deadline = caller.host.instant().after(TIMEOUT);
         loop {
             let survey = survey(caller).await?;
             if caller.node.directory.image().broker(broker).is_none()
-                || survey.troubles.contains_key(&Trouble::NoMajority)
+                || survey.problems.contains_key(&Problem::NoMajority)
             {
                 return Ok(());
             }

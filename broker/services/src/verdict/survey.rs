@@ -1,4 +1,4 @@
-//! Finds the troubles of a cluster, and counts the partitions that each affects. One survey serves all users.
+//! Finds the problems of a cluster, and counts the partitions that each affects. One survey serves all users.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,20 +18,20 @@ use crate::host::Pool;
 use crate::status::has_majority;
 
 /// How long a survey is reused while no leader, in-sync set or session changes.
-const LIFE: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// A disk with fewer free bytes is full, even if no replica has been refused for long enough to say so.
-const FULL: u64 = 1 << 20;
+const MIN_FREE_BYTES: u64 = 1 << 20;
 
 /// A disk counts as nearly full if less than one part in so many is free.
-const NEARLY_FULL: u64 = 50;
+const NEARLY_FULL_DIVISOR: u64 = 50;
 
 /// The most topics that a cause names.
 const TOPICS_MAX: usize = 10;
 
 /// A cause of ill health. Among equally bad ones, the first explains the later ones.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Trouble {
+pub(super) enum Problem {
     /// This broker reaches no majority of the acceptors.
     NoMajority,
     /// The metadata log of a broker has stopped, for this reason.
@@ -59,7 +59,7 @@ pub(super) enum Trouble {
     Mirror(Alarm),
     /// The disk of a broker has only so many free bytes.
     NearlyFull(BrokerId, u64),
-    /// The readiness probe of a broker fails, for a reason that no other trouble shows.
+    /// The readiness probe of a broker fails, for a reason that no other problem shows.
     NotReady(BrokerId, String),
     /// Partitions have one replica, although so many brokers could hold one.
     SingleCopy(usize),
@@ -67,14 +67,14 @@ pub(super) enum Trouble {
     Differs(String),
 }
 
-/// The partitions that a trouble affects.
+/// The partitions that a problem affects.
 #[derive(Debug, Default)]
-pub(super) struct Affected {
+pub(super) struct AffectedPartitions {
     pub(super) partitions: u64,
     pub(super) topics: Vec<Arc<str>>,
 }
 
-impl Affected {
+impl AffectedPartitions {
     /// Counts one partition of `topic`.
     pub(super) fn add(&mut self, topic: &Topic) {
         self.partitions += 1;
@@ -91,10 +91,10 @@ impl Affected {
     }
 }
 
-/// The troubles of the cluster at one time.
+/// The problems of the cluster at one time.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
-    pub(super) troubles: BTreeMap<Trouble, Affected>,
+    pub(super) problems: BTreeMap<Problem, AffectedPartitions>,
     /// The age in seconds of the newest restore point.
     pub(super) point_age: Option<u64>,
     pub(super) brokers: Brokers,
@@ -108,7 +108,7 @@ struct Surveys(Mutex<Option<(Instant, u64, Arc<Survey>)>>);
 
 /// Returns a current survey. It is not filtered by the caller's ACLs.
 pub(crate) async fn survey(caller: &Caller) -> Result<Arc<Survey>, ServiceError> {
-    survey_within(caller, LIFE).await
+    survey_within(caller, CACHE_TTL).await
 }
 
 /// Returns a survey that has ended less than `life` before this call.
@@ -157,7 +157,7 @@ impl Survey {
                 let health = survey.note_partition(&brokers, topic, at, assignment, directory.leader(&at));
                 // The cluster raises its internal topics by itself.
                 if holders > 1 && !topic.internal && assignment.target_replicas().len() == 1 {
-                    survey.note(Trouble::SingleCopy(holders), topic);
+                    survey.note(Problem::SingleCopy(holders), topic);
                 }
                 if health > survey.health(&topic.name) {
                     survey.ill.insert(Arc::clone(&topic.name), health);
@@ -167,13 +167,13 @@ impl Survey {
         for id in image.brokers().keys() {
             let lost = directory.observed().set_aside(*id);
             for topic in lost.iter().filter_map(|at| image.topic_by_id(at.topic)) {
-                survey.note(Trouble::SetAside(*id), topic);
+                survey.note(Problem::SetAside(*id), topic);
             }
         }
         for (id, report) in reports {
-            let Some(cause) = &report.store_trouble else { continue };
+            let Some(cause) = &report.store_problem else { continue };
             for topic in report.stalled.iter().filter_map(|topic| image.topic_by_id(TopicId(*topic))) {
-                survey.note(Trouble::Store(*id, cause.clone()), topic);
+                survey.note(Problem::Store(*id, cause.clone()), topic);
                 survey.ill.insert(Arc::clone(&topic.name), survey.health(&topic.name).max(Health::Slow));
             }
         }
@@ -182,21 +182,21 @@ impl Survey {
         Self { brokers, ..survey }
     }
 
-    /// Notes settings that differ, and the failing probes that no trouble explains yet.
+    /// Notes settings that differ, and the failing probes that no problem explains yet.
     fn note_the_rest(&mut self, reports: &BTreeMap<BrokerId, Report>) {
         let mut values = BTreeMap::new();
         for (id, report) in reports {
-            let explains = |trouble: &Trouble| match trouble {
-                Trouble::NoMajority => true,
-                Trouble::Halted(other, _) | Trouble::Disk(other, _) | Trouble::Behind(other) => other == id,
+            let explains = |problem: &Problem| match problem {
+                Problem::NoMajority => true,
+                Problem::Halted(other, _) | Problem::Disk(other, _) | Problem::Behind(other) => other == id,
                 _ => false,
             };
-            if let Some(why) = report.not_ready.clone().filter(|_| !self.troubles.keys().any(explains)) {
-                self.troubles.entry(Trouble::NotReady(*id, why)).or_default();
+            if let Some(why) = report.not_ready.clone().filter(|_| !self.problems.keys().any(explains)) {
+                self.problems.entry(Problem::NotReady(*id, why)).or_default();
             }
             for (key, _) in report.defaults.iter().filter(|(key, value)| values.entry(*key).or_insert(*value) != value)
             {
-                self.troubles.entry(Trouble::Differs(key.clone())).or_default();
+                self.problems.entry(Problem::Differs(key.clone())).or_default();
             }
         }
     }
@@ -207,7 +207,7 @@ impl Survey {
         let mut alarms: Vec<_> = alarms.collect();
         alarms.sort_by_key(|&(_, topic)| &topic.name);
         for (alarm, topic) in alarms {
-            self.note(Trouble::Mirror(alarm), topic);
+            self.note(Problem::Mirror(alarm), topic);
             let health = match alarm {
                 Alarm::StrayWrite => continue,
                 Alarm::Stopped => Health::Stopped,
@@ -218,30 +218,30 @@ impl Survey {
     }
 
     fn note_brokers(&mut self, Brokers { reports, down }: &Brokers, has_majority: bool) {
-        let mut troubles: Vec<Trouble> = down.iter().copied().map(Trouble::Down).collect();
-        troubles.extend((!has_majority).then_some(Trouble::NoMajority));
+        let mut problems: Vec<Problem> = down.iter().copied().map(Problem::Down).collect();
+        problems.extend((!has_majority).then_some(Problem::NoMajority));
         self.point_age = reports.values().filter_map(|report| report.point_age).min();
         for (id, report) in reports {
-            troubles.extend(report.halt.clone().map(|why| Trouble::Halted(*id, why)));
-            troubles.extend(report.store_trouble.clone().map(|why| Trouble::Store(*id, why)));
-            troubles.extend(report.purge_failure.clone().map(|why| Trouble::Purge(*id, why)));
-            troubles.extend(report.read_failure.clone().map(|why| Trouble::RemoteRead(*id, why)));
-            troubles.extend(report.backup_failure.clone().map(Trouble::Backup));
-            troubles.extend(report.adoption.is_link_failing.then_some(Trouble::Link));
+            problems.extend(report.halt.clone().map(|why| Problem::Halted(*id, why)));
+            problems.extend(report.store_problem.clone().map(|why| Problem::Store(*id, why)));
+            problems.extend(report.purge_failure.clone().map(|why| Problem::Purge(*id, why)));
+            problems.extend(report.read_failure.clone().map(|why| Problem::RemoteRead(*id, why)));
+            problems.extend(report.backup_failure.clone().map(Problem::Backup));
+            problems.extend(report.adoption.is_link_failing.then_some(Problem::Link));
             let cut = report.unreachable.iter().filter(|other| !down.contains(other));
-            troubles.extend(cut.map(|other| Trouble::Cut(*id.min(other), *id.max(other))));
-            troubles.extend(match report.disk {
-                Some((free, _)) if free < FULL => Some(Trouble::Disk(*id, Fault::Full)),
-                Some((free, total)) if free < total / NEARLY_FULL && report.faults.is_empty() => {
-                    Some(Trouble::NearlyFull(*id, free))
+            problems.extend(cut.map(|other| Problem::Cut(*id.min(other), *id.max(other))));
+            problems.extend(match report.disk {
+                Some((free, _)) if free < MIN_FREE_BYTES => Some(Problem::Disk(*id, Fault::Full)),
+                Some((free, total)) if free < total / NEARLY_FULL_DIVISOR && report.faults.is_empty() => {
+                    Some(Problem::NearlyFull(*id, free))
                 }
                 _ => None,
             });
         }
-        self.troubles.extend(troubles.into_iter().map(|trouble| (trouble, Affected::default())));
+        self.problems.extend(problems.into_iter().map(|problem| (problem, AffectedPartitions::default())));
     }
 
-    /// Counts a partition for its troubles, and returns its health.
+    /// Counts a partition for its problems, and returns its health.
     fn note_partition(
         &mut self,
         brokers: &Brokers,
@@ -255,24 +255,24 @@ impl Survey {
         let mut in_sync = 0;
         for id in assignment.hosts() {
             let is_in_sync = leader.as_ref().is_some_and(|leader| leader.in_sync.contains(&id));
-            let trouble = match fault(id) {
-                _ if brokers.down.contains(&id) => Some(Trouble::Down(id)),
+            let problem = match fault(id) {
+                _ if brokers.down.contains(&id) => Some(Problem::Down(id)),
                 Some(fault) => Some(match brokers.reports.get(&id).and_then(|report| report.violation(at)) {
-                    Some(invariant) => Trouble::Violated(id, invariant.clone()),
-                    None => Trouble::Disk(id, fault),
+                    Some(invariant) => Problem::Violated(id, invariant.clone()),
+                    None => Problem::Disk(id, fault),
                 }),
-                None => (leader.is_some() && !is_in_sync && assignment.has_replica(id)).then_some(Trouble::Behind(id)),
+                None => (leader.is_some() && !is_in_sync && assignment.has_replica(id)).then_some(Problem::Behind(id)),
             };
             // A dead broker leaves the in-sync replicas a little later than its sessions end.
             in_sync += usize::from(is_in_sync && !brokers.down.contains(&id));
-            if let Some(trouble) = trouble {
-                let is_slow = is_in_sync && trouble == Trouble::Disk(id, Fault::Hung);
+            if let Some(problem) = problem {
+                let is_slow = is_in_sync && problem == Problem::Disk(id, Fault::Hung);
                 health = health.max(if is_slow { Health::Slow } else { Health::UnderReplicated });
-                self.note(trouble, topic);
+                self.note(problem, topic);
             }
         }
         let Some(leader) = leader else {
-            self.note(Trouble::NoLeader, topic);
+            self.note(Problem::NoLeader, topic);
             return Health::Unavailable;
         };
         in_sync += leader.in_sync.iter().filter(|id| !assignment.replicas.contains(id)).count();
@@ -280,13 +280,13 @@ impl Survey {
         let needed = usize::try_from(topic.settings.min_insync_replicas).unwrap_or(1);
         let needed = needed.min(assignment.replicas.len()).min(assignment.target_replicas().len());
         if in_sync < needed || fault(leader.broker) >= Some(Fault::Full) {
-            self.note(Trouble::Unwritable, topic);
+            self.note(Problem::Unwritable, topic);
             return Health::Unwritable;
         }
         health
     }
 
-    fn note(&mut self, trouble: Trouble, topic: &Topic) {
-        self.troubles.entry(trouble).or_default().add(topic);
+    fn note(&mut self, problem: Problem, topic: &Topic) {
+        self.problems.entry(problem).or_default().add(topic);
     }
 }

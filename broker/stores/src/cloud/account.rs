@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use url::Url;
 
 use super::bucket::Bucket;
-use super::region::{Regional, is_region};
+use super::region::{RegionalBucket, is_region};
 use super::token::lasting;
 use super::transport::Transport;
-use crate::credentials::{Opened, optional, required};
+use crate::credentials::{OpenResult, optional, required};
 use crate::options::{Environment, OpenError, S3Options, StoreOptions};
-use crate::web::Web;
+use crate::web::StoreHttpClient;
 
 /// The file in the home directory that the library prefers to the metadata service of GCS.
 const GCLOUD_LOGIN: &str = ".config/gcloud/application_default_credentials.json";
@@ -46,14 +46,14 @@ pub(crate) struct Account {
     endpoint: Option<String>,
     region: Option<String>,
     s3: S3Options,
-    web: Arc<Web>,
+    web: Arc<StoreHttpClient>,
 }
 
 impl Account {
     pub(crate) fn new(
         url: &Url,
         options: &StoreOptions,
-        web: Arc<Web>,
+        web: Arc<StoreHttpClient>,
         environment: Environment<'_>,
     ) -> Result<Self, OpenError> {
         let is_name = |host: &&str| host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
@@ -79,7 +79,7 @@ impl Account {
         })
     }
 
-    pub(crate) fn open(&self, identity: Identity<'_>) -> Opened {
+    pub(crate) fn open(&self, identity: Identity<'_>) -> OpenResult {
         let transport = Transport { web: Arc::clone(&self.web), named_region: Arc::default() };
         let (once, timeout) = (RetryConfig { max_retries: 0, ..Default::default() }, self.web.timeout);
         match &self.provider {
@@ -91,7 +91,7 @@ impl Account {
                 let builder = self.s3(identity)?.with_region(&region).with_http_connector(transport).with_retry(once);
                 let builder = builder.clone().with_credentials(lasting(built(builder.build())?.credentials(), timeout));
                 let build = move |region: &str| bucket(builder.clone().with_region(region).build(), &prefix);
-                Ok(Arc::new(Regional { current: Mutex::new((region.clone(), build(&region)?)), build, named }))
+                Ok(Arc::new(RegionalBucket { current: Mutex::new((region.clone(), build(&region)?)), build, named }))
             }
             Provider::Google => {
                 let builder = self.google(identity)?.with_http_connector(transport).with_retry(once);
@@ -209,7 +209,7 @@ fn built<C>(client: object_store::Result<C>) -> Result<C, OpenError> {
     client.map_err(|_| unusable("the key does not have the provider's format"))
 }
 
-fn bucket(client: object_store::Result<impl ObjectStore + PaginatedListStore>, prefix: &str) -> Opened {
+fn bucket(client: object_store::Result<impl ObjectStore + PaginatedListStore>, prefix: &str) -> OpenResult {
     Ok(Arc::new(Bucket { client: built(client)?, prefix: prefix.to_owned() }))
 }
 

@@ -3,14 +3,14 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use millrace_tier::{Listed, Outcome, Request, Response, StoreError};
+use millrace_tier::{ListedObject, Outcome, Request, Response, StoreError};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt, PutOptions};
 use tokio::runtime::{Builder, Runtime};
 
 use super::transport::{BeyondEnd, cause, root};
-use crate::store::{Store, or_missing, refused, unavailable};
+use crate::store::{RemoteStore, or_missing, refused, unavailable};
 
 /// The most pages without a new object in one listing. A bucket with versions skips deleted objects in such pages.
 const MAX_EMPTY_PAGES: usize = 10_000;
@@ -27,7 +27,7 @@ pub(super) struct Bucket<C> {
     pub(super) prefix: String,
 }
 
-impl<C: ObjectStore + PaginatedListStore> Store for Bucket<C> {
+impl<C: ObjectStore + PaginatedListStore> RemoteStore for Bucket<C> {
     fn call(&self, request: &Request) -> Outcome {
         wait(std::pin::pin!(self.run(request)))
     }
@@ -78,7 +78,8 @@ async fn list(client: &dyn PaginatedListStore, prefix: &str, folder: &str, after
         let page = client.list_paginated(full.as_deref(), options).await.map_err(|error| cause(&error))?;
         let inside = page.result.objects.iter().filter_map(|object| {
             let path = object.location.as_ref().strip_prefix(prefix)?;
-            (path.starts_with(folder) && Some(path) > after).then(|| Listed { path: path.into(), size: object.size })
+            (path.starts_with(folder) && Some(path) > after)
+                .then(|| ListedObject { path: path.into(), size: object.size })
         });
         let (objects, page_token) = (inside.collect::<Vec<_>>(), page.page_token.filter(|token| !token.is_empty()));
         if !objects.is_empty() || page_token.is_none() {

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use millrace_tier::{Outcome, Request};
 use parking_lot::Mutex;
 
-use crate::credentials::Opened;
-use crate::store::Store;
+use crate::credentials::OpenResult;
+use crate::store::RemoteStore;
 
 /// A bucket whose client is built again for another region. No redirect changes the endpoint that the user has named.
-pub(super) struct Regional<F> {
+pub(super) struct RegionalBucket<F> {
     pub(super) build: F,
     pub(super) named: Arc<Mutex<Option<String>>>,
-    pub(super) current: Mutex<(String, Arc<dyn Store>)>,
+    pub(super) current: Mutex<(String, Arc<dyn RemoteStore>)>,
 }
 
 /// Whether `region` can be part of a host's name.
@@ -20,7 +20,7 @@ pub(super) fn is_region(region: &str) -> bool {
     !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-impl<F: Fn(&str) -> Opened + Send + Sync> Store for Regional<F> {
+impl<F: Fn(&str) -> OpenResult + Send + Sync> RemoteStore for RegionalBucket<F> {
     fn call(&self, request: &Request) -> Outcome {
         let (tried, store) = self.current.lock().clone();
         let outcome = store.call(request);

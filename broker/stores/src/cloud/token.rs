@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 type Source<T> = Arc<dyn CredentialProvider<Credential = T>>;
 
-struct Lasting<T> {
+struct CachedToken<T> {
     source: Source<T>,
     timeout: Duration,
     /// The last token, and the time before which no refresh is tried. The service refuses a token that has ended.
@@ -25,17 +25,17 @@ struct Lasting<T> {
 }
 
 pub(super) fn lasting<T: Send + Sync + 'static>(source: &Source<T>, timeout: Duration) -> Source<T> {
-    Arc::new(Lasting { source: Arc::clone(source), timeout, last: Mutex::default() })
+    Arc::new(CachedToken { source: Arc::clone(source), timeout, last: Mutex::default() })
 }
 
-impl<T> fmt::Debug for Lasting<T> {
+impl<T> fmt::Debug for CachedToken<T> {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str("Lasting")
     }
 }
 
 #[async_trait::async_trait]
-impl<T: Send + Sync> CredentialProvider for Lasting<T> {
+impl<T: Send + Sync> CredentialProvider for CachedToken<T> {
     type Credential = T;
 
     async fn get_credential(&self) -> object_store::Result<Arc<T>> {

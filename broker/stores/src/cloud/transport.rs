@@ -16,11 +16,11 @@ use parking_lot::Mutex;
 use ureq::http::{Method, Request, Response, StatusCode};
 
 use crate::store::{not_found, refused, unavailable};
-use crate::web::{Web, summary};
+use crate::web::{StoreHttpClient, summary};
 
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
-    pub(super) web: Arc<Web>,
+    pub(super) web: Arc<StoreHttpClient>,
     /// The region that the service has last named as the bucket's.
     pub(super) named_region: Arc<Mutex<Option<String>>>,
 }

@@ -12,7 +12,7 @@ use super::{get, put};
 use crate::cloud::{Account, Identity};
 use crate::http_client::Protection;
 use crate::open::open_in;
-use crate::web::Web;
+use crate::web::StoreHttpClient;
 use crate::{S3Options, StoreOptions};
 
 /// The request of one put, in lower case.
@@ -101,7 +101,7 @@ fn a_token_stays_in_use_when_its_refresh_fails() {
     let bucket = Mock::new(vec![response(200, ""); 200]);
     let (_file, options) = options("s3://bucket", &bucket, "");
     let environment = |name: &str| (name == "AWS_EC2_METADATA_SERVICE_ENDPOINT").then(|| metadata.url());
-    let web = Arc::new(Web::new(&options, Protection::Loopback, &|_| None).unwrap());
+    let web = Arc::new(StoreHttpClient::new(&options, Protection::Loopback, &|_| None).unwrap());
     let account = Account::new(&options.url.parse().unwrap(), &options, web, &|_| None).unwrap();
     let store = account.open(Identity::Instance(&environment)).unwrap();
     while metadata.requests().len() < 4 {

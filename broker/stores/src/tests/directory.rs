@@ -10,9 +10,9 @@ use tempfile::TempDir;
 
 use super::{get, list, put};
 use crate::contract::PROBES;
-use crate::{Store, StoreOptions, open};
+use crate::{RemoteStore, StoreOptions, open};
 
-fn directory() -> (TempDir, PathBuf, Arc<dyn Store>) {
+fn directory() -> (TempDir, PathBuf, Arc<dyn RemoteStore>) {
     let parent = tempfile::tempdir().unwrap();
     let root = parent.path().join("remote");
     let store = open(&StoreOptions::new(format!("file://{}", root.display()))).unwrap();
@@ -34,7 +34,7 @@ fn a_directory_keeps_the_contract_and_is_empty_afterwards() {
 
 struct Flawed(Mutex<MemoryStore>, fn(&mut MemoryStore, &Request) -> Outcome);
 
-impl Store for Flawed {
+impl RemoteStore for Flawed {
     fn call(&self, request: &Request) -> Outcome {
         self.1(&mut self.0.lock(), request)
     }

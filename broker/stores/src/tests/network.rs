@@ -4,14 +4,14 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_tier::{Failure, Listed, Request, Response};
+use millrace_tier::{Failure, ListedObject, Request, Response};
 use tempfile::NamedTempFile;
 
 use super::mock::{Mock, response};
 use super::{get, list, put};
 use crate::cloud::{Account, Identity};
 use crate::http_client::Protection;
-use crate::web::Web;
+use crate::web::StoreHttpClient;
 use crate::{Credentials, StoreOptions, open};
 
 pub(super) const KEYS: &str = "[default]\naws_access_key_id = first\naws_secret_access_key = hush\n";
@@ -20,7 +20,15 @@ pub(super) fn options(url: &str, mock: &Mock, keys: &str) -> (NamedTempFile, Sto
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, keys).unwrap();
     let credentials = Credentials::Static(Some(file.path().to_owned()));
-    (file, StoreOptions { credentials, endpoint: Some(mock.url()), patience: Duration::ZERO, ..StoreOptions::new(url) })
+    (
+        file,
+        StoreOptions {
+            credentials,
+            endpoint: Some(mock.url()),
+            retry_timeout: Duration::ZERO,
+            ..StoreOptions::new(url)
+        },
+    )
 }
 
 #[test]
@@ -97,7 +105,7 @@ fn a_listing_goes_on_after_an_empty_page() {
     let pages = ["<NextContinuationToken>next</NextContinuationToken>", object];
     let mock = Mock::new(pages.map(|page| response(200, &format!("<ListBucketResult>{page}</ListBucketResult>"))));
     let (_file, options) = options("s3://bucket/p", &mock, KEYS);
-    let objects = vec![Listed { path: "a".into(), size: 5 }];
+    let objects = vec![ListedObject { path: "a".into(), size: 5 }];
     assert_eq!(open(&options).unwrap().call(&list("")), Ok(Response::Page { objects, has_more: false }));
     assert!(mock.requests()[1].contains("continuation-token=next"));
 }
@@ -140,7 +148,7 @@ fn temporary_credentials_come_only_from_the_chosen_source() {
         "AWS_EC2_METADATA_SERVICE_ENDPOINT" => Some(metadata.url()),
         _ => None,
     };
-    let web = Arc::new(Web::new(&options, Protection::Loopback, &|_| None).unwrap());
+    let web = Arc::new(StoreHttpClient::new(&options, Protection::Loopback, &|_| None).unwrap());
     let account = Account::new(&options.url.parse().unwrap(), &options, web, &|_| None).unwrap();
     assert!(account.open(Identity::Web(&|_| None)).is_err());
 
@@ -161,7 +169,7 @@ fn hdfs_does_not_take_a_broken_response_for_a_short_file() {
         response(200, r#"{"FileStatus": {"length": 8}}"#),
     ]);
     let options = StoreOptions::new(format!("webhdfs://me@{}/root", namenode.address));
-    let store = open(&StoreOptions { patience: Duration::ZERO, ..options }).unwrap();
+    let store = open(&StoreOptions { retry_timeout: Duration::ZERO, ..options }).unwrap();
     assert_eq!(store.call(&get("a")).unwrap_err().cause, "the datanode's response has the wrong length (get a)");
     assert!(namenode.requests()[0].starts_with("GET /webhdfs/v1/root/a?user.name=me&op=OPEN"));
 }

@@ -17,17 +17,17 @@ const ERROR: &str = "<Error><Code>InternalError</Code></Error>";
 fn a_call_is_repeated_while_the_store_is_unavailable_and_not_after_a_refusal() {
     let mock = Mock::new([response(503, ""), response(500, ERROR), response(200, "bytes"), response(403, "")]);
     let (_file, options) = options("s3://bucket", &mock, KEYS);
-    let store = open(&StoreOptions { patience: Duration::from_mins(1), ..options }).unwrap();
+    let store = open(&StoreOptions { retry_timeout: Duration::from_mins(1), ..options }).unwrap();
     assert_eq!(store.call(&get("a")), Ok(Response::Bytes("bytes".into())));
     assert_eq!(store.call(&get("a")).unwrap_err().failure, Failure::Refused);
     assert_eq!(mock.requests().len(), 4);
 }
 
 #[test]
-fn a_store_that_throttles_from_the_first_call_gets_the_whole_patience() {
+fn a_store_that_throttles_from_the_first_call_gets_the_whole_timeout() {
     let mock = Mock::new([vec![response(503, ""); 5], vec![response(200, "")]].concat());
     let (_file, options) = options("s3://bucket", &mock, KEYS);
-    open(&StoreOptions { patience: Duration::from_mins(1), ..options }).unwrap().call(&put("a")).unwrap();
+    open(&StoreOptions { retry_timeout: Duration::from_mins(1), ..options }).unwrap().call(&put("a")).unwrap();
 }
 
 #[test]

@@ -13,19 +13,19 @@ use millrace_tier::{Outcome, Request, StoreError};
 
 use super::objects::{Files, Objects, STAGING, parents};
 use crate::options::StoreOptions;
-use crate::policy::{Pace, confirmation};
+use crate::policy::{RateLimiter, confirmation};
 use crate::progress;
-use crate::store::{MAX_GET, Store, not_found, or_missing, refused, too_large, unavailable};
+use crate::store::{MAX_GET, RemoteStore, not_found, or_missing, refused, too_large, unavailable};
 
 /// The most bytes between two reports of progress, and between two flushes.
-const STEP: usize = 1 << 20;
-const UNFLUSHED: u64 = 8 << 20;
+const STEP_BYTES: usize = 1 << 20;
+const MAX_UNFLUSHED_BYTES: u64 = 8 << 20;
 
 pub(crate) struct Directory {
     root: PathBuf,
     timeout: Duration,
-    upload: Pace,
-    download: Pace,
+    upload: RateLimiter,
+    download: RateLimiter,
     objects: Objects,
     /// Whether [`STAGING`] has been seen. If it is missing afterwards, the filesystem is no longer mounted. The empty
     /// mount point must then neither pass for an empty store nor receive uploads.
@@ -34,7 +34,7 @@ pub(crate) struct Directory {
 
 impl Directory {
     pub(crate) fn new(root: PathBuf, options: &StoreOptions) -> Self {
-        let (upload, download) = (Pace::new(options.upload_rate), Pace::new(options.download_rate));
+        let (upload, download) = (RateLimiter::new(options.upload_rate), RateLimiter::new(options.download_rate));
         Self {
             root,
             timeout: options.timeout,
@@ -74,7 +74,7 @@ impl Directory {
     }
 }
 
-impl Store for Directory {
+impl RemoteStore for Directory {
     fn call(&self, request: &Request) -> Outcome {
         if !self.exists()? && matches!(request, Request::Put(..)) {
             self.create().map_err(|error| unusable(&error))?;
@@ -89,12 +89,12 @@ impl Files for Directory {
         self.on_disk(|disk| {
             let file = disk.create(Path::new(path), parts.iter().map(|part| part.len() as u64).sum(), 0)?;
             let (mut written, mut flushed) = (0, 0);
-            for step in parts.iter().flat_map(|part| part.chunks(STEP)) {
+            for step in parts.iter().flat_map(|part| part.chunks(STEP_BYTES)) {
                 self.upload.pass(step.len());
                 progress::expect(confirmation(self.timeout, written - flushed + step.len() as u64, Duration::ZERO));
                 file.write_at(written, &[step])?;
                 written += step.len() as u64;
-                if written - flushed >= UNFLUSHED {
+                if written - flushed >= MAX_UNFLUSHED_BYTES {
                     flushed = file.flush().map(|()| written)?;
                 }
             }

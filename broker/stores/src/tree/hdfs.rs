@@ -16,8 +16,8 @@ use url::Url;
 
 use super::objects::{Files, Objects};
 use crate::options::OpenError;
-use crate::store::{MAX_GET, Store, not_found, refused, unavailable};
-use crate::web::{Web, summary};
+use crate::store::{MAX_GET, RemoteStore, not_found, refused, unavailable};
+use crate::web::{StoreHttpClient, summary};
 
 /// The most entries of a folder, which is also the highest limit that HDFS can be given.
 const MAX_ENTRIES: usize = 6_400_000;
@@ -37,11 +37,11 @@ pub(crate) struct Hdfs {
     next_renewal: Mutex<Instant>,
     /// The store's absolute path in HDFS, without a slash at its end.
     root: String,
-    web: Arc<Web>,
+    web: Arc<StoreHttpClient>,
     objects: Objects,
 }
 
-impl Store for Hdfs {
+impl RemoteStore for Hdfs {
     fn call(&self, request: &Request) -> Outcome {
         self.renew();
         self.objects.call(self, request)
@@ -49,7 +49,12 @@ impl Store for Hdfs {
 }
 
 impl Hdfs {
-    pub(crate) fn new(url: &Url, others: &[String], token: Option<&str>, web: Arc<Web>) -> Result<Self, OpenError> {
+    pub(crate) fn new(
+        url: &Url,
+        others: &[String],
+        token: Option<&str>,
+        web: Arc<StoreHttpClient>,
+    ) -> Result<Self, OpenError> {
         let (scheme, port) = if url.scheme() == "swebhdfs" { ("https", 9871) } else { ("http", 9870) };
         let namenode = |url: &Url| {
             Url::parse(&format!("{scheme}://{}:{}/webhdfs/v1", url.host_str()?, url.port().unwrap_or(port))).ok()

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use millrace_storage::DirEntry;
-use millrace_tier::{Failure, Listed, Outcome, Request, Response, StoreError};
+use millrace_tier::{Failure, ListedObject, Outcome, Request, Response, StoreError};
 use uuid::Uuid;
 
 use crate::store::{or_missing, refused, unavailable};
@@ -17,7 +17,7 @@ use crate::store::{or_missing, refused, unavailable};
 /// The folder of unfinished puts. Their names begin with the time in seconds.
 pub(super) const STAGING: &str = ".tmp";
 /// The seconds after which an unfinished put counts as broken, and between two searches for such puts.
-const ABANDONED: u64 = 3_600;
+const ABANDONED_SECONDS: u64 = 3_600;
 /// The most objects in a page. Each page reads its folders whole, so small pages would be slow.
 const PAGE_OBJECTS: usize = 10_000;
 /// The number of folders after which a page ends, so that it meets its deadline.
@@ -25,7 +25,7 @@ const PAGE_FOLDERS: usize = 100;
 /// The deepest folder that is listed.
 const MAX_DEPTH: usize = 32;
 /// How often a put creates its folder, which deletions may remove in between.
-const RENAMES: usize = 16;
+const RENAME_ATTEMPTS: usize = 16;
 
 /// The operations of a filesystem. Paths are relative to the store's root, and have no slash at their end.
 pub(super) trait Files {
@@ -47,7 +47,7 @@ pub(super) trait Files {
 /// The state that the calls on one tree share.
 #[derive(Default)]
 pub(super) struct Objects {
-    /// The period of [`ABANDONED`] seconds in which broken puts were last removed.
+    /// The period of [`ABANDONED_SECONDS`] seconds in which broken puts were last removed.
     cleaned: AtomicU64,
 }
 
@@ -80,7 +80,7 @@ impl Objects {
                 prune(files, path);
             }
         }
-        if self.cleaned.swap(now / ABANDONED, Ordering::Relaxed) != now / ABANDONED {
+        if self.cleaned.swap(now / ABANDONED_SECONDS, Ordering::Relaxed) != now / ABANDONED_SECONDS {
             remove_broken_puts(files, now);
         }
         Ok(Response::Done)
@@ -94,7 +94,7 @@ pub(super) fn parents(path: &str) -> impl Iterator<Item = &str> {
 
 fn publish(files: &dyn Files, staged: &str, path: &str) -> Result<(), StoreError> {
     let mut renamed = files.rename(staged, path);
-    for _ in 0..RENAMES {
+    for _ in 0..RENAME_ATTEMPTS {
         if !renamed.as_ref().is_err_and(|error| error.failure == Failure::NotFound) {
             break;
         }
@@ -111,7 +111,7 @@ fn prune(files: &dyn Files, path: &str) {
 fn remove_broken_puts(files: &dyn Files, now: u64) {
     for entry in files.entries(STAGING).unwrap_or_default() {
         let begun = entry.name.split_once('-').and_then(|(seconds, _)| seconds.parse::<u64>().ok());
-        if begun.is_some_and(|begun| now.abs_diff(begun) > ABANDONED) {
+        if begun.is_some_and(|begun| now.abs_diff(begun) > ABANDONED_SECONDS) {
             let _ = files.remove(&format!("{STAGING}/{}", entry.name));
         }
     }
@@ -121,7 +121,7 @@ fn remove_broken_puts(files: &dyn Files, now: u64) {
 struct Walk<'a> {
     files: &'a dyn Files,
     after: &'a str,
-    objects: Vec<Listed>,
+    objects: Vec<ListedObject>,
     folders: usize,
 }
 
@@ -150,7 +150,7 @@ impl Walk<'_> {
             if self.objects.len() >= PAGE_OBJECTS {
                 return Ok(true);
             } else if !path.ends_with('/') {
-                self.objects.extend(is_later.then_some(Listed { path, size }));
+                self.objects.extend(is_later.then_some(ListedObject { path, size }));
             } else if is_later || self.after.starts_with(&path) {
                 let is_full = self.folders >= PAGE_FOLDERS && !self.objects.is_empty();
                 if is_full || self.visit(&path)? {

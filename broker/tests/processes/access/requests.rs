@@ -159,27 +159,27 @@ pub(super) fn heartbeat(s: &Subjects, member: &str) -> ConsumerGroupHeartbeatReq
 }
 
 fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
-    let (group, stranger) = (|| name::<GroupId>(s.classic), || text("stranger"));
+    let (group, outsider) = (|| name::<GroupId>(s.classic), || text("outsider"));
     let find = |key_type, key: &str| match v {
         4.. => make!(FindCoordinatorRequest { key_type: key_type, coordinator_keys: vec![text(key)] }),
         _ => make!(FindCoordinatorRequest { key_type: key_type, key: text(key) }),
     };
     let join = make!(JoinGroupRequest {
         group_id: group(),
-        member_id: stranger(),
+        member_id: outsider(),
         session_timeout_ms: 30_000,
         protocol_type: text("consumer"),
         protocols: one!(join_group_request::JoinGroupRequestProtocol { name: text("range") }),
     });
     let leave = match v {
         3.. => {
-            make!(LeaveGroupRequest { members: one!(leave_group_request::MemberIdentity { member_id: stranger() }) })
+            make!(LeaveGroupRequest { members: one!(leave_group_request::MemberIdentity { member_id: outsider() }) })
         }
-        _ => make!(LeaveGroupRequest { member_id: stranger() }),
+        _ => make!(LeaveGroupRequest { member_id: outsider() }),
     };
     let sync = make!(SyncGroupRequest {
         group_id: group(),
-        member_id: stranger(),
+        member_id: outsider(),
         protocol_type: (v >= 5).then(|| text("consumer")),
         protocol_name: (v >= 5).then(|| text("range")),
     });
@@ -187,18 +187,18 @@ fn groups(v: i16, s: &Subjects) -> Vec<Probe> {
     let mut probes = vec![
         probe("group", find(0, s.classic)),
         probe("", join),
-        ask!("", HeartbeatRequest { group_id: group(), member_id: stranger() }),
+        ask!("", HeartbeatRequest { group_id: group(), member_id: outsider() }),
         probe("", leave.with_group_id(group())),
         probe("", sync),
         ask!("", DescribeGroupsRequest { groups: vec![group()], include_authorized_operations: v >= 3 }),
         ask!("consumer", DescribeGroupsRequest { groups: consumers() }),
         probe("", ListGroupsRequest::default()),
         ask!("", DeleteGroupsRequest { groups_names: consumers() }),
-        probe("", heartbeat(s, "stranger")),
+        probe("", heartbeat(s, "outsider")),
         ask!("", ConsumerGroupDescribeRequest { group_ids: consumers(), include_authorized_operations: true }),
     ];
     if v >= 1 {
-        let by_pattern = heartbeat(s, "stranger").with_group_id(name("matchers")).with_subscribed_topic_names(None);
+        let by_pattern = heartbeat(s, "outsider").with_group_id(name("matchers")).with_subscribed_topic_names(None);
         probes.push(probe("pattern", by_pattern.with_subscribed_topic_regex(Some(text("ord.*")))));
         probes.push(probe("transaction", find(1, s.transaction)));
     }
@@ -281,7 +281,7 @@ fn share_groups(_: i16, s: &Subjects) -> Vec<Probe> {
     };
     let deleted = one!(Deleted { topic_name: name(s.topic) });
     vec![
-        probe("", share_heartbeat(s, "stranger")),
+        probe("", share_heartbeat(s, "outsider")),
         ask!("", ShareGroupDescribeRequest { group_ids: vec![name(s.share)], include_authorized_operations: true }),
         probe("", fetch),
         probe("", acknowledge),

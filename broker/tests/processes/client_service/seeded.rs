@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::*;
 
@@ -18,7 +18,7 @@ const MEMBERS: usize = 3;
 #[derive(Clone)]
 struct Run {
     stage: Stage,
-    dice: Arc<Mutex<Dice>>,
+    rng: Arc<Mutex<SeededRng>>,
     handled: Arc<Mutex<BTreeSet<(i32, i64)>>>,
     /// Set when the last members have joined, which stay until the end.
     is_calm: Arc<AtomicBool>,
@@ -26,7 +26,7 @@ struct Run {
 
 impl Run {
     fn below(&self, bound: u64) -> u64 {
-        self.dice.lock().unwrap().below(bound)
+        self.rng.lock().unwrap().below(bound)
     }
 
     /// Repeats `call` until it ends before a random timeout.
@@ -205,8 +205,12 @@ async fn run(kind: Kind) {
     let seed = std::env::var("MILLRACE_SEED").map_or(kind as u64, |seed| seed.parse().expect("a number"));
     let stage = Stage::start(3).await.topic(kind, PARTITIONS, 0).await;
     stage.create(NewTopic::new(format!("{}-copy", stage.name), 1)).await;
-    let run =
-        Run { stage, dice: Arc::new(Mutex::new(Dice::new(seed))), handled: Arc::default(), is_calm: Arc::default() };
+    let run = Run {
+        stage,
+        rng: Arc::new(Mutex::new(SeededRng::new(seed))),
+        handled: Arc::default(),
+        is_calm: Arc::default(),
+    };
     let members =
         (0..MEMBERS).flat_map(|id| [run.clone().work().boxed_local(), run.clone().copy_all(id).boxed_local()]);
     let faults = async {

@@ -19,9 +19,9 @@ use millrace_types::{Instant, Now, Offset};
 pub(crate) use request::{AdminRequest, build};
 
 use super::call::{CallId, Calls};
-use super::cluster::{Refuser, Target};
+use super::cluster::{RefusalScope, Target};
 pub use super::lookup::LookupId as LookupKey;
-use super::lookup::{Ask, LookupId, Lookups, Told};
+use super::lookup::{LookupId, LookupOperation, LookupResults, Lookups};
 use super::{Cluster, Machine, Random};
 use crate::config::{ClientConfig, Isolation};
 use crate::error::Result;
@@ -63,14 +63,14 @@ impl AdminCore {
 
     /// Starts to look up offsets.
     pub fn offsets(&mut self, now: Now, specs: &BTreeMap<TopicPartition, OffsetSpec>) -> LookupId {
-        let asks = specs.iter().map(|(partition, spec)| (partition.clone(), Ask::Offset(spec.wire())));
+        let asks = specs.iter().map(|(partition, spec)| (partition.clone(), LookupOperation::Offset(spec.wire())));
         let deadline = self.deadline_of_a_call(now);
         self.lookups.begin(&self.cluster, asks, Isolation::ReadUncommitted, deadline)
     }
 
     /// Starts to delete the records below an offset in each partition.
     pub fn delete_records(&mut self, now: Now, offsets: &BTreeMap<TopicPartition, Offset>) -> LookupId {
-        let asks = offsets.iter().map(|(partition, offset)| (partition.clone(), Ask::Delete(*offset)));
+        let asks = offsets.iter().map(|(partition, offset)| (partition.clone(), LookupOperation::Delete(*offset)));
         let deadline = self.deadline_of_a_call(now);
         self.lookups.begin(&self.cluster, asks, Isolation::ReadUncommitted, deadline)
     }
@@ -115,7 +115,7 @@ impl Machine for AdminCore {
     }
 
     fn advance(&mut self, now: Now) {
-        if let Some(error) = self.cluster.take_refusals().get(&Refuser::All) {
+        if let Some(error) = self.cluster.take_refusals().get(&RefusalScope::All) {
             self.lookups.fail(error);
         }
         // Handling a response can trigger new requests, and `Cluster` may complete those at once, for example with an
@@ -139,7 +139,7 @@ impl Machine for AdminCore {
 
     fn poll_event(&mut self) -> Option<AdminEvent> {
         let call = self.calls.poll().map(|(id, result)| AdminEvent::Call(id, Box::new(result)));
-        call.or_else(|| self.lookups.poll().map(|(id, told): (LookupId, Told)| AdminEvent::Lookup(id, told)))
+        call.or_else(|| self.lookups.poll().map(|(id, told): (LookupId, LookupResults)| AdminEvent::Lookup(id, told)))
     }
 }
 

@@ -23,7 +23,7 @@ const VERSION: i16 = 2;
 const SEEN: [u8; 4] = *b"seen";
 
 /// Number of partitions that each topic had when a member of the group first subscribed to it.
-pub(crate) type Seen = BTreeMap<Arc<str>, usize>;
+pub(crate) type FirstPartitionCounts = BTreeMap<Arc<str>, usize>;
 
 /// The subscription that a member sends to the leader of its group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,12 +40,16 @@ pub struct Subscription {
 /// cooperative-sticky assignor expects it.
 #[must_use]
 pub fn write_subscription(subscription: &Subscription, sticky: bool) -> Bytes {
-    write_subscription_and_seen(subscription, sticky, &Seen::new())
+    write_subscription_and_seen(subscription, sticky, &FirstPartitionCounts::new())
 }
 
 /// Like `write_subscription`, but also stores `seen` in the user data. `seen` holds each topic's partition count from
 /// when the group first subscribed to the topic.
-pub(crate) fn write_subscription_and_seen(subscription: &Subscription, sticky: bool, seen: &Seen) -> Bytes {
+pub(crate) fn write_subscription_and_seen(
+    subscription: &Subscription,
+    sticky: bool,
+    seen: &FirstPartitionCounts,
+) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(VERSION);
     put_count(&mut out, subscription.topics.len());
@@ -68,7 +72,7 @@ pub fn read_subscription(bytes: Bytes) -> Result<Subscription> {
 
 /// Decodes a subscription. Also returns each topic's partition count from when the group first subscribed to the topic,
 /// if the member stored these counts in the user data.
-pub(crate) fn read_subscription_and_seen(mut bytes: Bytes) -> Result<(Subscription, Seen)> {
+pub(crate) fn read_subscription_and_seen(mut bytes: Bytes) -> Result<(Subscription, FirstPartitionCounts)> {
     let bytes = &mut bytes;
     let version = get_i16(bytes)?;
     let count = get_count(bytes)?;
@@ -86,12 +90,12 @@ pub(crate) fn read_subscription_and_seen(mut bytes: Bytes) -> Result<(Subscripti
 /// Encodes an assignment.
 #[must_use]
 pub fn write_assignment(partitions: &[TopicPartition]) -> Bytes {
-    write_assignment_and_seen(partitions, &Seen::new())
+    write_assignment_and_seen(partitions, &FirstPartitionCounts::new())
 }
 
 /// Encodes an assignment and stores `seen` in its user data. `seen` holds each topic's partition count from when the
 /// group first subscribed to the topic.
-pub(crate) fn write_assignment_and_seen(partitions: &[TopicPartition], seen: &Seen) -> Bytes {
+pub(crate) fn write_assignment_and_seen(partitions: &[TopicPartition], seen: &FirstPartitionCounts) -> Bytes {
     let mut out = BytesMut::new();
     out.put_i16(0);
     put_partitions(&mut out, partitions);
@@ -109,7 +113,7 @@ pub fn read_assignment(bytes: Bytes) -> Result<Vec<TopicPartition>> {
 
 /// Decodes an assignment into a sorted list of partitions. Also returns each topic's partition count from when the
 /// group first subscribed to the topic, if the group leader stored these counts in the user data.
-pub(crate) fn read_assignment_and_seen(mut bytes: Bytes) -> Result<(Vec<TopicPartition>, Seen)> {
+pub(crate) fn read_assignment_and_seen(mut bytes: Bytes) -> Result<(Vec<TopicPartition>, FirstPartitionCounts)> {
     get_i16(&mut bytes)?;
     let mut partitions = get_partitions(&mut bytes)?;
     partitions.sort();
@@ -120,7 +124,7 @@ pub(crate) fn read_assignment_and_seen(mut bytes: Bytes) -> Result<(Vec<TopicPar
 
 /// Writes the user data field: the generation (-1 for `None`), then the partition counts in `seen`, if any. Writes null
 /// if there is neither a generation nor a count.
-fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &Seen) {
+fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &FirstPartitionCounts) {
     if generation.is_none() && seen.is_empty() {
         return out.put_i32(-1);
     }
@@ -140,12 +144,12 @@ fn put_user_data(out: &mut BytesMut, generation: Option<i32>, seen: &Seen) {
 
 /// Parses the per-topic partition counts from the user data in `bytes`. Returns an empty map if the counts are
 /// malformed or absent. Other client libraries do not write them.
-fn get_seen(mut bytes: Bytes) -> Seen {
+fn get_seen(mut bytes: Bytes) -> FirstPartitionCounts {
     if !bytes.get(4..).is_some_and(|rest| rest.starts_with(&SEEN)) {
-        return Seen::new();
+        return FirstPartitionCounts::new();
     }
     bytes.advance(4 + SEEN.len());
-    let mut get = || -> Result<Seen> {
+    let mut get = || -> Result<FirstPartitionCounts> {
         let count = get_count(&mut bytes)?;
         let row = |_| Ok((get_text(&mut bytes)?, usize::try_from(get_i32(&mut bytes)?).unwrap_or(0)));
         (0..count).map(row).collect()
@@ -240,7 +244,7 @@ mod tests {
 
     #[test]
     fn partition_counts_are_part_of_the_user_data() {
-        let seen = Seen::from([(Arc::from("a"), 3), (Arc::from("b"), 0)]);
+        let seen = FirstPartitionCounts::from([(Arc::from("a"), 3), (Arc::from("b"), 0)]);
         let bytes = write_subscription_and_seen(&subscription(), true, &seen);
         assert_eq!(read_subscription_and_seen(bytes.clone()), Ok((subscription(), seen.clone())));
         assert_eq!(read_subscription(bytes.clone()), Ok(subscription()));
@@ -250,7 +254,7 @@ mod tests {
         let owned = subscription().owned;
         let bytes = write_assignment_and_seen(&owned, &seen);
         assert_eq!(read_assignment_and_seen(bytes), Ok((owned.clone(), seen)));
-        assert_eq!(read_assignment_and_seen(write_assignment(&owned)), Ok((owned, Seen::new())));
+        assert_eq!(read_assignment_and_seen(write_assignment(&owned)), Ok((owned, FirstPartitionCounts::new())));
     }
 
     #[test]

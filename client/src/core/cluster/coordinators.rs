@@ -7,8 +7,8 @@ use std::time::Duration;
 use kafka_protocol::messages::{FindCoordinatorRequest, RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Instant};
 
-use super::link::Queued;
-use super::{CoordinatorKey, Own, QUEUE_MAX, RequestId};
+use super::link::QueuedRequest;
+use super::{CoordinatorKey, InternalRequest, QUEUE_MAX, RequestId};
 use crate::error::{ClientError, Result};
 use crate::wire::text;
 
@@ -17,7 +17,7 @@ const GROUPS_MAX: usize = 10_000;
 
 /// The coordinator in a FindCoordinator response.
 #[derive(Debug)]
-pub(super) struct Found {
+pub(super) struct FoundCoordinator {
     pub(super) id: i32,
     pub(super) host: String,
     pub(super) port: i32,
@@ -29,7 +29,7 @@ struct Group {
     asking: bool,
     next_try: Instant,
     failures: u32,
-    waiting: VecDeque<Queued>,
+    waiting: VecDeque<QueuedRequest>,
     /// The error of the last FindCoordinator request.
     refusal: Option<ClientError>,
 }
@@ -43,7 +43,7 @@ pub(super) struct Coordinators {
     waited_for: BTreeSet<CoordinatorKey>,
     /// Responses to the Metadata and FindCoordinator requests that `Cluster` has sent for itself, until it handles
     /// them.
-    pub(super) answered: VecDeque<(Own, Result<ResponseKind>)>,
+    pub(super) answered: VecDeque<(InternalRequest, Result<ResponseKind>)>,
 }
 
 impl Coordinators {
@@ -57,7 +57,7 @@ impl Coordinators {
 
     /// Queues the request until the coordinator of `group` is known. Returns the request to the caller if the group's
     /// queue or the group cache is full.
-    pub(super) fn wait(&mut self, now: Instant, group: CoordinatorKey, queued: Queued) -> Option<Queued> {
+    pub(super) fn wait(&mut self, now: Instant, group: CoordinatorKey, queued: QueuedRequest) -> Option<QueuedRequest> {
         if !self.groups.contains_key(&group) && self.groups.len() >= GROUPS_MAX {
             self.groups.retain(|_, group| group.asking || !group.waiting.is_empty());
             if self.groups.len() >= GROUPS_MAX {
@@ -112,7 +112,7 @@ impl Coordinators {
         let groups = self.waited_for.iter().filter_map(|name| self.groups.get(name));
         let times = groups.flat_map(|group| {
             let retry = if group.asking { Instant::NEVER } else { group.next_try };
-            group.waiting.iter().map(Queued::deadline).chain([retry])
+            group.waiting.iter().map(QueuedRequest::deadline).chain([retry])
         });
         times.min().unwrap_or(Instant::NEVER)
     }
@@ -149,7 +149,7 @@ impl Coordinators {
         broker: Option<i32>,
         pause: Duration,
         fatal: bool,
-    ) -> Vec<Queued> {
+    ) -> Vec<QueuedRequest> {
         let name = group;
         let Some(group) = self.groups.get_mut(group) else { return Vec::new() };
         group.asking = false;
@@ -164,7 +164,7 @@ impl Coordinators {
     }
 
     /// Removes and returns all waiting requests.
-    pub(super) fn drain(&mut self) -> Vec<Queued> {
+    pub(super) fn drain(&mut self) -> Vec<QueuedRequest> {
         self.waited_for.clear();
         self.groups.values_mut().flat_map(|group| group.waiting.drain(..)).collect()
     }
@@ -181,19 +181,21 @@ pub(super) fn request(group: &CoordinatorKey) -> RequestKind {
 }
 
 /// Extracts the coordinator's id and address from a FindCoordinator response.
-pub(super) fn read(result: Result<ResponseKind>) -> Result<Found> {
+pub(super) fn read(result: Result<ResponseKind>) -> Result<FoundCoordinator> {
     let ResponseKind::FindCoordinator(response) = result? else {
         return Err(ClientError::protocol("FindCoordinator", "a response to another request"));
     };
     // Since version 4 the response has a list of coordinators. Older versions have the fields of a single one.
     let (code, message, found) = match response.coordinators.into_iter().next() {
-        Some(row) => {
-            (row.error_code, row.error_message, Found { id: row.node_id.0, host: row.host.to_string(), port: row.port })
-        }
+        Some(row) => (
+            row.error_code,
+            row.error_message,
+            FoundCoordinator { id: row.node_id.0, host: row.host.to_string(), port: row.port },
+        ),
         None => (
             response.error_code,
             response.error_message,
-            Found { id: response.node_id.0, host: response.host.to_string(), port: response.port },
+            FoundCoordinator { id: response.node_id.0, host: response.host.to_string(), port: response.port },
         ),
     };
     match ErrorCode::from_code(code) {

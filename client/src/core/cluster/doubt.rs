@@ -14,14 +14,14 @@ use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::Instant;
 
 use super::link::LinkKey;
-use super::{Cluster, ConnectionId, CoordinatorKey, Lane, Own, RequestId, Target, coordinators};
+use super::{Cluster, ConnectionId, CoordinatorKey, InternalRequest, Lane, RequestId, Target, coordinators};
 use crate::core::backoff::Backoff;
 use crate::core::connection::Connection;
 use crate::error::{ClientError, Result};
 
 /// Retry state for asking other brokers whether an unresponsive broker has been replaced.
 #[derive(Debug, Default)]
-pub(super) struct Doubt {
+pub(super) struct LivenessProbe {
     /// How often the client has asked other brokers so far.
     attempts: u32,
     /// When the client asks other brokers next.
@@ -39,7 +39,7 @@ impl Cluster {
     /// broker is known. A bootstrap address could belong to the unresponsive broker too. So while any broker is
     /// unresponsive, a connection to a bootstrap address is used only as a last resort.
     pub(super) fn may_answer(&self, now: Instant, key: LinkKey, connection: &Connection) -> bool {
-        if matches!(key, LinkKey::Wait(..)) || !connection.has_room(now, self.max_in_flight) {
+        if matches!(key, LinkKey::Wait(..)) || !connection.has_capacity(now, self.max_in_flight) {
             return false;
         }
         let silent = self.silent(now);
@@ -87,7 +87,7 @@ impl Cluster {
         }
         let silent = self.silent(now);
         if silent.is_empty() {
-            self.doubt = Doubt::default();
+            self.doubt = LivenessProbe::default();
             return;
         }
         // If the client's own Metadata or FindCoordinator requests are stuck at an unresponsive broker, retry them on
@@ -96,12 +96,12 @@ impl Cluster {
         let stuck: Vec<RequestId> = stuck.flat_map(|(_, connection)| connection.unanswered()).collect();
         for id in stuck {
             match self.own.remove(&id) {
-                Some(Own::Metadata) => self.metadata.invalidate_now(now),
-                Some(own @ Own::FindCoordinator(_)) => {
+                Some(InternalRequest::Metadata) => self.metadata.invalidate_now(now),
+                Some(own @ InternalRequest::FindCoordinator(_)) => {
                     let error = ClientError::timeout("FindCoordinator", None);
                     self.coordinators.answered.push_back((own, Err(error)));
                 }
-                Some(Own::Probe(_)) | None => {}
+                Some(InternalRequest::Probe(_)) | None => {}
             }
         }
         if self.doubt.next > now {
@@ -122,11 +122,11 @@ impl Cluster {
     }
 
     fn probe(&mut self, now: Instant, group: CoordinatorKey) {
-        let is_pending = |own: &Own| matches!(own, Own::Probe(other) if *other == group);
+        let is_pending = |own: &InternalRequest| matches!(own, InternalRequest::Probe(other) if *other == group);
         if !self.own.values().any(is_pending) {
             let request: RequestKind = coordinators::request(&group);
             let id = self.send(now, Target::Any, request, self.config.request_timeout);
-            self.own.insert(id, Own::Probe(group));
+            self.own.insert(id, InternalRequest::Probe(group));
         }
     }
 
@@ -166,8 +166,8 @@ impl Cluster {
         if self.is_only() {
             return Instant::NEVER;
         }
-        let patience = self.config.silence_timeout;
-        let at = |connection: &Connection| match connection.silent_at(patience) {
+        let timeout = self.config.silence_timeout;
+        let at = |connection: &Connection| match connection.silent_at(timeout) {
             at if at <= now => self.doubt.next,
             at => at,
         };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kafka_protocol::messages::RequestKind;
 use millrace_types::Instant;
 
-use super::link::{LinkKey, Queued};
+use super::link::{LinkKey, QueuedRequest};
 use super::{Cluster, ConnectionId, RequestId};
 use crate::error::ClientError;
 
@@ -36,7 +36,7 @@ impl Cluster {
     /// Whether the lane can take another request immediately. Starts to connect if it has no connection.
     pub(crate) fn ready_on(&mut self, now: Instant, broker: i32, lane: Lane) -> bool {
         if let Some((_, connection)) = self.connection_of(broker, lane).and_then(|id| self.connections.get(&id)) {
-            return connection.has_room(now, self.max_in_flight);
+            return connection.has_capacity(now, self.max_in_flight);
         }
         self.connect(now, lane.to(broker));
         false
@@ -57,7 +57,7 @@ impl Cluster {
             return id;
         };
         let timeout = self.config.request_timeout;
-        self.write(now, connection, Queued { id, request, queued_at: now, timeout, expects_answer });
+        self.write(now, connection, QueuedRequest { id, request, queued_at: now, timeout, expects_answer });
         id
     }
 

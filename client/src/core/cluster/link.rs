@@ -35,7 +35,7 @@ impl LinkKey {
 
 /// A request that is queued until it can be sent.
 #[derive(Debug)]
-pub(super) struct Queued {
+pub(super) struct QueuedRequest {
     pub(super) id: RequestId,
     pub(super) request: RequestKind,
     pub(super) queued_at: Instant,
@@ -43,7 +43,7 @@ pub(super) struct Queued {
     pub(super) expects_answer: bool,
 }
 
-impl Queued {
+impl QueuedRequest {
     pub(super) fn deadline(&self) -> Instant {
         self.queued_at.after(self.timeout)
     }
@@ -55,7 +55,7 @@ pub(super) struct Link {
     pub(super) connection: Option<ConnectionId>,
     pub(super) failures: u32,
     pub(super) retry_at: Instant,
-    pub(super) queue: VecDeque<Queued>,
+    pub(super) queue: VecDeque<QueuedRequest>,
     /// The error that ended the last connection. It is cleared when a new connection is ready.
     pub(super) error: Option<ClientError>,
     /// Whether the last connection was accepted, but closed without any Kafka response.
@@ -97,14 +97,14 @@ impl Link {
     /// Returns the time of the next timeout or retry. A reconnect backoff that has already ended is ignored: the link
     /// reconnects when the next request needs it.
     pub(super) fn deadline(&self, now: Instant) -> Instant {
-        let expiry = self.queue.iter().map(Queued::deadline).min().unwrap_or(Instant::NEVER);
+        let expiry = self.queue.iter().map(QueuedRequest::deadline).min().unwrap_or(Instant::NEVER);
         if self.connection.is_none() && self.retry_at > now { expiry.min(self.retry_at) } else { expiry }
     }
 }
 
 impl Cluster {
     /// Queues a request on the link `key`. Returns the request to the caller if the queue is full.
-    pub(super) fn enqueue(&mut self, key: LinkKey, queued: Queued) -> Option<Queued> {
+    pub(super) fn enqueue(&mut self, key: LinkKey, queued: QueuedRequest) -> Option<QueuedRequest> {
         let link = self.links.entry(key).or_insert_with(Link::new);
         if link.queue.len() >= QUEUE_MAX {
             return Some(queued);
@@ -154,13 +154,14 @@ impl Cluster {
             self.connect(now, key);
             return;
         };
-        while self.connections.get(&id).is_some_and(|(_, connection)| connection.has_room(now, self.max_in_flight)) {
+        while self.connections.get(&id).is_some_and(|(_, connection)| connection.has_capacity(now, self.max_in_flight))
+        {
             let Some(queued) = self.links.get_mut(&key).and_then(|link| link.queue.pop_front()) else { return };
             self.write(now, id, queued);
         }
     }
 
-    pub(super) fn write(&mut self, now: Instant, id: ConnectionId, queued: Queued) {
+    pub(super) fn write(&mut self, now: Instant, id: ConnectionId, queued: QueuedRequest) {
         let Some((_, connection)) = self.connections.get_mut(&id) else {
             self.answer(queued.id, Err(ClientError::State { reason: "the broker is not connected" }));
             return;
@@ -187,8 +188,8 @@ impl Cluster {
             let Some(queued) = self.any.pop_front() else { return };
             self.write(now, id, queued);
         }
-        let patience = self.config.silence_timeout;
-        let opening = |connection: &Connection| !connection.is_ready() && connection.silent_at(patience) > now;
+        let timeout = self.config.silence_timeout;
+        let opening = |connection: &Connection| !connection.is_ready() && connection.silent_at(timeout) > now;
         let opening = self.connections.values().any(|(_, connection)| opening(connection));
         if !self.any.is_empty()
             && !opening
@@ -232,7 +233,7 @@ impl Cluster {
 }
 
 /// Removes and returns the requests that have timed out.
-pub(super) fn take_expired(queue: &mut VecDeque<Queued>, now: Instant) -> Vec<RequestId> {
+pub(super) fn take_expired(queue: &mut VecDeque<QueuedRequest>, now: Instant) -> Vec<RequestId> {
     let late = queue.iter().filter(|queued| queued.deadline() <= now).map(|queued| queued.id).collect::<Vec<_>>();
     if !late.is_empty() {
         queue.retain(|queued| queued.deadline() > now);

@@ -7,7 +7,7 @@ use millrace_types::{Instant, Secret};
 
 use super::{Cluster, ConnectionId};
 use crate::core::connection::Connection;
-use crate::core::login::{Credentials, Login, Stretch, Task};
+use crate::core::login::{Credentials, Login, Pbkdf2Input, Task};
 use crate::error::{ClientError, Result};
 
 impl Cluster {
@@ -47,7 +47,7 @@ impl Cluster {
     }
 
     /// Passes in the result of [`Task::Stretch`].
-    pub(crate) fn stretched(&mut self, now: Instant, stretch: Stretch, salted: Secret<Vec<u8>>) {
+    pub(crate) fn stretched(&mut self, now: Instant, stretch: Pbkdf2Input, salted: Secret<Vec<u8>>) {
         let Some(login) = &mut self.login else { return };
         login.stretched(stretch, salted);
         self.resume_logins(now, None);

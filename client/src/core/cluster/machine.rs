@@ -10,14 +10,16 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_types::{Instant, Random, TransactionFlow};
 
 use super::coordinators::{self, Coordinators};
-use super::doubt::Doubt;
-use super::link::{Link, LinkKey, Queued, take_expired};
-use super::reach::Reach;
+use super::doubt::LivenessProbe;
+use super::link::{Link, LinkKey, QueuedRequest, take_expired};
+use super::reach::BootstrapState;
 use super::refusal::Refusals;
-use super::{Answer, ConnectionId, CoordinatorKey, Lane, Metadata, NetOutput, Own, QUEUE_MAX, RequestId, Target};
+use super::{
+    Answer, ConnectionId, CoordinatorKey, InternalRequest, Lane, Metadata, NetOutput, QUEUE_MAX, RequestId, Target,
+};
 use crate::config::ClientConfig;
 use crate::core::backoff::Backoff;
-use crate::core::connection::{Arrival, Connection};
+use crate::core::connection::{Connection, FrameOutcome};
 use crate::core::login::Login;
 use crate::error::{ClientError, Result};
 use crate::wire::text;
@@ -35,16 +37,16 @@ pub struct Cluster {
     pub(super) next_id: u64,
     pub(super) connections: BTreeMap<ConnectionId, (LinkKey, Connection)>,
     pub(super) links: BTreeMap<LinkKey, Link>,
-    pub(super) any: VecDeque<Queued>,
+    pub(super) any: VecDeque<QueuedRequest>,
     pub(super) bootstrap_at: usize,
     pub(super) coordinators: Coordinators,
-    pub(super) own: BTreeMap<RequestId, Own>,
+    pub(super) own: BTreeMap<RequestId, InternalRequest>,
     pub(super) last_error: Option<ClientError>,
     pub(super) outputs: VecDeque<NetOutput>,
     pub(super) answers: VecDeque<Answer>,
     pub(super) stopped: bool,
-    pub(super) doubt: Doubt,
-    pub(super) reach: Reach,
+    pub(super) doubt: LivenessProbe,
+    pub(super) reach: BootstrapState,
     pub(super) checks_cluster_id: bool,
     /// The id that every broker must report, also at a bootstrap address.
     pub(crate) pinned_cluster_id: Option<Arc<str>>,
@@ -77,8 +79,8 @@ impl Cluster {
             outputs: VecDeque::new(),
             answers: VecDeque::new(),
             stopped: false,
-            doubt: Doubt::default(),
-            reach: Reach::default(),
+            doubt: LivenessProbe::default(),
+            reach: BootstrapState::default(),
             checks_cluster_id: false,
             pinned_cluster_id: None,
             login: None,
@@ -90,7 +92,7 @@ impl Cluster {
     /// `timeout` applies twice: first to the wait in the queue, then to the wait for the response.
     pub(crate) fn send(&mut self, now: Instant, target: Target, request: RequestKind, timeout: Duration) -> RequestId {
         let id = self.allocate();
-        let queued = Queued { id, request, queued_at: now, timeout, expects_answer: true };
+        let queued = QueuedRequest { id, request, queued_at: now, timeout, expects_answer: true };
         if self.stopped {
             self.answer(id, Err(ClientError::Closed));
             return id;
@@ -113,7 +115,12 @@ impl Cluster {
         id
     }
 
-    fn enqueue_at_coordinator(&mut self, now: Instant, key: CoordinatorKey, queued: Queued) -> Option<Queued> {
+    fn enqueue_at_coordinator(
+        &mut self,
+        now: Instant,
+        key: CoordinatorKey,
+        queued: QueuedRequest,
+    ) -> Option<QueuedRequest> {
         match self.coordinators.known(&key) {
             Some(broker) => self.enqueue(LinkKey::Group(broker), queued),
             None => self.coordinators.wait(now, key, queued),
@@ -207,12 +214,12 @@ impl Cluster {
         self.connections.get_mut(&id).into_iter().for_each(|(_, connection)| connection.receiving(now));
     }
 
-    pub(super) fn arrived(&mut self, now: Instant, id: ConnectionId, arrival: Result<Arrival>) {
+    pub(super) fn arrived(&mut self, now: Instant, id: ConnectionId, arrival: Result<FrameOutcome>) {
         match arrival {
-            Ok(Arrival::Nothing) => {}
-            Ok(Arrival::LoginDue) => self.begin_login(now, id),
-            Ok(Arrival::Login(response)) => self.login_answered(now, id, *response),
-            Ok(Arrival::Ready) => {
+            Ok(FrameOutcome::Nothing) => {}
+            Ok(FrameOutcome::LoginDue) => self.begin_login(now, id),
+            Ok(FrameOutcome::Login(response)) => self.login_answered(now, id, *response),
+            Ok(FrameOutcome::Ready) => {
                 let Some((key, _)) = self.connections.get(&id) else { return };
                 self.refusals.admitted();
                 self.reach.broker |= key.broker().is_some();
@@ -220,8 +227,8 @@ impl Cluster {
                     (link.failures, link.error, link.mute) = (0, None, false);
                 }
             }
-            Ok(Arrival::Renegotiate(frame)) => self.outputs.push_back(NetOutput::Write { connection: id, frame }),
-            Ok(Arrival::Answer(request, result)) => {
+            Ok(FrameOutcome::Renegotiate(frame)) => self.outputs.push_back(NetOutput::Write { connection: id, frame }),
+            Ok(FrameOutcome::Answer(request, result)) => {
                 let broken = (*result).as_ref().err().cloned();
                 self.answer(request, *result);
                 if let Some(error) = broken {
@@ -303,7 +310,7 @@ impl Cluster {
         for id in open {
             self.close(now, id, &ClientError::Closed);
         }
-        let waiting: Vec<Queued> = self.any.drain(..).chain(self.coordinators.drain()).collect();
+        let waiting: Vec<QueuedRequest> = self.any.drain(..).chain(self.coordinators.drain()).collect();
         for queued in waiting {
             self.answer(queued.id, Err(ClientError::Closed));
         }
@@ -330,12 +337,12 @@ impl Cluster {
             let request = RequestKind::Metadata(self.metadata.request(now));
             let id = self.send(now, Target::Any, request, self.config.request_timeout);
             self.metadata.asking = Some(id);
-            self.own.insert(id, Own::Metadata);
+            self.own.insert(id, InternalRequest::Metadata);
         }
         for group in self.coordinators.due(now) {
             let request = coordinators::request(&group);
             let id = self.send(now, Target::Any, request, self.config.request_timeout);
-            self.own.insert(id, Own::FindCoordinator(group));
+            self.own.insert(id, InternalRequest::FindCoordinator(group));
         }
         self.reach_out(now);
         self.route_any(now);
@@ -354,7 +361,7 @@ impl Cluster {
         let idle = self.config.connections_max_idle;
         let connections = self.connections.values().map(|(_, connection)| connection.deadline(now, idle));
         let queues = self.links.values().map(|link| link.deadline(now));
-        let any = self.any.iter().map(Queued::deadline).chain(self.any_retry_at(now));
+        let any = self.any.iter().map(QueuedRequest::deadline).chain(self.any_retry_at(now));
         let own = [self.metadata.deadline(), self.coordinators.deadline(), self.doubt_deadline(now)];
         connections.chain(queues).chain(any).chain(own).min().unwrap_or(Instant::NEVER)
     }
@@ -395,7 +402,7 @@ impl Cluster {
 
     /// Returns an error that explains why no broker is connected. Returns `None` if a connection is ready, or if no
     /// connection has failed yet.
-    pub(crate) fn trouble(&self) -> Option<ClientError> {
+    pub(crate) fn problem(&self) -> Option<ClientError> {
         let connected = self.connections.values().any(|(_, connection)| connection.is_ready());
         (!connected && self.last_error.is_some()).then(|| self.unreachable())
     }
@@ -413,9 +420,9 @@ impl Cluster {
     fn settle(&mut self, now: Instant) {
         while let Some((own, result)) = self.coordinators.answered.pop_front() {
             match own {
-                Own::Metadata => self.metadata_answer(now, result),
-                Own::FindCoordinator(group) => self.coordinator_answer(now, &group, result),
-                Own::Probe(group) => self.probe_answer(now, &group, result),
+                InternalRequest::Metadata => self.metadata_answer(now, result),
+                InternalRequest::FindCoordinator(group) => self.coordinator_answer(now, &group, result),
+                InternalRequest::Probe(group) => self.probe_answer(now, &group, result),
             }
         }
         self.give_up_left(now);

@@ -25,8 +25,8 @@ use kafka_protocol::messages::{ApiKey, ResponseKind};
 pub(crate) use self::lanes::Lane;
 pub use self::machine::Cluster;
 pub(crate) use self::metadata::Metadata;
-pub(crate) use self::reach::{Finding, Goal};
-pub(crate) use self::refusal::Refuser;
+pub(crate) use self::reach::{BootstrapGoal, BootstrapProgress};
+pub(crate) use self::refusal::RefusalScope;
 pub(crate) use crate::core::connection::RequestId;
 use crate::error::{ClientError, Result};
 
@@ -121,7 +121,7 @@ pub(crate) struct Answer {
 
 /// Internal requests, which `Cluster` sends for itself and not for a caller.
 #[derive(Debug)]
-enum Own {
+enum InternalRequest {
     Metadata,
     FindCoordinator(CoordinatorKey),
     /// A FindCoordinator request that checks whether an unresponsive coordinator has been replaced.

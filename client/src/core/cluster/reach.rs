@@ -18,15 +18,15 @@ use crate::error::{ClientError, OtherProtocol};
 use crate::model::TopicPartition;
 
 /// Maximum number of simultaneous connection attempts to advertised addresses.
-const AT_ONCE: usize = 3;
+const MAX_CONCURRENCY: usize = 3;
 
 /// Reconnect delay after the client has closed its connection to a server that does not respond. The delay leaves time
 /// to test, on a separate connection, which protocol the server speaks.
-const REST: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// The kind of broker connection that a client needs before it can work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Goal {
+pub(crate) enum BootstrapGoal {
     /// Any broker at a bootstrap address.
     Cluster,
     /// A broker at its advertised address. Producing and consuming need this.
@@ -35,8 +35,8 @@ pub(crate) enum Goal {
 
 /// Progress of the client's first connection to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Finding {
-    /// The client has reached the kind of broker that its `Goal` requires.
+pub(crate) enum BootstrapProgress {
+    /// The client has reached the kind of broker that its `BootstrapGoal` requires.
     Found,
     /// The client is still trying to connect.
     Looking,
@@ -45,7 +45,7 @@ pub(crate) enum Finding {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Reach {
+pub(super) struct BootstrapState {
     /// Whether the client has connected to a broker at its advertised address.
     pub(super) broker: bool,
     /// Whether the client should connect to an advertised address even if no request needs a broker.
@@ -54,24 +54,28 @@ pub(super) struct Reach {
 
 impl Cluster {
     /// Starts connecting to the kind of broker that `goal` requires, and returns the progress so far.
-    pub(crate) fn find(&mut self, goal: Goal) -> Finding {
-        self.reach.wanted |= goal == Goal::Broker;
+    pub(crate) fn find(&mut self, goal: BootstrapGoal) -> BootstrapProgress {
+        self.reach.wanted |= goal == BootstrapGoal::Broker;
         if self.stopped {
-            return Finding::Hopeless(ClientError::Closed);
+            return BootstrapProgress::Hopeless(ClientError::Closed);
         }
         let has_metadata = self.metadata.version > 0;
-        if self.reach.broker || (has_metadata && goal == Goal::Cluster) {
-            return Finding::Found;
+        if self.reach.broker || (has_metadata && goal == BootstrapGoal::Cluster) {
+            return BootstrapProgress::Found;
         }
         if let Some(refusal) = self.refusal().or_else(|| self.advertised_refusal()) {
-            return Finding::Hopeless(refusal.clone());
+            return BootstrapProgress::Hopeless(refusal.clone());
         }
         let count = self.config.bootstrap.len();
         let is_other = |at: usize| {
             let link = self.links.get(&LinkKey::Bootstrap(at));
             matches!(link.and_then(|link| link.error.as_ref()), Some(ClientError::NotKafka { .. }))
         };
-        if !has_metadata && (0..count).all(is_other) { Finding::Hopeless(self.unreachable()) } else { Finding::Looking }
+        if !has_metadata && (0..count).all(is_other) {
+            BootstrapProgress::Hopeless(self.unreachable())
+        } else {
+            BootstrapProgress::Looking
+        }
     }
 
     /// Connects to brokers at their advertised addresses, until one of them is reached.
@@ -87,7 +91,7 @@ impl Cluster {
         let free =
             |key: &LinkKey| self.links.get(key).is_none_or(|link| link.connection.is_none() && link.retry_at <= now);
         let keys = self.metadata.nodes.keys().map(|broker| LinkKey::Data(*broker)).filter(free);
-        let keys: Vec<LinkKey> = keys.take(AT_ONCE.saturating_sub(under_way)).collect();
+        let keys: Vec<LinkKey> = keys.take(MAX_CONCURRENCY.saturating_sub(under_way)).collect();
         for key in keys {
             self.connect(now, key);
         }
@@ -109,7 +113,7 @@ impl Cluster {
             let error = self.no_answer(key, connection);
             self.close(now, id, &error);
             if let Some(link) = self.links.get_mut(&key) {
-                link.retry_at = now.after(REST);
+                link.retry_at = now.after(RECONNECT_DELAY);
             }
         }
         let mut addresses: Vec<(Arc<str>, u16)> = keys.into_iter().filter_map(|key| self.address(key)).collect();
@@ -139,7 +143,7 @@ impl Cluster {
         let advertised = |(id, node): (&i32, &super::metadata::Node)| {
             format!("broker {id} at {}:{}: {}", node.host, node.port, self.reason(LinkKey::Data(*id)))
         };
-        let brokers: Vec<String> = self.metadata.nodes.iter().take(AT_ONCE).map(advertised).collect();
+        let brokers: Vec<String> = self.metadata.nodes.iter().take(MAX_CONCURRENCY).map(advertised).collect();
         let reason = if brokers.is_empty() { "it lists no brokers yet".to_owned() } else { brokers.join("; ") };
         let bootstrap = Arc::from(self.config.bootstrap.join(","));
         ClientError::AdvertisedUnreachable { bootstrap, reason: Arc::from(reason) }
@@ -201,7 +205,7 @@ impl Cluster {
             None => {}
         }
         let error = self.leader_error(&partition.topic, partition.partition);
-        error.or_else(|| Some(ClientError::timeout("finding the leader", self.trouble())))
+        error.or_else(|| Some(ClientError::timeout("finding the leader", self.problem())))
     }
 
     /// Returns an error if the client has tried to connect to a group coordinator, but has no ready connection to any

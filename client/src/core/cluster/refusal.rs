@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use millrace_types::Instant;
 
 use super::Cluster;
-use super::link::{LinkKey, Queued};
+use super::link::{LinkKey, QueuedRequest};
 use crate::error::ClientError;
 
 /// The brokers that a refusal concerns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Refuser {
+pub(crate) enum RefusalScope {
     /// One broker, on its data connection.
     Broker(i32),
     /// All brokers: no address works.
@@ -28,7 +28,7 @@ pub(super) struct Refusals {
     /// Whether all other addresses have failed too.
     is_general: bool,
     /// Refusals that the producer, consumer or admin client has not handled yet.
-    news: BTreeMap<Refuser, ClientError>,
+    news: BTreeMap<RefusalScope, ClientError>,
 }
 
 impl Refusals {
@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     /// Returns the refusals since the last call. The caller fails the work that waits for those brokers.
-    pub(crate) fn take_refusals(&mut self) -> BTreeMap<Refuser, ClientError> {
+    pub(crate) fn take_refusals(&mut self) -> BTreeMap<RefusalScope, ClientError> {
         std::mem::take(&mut self.refusals.news)
     }
 
@@ -63,7 +63,7 @@ impl Cluster {
             }
         } else {
             if let LinkKey::Data(broker) = key {
-                self.refusals.news.insert(Refuser::Broker(broker), reason.clone());
+                self.refusals.news.insert(RefusalScope::Broker(broker), reason.clone());
             }
             if !self.connections.values().any(|(_, connection)| connection.is_ready()) {
                 self.refusals.last = Some((key, reason.clone()));
@@ -76,12 +76,12 @@ impl Cluster {
             return;
         }
         self.refusals.is_general = true;
-        let mut waiting: Vec<Queued> = self.any.drain(..).chain(self.coordinators.drain()).collect();
+        let mut waiting: Vec<QueuedRequest> = self.any.drain(..).chain(self.coordinators.drain()).collect();
         waiting.extend(self.links.values_mut().flat_map(|link| link.queue.drain(..)));
         for queued in waiting {
             self.answer(queued.id, Err(error.clone()));
         }
-        self.refusals.news.insert(Refuser::All, error);
+        self.refusals.news.insert(RefusalScope::All, error);
     }
 
     /// Whether the last connection of a link has failed, or its current one gets no response.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{ApiKey, RequestKind};
 use millrace_types::Instant;
 
-use super::{Arrival, Connection, State};
+use super::{Connection, FrameOutcome, State};
 use crate::core::login::{Exchange, Login, Step};
 use crate::error::{ClientError, Result};
 
@@ -28,7 +28,7 @@ impl Connection {
     }
 
     /// Begins the first login or a renewal. A renewal may take as long as `limit`.
-    pub(crate) fn begin_login(&mut self, now: Instant, login: &Login, limit: Duration) -> Result<Arrival> {
+    pub(crate) fn begin_login(&mut self, now: Instant, login: &Login, limit: Duration) -> Result<FrameOutcome> {
         if self.is_ready() {
             self.setup_deadline = now.after(limit);
         }
@@ -41,15 +41,15 @@ impl Connection {
     }
 
     /// Carries out the next step of the login.
-    pub(crate) fn take_step(&mut self, now: Instant, step: Step) -> Result<Arrival> {
+    pub(crate) fn take_step(&mut self, now: Instant, step: Step) -> Result<FrameOutcome> {
         match step {
-            Step::Wait => Ok(Arrival::Nothing),
+            Step::Wait => Ok(FrameOutcome::Nothing),
             Step::Send(request) => {
                 let is_handshake = matches!(*request, RequestKind::SaslHandshake(_));
                 let api = if is_handshake { ApiKey::SaslHandshake } else { ApiKey::SaslAuthenticate };
                 let version = self.login_version(api).ok_or(ClientError::UnsupportedVersion { api: "SASL" })?;
                 self.login_sent = now;
-                self.encode(now, *request, version, None, self.setup_deadline).map(Arrival::Renegotiate)
+                self.encode(now, *request, version, None, self.setup_deadline).map(FrameOutcome::Renegotiate)
             }
             Step::Done(lifetime) => {
                 self.exchange = None;
@@ -62,7 +62,7 @@ impl Connection {
                         let versions = std::mem::take(versions);
                         self.identify(now, versions)
                     }
-                    _ => Ok(Arrival::Nothing),
+                    _ => Ok(FrameOutcome::Nothing),
                 }
             }
         }

@@ -25,7 +25,7 @@ use crate::model::{OffsetAndMetadata, TopicPartition};
 use crate::wire::{COMMIT_BY_ID, text};
 
 /// For a broker that commits by name, the topic's id must have been confirmed within this time.
-const CONFIRMED_FOR: Duration = Duration::from_secs(1);
+const TOPIC_ID_TTL: Duration = Duration::from_secs(1);
 
 /// The number of results that are kept for the host. One step ends three commits at most.
 const ENDED_MAX: usize = 4;
@@ -38,7 +38,7 @@ type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
 /// The reason for a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reason {
+pub(super) enum CommitReason {
     Requested,
     Automatic,
 }
@@ -46,7 +46,7 @@ pub(super) enum Reason {
 #[derive(Debug)]
 struct Waiter {
     id: CallId,
-    reason: Reason,
+    reason: CommitReason,
     deadline: Instant,
 }
 
@@ -97,7 +97,7 @@ impl Commits {
     /// Whether an automatic commit has no result yet.
     pub(super) fn has_automatic(&self) -> bool {
         let commits = self.under_way.iter().map(|(_, commit)| commit).chain(&self.next);
-        commits.flat_map(|commit| &commit.waiters).any(|waiter| waiter.reason == Reason::Automatic)
+        commits.flat_map(|commit| &commit.waiters).any(|waiter| waiter.reason == CommitReason::Automatic)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -134,7 +134,7 @@ impl ConsumerCore {
         &mut self,
         now: Instant,
         offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>,
-        reason: Reason,
+        reason: CommitReason,
     ) -> Result<CallId> {
         if self.closed {
             return Err(ClientError::Closed);
@@ -250,7 +250,7 @@ impl ConsumerCore {
         let ids = || self.commits.next.iter().flat_map(|commit| commit.ids.values());
         let is_checked = self.cluster.all_support(ApiKey::OffsetCommit, COMMIT_BY_ID) && !ids().any(Uuid::is_nil);
         let metadata = &self.cluster.metadata;
-        let is_confirmed = now.since(metadata.applied_at) <= CONFIRMED_FOR || metadata.failures() > 0;
+        let is_confirmed = now.since(metadata.applied_at) <= TOPIC_ID_TTL || metadata.failures() > 0;
         let awaits = !is_checked && !is_confirmed && !ids().all(Uuid::is_nil);
         if awaits && metadata.asking.is_none() {
             self.cluster.metadata.invalidate();
@@ -272,7 +272,7 @@ impl ConsumerCore {
         }
         let late = PendingCommit { offsets: commit.offsets.clone(), waiters: late, ..PendingCommit::default() };
         self.commits.next.take_if(|commit| commit.waiters.is_empty());
-        self.commit_ended(late, &Err(ClientError::timeout("OffsetCommit", self.cluster.trouble())));
+        self.commit_ended(late, &Err(ClientError::timeout("OffsetCommit", self.cluster.problem())));
     }
 
     /// If `id` is the in-flight commit, handles its result and returns `None`. Otherwise returns `result` for the
@@ -326,9 +326,9 @@ impl ConsumerCore {
             // A revocation of partitions may be waiting for this commit. Let it proceed, even if the commit failed.
             self.committed_before_revoking(id);
             match (reason, &result) {
-                (Reason::Requested, _) => self.events.push_back(ConsumerEvent::Committed(id, result.clone())),
-                (Reason::Automatic, Err(error)) => self.automatic_commit_failed(error),
-                (Reason::Automatic, Ok(())) => {}
+                (CommitReason::Requested, _) => self.events.push_back(ConsumerEvent::Committed(id, result.clone())),
+                (CommitReason::Automatic, Err(error)) => self.automatic_commit_failed(error),
+                (CommitReason::Automatic, Ok(())) => {}
             }
         }
         self.counts.failed_commits += u64::from(result.is_err());

@@ -23,7 +23,7 @@ use crate::wire::text;
 ///
 /// A follower that has stopped replicating, for example on a full disk, still answers without an error. Without this
 /// limit, the consumer would keep fetching from that follower and get no new records.
-const FOLLOWER_STAY: Duration = Duration::from_secs(10);
+const FOLLOWER_READ_PERIOD: Duration = Duration::from_secs(10);
 
 impl ConsumerCore {
     /// Files each reader that has changed under the broker from which it is fetched: its leader, or the follower that
@@ -231,7 +231,7 @@ impl ConsumerCore {
                 // back off so that the consumer does not refetch in a tight loop.
                 reader.pause(now, client, &mut self.cluster.random);
             } else if self.cluster.metadata.nodes.contains_key(&broker) {
-                reader.preferred = Some((broker, now.after(client.metadata_max_age.min(FOLLOWER_STAY))));
+                reader.preferred = Some((broker, now.after(client.metadata_max_age.min(FOLLOWER_READ_PERIOD))));
             } else {
                 // The recommended follower is missing from the cached metadata. Stay with the leader and refresh the
                 // cache.

@@ -28,7 +28,7 @@ use millrace_types::{ErrorCode, Instant, Now};
 use super::ConsumerCore;
 use super::commits::refusal;
 use super::incremental::Incremental;
-use super::join::Planned;
+use super::join::AssignmentInputs;
 use crate::config::Assignor;
 use crate::core::assignor::Member;
 use crate::core::backoff::Backoff;
@@ -95,7 +95,7 @@ pub(super) struct Group {
     pub(super) next_heartbeat: Instant,
     pub(super) last_contact: Instant,
     pub(super) protocol: String,
-    pub(super) planned: Option<Planned>,
+    pub(super) planned: Option<AssignmentInputs>,
     pub(super) fatal: Option<ClientError>,
     /// The state of the consumer protocol (KIP-848), or `None` in the classic protocol.
     pub(super) incremental: Option<Incremental>,
@@ -313,16 +313,16 @@ impl ConsumerCore {
         } else {
             Instant::NEVER
         };
-        let patience = group.last_poll.map_or(Instant::ZERO, |at| at.after(self.config.max_poll_interval));
+        let timeout = group.last_poll.map_or(Instant::ZERO, |at| at.after(self.config.max_poll_interval));
         let join = match group.phase {
             // If the application has stopped polling, no timer is needed: its next poll triggers the join.
-            Phase::Unjoined if patience > now && !self.is_leaving() => group.rejoin_at,
+            Phase::Unjoined if timeout > now && !self.is_leaving() => group.rejoin_at,
             Phase::Draining(until, ..) if until > now => until,
             _ => Instant::NEVER,
         };
-        let patience = if group.generation >= 0 && group.last_poll.is_some() { patience } else { Instant::NEVER };
+        let timeout = if group.generation >= 0 && group.last_poll.is_some() { timeout } else { Instant::NEVER };
         let names = group.incremental.as_ref().and_then(|member| member.next_name_lookup).unwrap_or(Instant::NEVER);
-        beat.min(session).min(join).min(patience).min(names)
+        beat.min(session).min(join).min(timeout).min(names)
     }
 
     /// Starts to revoke the sorted `partitions`; `then` is the step that follows.

@@ -20,7 +20,7 @@ use crate::wire::text;
 
 /// The topics and partition counts of the last assignment that this consumer has made as the group's leader.
 #[derive(Debug)]
-pub(super) struct Planned {
+pub(super) struct AssignmentInputs {
     /// All topics that members subscribe to, including topics that did not exist.
     topics: BTreeSet<Arc<str>>,
     counts: PartitionCounts,
@@ -92,7 +92,7 @@ impl ConsumerCore {
         let assign = |assignor| assignor::assign(assignor, members, &counts);
         let assignment = assignor.map(assign).unwrap_or_default();
         if let Some(group) = &mut self.group {
-            group.planned = Some(Planned { topics, counts });
+            group.planned = Some(AssignmentInputs { topics, counts });
         }
         self.send_sync(now, &assignment);
     }
@@ -213,7 +213,7 @@ impl ConsumerCore {
             code => return self.join_failed(now, &ClientError::broker("SyncGroup", code)),
         }
         let assigned = if response.assignment.is_empty() {
-            Ok((Vec::new(), protocol::Seen::new()))
+            Ok((Vec::new(), protocol::FirstPartitionCounts::new()))
         } else {
             protocol::read_assignment_and_seen(response.assignment)
         };
@@ -236,7 +236,7 @@ impl ConsumerCore {
 
 /// Decodes one member of a JoinGroup response, including the initial per-topic partition counts in its user data. An
 /// undecodable subscription is treated as empty, so that the rest of the group can still rebalance.
-fn member(row: m::join_group_response::JoinGroupResponseMember) -> (Member, protocol::Seen) {
+fn member(row: m::join_group_response::JoinGroupResponseMember) -> (Member, protocol::FirstPartitionCounts) {
     let read = protocol::read_subscription_and_seen(row.metadata);
     if let Err(error) = &read {
         tracing::warn!(member = row.member_id.as_str(), %error, "unreadable subscription: member gets no partitions");

@@ -67,7 +67,7 @@ impl ConsumerCore {
     pub(crate) fn abandon_commits(&mut self, now: Now) -> bool {
         let is_waiting = self.leaving.is_some();
         if is_waiting {
-            self.end_commits(&ClientError::timeout("OffsetCommit", self.cluster.trouble()));
+            self.end_commits(&ClientError::timeout("OffsetCommit", self.cluster.problem()));
             self.leave_at_once(now.instant);
         }
         is_waiting

@@ -13,10 +13,10 @@ use super::reader::{Reader, Stage};
 use super::readers::Readers;
 use super::seen::TopicsSeen;
 use super::session::Session;
-use super::{ConsumerEvent, Counts, Purpose, Selection};
+use super::{ConsumerEvent, Counts, LookupPurpose, Selection};
 use crate::config::ConsumerConfig;
 use crate::core::call::{CallId, Calls};
-use crate::core::lookup::{Ask, LookupId, Lookups};
+use crate::core::lookup::{LookupId, LookupOperation, Lookups};
 use crate::core::{Cluster, Machine, Random};
 use crate::error::{ClientError, Result};
 use crate::model::{OffsetSpec, TopicPartition};
@@ -40,7 +40,7 @@ pub struct ConsumerCore {
     pub(super) sessions: BTreeMap<i32, Session>,
     /// The version of `readers` whose slots the sessions have.
     pub(super) sessions_version: u64,
-    pub(super) purposes: BTreeMap<LookupId, Purpose>,
+    pub(super) purposes: BTreeMap<LookupId, LookupPurpose>,
     pub(super) committed_call: Option<(CallId, Vec<TopicPartition>)>,
     pub(super) group: Option<Group>,
     pub(super) errors: VecDeque<ClientError>,
@@ -228,7 +228,7 @@ impl ConsumerCore {
 
     /// Begins to look up offsets for the application.
     pub fn look_up_offsets(&mut self, now: Now, specs: &BTreeMap<TopicPartition, OffsetSpec>) -> LookupId {
-        let asks = specs.iter().map(|(partition, spec)| (partition.clone(), Ask::Offset(spec.wire())));
+        let asks = specs.iter().map(|(partition, spec)| (partition.clone(), LookupOperation::Offset(spec.wire())));
         let deadline = now.instant.after(self.config.client.api_timeout);
         self.lookups.begin(&self.cluster, asks, self.config.isolation, deadline)
     }
@@ -255,7 +255,7 @@ impl ConsumerCore {
     /// Why a partition cannot be read, if known: no broker is reachable, or the partition has no usable leader.
     pub(crate) fn obstacle(&self, partition: &TopicPartition) -> Option<ClientError> {
         let leader_error = self.cluster.leader_error(&partition.topic, partition.partition);
-        self.cluster.trouble().or(leader_error)
+        self.cluster.problem().or(leader_error)
     }
 
     fn reader(&mut self, partition: &TopicPartition) -> Result<&mut Reader> {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 pub use self::group::Rebalance;
 pub use self::machine::ConsumerCore;
 pub(super) use self::reader::corrupt;
-pub(crate) use self::receipts::{AssignmentId, Ticket};
+pub(crate) use self::receipts::{AssignmentId, DeliveryId};
 use super::call::CallId;
 use super::lookup::LookupId;
 use crate::error::Result;
@@ -73,7 +73,7 @@ pub(crate) struct Counts {
 
 /// The reason why the consumer itself looks up an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum LookupPurpose {
     Reset,
     Validate,
 }

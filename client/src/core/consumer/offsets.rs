@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Instant, Now, Offset};
 
-use super::commits::Reason;
+use super::commits::CommitReason;
 use super::reader::{Reader, Stage};
 use super::receipts::{Position, Receipts};
 use super::{ConsumerCore, ConsumerEvent, Selection};
@@ -122,7 +122,7 @@ impl ConsumerCore {
     /// # Errors
     /// There is no group, or this consumer is not a member.
     pub fn commit(&mut self, now: Now, offsets: &BTreeMap<TopicPartition, OffsetAndMetadata>) -> Result<CallId> {
-        self.begin_commit(now.instant, offsets, Reason::Requested)
+        self.begin_commit(now.instant, offsets, CommitReason::Requested)
     }
 
     /// Begins an automatic commit of the processed offsets. Returns `None` if no commit was started, for example
@@ -133,7 +133,7 @@ impl ConsumerCore {
         }
         self.next_commit = now.after(self.config.auto_commit_interval);
         let processed = self.processed();
-        if processed.is_empty() { None } else { self.begin_commit(now, &processed, Reason::Automatic).ok() }
+        if processed.is_empty() { None } else { self.begin_commit(now, &processed, CommitReason::Automatic).ok() }
     }
 
     /// Commits automatically when the interval has passed.

@@ -93,9 +93,9 @@ impl ConsumerCore {
 
     fn is_settled(&self) -> bool {
         self.group.as_ref().is_none_or(|group| {
-            let has_news = group.incremental.as_ref().is_some_and(|member| member.has_news);
+            let has_changes = group.incremental.as_ref().is_some_and(|member| member.has_changes);
             matches!(group.phase, Phase::Out)
-                || (matches!(group.phase, Phase::Stable) && !has_news && group.rejoin.is_none())
+                || (matches!(group.phase, Phase::Stable) && !has_changes && group.rejoin.is_none())
         })
     }
 

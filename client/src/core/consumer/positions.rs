@@ -12,13 +12,13 @@ use super::fetcher::reset_stage;
 use super::reader::Stage;
 use super::readers::{Entry, Slot};
 use super::session::Session;
-use super::{ConsumerCore, Purpose};
+use super::{ConsumerCore, LookupPurpose};
 use crate::config::OffsetReset;
 use crate::core::admin::read::committed;
 use crate::core::admin::request::offset_fetch;
 use crate::core::call::CallId;
 use crate::core::cluster::Target;
-use crate::core::lookup::{Ask, LookupId, Told};
+use crate::core::lookup::{LookupId, LookupOperation, LookupResults};
 use crate::error::{ClientError, Result};
 use crate::model::{FoundOffset, OffsetSpec, TopicPartition};
 
@@ -156,9 +156,9 @@ impl ConsumerCore {
                 }
             }
             reader.stage = Stage::Reset(spec, None);
-            asks.insert(partition.clone(), Ask::Offset(spec.wire()));
+            asks.insert(partition.clone(), LookupOperation::Offset(spec.wire()));
         }
-        let Some(id) = self.begin_lookup(now, asks.clone(), Purpose::Reset) else { return };
+        let Some(id) = self.begin_lookup(now, asks.clone(), LookupPurpose::Reset) else { return };
         for partition in asks.keys() {
             if let Some(reader) = self.readers.get_mut(partition)
                 && let Stage::Reset(_, lookup) = &mut reader.stage
@@ -199,10 +199,10 @@ impl ConsumerCore {
                     reader.refetch();
                 }
             } else {
-                asks.insert(partition.clone(), Ask::EpochEnd(reader.leader_epoch));
+                asks.insert(partition.clone(), LookupOperation::EpochEnd(reader.leader_epoch));
             }
         }
-        let Some(id) = self.begin_lookup(now, asks.clone(), Purpose::Validate) else { return };
+        let Some(id) = self.begin_lookup(now, asks.clone(), LookupPurpose::Validate) else { return };
         for partition in asks.keys() {
             if let Some(reader) = self.readers.get_mut(partition) {
                 (reader.stage, reader.fetching) = (Stage::Validating(id), None);
@@ -213,8 +213,8 @@ impl ConsumerCore {
     fn begin_lookup(
         &mut self,
         now: Instant,
-        asks: BTreeMap<TopicPartition, Ask>,
-        purpose: Purpose,
+        asks: BTreeMap<TopicPartition, LookupOperation>,
+        purpose: LookupPurpose,
     ) -> Option<LookupId> {
         if asks.is_empty() {
             return None;
@@ -226,11 +226,11 @@ impl ConsumerCore {
     }
 
     /// Handles the result of an offset lookup that the consumer started itself, to reset or validate positions.
-    pub(super) fn looked_up(&mut self, now: Instant, id: LookupId, purpose: Purpose, told: Told) {
+    pub(super) fn looked_up(&mut self, now: Instant, id: LookupId, purpose: LookupPurpose, told: LookupResults) {
         for (partition, row) in told {
             match purpose {
-                Purpose::Reset => self.found(now, id, &partition, row),
-                Purpose::Validate => self.validated(id, &partition, row),
+                LookupPurpose::Reset => self.found(now, id, &partition, row),
+                LookupPurpose::Validate => self.validated(id, &partition, row),
             }
         }
         self.changed = true;

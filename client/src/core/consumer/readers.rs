@@ -28,11 +28,11 @@ pub(super) struct Entry {
     pub(super) is_split: bool,
     /// Whether the position has moved since the last poll began.
     has_moved: bool,
-    pub(super) filed: Filed,
+    pub(super) filed: SetMembership,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Filed {
+pub(super) struct SetMembership {
     is_dirty: bool,
     is_ready: bool,
     buffered: usize,
@@ -142,7 +142,7 @@ impl Readers {
         partitions.retain(|partition| !self.contains_key(partition) && seen.insert(partition.clone()));
         for partition in partitions.iter().cloned() {
             self.last_id += 1;
-            let (reader, id, filed) = (Reader::new(Stage::Committed), self.last_id, Filed::default());
+            let (reader, id, filed) = (Reader::new(Stage::Committed), self.last_id, SetMembership::default());
             let entry = Entry { partition, reader, id, is_uncovered: false, is_split: false, has_moved: false, filed };
             self.entries.push(entry);
         }
@@ -172,7 +172,7 @@ impl Readers {
         self.version += 1;
         self.sets = Sets { dirty: (0..self.len()).collect(), ..Sets::default() };
         for (slot, entry) in self.entries.iter_mut().enumerate() {
-            entry.filed = Filed { is_dirty: true, ..Filed::default() };
+            entry.filed = SetMembership { is_dirty: true, ..SetMembership::default() };
             self.sets.moved.extend(entry.has_moved.then_some(slot));
         }
     }
@@ -293,8 +293,8 @@ impl Readers {
         entry.is_uncovered |= matches!(record, Ok(Some(_)));
         let buffered = entry.reader.buffered;
         self.sets.buffered = total + buffered - std::mem::replace(&mut entry.filed.buffered, buffered);
-        let has_room = (self.sets.buffered + 1..=total).contains(&config.prefetch_max_bytes.max(1));
-        if record.is_err() || has_room || was_full != entry.reader.is_full(config) {
+        let has_capacity = (self.sets.buffered + 1..=total).contains(&config.prefetch_max_bytes.max(1));
+        if record.is_err() || has_capacity || was_full != entry.reader.is_full(config) {
             self.at_mut(slot);
         }
         record

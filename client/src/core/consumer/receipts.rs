@@ -16,7 +16,7 @@ pub(super) type Position = (Offset, LeaderEpoch);
 
 /// Identifies one delivery of a record.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ticket {
+pub(crate) struct DeliveryId {
     assignment: AssignmentId,
     number: u64,
     offset: Offset,
@@ -62,7 +62,7 @@ impl Receipts {
 
 impl ConsumerCore {
     /// Takes the next record of any partition that is not split off.
-    pub(crate) fn next_with_ticket(&mut self) -> Result<Option<(ConsumerRecord, Ticket)>> {
+    pub(crate) fn next_with_ticket(&mut self) -> Result<Option<(ConsumerRecord, DeliveryId)>> {
         while let Some(slot) = self.readers.next_ready(self.config.max_poll_records) {
             if let Some(taken) = self.take_with_ticket(slot)? {
                 return Ok(Some(taken));
@@ -71,7 +71,7 @@ impl ConsumerCore {
         Ok(None)
     }
 
-    fn take_with_ticket(&mut self, slot: Slot) -> Result<Option<(ConsumerRecord, Ticket)>> {
+    fn take_with_ticket(&mut self, slot: Slot) -> Result<Option<(ConsumerRecord, DeliveryId)>> {
         let Some(Entry { reader, .. }) = self.readers.at(slot) else { return Ok(None) };
         let before = (reader.position, reader.leader_epoch);
         let record = self.readers.take(slot, &self.config)?;
@@ -81,19 +81,19 @@ impl ConsumerCore {
         self.counts.records += 1;
         let (assignment, number) = (AssignmentId { id: *id, slot }, self.counts.records);
         reader.receipts.unfinished.insert(number, before);
-        let ticket = Ticket { assignment, number, offset: record.offset, topic_id: reader.topic_id };
+        let ticket = DeliveryId { assignment, number, offset: record.offset, topic_id: reader.topic_id };
         Ok(Some((record, ticket)))
     }
 
     /// Whether a commit can still cover the record of `ticket`.
-    pub(crate) fn is_current(&self, ticket: &Ticket) -> bool {
+    pub(crate) fn is_current(&self, ticket: &DeliveryId) -> bool {
         let entry = self.find(ticket.assignment).and_then(|slot| self.readers.at(slot));
         !self.is_losing() && entry.is_some_and(|entry| entry.reader.receipts.unfinished.contains_key(&ticket.number))
     }
 
     /// Ends the wait for a record. Unless it `is_done`, no commit passes it, and the next poll reports that. Returns
     /// whether the consumer has to advance.
-    pub(crate) fn finish(&mut self, ticket: &Ticket, is_done: bool) -> bool {
+    pub(crate) fn finish(&mut self, ticket: &DeliveryId, is_done: bool) -> bool {
         let Some(slot) = self.find(ticket.assignment) else { return false };
         let Some(Entry { reader, partition, .. }) = self.readers.at_quietly(slot) else { return false };
         let Some(position) = reader.receipts.unfinished.remove(&ticket.number) else { return false };
@@ -157,7 +157,7 @@ impl ConsumerCore {
     }
 
     /// Takes the next record of a split partition. Errors go to the polls of the whole consumer.
-    pub(crate) fn next_of(&mut self, assignment: &mut AssignmentId) -> Option<(ConsumerRecord, Ticket)> {
+    pub(crate) fn next_of(&mut self, assignment: &mut AssignmentId) -> Option<(ConsumerRecord, DeliveryId)> {
         let slot = self.find(*assignment)?;
         assignment.slot = slot;
         self.readers.at(slot).filter(|entry| entry.reader.has_records())?;

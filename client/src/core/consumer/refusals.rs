@@ -3,7 +3,7 @@
 use millrace_types::ErrorCode;
 
 use super::ConsumerCore;
-use crate::core::cluster::Refuser;
+use crate::core::cluster::RefusalScope;
 use crate::error::ClientError;
 use crate::model::TopicPartition;
 
@@ -11,7 +11,7 @@ impl ConsumerCore {
     /// Reports the refusals of TLS handshakes and logins since the last call.
     pub(super) fn report_refusals(&mut self) {
         for (refuser, error) in self.cluster.take_refusals() {
-            if refuser == Refuser::All {
+            if refuser == RefusalScope::All {
                 self.lookups.fail(&error);
             }
             self.report_error(error);

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use millrace_types::ErrorCode;
 
-use crate::core::assignor::protocol::Seen;
+use crate::core::assignor::protocol::FirstPartitionCounts;
 use crate::core::cluster::Metadata;
 use crate::model::TopicPartition;
 
 /// The number of partitions that each topic had when the consumer or its group began to read it.
 #[derive(Debug, Default)]
-pub(super) struct TopicsSeen(Seen);
+pub(super) struct TopicsSeen(FirstPartitionCounts);
 
 impl TopicsSeen {
     /// Forgets all topics that are not in `topics`.
@@ -24,7 +24,7 @@ impl TopicsSeen {
     }
 
     /// Merges in the per-topic partition counts of other members, keeping the lowest count for each topic.
-    pub(super) fn join(&mut self, others: Seen) {
+    pub(super) fn join(&mut self, others: FirstPartitionCounts) {
         for (topic, count) in others {
             let known = self.0.entry(topic).or_insert(count);
             *known = count.min(*known);
@@ -32,7 +32,7 @@ impl TopicsSeen {
     }
 
     /// The partition counts to send to the other members.
-    pub(super) fn counts(&self) -> &Seen {
+    pub(super) fn counts(&self) -> &FirstPartitionCounts {
         &self.0
     }
 

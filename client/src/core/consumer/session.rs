@@ -11,9 +11,9 @@ use super::readers::{Slot, put};
 use crate::core::cluster::RequestId;
 
 /// The session epoch that opens a session, and closes the one whose id it names.
-const OPEN: i32 = 0;
+const OPEN_EPOCH: i32 = 0;
 /// The session epoch of a fetch without a session.
-const NONE: i32 = -1;
+const SESSIONLESS_EPOCH: i32 = -1;
 /// The shortest time for which a fetch lets the broker wait.
 const LEAST_WAIT: Duration = Duration::from_millis(2);
 
@@ -52,7 +52,7 @@ pub(super) struct Changes {
 
 impl Changes {
     pub(super) const fn names_all(&self) -> bool {
-        self.epoch <= OPEN
+        self.epoch <= OPEN_EPOCH
     }
 }
 
@@ -95,8 +95,8 @@ impl Session {
         if std::mem::take(&mut self.needs_all) || self.id == 0 {
             self.known.clone_from(&self.wanted);
             self.topics.clear();
-            self.epoch = OPEN;
-            let (id, epoch) = (self.id, if opens { OPEN } else { NONE });
+            self.epoch = OPEN_EPOCH;
+            let (id, epoch) = (self.id, if opens { OPEN_EPOCH } else { SESSIONLESS_EPOCH });
             return Changes { id, epoch, named: self.wanted.iter().copied().collect(), forgotten: Vec::new() };
         }
         let (named, mut forgotten): (Vec<_>, Vec<_>) = changed.into_iter().partition(|it| self.wanted.contains(it));

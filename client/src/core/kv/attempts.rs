@@ -5,7 +5,7 @@ use std::time::Duration;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
 
-use super::call::{Attempt, Doubt, Operation};
+use super::call::{Attempt, Operation, WriteUncertainty};
 use super::{CallId, Reply, StoreCore, produce_outcome, produce_request, read_outcome, read_request};
 use crate::core::backoff::Backoff;
 use crate::core::cluster::{Answer, Lane};
@@ -53,7 +53,7 @@ impl StoreCore {
         } else {
             (identity_request(), Duration::ZERO)
         };
-        if call.doubt == Doubt::None {
+        if call.doubt == WriteUncertainty::None {
             call.since = now.instant;
         }
         let request = self.cluster.send_on(now.instant, leader.0, lane, request, true);
@@ -96,7 +96,7 @@ impl StoreCore {
         };
         match result {
             Ok(Reply::Granted(grant)) if call.is_cancelled && matches!(call.operation, Operation::Acquire(..)) => {
-                (call.stamp, call.doubt) = (call.next_stamp(true), Doubt::None);
+                (call.stamp, call.doubt) = (call.next_stamp(true), WriteUncertainty::None);
                 call.operation = Operation::Release(grant);
             }
             Ok(reply) => self.finish(id, Ok(reply)),
@@ -111,8 +111,8 @@ impl StoreCore {
         call.failures = call.failures.saturating_add(1);
         if error.unmet().is_some() {
             // The leader has found no duplicate, and its log is committed (rules C2, C3).
-            if call.doubt == Doubt::Appended {
-                call.doubt = Doubt::None;
+            if call.doubt == WriteUncertainty::Appended {
+                call.doubt = WriteUncertainty::None;
             }
             let until = match call.operation {
                 Operation::Acquire(_, until) if now < until => until,
@@ -129,7 +129,7 @@ impl StoreCore {
         if error.code().is_some_and(is_about_stamp) {
             call.stamp = None;
             // With another stamp, the leader would not recognise an earlier attempt.
-            if call.doubt != Doubt::None {
+            if call.doubt != WriteUncertainty::None {
                 return self.finish(id, Err(error));
             }
         } else if error.is_retriable() {
@@ -149,13 +149,15 @@ impl StoreCore {
     }
 }
 
-fn doubt_after(error: &ClientError) -> Doubt {
+fn doubt_after(error: &ClientError) -> WriteUncertainty {
     match error {
         // The request may still wait in a queue of the broker.
-        ClientError::Broker { code: ErrorCode::RequestTimedOut | ErrorCode::UnknownServerError, .. } => Doubt::UnderWay,
-        ClientError::Broker { code, .. } if may_follow_append(*code) => Doubt::Appended,
-        ClientError::Broker { .. } | ClientError::UnsupportedVersion { .. } => Doubt::None,
-        _ => Doubt::UnderWay,
+        ClientError::Broker { code: ErrorCode::RequestTimedOut | ErrorCode::UnknownServerError, .. } => {
+            WriteUncertainty::UnderWay
+        }
+        ClientError::Broker { code, .. } if may_follow_append(*code) => WriteUncertainty::Appended,
+        ClientError::Broker { .. } | ClientError::UnsupportedVersion { .. } => WriteUncertainty::None,
+        _ => WriteUncertainty::UnderWay,
     }
 }
 

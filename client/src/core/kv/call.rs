@@ -62,7 +62,7 @@ impl Operation {
 
 /// The possible effect of the failed attempts of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Doubt {
+pub(super) enum WriteUncertainty {
     /// No attempt has been written, or will be.
     None,
     /// An attempt may be in a log. The leader's check for duplicates decides this.
@@ -86,7 +86,7 @@ pub(super) struct Call {
     pub(super) deadline: Instant,
     /// The stamp of all attempts of a write. No other call has its producer id meanwhile.
     pub(super) stamp: Option<ProducerStamp>,
-    pub(super) doubt: Doubt,
+    pub(super) doubt: WriteUncertainty,
     /// The time before the first attempt that can have been written.
     pub(super) since: Instant,
     pub(super) attempt: Option<Attempt>,
@@ -105,7 +105,7 @@ impl Call {
             operation,
             deadline,
             stamp: None,
-            doubt: Doubt::None,
+            doubt: WriteUncertainty::None,
             since: Instant::ZERO,
             attempt: None,
             leader: (-1, -1),
@@ -117,7 +117,7 @@ impl Call {
     }
 
     /// Notes the possible effect of an attempt. One without a stamp was a read, or has asked for a producer id.
-    pub(super) fn suspect(&mut self, doubt: Doubt) {
+    pub(super) fn suspect(&mut self, doubt: WriteUncertainty) {
         if self.stamp.is_some() {
             self.doubt = self.doubt.max(doubt);
         }
@@ -138,7 +138,7 @@ impl Call {
         if is_written {
             let count = if let Operation::Write(writes) = &self.operation { writes.len() } else { 1 };
             Some(ProducerStamp { sequence: stamp.sequence.checked_add(count.try_into().ok()?)?, ..stamp })
-        } else if self.doubt == Doubt::None {
+        } else if self.doubt == WriteUncertainty::None {
             Some(stamp)
         } else {
             // With the same stamp, the leader could take the next write for a duplicate of this one.

@@ -10,7 +10,7 @@ use super::Write;
 use crate::error::{ClientError, Result};
 
 /// The holder gives up one part in so many of a lease, because its clock may be slower than the leader's.
-const DRIFT_PARTS: u32 = 20;
+const CLOCK_DRIFT_DIVISOR: u32 = 20;
 
 /// Settings of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Grant {
     /// The lease does not run out before this time, unless the holder's clock is over 5% slower than the leader's.
     #[must_use]
     pub fn held_until(&self) -> Instant {
-        self.since.after(self.lock.ttl - self.lock.ttl / DRIFT_PARTS)
+        self.since.after(self.lock.ttl - self.lock.ttl / CLOCK_DRIFT_DIVISOR)
     }
 
     /// The time for the next renewal, after a third of the lease.

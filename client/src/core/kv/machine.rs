@@ -7,9 +7,9 @@ use millrace_protocol::conditional::Query;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
 use uuid::Uuid;
 
-use super::call::{Call, Doubt, Operation};
+use super::call::{Call, Operation, WriteUncertainty};
 use super::{CallId, Grant, LockConfig, Reply, StoreConfig, StoreEvent, Write, only_partition};
-use crate::core::cluster::{Lane, Refuser};
+use crate::core::cluster::{Lane, RefusalScope};
 use crate::core::{Cluster, Machine, Random};
 use crate::error::{ClientError, Result};
 use crate::model::TopicPartition;
@@ -20,7 +20,7 @@ const MAX_CALLS: usize = 1024;
 /// The most requests in flight on the data lane.
 const MAX_IN_FLIGHT: usize = 64;
 /// A topic counts as missing after so many Metadata responses. One broker may learn of a new topic late.
-const LOOKS: u64 = 3;
+const METADATA_ATTEMPTS: u64 = 3;
 
 /// The state machine of a store's client. Each call ends with one [`StoreEvent`]. Concurrent calls have no order.
 #[derive(Debug)]
@@ -83,13 +83,13 @@ impl StoreCore {
         self.begin(now.instant, Operation::Write(writes.to_vec()))
     }
 
-    /// Begins to acquire a lock. If it still has a holder after `patience`, the call ends with a failed condition.
+    /// Begins to acquire a lock. If it still has a holder after `timeout`, the call ends with a failed condition.
     /// `api_timeout` begins anew with each response of the leader.
     ///
     /// # Errors
     /// The errors of [`Self::read`], or `lock` is invalid.
-    pub fn acquire(&mut self, now: Now, lock: LockConfig, patience: Duration) -> Result<CallId> {
-        self.begin(now.instant, Operation::Acquire(lock.checked()?, now.instant.after(patience)))
+    pub fn acquire(&mut self, now: Now, lock: LockConfig, timeout: Duration) -> Result<CallId> {
+        self.begin(now.instant, Operation::Acquire(lock.checked()?, now.instant.after(timeout)))
     }
 
     /// Begins to renew a lock. A failed condition means that it is lost.
@@ -139,11 +139,11 @@ impl StoreCore {
     pub(super) fn finish(&mut self, id: CallId, result: Result<Reply>) {
         let Some(mut call) = self.calls.remove(&id) else { return };
         if call.attempt.is_some() {
-            call.suspect(Doubt::UnderWay);
+            call.suspect(WriteUncertainty::UnderWay);
         }
         self.stamps.extend(call.next_stamp(result.is_ok()));
         let result = result.map_err(|error| match error.on_topic(&self.store.topic) {
-            error if call.doubt == Doubt::None || error.fails_for_good(self.committed) => error,
+            error if call.doubt == WriteUncertainty::None || error.fails_for_good(self.committed) => error,
             error => ClientError::NotDelivered { cause: Box::new(error), possibly_written: true },
         });
         if !call.is_cancelled {
@@ -170,13 +170,16 @@ impl StoreCore {
 
     /// Finds the store in the metadata. Fails if it is pointless to wait for its leader.
     fn locate(&mut self) -> Result<()> {
-        let leader = self.leader().map(|(broker, _)| Refuser::Broker(broker));
+        let leader = self.leader().map(|(broker, _)| RefusalScope::Broker(broker));
         let mut refusals = self.cluster.take_refusals().into_iter();
-        if let Some((_, error)) = refusals.find(|(refuser, _)| *refuser == Refuser::All || Some(*refuser) == leader) {
+        if let Some((_, error)) =
+            refusals.find(|(refuser, _)| *refuser == RefusalScope::All || Some(*refuser) == leader)
+        {
             return Err(error);
         }
         let Some(topic) = self.cluster.metadata.topic(&self.store.topic) else {
-            let gives_up = !self.awaits_topic && self.topic_id.is_none() && self.cluster.metadata.version >= LOOKS;
+            let gives_up =
+                !self.awaits_topic && self.topic_id.is_none() && self.cluster.metadata.version >= METADATA_ATTEMPTS;
             let is_missing = |error: &ClientError| gives_up && error.code() == Some(ErrorCode::UnknownTopicOrPartition);
             return self.topic_error().filter(|error| !error.is_retriable() || is_missing(error)).map_or(Ok(()), Err);
         };
@@ -201,7 +204,7 @@ impl StoreCore {
                 self.cluster.hang_up(now, call.leader.0, attempt.lane);
             }
             if call.deadline <= now {
-                let cause = self.cluster.trouble().or_else(|| self.topic_error());
+                let cause = self.cluster.problem().or_else(|| self.topic_error());
                 let cause = cause.or_else(|| self.cluster.leader_error(&self.store.topic, self.store.partition));
                 let error = ClientError::timeout(call.operation.name(), cause.or_else(|| call.last_error.clone()));
                 self.finish(id, Err(error));

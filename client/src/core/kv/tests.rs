@@ -48,8 +48,8 @@ impl Rig {
         self.sent(0)
     }
 
-    fn acquire(&mut self, patience_ms: u32) -> CallId {
-        self.core.acquire(self.net.now, LockConfig::new("l", "me", 3000 * MILLI), patience_ms * MILLI).expect("begun")
+    fn acquire(&mut self, timeout_ms: u32) -> CallId {
+        self.core.acquire(self.net.now, LockConfig::new("l", "me", 3000 * MILLI), timeout_ms * MILLI).expect("begun")
     }
 
     /// Responds, and returns the result of the call that has ended.
@@ -227,7 +227,7 @@ fn a_waiting_attempt_holds_up_no_other_call_and_a_renewal_goes_first() {
 }
 
 #[test]
-fn a_leader_that_refuses_at_once_is_asked_with_a_backoff_until_the_patience_ends() {
+fn a_leader_that_refuses_at_once_is_asked_with_a_backoff_until_the_timeout_ends() {
     let mut rig = Rig::new();
     rig.acquire(1000);
     let mut results = Vec::new();

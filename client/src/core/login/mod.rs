@@ -9,7 +9,7 @@ mod tests;
 use millrace_types::{SaslMechanism, ScramMechanism, Secret};
 
 pub(crate) use self::exchange::{Exchange, Step};
-pub(crate) use self::shared::{Login, Stretch, Task};
+pub(crate) use self::shared::{Login, Pbkdf2Input, Task};
 use crate::error::{ClientError, Result};
 
 /// The proof of a client's identity. `Debug` shows neither password nor token.

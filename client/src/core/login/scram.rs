@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use millrace_protocol::scram::{Keys, are_equal, client_proof, hmac};
 use millrace_types::{ScramMechanism, Secret};
 
-use super::Stretch;
+use super::Pbkdf2Input;
 
 /// The most iterations that the client computes. Kafka allows 16,384, and other brokers allow somewhat more.
 const ITERATIONS_MAX: u32 = 65_536;
@@ -26,7 +26,7 @@ pub(super) struct Started {
 /// A login that has the broker's salt, and needs the stretched password.
 #[derive(Debug)]
 pub(super) struct Challenged {
-    pub(super) stretch: Stretch,
+    pub(super) stretch: Pbkdf2Input,
     /// The last message without its proof.
     reply: String,
     /// The text that both sides sign, which the RFC calls `AuthMessage`.
@@ -57,7 +57,7 @@ impl Started {
         }
         let reply = format!("c=biws,r={nonce}");
         let signed = format!("{},{text},{reply}", self.bare);
-        let stretch = Stretch { mechanism: self.mechanism, password: self.password, salt, iterations };
+        let stretch = Pbkdf2Input { mechanism: self.mechanism, password: self.password, salt, iterations };
         Ok(Challenged { stretch, reply, signed })
     }
 }

@@ -14,14 +14,14 @@ const SALTED_MAX: usize = 16;
 
 /// The inputs of PBKDF2, which stretches a password for SCRAM and takes milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stretch {
+pub(crate) struct Pbkdf2Input {
     pub(super) mechanism: ScramMechanism,
     pub(super) password: Secret,
     pub(super) salt: Vec<u8>,
     pub(super) iterations: u32,
 }
 
-impl Stretch {
+impl Pbkdf2Input {
     pub(crate) fn run(&self) -> Secret<Vec<u8>> {
         scram::salted_password(self.mechanism, self.password.expose().as_bytes(), &self.salt, self.iterations)
     }
@@ -31,7 +31,7 @@ impl Stretch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Task {
     /// Run this, then call `Cluster::stretched`.
-    Stretch(Stretch),
+    Stretch(Pbkdf2Input),
     /// Get a token, then call `Cluster::token_fetched`.
     FetchToken,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Login {
     pub(super) credentials: Option<Credentials>,
     entropy: Secret<[u8; 32]>,
     nonces: u64,
-    salted: VecDeque<(Stretch, Secret<Vec<u8>>)>,
+    salted: VecDeque<(Pbkdf2Input, Secret<Vec<u8>>)>,
     /// Whether the host runs tasks. Otherwise a login stretches the password itself.
     has_helper: bool,
     /// The tasks without a result, each with whether the host has taken it. Logins that need the same task share it.
@@ -66,7 +66,7 @@ impl Login {
     }
 
     /// Returns the result of `stretch`, or `None` if the caller must wait for the host.
-    pub(super) fn salted(&mut self, stretch: &Stretch) -> Option<Secret<Vec<u8>>> {
+    pub(super) fn salted(&mut self, stretch: &Pbkdf2Input) -> Option<Secret<Vec<u8>>> {
         if let Some((_, salted)) = self.salted.iter().find(|(known, _)| known == stretch) {
             return Some(salted.clone());
         }
@@ -79,7 +79,7 @@ impl Login {
         Some(salted)
     }
 
-    pub(crate) fn stretched(&mut self, stretch: Stretch, salted: Secret<Vec<u8>>) {
+    pub(crate) fn stretched(&mut self, stretch: Pbkdf2Input, salted: Secret<Vec<u8>>) {
         self.finished(&Task::Stretch(stretch.clone()));
         self.salted.truncate(SALTED_MAX - 1);
         self.salted.push_front((stretch, salted));
@@ -87,7 +87,7 @@ impl Login {
 
     pub(crate) fn add_salted(&mut self, salt: Vec<u8>, iterations: u32, salted: Secret<Vec<u8>>) {
         if let Some(Credentials::Scram { mechanism, password, .. }) = self.credentials.clone() {
-            self.stretched(Stretch { mechanism, password, salt, iterations }, salted);
+            self.stretched(Pbkdf2Input { mechanism, password, salt, iterations }, salted);
         }
     }
 

@@ -153,12 +153,12 @@ fn scram_distrusts_a_broker_that_breaks_a_rule() {
 #[test]
 fn logins_share_the_stretched_password_but_no_nonce() {
     let mut login = Login::new(Some(scram()), [7; 32], true);
-    let stretch = Stretch { mechanism: SHA, password: "hunter2".into(), salt: vec![1], iterations: 1 };
+    let stretch = Pbkdf2Input { mechanism: SHA, password: "hunter2".into(), salt: vec![1], iterations: 1 };
     assert_eq!((login.salted(&stretch), login.salted(&stretch)), (None, None));
     assert_eq!((login.poll_task(), login.poll_task()), (Some(Task::Stretch(stretch.clone())), None));
     login.stretched(stretch.clone(), stretch.run());
     assert_eq!((login.salted(&stretch), login.poll_task()), (Some(stretch.run()), None));
-    assert_eq!(login.salted(&Stretch { salt: vec![2], ..stretch }), None);
+    assert_eq!(login.salted(&Pbkdf2Input { salt: vec![2], ..stretch }), None);
     assert_ne!(login.nonce(), login.nonce());
 }
 
@@ -166,9 +166,9 @@ fn logins_share_the_stretched_password_but_no_nonce() {
 fn a_salted_password_from_the_host_is_used_only_for_its_salt() {
     let mut login = Login::new(Some(scram()), [7; 32], true);
     login.add_salted(vec![1], 1, vec![9].into());
-    let stretch = Stretch { mechanism: SHA, password: "hunter2".into(), salt: vec![1], iterations: 1 };
+    let stretch = Pbkdf2Input { mechanism: SHA, password: "hunter2".into(), salt: vec![1], iterations: 1 };
     assert_eq!(login.salted(&stretch), Some(vec![9].into()));
-    assert_eq!(login.salted(&Stretch { salt: vec![2], ..stretch }), None);
+    assert_eq!(login.salted(&Pbkdf2Input { salt: vec![2], ..stretch }), None);
 }
 
 #[test]

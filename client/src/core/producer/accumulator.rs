@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::partitioner::Sticky;
 use super::queue::{Batch, BatchId, PartitionQueue};
-use super::schedule::Filed;
+use super::schedule::ScheduleEntry;
 use crate::config::{Partitioner, ProducerConfig};
 use crate::core::cluster::metadata::{Metadata, Topic};
 use crate::error::{ClientError, Result};
@@ -22,7 +22,7 @@ const FIRST_BYTES: usize = 16 << 10;
 const REQUEST_BYTES: usize = 512;
 
 /// Identifies a partition as `(index of its topic in the accumulator, partition number)`.
-pub(super) type Place = (usize, i32);
+pub(super) type QueueIndex = (usize, i32);
 
 /// Position of a record in the buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,7 @@ struct TopicQueues {
     id: Uuid,
     partitions: Vec<PartitionQueue>,
     /// The place of each queue in the schedule.
-    filed: Vec<Filed>,
+    filed: Vec<ScheduleEntry>,
     sticky: Sticky,
     /// Size of the largest batch that a broker has accepted for this topic.
     taken: usize,
@@ -62,7 +62,7 @@ impl TopicQueues {
     fn grow_to(&mut self, count: usize) {
         if self.partitions.len() < count {
             self.partitions.resize_with(count, PartitionQueue::default);
-            self.filed.resize_with(count, Filed::default);
+            self.filed.resize_with(count, ScheduleEntry::default);
         }
     }
 
@@ -76,12 +76,12 @@ impl TopicQueues {
 /// The records that are waiting or in flight.
 #[derive(Debug, Default)]
 pub(super) struct Accumulator {
-    places: BTreeMap<Arc<str>, usize>,
+    queue_indexes: BTreeMap<Arc<str>, usize>,
     topics: Vec<TopicQueues>,
     /// The partitions with records.
-    pub(super) active: BTreeSet<Place>,
+    pub(super) active: BTreeSet<QueueIndex>,
     /// The partitions that have changed since their last review.
-    pub(super) dirty: VecDeque<Place>,
+    pub(super) dirty: VecDeque<QueueIndex>,
     pub(super) partitioner: Partitioner,
     /// Batches that have neither been acknowledged nor failed.
     pub(super) outstanding: BTreeSet<BatchId>,
@@ -121,15 +121,15 @@ impl Accumulator {
         if self.used + size + HEADER_BYTES > config.buffer_memory {
             return Err(ClientError::BufferFull);
         }
-        let place = self.place(&record.topic, topic.id);
-        let partition = self.partition(place, config, random, record, topic)?;
+        let queue_index = self.queue_index(&record.topic, topic.id);
+        let partition = self.partition(queue_index, config, random, record, topic)?;
         for other in rest {
             let by_key = || self.partitioner.partition(other, topic.partitions.len());
             if other.topic != record.topic || other.partition.or_else(by_key).is_some_and(|own| own != partition) {
                 return Err(ClientError::State { reason: "the records of an atomic batch must have one partition" });
             }
         }
-        let topic = self.topics.get_mut(place).ok_or(ClientError::Closed)?;
+        let topic = self.topics.get_mut(queue_index).ok_or(ClientError::Closed)?;
         let at = usize::try_from(partition).unwrap_or(0);
         topic.grow_to(at + 1);
         let batch_bytes = config.batch_size.min(config.max_request_size - REQUEST_BYTES).min(topic.batch_bytes());
@@ -145,7 +145,7 @@ impl Accumulator {
             self.used += HEADER_BYTES;
             queue.waiting.push_back(batch);
             self.outstanding.insert(id);
-            self.active.insert((place, partition));
+            self.active.insert((queue_index, partition));
         }
         let batch = queue.waiting.back_mut().ok_or(ClientError::Closed)?;
         let (position, timestamp) = (batch.count, record.timestamp.unwrap_or(now.wall));
@@ -165,24 +165,24 @@ impl Accumulator {
         // Behind further batches, the partition is due already.
         let wake = (waiting == 1 && (full || is_atomic)) || (waiting == 2 && first);
         if first || wake {
-            self.queue((place, partition));
+            self.queue((queue_index, partition));
         }
         Ok(Appended { batch, position, partition, timestamp, wake, first })
     }
 
-    fn place(&mut self, topic: &Arc<str>, id: Uuid) -> usize {
-        if let Some(place) = self.places.get(topic) {
-            return *place;
+    fn queue_index(&mut self, topic: &Arc<str>, id: Uuid) -> usize {
+        if let Some(queue_index) = self.queue_indexes.get(topic) {
+            return *queue_index;
         }
-        let place = self.topics.len();
-        self.places.insert(Arc::clone(topic), place);
+        let queue_index = self.topics.len();
+        self.queue_indexes.insert(Arc::clone(topic), queue_index);
         self.topics.push(TopicQueues { name: Arc::clone(topic), id, ..TopicQueues::default() });
-        place
+        queue_index
     }
 
     fn partition(
         &mut self,
-        place: usize,
+        queue_index: usize,
         config: &ProducerConfig,
         random: &mut Random,
         record: &ProducerRecord,
@@ -198,7 +198,7 @@ impl Accumulator {
             };
             return exists(partition).then_some(partition).ok_or_else(unknown);
         }
-        let Some(TopicQueues { partitions, sticky, .. }) = self.topics.get_mut(place) else { return Ok(0) };
+        let Some(TopicQueues { partitions, sticky, .. }) = self.topics.get_mut(queue_index) else { return Ok(0) };
         let queue_of = |at: usize| {
             topic.partitions.get(at).filter(|partition| partition.leader >= 0)?;
             Some(partitions.get(at).filter(|_| config.adaptive_partitioning).map_or(0, |queue| queue.waiting.len()))
@@ -222,47 +222,50 @@ impl Accumulator {
     }
 
     /// Returns the partition's key in the accumulator, or `None` if the accumulator has never seen the topic.
-    pub(super) fn find(&self, topic: &str, partition: i32) -> Option<Place> {
-        self.places.get(topic).map(|place| (*place, partition))
+    pub(super) fn find(&self, topic: &str, partition: i32) -> Option<QueueIndex> {
+        self.queue_indexes.get(topic).map(|queue_index| (*queue_index, partition))
     }
 
-    /// Name of the topic at `place`.
-    pub(super) fn topic(&self, place: Place) -> Arc<str> {
-        self.name(place).cloned().unwrap_or_default()
+    /// Name of the topic at `queue_index`.
+    pub(super) fn topic(&self, queue_index: QueueIndex) -> Arc<str> {
+        self.name(queue_index).cloned().unwrap_or_default()
     }
 
-    pub(super) fn name(&self, place: Place) -> Option<&Arc<str>> {
-        Some(&self.topics.get(place.0)?.name)
+    pub(super) fn name(&self, queue_index: QueueIndex) -> Option<&Arc<str>> {
+        Some(&self.topics.get(queue_index.0)?.name)
     }
 
-    /// Id of the topic at `place`, or nil while it is unknown.
-    pub(super) fn topic_id(&self, place: Place) -> Uuid {
-        self.topics.get(place.0).map_or(Uuid::nil(), |topic| topic.id)
+    /// Id of the topic at `queue_index`, or nil while it is unknown.
+    pub(super) fn topic_id(&self, queue_index: QueueIndex) -> Uuid {
+        self.topics.get(queue_index.0).map_or(Uuid::nil(), |topic| topic.id)
     }
 
-    /// The queue at `place`, which becomes dirty.
-    pub(super) fn queue(&mut self, place: Place) -> Option<&mut PartitionQueue> {
-        let (topic, at) = (self.topics.get_mut(place.0)?, usize::try_from(place.1).ok()?);
+    /// The queue at `queue_index`, which becomes dirty.
+    pub(super) fn queue(&mut self, queue_index: QueueIndex) -> Option<&mut PartitionQueue> {
+        let (topic, at) = (self.topics.get_mut(queue_index.0)?, usize::try_from(queue_index.1).ok()?);
         if !std::mem::replace(&mut topic.filed.get_mut(at)?.is_dirty, true) {
-            self.dirty.push_back(place);
+            self.dirty.push_back(queue_index);
         }
         topic.partitions.get_mut(at)
     }
 
     /// Makes all partitions with records dirty.
     pub(super) fn touch_all(&mut self) {
-        self.active.iter().copied().collect::<Vec<_>>().into_iter().for_each(|place| _ = self.queue(place));
+        self.active.iter().copied().collect::<Vec<_>>().into_iter().for_each(|queue_index| _ = self.queue(queue_index));
     }
 
     /// Ends the review of a queue, and returns its former place in the schedule.
-    pub(super) fn refile(&mut self, place: Place, new: Filed) -> Filed {
-        let filed = self.topics.get_mut(place.0).and_then(|topic| topic.filed.get_mut(usize::try_from(place.1).ok()?));
+    pub(super) fn refile(&mut self, queue_index: QueueIndex, new: ScheduleEntry) -> ScheduleEntry {
+        let filed = self
+            .topics
+            .get_mut(queue_index.0)
+            .and_then(|topic| topic.filed.get_mut(usize::try_from(queue_index.1).ok()?));
         filed.map(|filed| std::mem::replace(filed, new)).unwrap_or_default()
     }
 
-    /// Read-only access to the queue of the partition at `place`.
-    pub(super) fn peek(&self, place: Place) -> Option<&PartitionQueue> {
-        self.topics.get(place.0)?.partitions.get(usize::try_from(place.1).ok()?)
+    /// Read-only access to the queue of the partition at `queue_index`.
+    pub(super) fn peek(&self, queue_index: QueueIndex) -> Option<&PartitionQueue> {
+        self.topics.get(queue_index.0)?.partitions.get(usize::try_from(queue_index.1).ok()?)
     }
 
     /// Frees the buffer memory that `batch` has used. Called once the batch has been acknowledged or has failed.
@@ -271,9 +274,9 @@ impl Accumulator {
     }
 
     /// Records that a broker accepted a batch of `bytes` (`taken` is true) or refused it as too large. Later batches of
-    /// the topic at `place` are sized accordingly.
-    pub(super) fn learn(&mut self, place: Place, bytes: usize, taken: bool) {
-        let Some(topic) = self.topics.get_mut(place.0) else { return };
+    /// the topic at `queue_index` are sized accordingly.
+    pub(super) fn learn(&mut self, queue_index: QueueIndex, bytes: usize, taken: bool) {
+        let Some(topic) = self.topics.get_mut(queue_index.0) else { return };
         if taken {
             topic.taken = topic.taken.max(bytes);
         } else if topic.refused == 0 || bytes < topic.refused {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, Instant, Now};
 
-use super::accumulator::{Accumulator, Appended, Place};
+use super::accumulator::{Accumulator, Appended, QueueIndex};
 use super::identity::Identities;
 use super::queue::BatchId;
 use super::schedule::Schedule;
@@ -34,14 +34,14 @@ pub struct ProducerCore {
     /// The state of transactions, if the producer has a transactional id.
     pub(super) transactions: Option<Transactions>,
     /// The partitions of each request in flight.
-    pub(super) requests: BTreeMap<RequestId, Vec<Place>>,
+    pub(super) requests: BTreeMap<RequestId, Vec<QueueIndex>>,
     /// The pending flushes, as `(flush id, limit)`. A flush waits for all batches whose id is below its limit.
     pub(super) flushes: Vec<(u64, BatchId)>,
     pub(super) next_flush: u64,
     /// Batches below this id are sent without waiting for more records.
     pub(super) flush_below: BatchId,
     /// The last partition in the previous request to each broker. The next request starts after it.
-    pub(super) turn: BTreeMap<i32, Place>,
+    pub(super) turn: BTreeMap<i32, QueueIndex>,
     pub(super) metadata_version: u64,
     /// The error after which the producer cannot send any more records.
     pub(super) fatal: Option<ClientError>,
@@ -142,7 +142,7 @@ impl ProducerCore {
     pub fn topic_error(&self, topic: &str) -> Option<ClientError> {
         let code = self.cluster.metadata.topics.get(topic).map(|topic| topic.error);
         let refused = code.filter(|code| *code != ErrorCode::None).map(|code| ClientError::broker("Metadata", code));
-        refused.or_else(|| self.cluster.trouble())
+        refused.or_else(|| self.cluster.problem())
     }
 
     /// Returns the partitions of `topic`, or `None` while they are unknown.
@@ -179,8 +179,8 @@ impl ProducerCore {
 
     pub(super) fn stop_lingering(&mut self) {
         self.flush_below = self.accumulator.next_batch();
-        for place in self.schedule.brokers.values().flat_map(|ready| &ready.lingering) {
-            self.accumulator.queue(*place);
+        for queue_index in self.schedule.brokers.values().flat_map(|ready| &ready.lingering) {
+            self.accumulator.queue(*queue_index);
         }
     }
 
@@ -212,9 +212,9 @@ impl ProducerCore {
     /// Makes the producer fail permanently: it gives up all records and refuses new ones.
     pub(super) fn fail_everything(&mut self, now: Instant, error: &ClientError) {
         self.fatal = Some(error.clone());
-        let places: Vec<Place> = self.accumulator.active.iter().copied().collect();
-        for place in places {
-            let Some(queue) = self.accumulator.queue(place) else { continue };
+        let queue_indexes: Vec<QueueIndex> = self.accumulator.active.iter().copied().collect();
+        for queue_index in queue_indexes {
+            let Some(queue) = self.accumulator.queue(queue_index) else { continue };
             let mut batches = queue.drain();
             batches.extend(queue.expire(Instant::NEVER));
             for batch in batches {
@@ -234,7 +234,7 @@ impl ProducerCore {
         self.flushes.retain(|(_, below)| !done(*below));
     }
 
-    pub(super) fn active(&self) -> BTreeSet<Place> {
+    pub(super) fn active(&self) -> BTreeSet<QueueIndex> {
         self.accumulator.active.clone()
     }
 

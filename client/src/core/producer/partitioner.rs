@@ -7,7 +7,7 @@ use crate::core::Random;
 pub use crate::murmur::{murmur2, partition_of_key};
 
 /// The number of partitions that are drawn for records without a key. The one with the shortest queue is chosen.
-const DRAWS: usize = 4;
+const RANDOM_CHOICES: usize = 4;
 
 /// The sticky partition for records without a key. It changes after one batch's worth of bytes.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl Sticky {
         {
             return current;
         }
-        let drawn: [usize; DRAWS] = std::array::from_fn(|_| random.below(count));
+        let drawn: [usize; RANDOM_CHOICES] = std::array::from_fn(|_| random.below(count));
         let shortest = drawn.into_iter().filter_map(|at| Some((at, queue_of(at)?))).min_by_key(|(_, length)| *length);
         let [first, ..] = drawn;
         let led =

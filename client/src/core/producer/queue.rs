@@ -185,7 +185,7 @@ struct InFlight {
 
 /// A batch that was taken out of the queue for sending.
 #[derive(Debug)]
-pub(super) enum Taken {
+pub(super) enum DrainedBatch {
     /// Send these bytes. [`PartitionQueue::sent`] then adds the batch to those in flight.
     Send(Batch, Bytes),
     /// The batch cannot be encoded.
@@ -238,7 +238,7 @@ impl PartitionQueue {
     /// Dequeues and encodes the first waiting batch. On its first attempt, the batch is stamped with `identity` and the
     /// next sequence number. Returns `None` if no batch is waiting, or if batches with another producer id or epoch
     /// must complete first.
-    pub(super) fn take(&mut self, codec: Codec, identity: Option<Identity>) -> Option<Taken> {
+    pub(super) fn take(&mut self, codec: Codec, identity: Option<Identity>) -> Option<DrainedBatch> {
         let head = self.waiting.front()?;
         if let (None, Some(identity)) = (head.stamp, identity)
             && self.identity != Some(identity)
@@ -258,8 +258,8 @@ impl PartitionQueue {
             self.next_sequence = advance_sequence(self.next_sequence, batch.count);
         }
         Some(match batch.encode() {
-            Ok(bytes) => Taken::Send(batch, bytes),
-            Err(error) => Taken::Failed(batch, error),
+            Ok(bytes) => DrainedBatch::Send(batch, bytes),
+            Err(error) => DrainedBatch::Failed(batch, error),
         })
     }
 

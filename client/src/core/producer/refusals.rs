@@ -2,9 +2,9 @@
 
 use millrace_types::{ErrorCode, Instant};
 
-use super::accumulator::Place;
+use super::accumulator::QueueIndex;
 use super::{ProducerCore, ProducerEvent};
-use crate::core::cluster::Refuser;
+use crate::core::cluster::RefusalScope;
 use crate::error::ClientError;
 
 impl ProducerCore {
@@ -12,8 +12,8 @@ impl ProducerCore {
     pub(super) fn fail_refused(&mut self) {
         for (refuser, error) in self.cluster.take_refusals() {
             self.fail_where(|this, topic, partition| {
-                let leader = this.cluster.metadata.leader(topic, partition).map(|(id, _)| Refuser::Broker(id));
-                (refuser == Refuser::All || leader == Some(refuser)).then(|| error.clone())
+                let leader = this.cluster.metadata.leader(topic, partition).map(|(id, _)| RefusalScope::Broker(id));
+                (refuser == RefusalScope::All || leader == Some(refuser)).then(|| error.clone())
             });
             self.events.push_back(ProducerEvent::Changed);
         }
@@ -27,20 +27,20 @@ impl ProducerCore {
         });
     }
 
-    /// Adds the topic of `place` or the transactional id to `error`, if the error denies access to one of them.
-    pub(super) fn naming(&self, place: Place, error: ClientError) -> ClientError {
+    /// Adds the topic of `queue_index` or the transactional id to `error`, if the error denies access to one of them.
+    pub(super) fn naming(&self, queue_index: QueueIndex, error: ClientError) -> ClientError {
         if !error.is_unauthorized() {
             return error;
         }
         let id = self.transactions.as_ref().map_or("", |transactions| &transactions.id);
-        error.on_topic(&self.accumulator.topic(place)).on_transactional_id(id)
+        error.on_topic(&self.accumulator.topic(queue_index)).on_transactional_id(id)
     }
 
     /// Fails all records of each partition for which `error_of` returns an error.
     fn fail_where(&mut self, error_of: impl Fn(&Self, &str, i32) -> Option<ClientError>) {
-        for place in self.active() {
-            let Some(error) = error_of(self, &self.accumulator.topic(place), place.1) else { continue };
-            let batches = self.accumulator.queue(place).map(|queue| queue.expire(Instant::NEVER));
+        for queue_index in self.active() {
+            let Some(error) = error_of(self, &self.accumulator.topic(queue_index), queue_index.1) else { continue };
+            let batches = self.accumulator.queue(queue_index).map(|queue| queue.expire(Instant::NEVER));
             for batch in batches.into_iter().flatten() {
                 self.give_up(batch, error.clone());
             }

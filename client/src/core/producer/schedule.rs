@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_types::Instant;
 
 use super::ProducerCore;
-use super::accumulator::Place;
+use super::accumulator::QueueIndex;
 use super::queue::PartitionQueue;
 use crate::error::ClientError;
 
 /// The place of a queue in the schedule.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Filed {
+pub(super) struct ScheduleEntry {
     pub(super) is_dirty: bool,
     timer: Option<Instant>,
     /// The leader, if a batch can be sent to it, and whether that batch is due.
@@ -24,17 +24,17 @@ pub(super) struct Filed {
 /// The partitions of one leader whose first batch can be sent.
 #[derive(Debug, Default)]
 pub(super) struct Ready {
-    pub(super) due: BTreeSet<Place>,
+    pub(super) due: BTreeSet<QueueIndex>,
     /// Those that would rather wait for more records.
-    pub(super) lingering: BTreeSet<Place>,
+    pub(super) lingering: BTreeSet<QueueIndex>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     pub(super) brokers: BTreeMap<i32, Ready>,
-    timers: BTreeSet<(Instant, Place)>,
+    timers: BTreeSet<(Instant, QueueIndex)>,
     /// The partitions with records that are not in the transaction yet.
-    pub(super) unadded: BTreeSet<Place>,
+    pub(super) unadded: BTreeSet<QueueIndex>,
 }
 
 impl Schedule {
@@ -43,20 +43,20 @@ impl Schedule {
         self.timers.first().map_or(Instant::NEVER, |(at, _)| *at)
     }
 
-    fn set_of(&mut self, key: (i32, bool)) -> &mut BTreeSet<Place> {
+    fn set_of(&mut self, key: (i32, bool)) -> &mut BTreeSet<QueueIndex> {
         let (broker, is_due) = key;
         let ready = self.brokers.entry(broker).or_default();
         if is_due { &mut ready.due } else { &mut ready.lingering }
     }
 
-    fn file(&mut self, place: Place, old: Filed, new: Filed) {
+    fn file(&mut self, queue_index: QueueIndex, old: ScheduleEntry, new: ScheduleEntry) {
         if old.timer != new.timer {
-            old.timer.map(|at| self.timers.remove(&(at, place)));
-            self.timers.extend(new.timer.map(|at| (at, place)));
+            old.timer.map(|at| self.timers.remove(&(at, queue_index)));
+            self.timers.extend(new.timer.map(|at| (at, queue_index)));
         }
         if old.ready != new.ready {
-            old.ready.map(|set| self.set_of(set).remove(&place));
-            new.ready.map(|set| self.set_of(set).insert(place));
+            old.ready.map(|set| self.set_of(set).remove(&queue_index));
+            new.ready.map(|set| self.set_of(set).insert(queue_index));
         }
     }
 }
@@ -64,31 +64,31 @@ impl Schedule {
 impl ProducerCore {
     /// Files the queues that have changed, or whose time has come.
     pub(super) fn review(&mut self, now: Instant) {
-        for (_, place) in self.schedule.timers.iter().take_while(|(at, _)| *at <= now) {
-            self.accumulator.queue(*place);
+        for (_, queue_index) in self.schedule.timers.iter().take_while(|(at, _)| *at <= now) {
+            self.accumulator.queue(*queue_index);
         }
-        while let Some(place) = self.accumulator.dirty.pop_front() {
-            self.expire(now, place);
-            let new = self.filed(now, place).unwrap_or_default();
-            let old = self.accumulator.refile(place, new);
-            self.schedule.file(place, old, new);
+        while let Some(queue_index) = self.accumulator.dirty.pop_front() {
+            self.expire(now, queue_index);
+            let new = self.filed(now, queue_index).unwrap_or_default();
+            let old = self.accumulator.refile(queue_index, new);
+            self.schedule.file(queue_index, old, new);
         }
     }
 
-    fn filed(&mut self, now: Instant, place: Place) -> Option<Filed> {
-        let may_write = self.transactions.as_ref().is_none_or(|transactions| transactions.may_write(place));
+    fn filed(&mut self, now: Instant, queue_index: QueueIndex) -> Option<ScheduleEntry> {
+        let may_write = self.transactions.as_ref().is_none_or(|transactions| transactions.may_write(queue_index));
         if may_write && self.identities.stamp().is_some() {
-            let spent = self.accumulator.queue(place)?.reset();
+            let spent = self.accumulator.queue(queue_index)?.reset();
             self.identities.raise(spent);
         }
-        let queue = self.accumulator.peek(place)?;
+        let queue = self.accumulator.peek(queue_index)?;
         if may_write || queue.is_idle() {
-            self.schedule.unadded.remove(&place);
+            self.schedule.unadded.remove(&queue_index);
         } else {
-            self.schedule.unadded.insert(place);
+            self.schedule.unadded.insert(queue_index);
         }
         if queue.is_idle() {
-            self.accumulator.active.remove(&place);
+            self.accumulator.active.remove(&queue_index);
             return None;
         }
         let is_due = self.is_due(now, queue);
@@ -98,26 +98,26 @@ impl ProducerCore {
         let timer = [expiry, linger, Some(queue.retry_at)].into_iter().flatten().filter(|at| *at > now).min();
         let mut ready = None;
         if may_write && queue.may_send(now, self.identities.enabled()) {
-            let (topic, metadata) = (self.accumulator.name(place)?, &mut self.cluster.metadata);
-            ready = metadata.leader(topic, place.1).map(|(leader, _)| (leader, is_due));
+            let (topic, metadata) = (self.accumulator.name(queue_index)?, &mut self.cluster.metadata);
+            ready = metadata.leader(topic, queue_index.1).map(|(leader, _)| (leader, is_due));
             if ready.is_none() {
                 metadata.want(now, topic);
                 metadata.look_again();
             }
         }
-        Some(Filed { is_dirty: false, timer, ready })
+        Some(ScheduleEntry { is_dirty: false, timer, ready })
     }
 
     /// Gives up the records of a partition whose delivery timeout has passed.
-    fn expire(&mut self, now: Instant, place: Place) {
+    fn expire(&mut self, now: Instant, queue_index: QueueIndex) {
         let timeout = self.config.delivery_timeout;
         let is_late = |queue: &&mut PartitionQueue| queue.oldest().is_some_and(|oldest| oldest.after(timeout) <= now);
-        let Some(queue) = self.accumulator.queue(place).filter(is_late) else { return };
+        let Some(queue) = self.accumulator.queue(queue_index).filter(is_late) else { return };
         // The subtraction cannot underflow, because the oldest batch is at least `timeout` old.
         let late = queue.expire(Instant::from_micros(now.as_micros().saturating_sub(timeout.as_micros() as u64)));
-        let leader_error = self.cluster.leader_error(&self.accumulator.topic(place), place.1);
+        let leader_error = self.cluster.leader_error(&self.accumulator.topic(queue_index), queue_index.1);
         for mut batch in late {
-            let cause = self.cluster.trouble().or_else(|| leader_error.clone());
+            let cause = self.cluster.problem().or_else(|| leader_error.clone());
             let cause = cause.or_else(|| batch.last_error.take()).or_else(|| self.cluster_error());
             self.give_up(batch, ClientError::timeout("delivery", cause));
         }

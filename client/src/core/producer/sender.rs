@@ -11,8 +11,8 @@ use millrace_protocol::conditional::TAG;
 use millrace_types::{ErrorCode, Instant};
 use uuid::Uuid;
 
-use super::accumulator::Place;
-use super::queue::{Batch, Taken};
+use super::accumulator::QueueIndex;
+use super::queue::{Batch, DrainedBatch};
 use super::schedule::Ready;
 use super::split::is_about_records;
 use super::{ProducerCore, Written};
@@ -28,8 +28,8 @@ use crate::wire::text;
 const REQUEST_BYTES: usize = 8 << 20;
 
 /// A batch that was taken from its queue for the next Produce request.
-struct Loaded {
-    place: Place,
+struct OutgoingBatch {
+    queue_index: QueueIndex,
     batch: Batch,
     bytes: Bytes,
 }
@@ -54,10 +54,10 @@ impl ProducerCore {
         let brokers: Vec<i32> = self.schedule.brokers.keys().copied().collect();
         for broker in brokers {
             let mut is_first = true;
-            while let Some(places) = self.next_places(now, broker, std::mem::take(&mut is_first)) {
-                let loaded = self.load(now, &places);
+            while let Some(queue_indexes) = self.next_places(now, broker, std::mem::take(&mut is_first)) {
+                let loaded = self.load(now, &queue_indexes);
                 let Some(last) = loaded.last() else { break };
-                self.turn.insert(broker, last.place);
+                self.turn.insert(broker, last.queue_index);
                 self.send(now, broker, loaded);
                 self.review(now);
             }
@@ -67,29 +67,30 @@ impl ProducerCore {
 
     /// The partitions for the next request to `broker`, if one is due and its connection has room. The first request
     /// also takes batches whose linger time has not expired yet.
-    fn next_places(&mut self, now: Instant, broker: i32, is_first: bool) -> Option<Vec<Place>> {
+    fn next_places(&mut self, now: Instant, broker: i32, is_first: bool) -> Option<Vec<QueueIndex>> {
         let is_short = self.is_short_of_memory();
         let Ready { due, lingering } =
             self.schedule.brokers.get(&broker).filter(|_| self.identities.stamp().is_some())?;
         if (due.is_empty() && (lingering.is_empty() || !is_short)) || !self.cluster.ready(now, broker) {
             return None;
         }
-        let mut places: Vec<Place> =
+        let mut queue_indexes: Vec<QueueIndex> =
             if is_first || is_short { due.union(lingering).copied().collect() } else { due.iter().copied().collect() };
-        let behind = self.turn.get(&broker).map_or(0, |last| places.partition_point(|place| place <= last));
-        places.rotate_left(behind);
-        Some(places)
+        let behind =
+            self.turn.get(&broker).map_or(0, |last| queue_indexes.partition_point(|queue_index| queue_index <= last));
+        queue_indexes.rotate_left(behind);
+        Some(queue_indexes)
     }
 
     /// Takes one batch of each partition, as many as fit into a request.
-    fn load(&mut self, now: Instant, places: &[Place]) -> Vec<Loaded> {
-        let (mut loaded, mut bytes_used) = (Vec::with_capacity(places.len()), 512);
+    fn load(&mut self, now: Instant, queue_indexes: &[QueueIndex]) -> Vec<OutgoingBatch> {
+        let (mut loaded, mut bytes_used) = (Vec::with_capacity(queue_indexes.len()), 512);
         let identity = self.identities.stamp().flatten();
         let (codec, limit) = (self.config.codec, self.config.max_request_size.min(REQUEST_BYTES));
-        for place in places {
-            let Some(queue) = self.accumulator.queue(*place) else { continue };
+        for queue_index in queue_indexes {
+            let Some(queue) = self.accumulator.queue(*queue_index) else { continue };
             // A failure since the review may have ended the transaction.
-            let may_write = self.transactions.as_ref().is_none_or(|transactions| transactions.may_write(*place));
+            let may_write = self.transactions.as_ref().is_none_or(|transactions| transactions.may_write(*queue_index));
             if !may_write || !queue.may_send(now, identity.is_some()) {
                 continue;
             }
@@ -100,11 +101,11 @@ impl ProducerCore {
                 break;
             }
             match queue.take(codec, identity) {
-                Some(Taken::Send(batch, bytes)) => {
+                Some(DrainedBatch::Send(batch, bytes)) => {
                     bytes_used += size;
-                    loaded.push(Loaded { place: *place, batch, bytes });
+                    loaded.push(OutgoingBatch { queue_index: *queue_index, batch, bytes });
                 }
-                Some(Taken::Failed(batch, error)) => {
+                Some(DrainedBatch::Failed(batch, error)) => {
                     queue.gave_up(&batch);
                     self.give_up(batch, error);
                 }
@@ -114,15 +115,15 @@ impl ProducerCore {
         loaded
     }
 
-    fn send(&mut self, now: Instant, broker: i32, loaded: Vec<Loaded>) {
+    fn send(&mut self, now: Instant, broker: i32, loaded: Vec<OutgoingBatch>) {
         let mut topics: BTreeMap<usize, Vec<PartitionProduceData>> = BTreeMap::new();
         for item in &loaded {
             let mut data =
-                PartitionProduceData::default().with_index(item.place.1).with_records(Some(item.bytes.clone()));
+                PartitionProduceData::default().with_index(item.queue_index.1).with_records(Some(item.bytes.clone()));
             if item.batch.has_condition {
                 data.unknown_tagged_fields.insert(TAG, Bytes::new());
             }
-            topics.entry(item.place.0).or_default().push(data);
+            topics.entry(item.queue_index.0).or_default().push(data);
         }
         let topic = |(topic, data): (usize, Vec<PartitionProduceData>)| {
             let (name, id) = (self.accumulator.topic((topic, 0)), self.accumulator.topic_id((topic, 0)));
@@ -139,26 +140,28 @@ impl ProducerCore {
             .with_topic_data(topics.into_iter().map(topic).collect());
         let answered = self.config.acks != Acks::None;
         let id = self.cluster.send_ready(now, broker, RequestKind::Produce(request), answered);
-        let places = loaded.iter().map(|item| item.place).collect();
+        let queue_indexes = loaded.iter().map(|item| item.queue_index).collect();
         for item in loaded {
-            let leader =
-                self.accumulator.name(item.place).and_then(|it| self.cluster.metadata.leader(it, item.place.1));
+            let leader = self
+                .accumulator
+                .name(item.queue_index)
+                .and_then(|it| self.cluster.metadata.leader(it, item.queue_index.1));
             let epoch = leader.map_or(-1, |(_, epoch)| epoch);
-            if let Some(queue) = self.accumulator.queue(item.place) {
+            if let Some(queue) = self.accumulator.queue(item.queue_index) {
                 queue.sent(item.batch, id, epoch);
             }
         }
-        self.requests.insert(id, places);
+        self.requests.insert(id, queue_indexes);
     }
 
     /// Handles the response to a Produce request.
     pub(super) fn produced(&mut self, now: Instant, id: RequestId, result: Result<ResponseKind>) {
-        let Some(places) = self.requests.remove(&id) else { return };
-        let mut rows: Vec<(Place, PartitionProduceResponse)> = Vec::new();
+        let Some(queue_indexes) = self.requests.remove(&id) else { return };
+        let mut rows: Vec<(QueueIndex, PartitionProduceResponse)> = Vec::new();
         let written = self.config.acks == Acks::None && result.is_ok();
         let missing = match result {
             Ok(ResponseKind::Produce(mut response)) => {
-                self.name_topics(&places, &mut response);
+                self.name_topics(&queue_indexes, &mut response);
                 self.cluster.metadata.take_hints(&response);
                 for topic in response.responses {
                     let Some((at, _)) = self.accumulator.find(&topic.name, 0) else { continue };
@@ -169,31 +172,32 @@ impl ProducerCore {
             Ok(_) => ClientError::protocol("Produce", "a response to another request"),
             Err(error) => error,
         };
-        let mut order: Vec<(Place, usize)> = rows.iter().map(|(place, _)| *place).zip(0..).collect();
+        let mut order: Vec<(QueueIndex, usize)> = rows.iter().map(|(queue_index, _)| *queue_index).zip(0..).collect();
         order.sort_unstable();
-        for place in places {
-            let found = order.binary_search_by_key(&place, |(place, _)| *place).ok();
+        for queue_index in queue_indexes {
+            let found = order.binary_search_by_key(&queue_index, |(queue_index, _)| *queue_index).ok();
             let row = found.and_then(|at| rows.get(order.get(at)?.1)).map(|(_, row)| row);
             // Skip this partition if its batch is no longer in flight. For example, the batch was requeued after a
             // leader change.
-            let Some(landed) = self.accumulator.queue(place).and_then(|queue| queue.landed(id)) else { continue };
+            let Some(landed) = self.accumulator.queue(queue_index).and_then(|queue| queue.landed(id)) else { continue };
             let Some(batch) = landed else { continue };
             match row {
-                Some(row) => self.answered(now, place, batch, row),
+                Some(row) => self.answered(now, queue_index, batch, row),
                 // With acks=0, a request succeeds as soon as it is written to the socket.
                 None if written => self.acknowledged(&batch, Written { base_offset: -1, log_append_time: -1 }),
-                None => self.lost(now, place, batch, missing.clone()),
+                None => self.lost(now, queue_index, batch, missing.clone()),
             }
         }
     }
 
     /// Adds the names of topics to a response that identifies them only by ids (KIP-516).
-    fn name_topics(&self, places: &[Place], response: &mut ProduceResponse) {
+    fn name_topics(&self, queue_indexes: &[QueueIndex], response: &mut ProduceResponse) {
         if response.responses.iter().all(|topic| !topic.name.is_empty()) {
             return;
         }
-        let firsts = places.chunk_by(|one, next| one.0 == next.0).filter_map(<[Place]>::first);
-        let ids = firsts.map(|place| (self.accumulator.topic_id(*place), self.accumulator.topic(*place)));
+        let firsts = queue_indexes.chunk_by(|one, next| one.0 == next.0).filter_map(<[QueueIndex]>::first);
+        let ids =
+            firsts.map(|queue_index| (self.accumulator.topic_id(*queue_index), self.accumulator.topic(*queue_index)));
         let names: BTreeMap<Uuid, Arc<str>> = ids.collect();
         for topic in response.responses.iter_mut().filter(|topic| topic.name.is_empty()) {
             topic.name = names.get(&topic.topic_id).map_or_else(TopicName::default, |name| TopicName(text(name)));
@@ -201,50 +205,50 @@ impl ProducerCore {
     }
 
     /// Handles the result of one partition in a response.
-    fn answered(&mut self, now: Instant, place: Place, mut batch: Batch, row: &PartitionProduceResponse) {
+    fn answered(&mut self, now: Instant, queue_index: QueueIndex, mut batch: Batch, row: &PartitionProduceResponse) {
         let code = ErrorCode::from_code(row.error_code);
-        let error = self.naming(place, ClientError::broker_with("Produce", code, row.error_message.as_deref()));
+        let error = self.naming(queue_index, ClientError::broker_with("Produce", code, row.error_message.as_deref()));
         let idempotent = self.identities.enabled();
         match code {
             ErrorCode::None | ErrorCode::DuplicateSequenceNumber => {
                 let written = Written { base_offset: row.base_offset, log_append_time: row.log_append_time_ms };
-                if let Some(queue) = self.accumulator.queue(place) {
+                if let Some(queue) = self.accumulator.queue(queue_index) {
                     queue.acknowledged(&batch, row.base_offset);
                 }
                 if let Some(transactions) = &mut self.transactions {
                     transactions.batch_written();
                 }
-                self.accumulator.learn(place, batch.charge, true);
+                self.accumulator.learn(queue_index, batch.charge, true);
                 self.acknowledged(&batch, written);
             }
             _ if is_about_records(code) && batch.is_atomic => {
                 let error = unmet_of(row).map_or(error, |unmet| ClientError::ConditionFailed { unmet });
-                let committed = self.accumulator.queue(place).map_or(0, |queue| queue.acknowledged_end);
+                let committed = self.accumulator.queue(queue_index).map_or(0, |queue| queue.acknowledged_end);
                 // The leader looks for a duplicate before it checks a condition (rule C2).
                 batch.possibly_written &= !(idempotent && error.fails_for_good(committed));
-                self.refused(place, batch, error);
+                self.refused(queue_index, batch, error);
             }
-            _ if is_about_records(code) => self.refused_for_records(place, batch, row),
+            _ if is_about_records(code) => self.refused_for_records(queue_index, batch, row),
             ErrorCode::OutOfOrderSequenceNumber if idempotent => {
-                let Some(queue) = self.accumulator.queue(place) else { return };
+                let Some(queue) = self.accumulator.queue(queue_index) else { return };
                 // This error is expected while an older batch is unacknowledged, so requeue `batch` behind the older
                 // one.
                 if queue.has_older(&batch) {
-                    return self.retry(now, place, batch, error);
+                    return self.retry(now, queue_index, batch, error);
                 }
                 if self.transactions.is_some() {
-                    return self.refused(place, batch, error);
+                    return self.refused(queue_index, batch, error);
                 }
                 match queue.out_of_order(&mut batch) {
-                    None => self.retry(now, place, batch, error),
+                    None => self.retry(now, queue_index, batch, error),
                     Some(uncertain) => {
-                        self.refused(place, batch, error.clone());
-                        uncertain.into_iter().for_each(|batch| self.refused(place, batch, error.clone()));
+                        self.refused(queue_index, batch, error.clone());
+                        uncertain.into_iter().for_each(|batch| self.refused(queue_index, batch, error.clone()));
                     }
                 }
             }
             // The leader cannot add the partition to the transaction until the previous transaction is complete.
-            ErrorCode::ConcurrentTransactions => self.retry(now, place, batch, error),
+            ErrorCode::ConcurrentTransactions => self.retry(now, queue_index, batch, error),
             // A transactional producer cannot restart its sequence numbers within a transaction, so its batch fails.
             ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch
                 if idempotent && self.transactions.is_none() =>
@@ -254,42 +258,42 @@ impl ProducerCore {
                 if code == ErrorCode::InvalidProducerEpoch {
                     self.identities.renew();
                 }
-                if let Some(queue) = self.accumulator.queue(place) {
+                if let Some(queue) = self.accumulator.queue(queue_index) {
                     queue.settle(&mut batch);
                 }
-                self.retry(now, place, batch, error);
+                self.retry(now, queue_index, batch, error);
             }
             _ if error.is_retriable() => {
                 batch.possibly_written |= may_follow_append(code);
                 self.cluster.metadata.invalidate();
-                self.retry(now, place, batch, error);
+                self.retry(now, queue_index, batch, error);
             }
-            _ => self.refused(place, batch, error),
+            _ => self.refused(queue_index, batch, error),
         }
     }
 
     /// Handles a batch for which no response arrived: retries or fails it, depending on `error`. The batch counts as
     /// possibly written unless it was never sent.
-    fn lost(&mut self, now: Instant, place: Place, mut batch: Batch, error: ClientError) {
+    fn lost(&mut self, now: Instant, queue_index: QueueIndex, mut batch: Batch, error: ClientError) {
         let never_sent = matches!(error, ClientError::UnsupportedVersion { .. } | ClientError::State { .. });
         batch.possibly_written |= !never_sent;
         let retry = error.is_retriable() || matches!(error, ClientError::State { .. } | ClientError::Protocol { .. });
-        if retry { self.retry(now, place, batch, error) } else { self.refused(place, batch, error) }
+        if retry { self.retry(now, queue_index, batch, error) } else { self.refused(queue_index, batch, error) }
     }
 
-    fn retry(&mut self, now: Instant, place: Place, mut batch: Batch, error: ClientError) {
+    fn retry(&mut self, now: Instant, queue_index: QueueIndex, mut batch: Batch, error: ClientError) {
         let client = &self.config.client;
         let attempt = batch.attempts.saturating_sub(1);
         let pause = self.cluster.random.backoff(first_backoff(client, &error), client.retry_backoff_max, attempt);
         batch.last_error = Some(error);
         self.counts.retries += 1;
-        if let Some(queue) = self.accumulator.queue(place) {
+        if let Some(queue) = self.accumulator.queue(queue_index) {
             queue.requeue(batch, now.after(pause));
         }
     }
 
-    pub(super) fn refused(&mut self, place: Place, batch: Batch, error: ClientError) {
-        if let Some(queue) = self.accumulator.queue(place) {
+    pub(super) fn refused(&mut self, queue_index: QueueIndex, batch: Batch, error: ClientError) {
+        if let Some(queue) = self.accumulator.queue(queue_index) {
             queue.gave_up(&batch);
         }
         self.give_up(batch, error);
@@ -312,8 +316,8 @@ impl ProducerCore {
     pub(super) fn abandon_moved(&mut self) {
         for moved in std::mem::take(&mut self.cluster.metadata.moved) {
             let epoch = self.cluster.metadata.leader(&moved.topic, moved.partition).map_or(-1, |(_, epoch)| epoch);
-            let place = self.accumulator.find(&moved.topic, moved.partition);
-            if let Some(queue) = place.and_then(|place| self.accumulator.queue(place)) {
+            let queue_index = self.accumulator.find(&moved.topic, moved.partition);
+            if let Some(queue) = queue_index.and_then(|queue_index| self.accumulator.queue(queue_index)) {
                 queue.abandon(epoch);
                 queue.retry_at = Instant::ZERO;
             }
@@ -322,9 +326,12 @@ impl ProducerCore {
 
     /// Why buffered records cannot be sent, if known: no broker is reachable, or a partition has no usable leader.
     pub(crate) fn obstacle(&self) -> Option<ClientError> {
-        let waits = |place: &Place| self.accumulator.peek(*place).is_some_and(|queue| !queue.is_idle());
-        self.active().into_iter().filter(waits).find_map(|place| {
-            self.cluster.trouble().or_else(|| self.cluster.leader_error(&self.accumulator.topic(place), place.1))
+        let waits =
+            |queue_index: &QueueIndex| self.accumulator.peek(*queue_index).is_some_and(|queue| !queue.is_idle());
+        self.active().into_iter().filter(waits).find_map(|queue_index| {
+            self.cluster
+                .problem()
+                .or_else(|| self.cluster.leader_error(&self.accumulator.topic(queue_index), queue_index.1))
         })
     }
 
@@ -332,6 +339,6 @@ impl ProducerCore {
     pub(super) fn cluster_error(&self) -> Option<ClientError> {
         let topics: BTreeSet<ErrorCode> = self.cluster.metadata.topics.values().map(|topic| topic.error).collect();
         let code = topics.into_iter().find(|code| *code != ErrorCode::None);
-        code.map(|code| ClientError::broker("Metadata", code)).or_else(|| self.cluster.trouble())
+        code.map(|code| ClientError::broker("Metadata", code)).or_else(|| self.cluster.problem())
     }
 }

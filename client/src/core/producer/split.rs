@@ -7,14 +7,14 @@ use std::ops::Range;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use millrace_types::{ErrorCode, Instant};
 
-use super::accumulator::Place;
+use super::accumulator::QueueIndex;
 use super::queue::Batch;
 use super::{Part, ProducerCore, ProducerEvent, Written};
 use crate::error::{ClientError, Result};
 use crate::record::{BatchBuilder, Record, RecordFields};
 
 /// Maximum number of characters of a record's key to quote in an error message.
-const KEY_SHOWN: usize = 40;
+const MAX_KEY_CHARS: usize = 40;
 
 /// Whether the error concerns only some records of the batch, so that the broker may accept the others.
 pub(super) fn is_about_records(code: ErrorCode) -> bool {
@@ -29,22 +29,28 @@ pub(super) fn is_about_records(code: ErrorCode) -> bool {
 
 impl ProducerCore {
     /// Splits a refused batch into smaller parts and requeues them. A batch with a single record fails instead.
-    pub(super) fn refused_for_records(&mut self, place: Place, batch: Batch, row: &PartitionProduceResponse) {
+    pub(super) fn refused_for_records(
+        &mut self,
+        queue_index: QueueIndex,
+        batch: Batch,
+        row: &PartitionProduceResponse,
+    ) {
         let code = ErrorCode::from_code(row.error_code);
         let records = batch.records();
         if let [record] = records.as_slice() {
             let reason = row.record_errors.first().and_then(|error| error.batch_index_error_message.as_deref());
             let reason =
                 reason.or(row.error_message.as_deref()).map(|reason| format!(": {reason}")).unwrap_or_default();
-            let message = format!("{}-{}, {}{reason}", self.accumulator.topic(place), place.1, name(record));
-            return self.refused(place, batch, ClientError::broker_with("Produce", code, Some(&message)));
+            let message =
+                format!("{}-{}, {}{reason}", self.accumulator.topic(queue_index), queue_index.1, name(record));
+            return self.refused(queue_index, batch, ClientError::broker_with("Produce", code, Some(&message)));
         }
         if records.is_empty() {
             let error = ClientError::broker_with("Produce", code, row.error_message.as_deref());
-            return self.refused(place, batch, error);
+            return self.refused(queue_index, batch, error);
         }
         if matches!(code, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge) {
-            self.accumulator.learn(place, batch.charge, false);
+            self.accumulator.learn(queue_index, batch.charge, false);
         }
         let sizes: Vec<usize> = records.iter().map(size).collect();
         let named: Vec<usize> =
@@ -58,7 +64,7 @@ impl ProducerCore {
             charge -= share;
             let from = i32::try_from(range.start).unwrap_or(i32::MAX);
             let part = batch.part(from, records.get(range).unwrap_or_default(), share);
-            if let Some(queue) = self.accumulator.queue(place) {
+            if let Some(queue) = self.accumulator.queue(queue_index) {
                 queue.requeue(part, Instant::ZERO);
             }
         }
@@ -151,7 +157,7 @@ fn size(record: &Record) -> usize {
 fn name(record: &Record) -> String {
     let key = record.key.as_deref().map(|key| {
         let text = String::from_utf8_lossy(key);
-        let shown: String = text.chars().take(KEY_SHOWN).collect();
+        let shown: String = text.chars().take(MAX_KEY_CHARS).collect();
         let more = if shown.len() < text.len() { "..." } else { "" };
         format!(" with the key {shown:?}{more}")
     });

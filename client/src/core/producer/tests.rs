@@ -171,8 +171,8 @@ fn three_in_flight(net: &mut Net) -> (ProducerCore, Vec<Sent>) {
     send(&mut core, net, 0, "a");
     net.run(&mut core);
     identify(&mut core, net, 7);
-    let place = core.accumulator.find("t", 0).expect("there is a queue");
-    core.accumulator.queue(place).expect("found").known_to_leader = true;
+    let queue_index = core.accumulator.find("t", 0).expect("there is a queue");
+    core.accumulator.queue(queue_index).expect("found").known_to_leader = true;
     for value in ["b", "c"] {
         send(&mut core, net, 0, value);
         net.run(&mut core);

@@ -3,7 +3,7 @@
 use millrace_types::Now;
 
 use super::ShareCore;
-use super::machine::Handed;
+use super::machine::DeliveredRecord;
 use crate::error::Result;
 use crate::model::share::{Acknowledgement, ShareRecord};
 
@@ -23,7 +23,7 @@ impl ShareCore {
         let Some(buffered) = self.buffered.pop_front() else { return self.go_hungry().map(|()| None) };
         self.is_hungry = false;
         let renews_until = now.instant.after(self.config.max_poll_interval);
-        self.jobs.insert(buffered.record.ticket, Handed { renews_until, ..Handed::of(&buffered) });
+        self.jobs.insert(buffered.record.ticket, DeliveredRecord { renews_until, ..DeliveredRecord::of(&buffered) });
         Ok(Some(buffered.record))
     }
 
@@ -50,7 +50,7 @@ impl ShareCore {
         for buffered in std::mem::take(&mut self.buffered) {
             let session = self.sessions.get_mut(&buffered.origin.broker);
             if let Some(session) = session.filter(|session| session.number == buffered.origin.session) {
-                session.queued.push(Handed::of(&buffered).verdict(Acknowledgement::Release, None));
+                session.queued.push(DeliveredRecord::of(&buffered).ack(Acknowledgement::Release, None));
             }
         }
     }

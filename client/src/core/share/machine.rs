@@ -8,7 +8,7 @@ use millrace_types::{Instant, Now};
 use super::member::Member;
 use super::outcomes::Outcomes;
 use super::requests::Leaders;
-use super::session::{Origin, Pause, Session, Verdict};
+use super::session::{AckRange, Origin, Pause, Session};
 use super::{Key, ShareEvent};
 use crate::config::{AcknowledgementMode, ShareConfig};
 use crate::core::call::CallId;
@@ -32,11 +32,11 @@ pub struct ShareCore {
     /// The partitions whose last fetch has failed.
     pub(super) pauses: BTreeMap<Key, Pause>,
     /// The acquired records that no poll has returned yet. Each broker has contributed one response at most.
-    pub(super) buffered: VecDeque<Buffered>,
+    pub(super) buffered: VecDeque<BufferedRecord>,
     /// The records of the last poll whose acknowledgements are not queued yet, by ticket.
-    pub(super) handed: BTreeMap<u64, Handed>,
+    pub(super) handed: BTreeMap<u64, DeliveredRecord>,
     /// The jobs on which the application has not decided, by ticket.
-    pub(super) jobs: BTreeMap<u64, Handed>,
+    pub(super) jobs: BTreeMap<u64, DeliveredRecord>,
     pub(super) outcomes: Outcomes,
     /// The last number that was given to a session or to a delivery.
     pub(super) last_number: u64,
@@ -55,7 +55,7 @@ pub struct ShareCore {
 
 /// An acquired record that no poll has returned yet.
 #[derive(Debug)]
-pub(super) struct Buffered {
+pub(super) struct BufferedRecord {
     pub(super) origin: Origin,
     pub(super) record: ShareRecord,
     /// The end of its lock.
@@ -64,7 +64,7 @@ pub(super) struct Buffered {
 
 /// A record that the application has.
 #[derive(Debug, Clone)]
-pub(super) struct Handed {
+pub(super) struct DeliveredRecord {
     pub(super) origin: Origin,
     pub(super) partition: TopicPartition,
     pub(super) offset: i64,
@@ -73,19 +73,19 @@ pub(super) struct Handed {
     pub(super) decision: Option<Acknowledgement>,
 }
 
-impl Handed {
-    pub(super) fn of(&Buffered { origin, ref record, expires }: &Buffered) -> Self {
+impl DeliveredRecord {
+    pub(super) fn of(&BufferedRecord { origin, ref record, expires }: &BufferedRecord) -> Self {
         let partition = TopicPartition::new(Arc::clone(&record.topic), record.partition);
         Self { origin, partition, offset: record.offset, expires, renews_until: Instant::ZERO, decision: None }
     }
 
-    pub(super) fn verdict(self, decision: Acknowledgement, commit: Option<u64>) -> Verdict {
-        Verdict { decision: Some(decision), commit, renews: false, ..self.renewal() }
+    pub(super) fn ack(self, decision: Acknowledgement, commit: Option<u64>) -> AckRange {
+        AckRange { decision: Some(decision), commit, renews: false, ..self.renewal() }
     }
 
-    pub(super) fn renewal(self) -> Verdict {
+    pub(super) fn renewal(self) -> AckRange {
         let Self { origin: Origin { topic_id, .. }, partition, offset, .. } = self;
-        Verdict { topic_id, partition, offsets: offset..=offset, decision: None, renews: true, commit: None }
+        AckRange { topic_id, partition, offsets: offset..=offset, decision: None, renews: true, commit: None }
     }
 }
 
@@ -165,8 +165,8 @@ impl ShareCore {
             return self.go_hungry().map(|()| Vec::new());
         }
         self.is_hungry = false;
-        let hand_out = |buffered: Buffered| {
-            self.handed.insert(buffered.record.ticket, Handed::of(&buffered));
+        let hand_out = |buffered: BufferedRecord| {
+            self.handed.insert(buffered.record.ticket, DeliveredRecord::of(&buffered));
             buffered.record
         };
         Ok(self.buffered.drain(..count).map(hand_out).collect())
@@ -186,7 +186,7 @@ impl ShareCore {
         self.member.polls_until = now.instant.after(self.config.max_poll_interval);
         // The group delivers these records again, so they would be processed twice.
         let sessions = &self.sessions;
-        let is_lost = |Buffered { origin, expires, .. }: &mut Buffered| {
+        let is_lost = |BufferedRecord { origin, expires, .. }: &mut BufferedRecord| {
             *expires <= now.instant || sessions.get(&origin.broker).is_none_or(|it| it.number != origin.session)
         };
         while self.buffered.pop_front_if(is_lost).is_some() {}
@@ -212,8 +212,8 @@ impl ShareCore {
         Ok(())
     }
 
-    pub(super) fn handed_mut(&mut self, record: &ShareRecord) -> Result<&mut Handed> {
-        let is_same = |handed: &&mut Handed| {
+    pub(super) fn handed_mut(&mut self, record: &ShareRecord) -> Result<&mut DeliveredRecord> {
+        let is_same = |handed: &&mut DeliveredRecord| {
             (&handed.partition.topic, handed.partition.partition, handed.offset)
                 == (&record.topic, record.partition, record.offset)
         };
@@ -264,13 +264,13 @@ impl ShareCore {
     ///
     /// The decision fails if that session has ended. The broker has released the record then, and in another session
     /// the decision could apply to a later delivery.
-    pub(super) fn queue(&mut self, decided: impl IntoIterator<Item = (Handed, Acknowledgement)>) {
+    pub(super) fn queue(&mut self, decided: impl IntoIterator<Item = (DeliveredRecord, Acknowledgement)>) {
         let mut orphans = Vec::new();
         for (handed, decision) in decided {
-            let (origin, verdict) = (handed.origin, handed.verdict(decision, Some(self.outcomes.expect())));
+            let (origin, ack) = (handed.origin, handed.ack(decision, Some(self.outcomes.expect())));
             match self.sessions.get_mut(&origin.broker).filter(|session| session.number == origin.session) {
-                Some(session) => session.queued.push(verdict),
-                None => orphans.push(verdict),
+                Some(session) => session.queued.push(ack),
+                None => orphans.push(ack),
             }
         }
         self.settle(orphans, |_| Err(Session::ended()));

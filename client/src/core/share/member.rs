@@ -23,10 +23,10 @@ use crate::wire::text;
 const API: &str = "ShareGroupHeartbeat";
 
 /// The member epoch of a heartbeat that joins the group.
-const JOIN: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 
 /// The member epoch of a heartbeat that leaves the group.
-const LEAVE: i32 = -1;
+const LEAVE_EPOCH: i32 = -1;
 
 /// The time between heartbeats if the coordinator names none: the default of `group.share.heartbeat.interval.ms`.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -113,14 +113,14 @@ impl ShareCore {
         let (member, timeout) = (&mut self.member, self.config.client.request_timeout);
         match (member.epoch, now < member.polls_until) {
             _ if self.cluster.is_stopped() || member.gives_up_at <= now => member.begin(None),
-            (Some(JOIN..), false) => {
-                member.begin(Some(LEAVE));
+            (Some(JOIN_EPOCH..), false) => {
+                member.begin(Some(LEAVE_EPOCH));
                 (member.next, member.gives_up_at) = (Pause::default(), now.after(timeout));
             }
             _ => {}
         }
-        if now < member.polls_until && member.epoch.is_none_or(|epoch| epoch == LEAVE) {
-            member.begin(Some(JOIN));
+        if now < member.polls_until && member.epoch.is_none_or(|epoch| epoch == LEAVE_EPOCH) {
+            member.begin(Some(JOIN_EPOCH));
             member.next = Pause::default();
         }
         let is_due = member.in_flight.is_none() && member.next.until <= now;
@@ -129,7 +129,7 @@ impl ShareCore {
             .with_group_id(text(&member.group).into())
             .with_member_id(text(&member.id))
             .with_member_epoch(epoch);
-        if epoch != LEAVE && std::mem::take(&mut member.needs_full_heartbeat) {
+        if epoch != LEAVE_EPOCH && std::mem::take(&mut member.needs_full_heartbeat) {
             request.rack_id = self.config.client_rack.as_deref().map(text);
             request.subscribed_topic_names = Some(member.topics.iter().map(|topic| TopicName(text(topic))).collect());
         }
@@ -145,14 +145,14 @@ impl ShareCore {
                 return Err(ClientError::protocol(API, "a response to another request"));
             };
             match ErrorCode::from_code(response.error_code) {
-                ErrorCode::None if sent == LEAVE || response.member_epoch > JOIN => Ok(response),
+                ErrorCode::None if sent == LEAVE_EPOCH || response.member_epoch > JOIN_EPOCH => Ok(response),
                 ErrorCode::None => Err(ClientError::protocol(API, "no member epoch")),
                 code => Err(ClientError::broker_with(API, code, response.error_message.as_deref())),
             }
         });
         match response {
-            Err(error) if sent != LEAVE || error.is_retriable() => self.heartbeat_failed(now, sent, error),
-            Ok(response) if sent != LEAVE => self.heartbeat_accepted(now, response),
+            Err(error) if sent != LEAVE_EPOCH || error.is_retriable() => self.heartbeat_failed(now, sent, error),
+            Ok(response) if sent != LEAVE_EPOCH => self.heartbeat_accepted(now, response),
             _ => self.member.begin(None),
         }
     }
@@ -181,9 +181,10 @@ impl ShareCore {
         if coordinator_moved(&error) {
             self.cluster.forget_coordinator(&self.member.group);
         }
-        if sent > JOIN && matches!(error.code(), Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId)) {
+        if sent > JOIN_EPOCH && matches!(error.code(), Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId))
+        {
             // The sessions do not depend on the membership, so the records in hand can still be acknowledged.
-            self.member.begin(Some(JOIN));
+            self.member.begin(Some(JOIN_EPOCH));
         } else if !error.is_retriable() {
             self.report(error);
         }

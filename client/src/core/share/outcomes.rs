@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::session::Verdict;
+use super::session::AckRange;
 use super::{Key, ShareCore, ShareEvent};
 use crate::core::call::CallId;
 use crate::error::Result;
@@ -58,14 +58,14 @@ impl Outcomes {
 
 impl ShareCore {
     /// Gives each of the application's acknowledgements the outcome of its partition.
-    pub(super) fn settle(&mut self, mut verdicts: Vec<Verdict>, outcome: impl Fn(Key) -> Result<()>) {
-        verdicts.retain(|verdict| verdict.commit.is_some());
-        for verdicts in verdicts.chunk_by(|one, next| (one.key(), one.commit) == (next.key(), next.commit)) {
-            let Some(first) = verdicts.first() else { continue };
+    pub(super) fn settle(&mut self, mut acks: Vec<AckRange>, outcome: impl Fn(Key) -> Result<()>) {
+        acks.retain(|ack| ack.commit.is_some());
+        for acks in acks.chunk_by(|one, next| (one.key(), one.commit) == (next.key(), next.commit)) {
+            let Some(first) = acks.first() else { continue };
             let partition = first.partition.clone();
             let result = outcome(first.key()).map_err(|error| error.on_topic(&partition.topic));
             if let Some(commit) = first.commit.and_then(|number| self.outcomes.commits.get_mut(&number)) {
-                commit.open -= verdicts.len();
+                commit.open -= acks.len();
                 let known = commit.results.entry(partition.clone()).or_insert(Ok(()));
                 if known.is_ok() {
                     known.clone_from(&result);
@@ -73,7 +73,7 @@ impl ShareCore {
                     self.changed |= result.is_err();
                 }
             }
-            let decisions = verdicts.iter().filter_map(|verdict| Some((*verdict.offsets.start(), verdict.decision?)));
+            let decisions = acks.iter().filter_map(|ack| Some((*ack.offsets.start(), ack.decision?)));
             self.events.push_back(ShareEvent::Acknowledged(partition, decisions.collect(), result));
         }
     }

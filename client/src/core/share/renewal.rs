@@ -5,8 +5,8 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use millrace_types::{Instant, Now};
 
-use super::machine::Handed;
-use super::session::{Origin, Session, Verdict};
+use super::machine::DeliveredRecord;
+use super::session::{AckRange, Origin, Session};
 use super::{Key, ShareCore};
 use crate::error::{ClientError, Result};
 use crate::model::share::ShareRecord;
@@ -40,14 +40,19 @@ impl ShareCore {
 
     /// Returns the renewals that are due in `session`. An expired lock is left out, since the broker would refuse all
     /// renewals of its partition.
-    pub(super) fn renewals(&self, now: Instant, session: &mut Session) -> Vec<Verdict> {
+    pub(super) fn renewals(&self, now: Instant, session: &mut Session) -> Vec<AckRange> {
         if now < session.renew_at {
             return Vec::new();
         }
-        let waiting = self.buffered.iter().map(|it| Handed { renews_until: self.member.polls_until, ..Handed::of(it) });
+        let waiting = self
+            .buffered
+            .iter()
+            .map(|it| DeliveredRecord { renews_until: self.member.polls_until, ..DeliveredRecord::of(it) });
         let held = self.jobs.values().chain(self.handed.values()).cloned().chain(waiting);
-        let is_kept = |it: &Handed| it.origin.session == session.number && now < it.renews_until.min(it.expires);
-        let renewals: Vec<Verdict> = held.filter(|it| is_kept(it) && self.can_renew()).map(Handed::renewal).collect();
+        let is_kept =
+            |it: &DeliveredRecord| it.origin.session == session.number && now < it.renews_until.min(it.expires);
+        let renewals: Vec<AckRange> =
+            held.filter(|it| is_kept(it) && self.can_renew()).map(DeliveredRecord::renewal).collect();
         session.renew_at = if renewals.is_empty() { Instant::NEVER } else { session.next_renewal(now) };
         renewals
     }
@@ -57,11 +62,10 @@ impl ShareCore {
         &mut self,
         session: &Session,
         sent: Instant,
-        verdicts: &[Verdict],
+        acks: &[AckRange],
         is_done: impl Fn(Key) -> bool,
     ) {
-        let renewed: Vec<_> =
-            verdicts.iter().filter(|it| it.renews).map(|it| (it.key(), *it.offsets.start())).collect();
+        let renewed: Vec<_> = acks.iter().filter(|it| it.renews).map(|it| (it.key(), *it.offsets.start())).collect();
         if renewed.is_empty() {
             return;
         }
@@ -71,7 +75,8 @@ impl ShareCore {
                 *expires = if is_done(key) { expiry(sent, session.lock) } else { Instant::ZERO };
             }
         };
-        for Handed { origin, partition, offset, expires, .. } in self.jobs.values_mut().chain(self.handed.values_mut())
+        for DeliveredRecord { origin, partition, offset, expires, .. } in
+            self.jobs.values_mut().chain(self.handed.values_mut())
         {
             extend(origin, (origin.topic_id, partition.partition), *offset, expires);
         }

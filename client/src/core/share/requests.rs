@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 use millrace_types::{Instant, Offset};
 use uuid::Uuid;
 
-use super::session::{CLOSE, Flight, OPEN, Session, Verdict};
+use super::session::{AckRange, CLOSE_EPOCH, InFlightRequest, OPEN_EPOCH, Session};
 use super::{Key, ShareCore};
 use crate::core::cluster::Target;
 use crate::model::TopicPartition;
@@ -45,7 +45,7 @@ impl ShareCore {
                 Session { number: self.last_number, renew_at: Instant::NEVER, ..Session::default() }
             });
         }
-        sessions.retain(|broker, session| session.epoch != OPEN || leaders.contains_key(broker));
+        sessions.retain(|broker, session| session.epoch != OPEN_EPOCH || leaders.contains_key(broker));
         for (broker, session) in sessions.iter_mut().filter(|(_, session)| session.in_flight.is_none()) {
             let mut wanted = leaders.remove(broker).unwrap_or_default();
             let has_jobs = || self.jobs.values().any(|job| job.origin.session == session.number);
@@ -56,7 +56,7 @@ impl ShareCore {
                 }
             }
             // A fetch would also acquire records of each partition whose acknowledgements it carries.
-            let fits = session.queued.iter().all(|verdict| wanted.contains_key(&verdict.key()));
+            let fits = session.queued.iter().all(|ack| wanted.contains_key(&ack.key()));
             // Renewals go alone, so that a refused one cannot fail a decision.
             let renewals = self.renewals(now, session);
             let decisions = (!renewals.is_empty()).then(|| std::mem::replace(&mut session.queued, renewals));
@@ -69,8 +69,8 @@ impl ShareCore {
                 continue;
             };
             let id = self.cluster.send(now, Target::Broker(*broker), request, self.config.client.request_timeout);
-            let verdicts = std::mem::replace(&mut session.queued, decisions.unwrap_or_default());
-            session.in_flight = Some(Flight { id, sent: now, closes, verdicts });
+            let acks = std::mem::replace(&mut session.queued, decisions.unwrap_or_default());
+            session.in_flight = Some(InFlightRequest { id, sent: now, closes, acks });
         }
         self.sessions = sessions;
     }
@@ -152,20 +152,20 @@ impl ShareCore {
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(GroupId(text(&self.member.group))))
             .with_member_id(Some(text(&self.member.id)))
-            .with_share_session_epoch(if closes { CLOSE } else { session.take_epoch() })
+            .with_share_session_epoch(if closes { CLOSE_EPOCH } else { session.take_epoch() })
             .with_topics(by_topic(rows).map(topic).collect());
         RequestKind::ShareAcknowledge(request)
     }
 }
 
 /// Sorts the acknowledgements, as brokers demand, and joins neighbours of the same type.
-fn runs(verdicts: &mut [Verdict]) -> BTreeMap<Key, Runs> {
-    verdicts.sort_by_key(|verdict| (verdict.key(), *verdict.offsets.start()));
+fn runs(acks: &mut [AckRange]) -> BTreeMap<Key, Runs> {
+    acks.sort_by_key(|ack| (ack.key(), *ack.offsets.start()));
     let mut all: BTreeMap<Key, Runs> = BTreeMap::new();
-    for verdict in &*verdicts {
-        let (runs, first) = (all.entry(verdict.key()).or_default(), *verdict.offsets.start());
-        let joined = runs.pop_if(|(_, last, kind)| *kind == verdict.wire() && last.checked_add(1) == Some(first));
-        runs.push((joined.map_or(first, |(first, ..)| first), *verdict.offsets.end(), verdict.wire()));
+    for ack in &*acks {
+        let (runs, first) = (all.entry(ack.key()).or_default(), *ack.offsets.start());
+        let joined = runs.pop_if(|(_, last, kind)| *kind == ack.wire() && last.checked_add(1) == Some(first));
+        runs.push((joined.map_or(first, |(first, ..)| first), *ack.offsets.end(), ack.wire()));
     }
     all
 }

@@ -9,9 +9,9 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_types::{ErrorCode, Instant};
 
 use super::acquired::Acquired;
-use super::machine::Buffered;
+use super::machine::BufferedRecord;
 use super::renewal::expiry;
-use super::session::{Origin, Session, Verdict};
+use super::session::{AckRange, Origin, Session};
 use super::{Key, ShareCore};
 use crate::core::cluster::RequestId;
 use crate::error::{ClientError, Result};
@@ -37,8 +37,8 @@ impl ShareCore {
             _ => Err(ClientError::protocol(FETCH, "a response to another request")),
         });
         let is_done = |key| confirmed.as_ref().is_ok_and(|confirmed| confirmed.get(&key) == Some(&Ok(())));
-        self.renewed(&session, flight.sent, &flight.verdicts, is_done);
-        self.settle(flight.verdicts, |key| {
+        self.renewed(&session, flight.sent, &flight.acks, is_done);
+        self.settle(flight.acks, |key| {
             let row = confirmed.as_ref().map_err(Clone::clone)?.get(&key).cloned();
             row.unwrap_or_else(|| Err(ClientError::protocol(ACKNOWLEDGE, "a partition has no result")))
         });
@@ -141,12 +141,12 @@ impl ShareCore {
         lock: Duration,
         partition: &TopicPartition,
         row: PartitionData,
-    ) -> Vec<Verdict> {
+    ) -> Vec<AckRange> {
         let Acquired { records, missing, defect } = Acquired::read(partition, row, &self.config);
         for (record, delivery_count) in records {
             self.last_number += 1;
             let record = ShareRecord { record, delivery_count, ticket: self.last_number };
-            self.buffered.push_back(Buffered { origin, record, expires: expiry(now, lock) });
+            self.buffered.push_back(BufferedRecord { origin, record, expires: expiry(now, lock) });
         }
         // To report a gap would finish the offsets for good. The broker may repair a corrupt batch, so its offsets are
         // released, and the pause keeps them from reaching the delivery limit at once.
@@ -156,7 +156,7 @@ impl ShareCore {
             self.report(error);
         }
         let topic_id = origin.topic_id;
-        let verdict = |offsets| Verdict {
+        let ack = |offsets| AckRange {
             topic_id,
             partition: partition.clone(),
             offsets,
@@ -164,7 +164,7 @@ impl ShareCore {
             renews: false,
             commit: None,
         };
-        missing.into_iter().map(verdict).collect()
+        missing.into_iter().map(ack).collect()
     }
 }
 

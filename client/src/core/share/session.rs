@@ -16,10 +16,10 @@ use crate::model::TopicPartition;
 use crate::model::share::Acknowledgement;
 
 /// The session epoch that opens a session.
-pub(super) const OPEN: i32 = 0;
+pub(super) const OPEN_EPOCH: i32 = 0;
 
 /// The session epoch that closes a session.
-pub(super) const CLOSE: i32 = -1;
+pub(super) const CLOSE_EPOCH: i32 = -1;
 
 /// A share session. It has one request in flight at most, and ends with the first request that fails as a whole.
 #[derive(Debug, Default)]
@@ -31,8 +31,8 @@ pub(super) struct Session {
     /// The partitions that the broker fetches from for this session.
     pub(super) partitions: Partitions,
     /// The acknowledgements for the next request.
-    pub(super) queued: Vec<Verdict>,
-    pub(super) in_flight: Option<Flight>,
+    pub(super) queued: Vec<AckRange>,
+    pub(super) in_flight: Option<InFlightRequest>,
     /// The count of empty polls at the last fetch.
     pub(super) fetched_for: u64,
     /// The duration of a lock, or zero if the broker has named none.
@@ -61,11 +61,11 @@ impl Session {
 
 /// A request in flight.
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlightRequest {
     pub(super) id: RequestId,
     pub(super) sent: Instant,
     pub(super) closes: bool,
-    pub(super) verdicts: Vec<Verdict>,
+    pub(super) acks: Vec<AckRange>,
 }
 
 /// The session that has acquired a record, and the id of the record's topic.
@@ -78,7 +78,7 @@ pub(super) struct Origin {
 
 /// The acknowledgement of consecutive offsets.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct AckRange {
     pub(super) topic_id: Uuid,
     pub(super) partition: TopicPartition,
     pub(super) offsets: RangeInclusive<Offset>,
@@ -89,7 +89,7 @@ pub(super) struct Verdict {
     pub(super) commit: Option<u64>,
 }
 
-impl Verdict {
+impl AckRange {
     pub(super) const fn key(&self) -> Key {
         (self.topic_id, self.partition.partition)
     }

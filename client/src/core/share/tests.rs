@@ -114,7 +114,7 @@ fn three() -> share_fetch_response::PartitionData {
 }
 
 /// The session epoch of a request, and its acknowledgements as first offset, last offset and type.
-fn verdicts(sent: &Sent) -> (i32, Vec<(i64, i64, i8)>) {
+fn acks(sent: &Sent) -> (i32, Vec<(i64, i64, i8)>) {
     match &sent.request {
         RequestKind::ShareFetch(request) => {
             let rows = request.topics.iter().flat_map(|topic| &topic.partitions);
@@ -144,15 +144,15 @@ fn deliveries(records: &[ShareRecord]) -> Vec<(i64, i16)> {
 fn a_poll_returns_only_acquired_records_and_the_next_one_accepts_them() {
     let mut stage = Stage::joined(Implicit);
     let batches = [batch(0, &["a", "b", "c", "d"]), batch(6, &["e"])];
-    assert_eq!(verdicts(&stage.fetched(row(&batches, &[(1, 1, 3), (3, 6, 1)]))), (0, vec![]));
-    assert_eq!(verdicts(&stage.acknowledged(ErrorCode::None)), (1, vec![(4, 5, 0)]), "a gap in the log");
+    assert_eq!(acks(&stage.fetched(row(&batches, &[(1, 1, 3), (3, 6, 1)]))), (0, vec![]));
+    assert_eq!(acks(&stage.acknowledged(ErrorCode::None)), (1, vec![(4, 5, 0)]), "a gap in the log");
     let records = stage.poll();
     assert_eq!(deliveries(&records), [(1, 3), (3, 1), (6, 1)]);
     assert!(stage.core.acknowledge(&records[0], Reject).is_err());
     assert!(stage.net.sent.is_empty(), "the consumer fetches while the application has records");
     stage.poll();
     let expired = row(&[], &[]).with_acknowledge_error_code(ErrorCode::InvalidRecordState.code());
-    assert_eq!(verdicts(&stage.fetched(expired)), (2, vec![(1, 1, 1), (3, 3, 1), (6, 6, 1)]));
+    assert_eq!(acks(&stage.fetched(expired)), (2, vec![(1, 1, 1), (3, 3, 1), (6, 6, 1)]));
     assert!(stage.net.sent.is_empty(), "the consumer fetches although no poll waits");
     stage.core.commit();
     stage.core.commit();
@@ -173,9 +173,9 @@ fn explicit_decisions_are_sent_by_a_commit_and_must_precede_the_next_poll() {
     assert!(stage.core.acknowledge(&records[0], Accept).is_err(), "the release is on its way");
     stage.core.acknowledge(&records[1], Accept).expect("in hand");
     stage.core.commit();
-    assert_eq!(verdicts(&stage.acknowledged(ErrorCode::None)), (1, vec![(0, 0, 2), (2, 2, 3)]));
+    assert_eq!(acks(&stage.acknowledged(ErrorCode::None)), (1, vec![(0, 0, 2), (2, 2, 3)]));
     assert_eq!(stage.committed(), [[None]]);
-    assert_eq!(verdicts(&stage.acknowledged(ErrorCode::InvalidRecordState)), (2, vec![(1, 1, 1)]));
+    assert_eq!(acks(&stage.acknowledged(ErrorCode::InvalidRecordState)), (2, vec![(1, 1, 1)]));
     assert_eq!(stage.committed(), [[Some(ErrorCode::InvalidRecordState)]]);
 }
 
@@ -198,7 +198,7 @@ fn decisions_about_records_of_a_lost_session_fail_and_do_not_reach_the_next_one(
     );
     stage.poll();
     stage.net.pass(&mut stage.core, SECOND / 4);
-    assert_eq!(verdicts(&stage.fetched(three())), (0, vec![]));
+    assert_eq!(acks(&stage.fetched(three())), (0, vec![]));
     assert_eq!(stage.poll().len(), 3);
     assert!(stage.core.acknowledge(&records[0], Release).is_err(), "that was an earlier delivery");
 }
@@ -209,7 +209,7 @@ fn the_consumer_follows_a_new_leader_and_closes_its_session_at_the_old_one() {
     let leader = share_fetch_response::LeaderIdAndEpoch::default().with_leader_id(1).with_leader_epoch(2);
     stage.fetched(row(&[], &[]).with_error_code(ErrorCode::NotLeaderOrFollower.code()).with_current_leader(leader));
     let close = stage.acknowledged(ErrorCode::None);
-    assert_eq!((close.port, verdicts(&close)), (9002, (-1, vec![])));
+    assert_eq!((close.port, acks(&close)), (9002, (-1, vec![])));
     assert_eq!(stage.fetched(three()).port, 9001);
     assert_eq!(stage.poll().len(), 3);
 }
@@ -228,7 +228,7 @@ fn a_corrupt_batch_is_reported_and_released_and_the_others_are_delivered() {
     for (batches, delivered, released) in cases {
         let mut stage = Stage::joined(Implicit);
         stage.fetched(row(&batches, &[(0, 3, 1)]));
-        assert_eq!(verdicts(&stage.acknowledged(ErrorCode::None)), (1, vec![released]));
+        assert_eq!(acks(&stage.acknowledged(ErrorCode::None)), (1, vec![released]));
         assert_eq!(deliveries(&stage.poll()), delivered);
         assert!(matches!(stage.core.poll(stage.net.now), Err(ClientError::Corrupt { .. })));
         stage.net.run(&mut stage.core);
@@ -245,7 +245,7 @@ fn ranges_that_no_broker_can_mean_cause_no_panic() {
     }
     let mut stage = Stage::joined(Implicit);
     stage.fetched(row(&[batch(0, &["a"])], &[(0, i64::MAX, 1)]));
-    assert_eq!(verdicts(&stage.acknowledged(ErrorCode::None)), (1, vec![(1, i64::MAX, 0)]));
+    assert_eq!(acks(&stage.acknowledged(ErrorCode::None)), (1, vec![(1, i64::MAX, 0)]));
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn a_fenced_member_joins_again_and_can_still_acknowledge_its_records() {
     stage.net.pass(&mut stage.core, SECOND / 4);
     assert_eq!(stage.beat(ErrorCode::None), (0, true));
     stage.poll();
-    assert_eq!(verdicts(&stage.fetched(row(&[], &[]))), (1, vec![(0, 2, 1)]));
+    assert_eq!(acks(&stage.fetched(row(&[], &[]))), (1, vec![(0, 2, 1)]));
 }
 
 #[test]
@@ -281,7 +281,7 @@ fn leaving_sends_only_explicit_decisions_with_the_end_of_the_session() {
         let records = stage.poll();
         assert_eq!(stage.core.acknowledge(&records[1], Accept).is_ok(), mode == Explicit);
         stage.core.leave(stage.net.now);
-        assert_eq!(verdicts(&stage.acknowledged(ErrorCode::None)), (-1, sent));
+        assert_eq!(acks(&stage.acknowledged(ErrorCode::None)), (-1, sent));
         assert_eq!(stage.beat(ErrorCode::NotCoordinator), (-1, false));
         assert_eq!(stage.committed().len(), 1);
         assert!(stage.core.subscribe(stage.net.now, &["t"]).is_err(), "the coordinator still has the member");

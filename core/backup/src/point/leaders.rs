@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::host::Host;
 
 /// The most calls in flight.
-const IN_FLIGHT: usize = 1_024;
+const MAX_IN_FLIGHT: usize = 1_024;
 
 /// A partition, with its topic as it was when the point began.
 #[derive(Debug, Clone)]
@@ -59,7 +59,7 @@ pub(super) async fn call_all(
     };
     let (mut calls, mut answers) = (calls.peekable(), Vec::new());
     while calls.peek().is_some() {
-        answers.extend(join_all(calls.by_ref().take(IN_FLIGHT).map(&call)).await);
+        answers.extend(join_all(calls.by_ref().take(MAX_IN_FLIGHT).map(&call)).await);
     }
     answers
 }

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::Patience;
+use millrace_ask::RetryBudget;
 use millrace_metadata::{CONSUMER_OFFSETS, Image, SCHEMAS, TRANSACTION_STATE};
 use millrace_mutation::mutation;
-use millrace_tier::point::{Extent, Paused, PointAnswer, PointCall};
+use millrace_tier::point::{Extent, PausedCoordinator, PointAnswer, PointCall};
 
 use super::leaders::{self, Part};
 use super::schedule::lacks_folder;
@@ -18,7 +18,7 @@ use crate::groups::{self, Groups};
 use crate::host::Host;
 
 /// The state of the cluster at a point.
-pub(super) struct Measured {
+pub(super) struct ClusterSnapshot {
     pub(super) image: Arc<Image>,
     pub(super) groups: Groups,
     pub(super) logs: Vec<(Part, Extent)>,
@@ -40,7 +40,7 @@ fn changed(what: &str) -> Error {
 }
 
 /// Measures the cluster. Transactions end at most `pause` later for it.
-pub(super) async fn measure(host: &dyn Host, pause: Duration) -> Result<Measured> {
+pub(super) async fn measure(host: &dyn Host, pause: Duration) -> Result<ClusterSnapshot> {
     let image = host.latest_image().await?;
     check_restore(&image, &image)?;
     let coordinators = parts_of(&image, TRANSACTION_STATE);
@@ -82,7 +82,7 @@ fn check_restore(first: &Image, last: &Image) -> Result<()> {
 }
 
 #[mutation(MeasureWithoutPause => true)]
-fn has_paused(before: &Paused, after: &Paused, leader: &Extent) -> bool {
+fn has_paused(before: &PausedCoordinator, after: &PausedCoordinator, leader: &Extent) -> bool {
     (before.epoch, before.stamp) == (after.epoch, after.stamp) && before.epoch == leader.epoch
 }
 
@@ -91,19 +91,19 @@ fn millis(pause: Duration) -> u32 {
     u32::try_from(pause.as_millis()).unwrap_or(u32::MAX)
 }
 
-async fn ask_to_pause(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Result<Vec<Paused>> {
+async fn ask_to_pause(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Result<Vec<PausedCoordinator>> {
     let read = |answer| if let PointAnswer::Paused(paused) = answer { Some(paused) } else { None };
     leaders::ask(host, coordinators, PointCall::Pause(millis(pause)), read).await
 }
 
 /// Pauses the coordinators, and waits for the markers that have begun.
-async fn drain(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Result<Vec<Paused>> {
-    let patience = Patience::new(host, pause / 2);
+async fn drain(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Result<Vec<PausedCoordinator>> {
+    let retry_budget = RetryBudget::new(host, pause / 2);
     loop {
         let paused = ask_to_pause(host, coordinators, pause).await?;
         match unmarked(&paused, &host.directory().image()) {
             None => return Ok(paused),
-            Some(error) if !patience.pause().await => return Err(error),
+            Some(error) if !retry_budget.pause().await => return Err(error),
             Some(_) => {}
         }
     }
@@ -111,14 +111,14 @@ async fn drain(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Resul
 
 /// Names a partition of the point that lacks the marker of a commit. Other partitions may be down for long.
 #[mutation(MeasureAmongMarkers => None)]
-fn unmarked(paused: &[Paused], image: &Image) -> Option<Error> {
+fn unmarked(paused: &[PausedCoordinator], image: &Image) -> Option<Error> {
     let is_saved =
         |name: &str| name == CONSUMER_OFFSETS || image.topic(name).is_some_and(|topic| topic.tiering.folder.is_some());
     let (topic, number) = paused.iter().flat_map(|one| &one.missing).find(|(topic, _)| is_saved(topic))?;
     Some(Error::Interrupted(format!("partition {number} of {topic}: a committed transaction waits for its marker")))
 }
 
-async fn read(host: &dyn Host, first: &Image, paused: &[Paused]) -> Result<Measured> {
+async fn read(host: &dyn Host, first: &Image, paused: &[PausedCoordinator]) -> Result<ClusterSnapshot> {
     let mut groups = offsets(host, first).await?;
     let image = host.latest_image().await?;
     unmarked(paused, &image).map_or(Ok(()), Err)?;
@@ -139,7 +139,7 @@ async fn read(host: &dyn Host, first: &Image, paused: &[Paused]) -> Result<Measu
     }
     let untiered =
         first.topics().chain(image.topics()).find(|topic| lacks_folder(topic)).map(|topic| topic.name.to_string());
-    Ok(Measured { image, groups, logs, untiered })
+    Ok(ClusterSnapshot { image, groups, logs, untiered })
 }
 
 #[mutation(SchemasBeforeRecords => true)]

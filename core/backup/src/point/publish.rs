@@ -6,15 +6,15 @@ use std::time::Duration;
 use millrace_metadata::Image;
 use millrace_mutation::mutation;
 use millrace_tier::Anchor;
-use millrace_tier::point::{Extent, PointAnswer, PointCall, Want};
+use millrace_tier::point::{Extent, ManifestRequest, PointAnswer, PointCall};
 use millrace_types::{BrokerId, Offset, Timestamp, TopicPartition};
 
 use super::leaders::{Part, call_all};
-use super::measure::{Measured, measure};
+use super::measure::{ClusterSnapshot, measure};
+use crate::backup_folder::{self, BackupFolder, taken_at};
 use crate::error::{Error, Result};
 use crate::format::{Backup, SavedEnd};
 use crate::host::Host;
-use crate::shelf::{self, Shelf, taken_at};
 
 /// The limits of the pause that a point asks of transactions. It doubles after an attempt that has outlasted it.
 const PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(16)];
@@ -23,13 +23,13 @@ const PAUSES: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(16)];
 const POLLS: [Duration; 2] = [Duration::from_millis(25), Duration::from_secs(2)];
 
 /// The partitions of a point, by folder and number.
-type Ends = BTreeMap<String, BTreeMap<i32, SavedEnd>>;
+type PointPartitions = BTreeMap<String, BTreeMap<i32, SavedEnd>>;
 
 /// One broker's knowledge between its attempts.
 #[derive(Debug, Default)]
-pub(super) struct Taker {
+pub(super) struct PointWriter {
     /// The published points, by path.
-    published: BTreeMap<String, Ends>,
+    published: BTreeMap<String, PointPartitions>,
     /// The log start offsets at the last attempt.
     starts: BTreeMap<TopicPartition, Offset>,
     pause: Duration,
@@ -37,16 +37,16 @@ pub(super) struct Taker {
     pub(super) has_listed: bool,
 }
 
-impl Taker {
+impl PointWriter {
     /// Reads the points that others have published. Returns the time of the newest.
     pub(super) async fn refresh(&mut self, host: &dyn Host) -> Result<Option<Timestamp>> {
         self.has_listed = false;
-        let paths = Shelf::Points.list_surely(host, &host.directory().image()).await?;
+        let paths = BackupFolder::Points.list_surely(host, &host.directory().image()).await?;
         // A listing that lags may lack the newest.
         self.published.retain(|path, _| paths.contains(path) || Some(path) > paths.last());
         for path in paths {
             if let Entry::Vacant(unknown) = self.published.entry(path) {
-                let ends = shelf::read(host, unknown.key()).await?.unwrap_or_default().ends;
+                let ends = backup_folder::read(host, unknown.key()).await?.unwrap_or_default().ends;
                 unknown.insert(ends);
             }
         }
@@ -78,28 +78,38 @@ impl Taker {
             return Err(Error::Interrupted(format!("{name} is new, and not tiered yet")));
         }
         let ends = self.anchor(host, &measured, is_wanted).await?;
-        let Measured { image, groups, .. } = measured;
+        let ClusterSnapshot { image, groups, .. } = measured;
         let point = Backup { taken_at: began.wall, ends: ends.clone(), ..Backup::of(&image, groups) };
         // The clock of the broker before may have been ahead.
         let named_at = newest.map_or(began.wall, |newest| began.wall.max(newest + 1));
-        self.published.insert(Shelf::Points.put(host, &image, point, named_at).await?, ends);
+        self.published.insert(BackupFolder::Points.put(host, &image, point, named_at).await?, ends);
         let mut paths = self.published.keys().cloned().collect();
         // The point counts, even if the store deletes nothing. The next point tries again.
-        let _undeleted = shelf::prune(host, &mut paths).await;
+        let _undeleted = backup_folder::prune(host, &mut paths).await;
         self.published.retain(|path, _| paths.contains(path));
         Ok(image)
     }
 
-    fn want(&self, taker: BrokerId, part: &Part, mut extent: Extent, offsets: &[Offset]) -> Want {
+    fn want(&self, taker: BrokerId, part: &Part, mut extent: Extent, offsets: &[Offset]) -> ManifestRequest {
         if !is_cut(part) {
             extent = Extent { end: extent.tiered, stable: Offset::MAX, last_epoch: None, ..extent };
         }
         let ends = self.published.values().filter_map(|ends| ends.get(part.folder())?.get(&part.number));
-        Want { extent, needed: first_unread(offsets, extent.end), published: ends.map(SavedEnd::name).collect(), taker }
+        ManifestRequest {
+            extent,
+            needed: first_unread(offsets, extent.end),
+            published: ends.map(SavedEnd::name).collect(),
+            taker,
+        }
     }
 
     /// Waits until each partition has a manifest with its records.
-    async fn anchor(&mut self, host: &dyn Host, measured: &Measured, is_wanted: &dyn Fn() -> bool) -> Result<Ends> {
+    async fn anchor(
+        &mut self,
+        host: &dyn Host,
+        measured: &ClusterSnapshot,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<PointPartitions> {
         let mut offsets = BTreeMap::<&str, BTreeMap<i32, Vec<Offset>>>::new();
         for (topic, number, offset, _) in measured.groups.values().flat_map(|group| &group.offsets) {
             offsets.entry(topic).or_default().entry(*number).or_default().push(*offset);
@@ -112,7 +122,7 @@ impl Taker {
         let wants =
             measured.logs.iter().map(|(part, extent)| (part, self.want(taker, part, *extent, offsets_in(part))));
         let mut open: Vec<_> = wants.filter(|(_, want)| want.extent.end > 0).collect();
-        let (began, mut ends, mut deleted) = (host.now().instant, Ends::new(), None);
+        let (began, mut ends, mut deleted) = (host.now().instant, PointPartitions::new(), None);
         let before = std::mem::take(&mut self.starts);
         self.starts = open.iter().map(|(part, _)| (part.id(), before.get(&part.id()).copied().unwrap_or(0))).collect();
         while !open.is_empty() {
@@ -145,7 +155,7 @@ impl Taker {
                 if !is_wanted() {
                     return Err(Error::Interrupted(cause));
                 }
-                host.directory().store().note_points(|status| status.trouble = Some(cause));
+                host.directory().store().note_points(|status| status.problem = Some(cause));
                 host.sleep((host.now().instant.since(began) / 4).clamp(POLLS[0], POLLS[1])).await;
             }
         }
@@ -164,7 +174,7 @@ fn first_unread(offsets: &[Offset], end: Offset) -> Offset {
     offsets.iter().copied().filter(|offset| *offset < end).min().unwrap_or(Offset::MAX)
 }
 
-fn saved(part: &Part, want: &Want, anchor: Anchor) -> SavedEnd {
+fn saved(part: &Part, want: &ManifestRequest, anchor: Anchor) -> SavedEnd {
     let (end, undecided) = if is_cut(part) { (want.extent.end, Some(want.extent.stable)) } else { (anchor.end, None) };
     let needed = Some(want.needed).filter(|needed| *needed < end);
     SavedEnd { manifest: (anchor.name.epoch, anchor.name.counter), start: anchor.log_start, end, undecided, needed }

@@ -12,10 +12,10 @@ use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId};
 
 use super::measure::RESTORING;
-use super::publish::Taker;
+use super::publish::PointWriter;
 use crate::error::{Error, Result};
 use crate::host::Host;
-use crate::writer::{POLL, QUIET, SOON, interval};
+use crate::writer::{POLL_INTERVAL, RETRY_DELAY, WARNING_INTERVAL, interval};
 
 /// A point uploads from every busy partition. So after a new topic, a large cluster waits this much longer for each.
 const PER_PARTITION: Duration = Duration::from_millis(100);
@@ -103,7 +103,7 @@ impl Schedule {
 }
 
 pub(crate) async fn run(host: &dyn Host) {
-    let (directory, mut taker) = (host.directory(), Taker::default());
+    let (directory, mut taker) = (host.directory(), PointWriter::default());
     let (health, interval) = (directory.store(), interval(&directory.image()));
     let (mut schedule, mut retry_at, mut quiet_until) = (None::<Schedule>, Instant::ZERO, Instant::ZERO);
     let is_scheduled = || {
@@ -111,7 +111,7 @@ pub(crate) async fn run(host: &dyn Host) {
         image.tiering().is_used() && image.membership().supports(Feature::RestorePoints) && host.is_executor()
     };
     loop {
-        host.sleep(POLL.min(interval)).await;
+        host.sleep(POLL_INTERVAL.min(interval)).await;
         let (now, is_scheduled_now) = (host.now(), is_scheduled());
         schedule = schedule.filter(|_| is_scheduled_now);
         health.note_points(|status| status.follow_schedule(is_scheduled_now, now.instant));
@@ -150,18 +150,18 @@ pub(crate) async fn run(host: &dyn Host) {
             Ok((age, scope)) => {
                 let partitions =
                     scope.iter().flat_map(|(scope, _)| scope).map(|(.., count)| count.unsigned_abs()).sum();
-                let early = now.instant.after(SOON.max(PER_PARTITION * partitions));
+                let early = now.instant.after(RETRY_DELAY.max(PER_PARTITION * partitions));
                 schedule = Some(Schedule { due: now.instant.after(interval.saturating_sub(age)), early, scope });
                 health.note_points(|status| status.found(now.instant, age));
             }
             Err(cause) => {
-                retry_at = host.now().instant.after(SOON.min(interval) / 4);
-                health.note_points(|status| status.trouble = Some(cause.to_string()));
+                retry_at = host.now().instant.after(RETRY_DELAY.min(interval) / 4);
+                health.note_points(|status| status.problem = Some(cause.to_string()));
                 if !taker.has_listed {
-                    health.note_points(|status| status.miss(now.instant, SOON, interval));
+                    health.note_points(|status| status.miss(now.instant, RETRY_DELAY, interval));
                 }
                 if health.points().overdue(now.instant, interval).is_some() && quiet_until <= now.instant {
-                    quiet_until = now.instant.after(QUIET);
+                    quiet_until = now.instant.after(WARNING_INTERVAL);
                     tracing::warn!(%cause, "the newest restore point is out of date; retrying");
                 }
             }

@@ -20,16 +20,16 @@ use millrace_cluster::leaders::Hint;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
 use millrace_metadata::{
-    Broker, BrokerRole, Change, Command, CommandResult, CreateTopics, Entry, Image, Local, NewTopic, TopicIds, apply,
-    plan,
+    Broker, BrokerRole, Change, Command, CommandResult, CreateTopics, Entry, Image, LocalState, NewTopic, TopicIds,
+    apply, plan,
 };
 use millrace_tier::point::{Extent, PointAnswer};
 use millrace_tier::{Failure, MemoryStore, Outcome, PointStatus, Request, StoreError};
 use millrace_types::{BrokerId, DirectoryId, Now, TopicPartition};
 
+use crate::backup_folder::taken_at;
 use crate::host::{Host, Work};
-use crate::shelf::taken_at;
-use crate::writer::{POLL, interval};
+use crate::writer::{POLL_INTERVAL, interval};
 
 const ME: BrokerId = BrokerId(1);
 
@@ -57,7 +57,7 @@ impl World {
             policy: [].into(),
         };
         let config = BrokerConfig::new([("remote.store.url", "s3://bucket")]).unwrap();
-        let mut image = Image::new(Local { broker: Some(ME), config, release_level });
+        let mut image = Image::new(LocalState { broker: Some(ME), config, release_level });
         let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 3 };
         let finalize = Change::Membership(MembershipChange::SetFeature(3));
         apply(&mut image, &Entry::new(vec![genesis, Change::RegisterBroker(broker), finalize])).unwrap();
@@ -82,7 +82,10 @@ impl World {
         while self.now().instant < end {
             assert_eq!(schedule.now_or_never(), None);
             let Now { instant, wall } = self.now();
-            self.now.set(Now { instant: instant.after(POLL), wall: wall + i64::try_from(POLL.as_millis()).unwrap() });
+            self.now.set(Now {
+                instant: instant.after(POLL_INTERVAL),
+                wall: wall + i64::try_from(POLL_INTERVAL.as_millis()).unwrap(),
+            });
         }
     }
 
@@ -160,9 +163,9 @@ fn points_are_taken_and_age_before_the_finalization_of_a_later_release() {
 fn a_point_is_taken_on_request_before_the_finalization_of_a_later_release() {
     let world = World::awaiting_finalization();
     let mut schedule = super::run(&world).boxed_local();
-    world.pass(&mut schedule, 3 * POLL);
+    world.pass(&mut schedule, 3 * POLL_INTERVAL);
     let before = world.points();
     super::request(&world, world.now().wall).now_or_never().unwrap().unwrap();
-    world.pass(&mut schedule, POLL);
+    world.pass(&mut schedule, POLL_INTERVAL);
     assert_eq!(world.points(), before + 1);
 }

@@ -11,6 +11,6 @@ mod settings;
 mod source;
 mod steps;
 
-pub use plan::{Each, Plan, Planned, Wishes};
+pub use plan::{ParallelFor, Plan, PlannedTopic, RestoreChoices};
 pub use source::{RESTORES, Source, newest_backup};
 pub use steps::{Step, StepResult, take_step};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use millrace_metadata::SCHEMAS;
-use millrace_tier::Place;
-use millrace_tier::restore::{Archive, Origin, Reach, RestoreError};
+use millrace_tier::PartitionPath;
+use millrace_tier::restore::{Archive, Origin, RestoreError, RestoreRange};
 use millrace_types::{Offset, Timestamp, generation_above, restore_epoch};
 
 use super::source::Source;
@@ -14,11 +14,11 @@ use crate::error::{Error, Result};
 use crate::format::{Backup, SavedGroup, SavedTopic};
 
 /// Does the work for each number below a count, in any order and on any threads. The text names the items.
-pub type Each<'a> = &'a dyn Fn(&'static str, usize, &(dyn Fn(usize) -> Result<()> + Sync)) -> Result<()>;
+pub type ParallelFor<'a> = &'a dyn Fn(&'static str, usize, &(dyn Fn(usize) -> Result<()> + Sync)) -> Result<()>;
 
 /// The operator's choices.
 #[derive(Debug, Clone, Default)]
-pub struct Wishes {
+pub struct RestoreChoices {
     /// The topics to restore; all if there is none.
     pub topics: Vec<String>,
     /// The path of a point. Without one, the newest counts that can be verified.
@@ -37,7 +37,7 @@ pub struct Wishes {
 
 /// A topic to restore.
 #[derive(Debug)]
-pub struct Planned {
+pub struct PlannedTopic {
     /// The topic.
     pub saved: SavedTopic,
     /// The cluster's last answer about it.
@@ -53,7 +53,7 @@ pub struct Plan {
     /// The lost cluster.
     pub source: Source,
     /// The topics.
-    pub topics: Vec<Planned>,
+    pub topics: Vec<PlannedTopic>,
     /// The path and the content of the point; `None` if each partition takes its uploaded records.
     pub point: Option<(String, Backup)>,
     /// The reason why each newer point is not taken, by its path.
@@ -64,27 +64,27 @@ pub struct Plan {
     pub groups: (BTreeMap<String, SavedGroup>, Timestamp),
     /// The generation of the restored topics.
     pub generation: u32,
-    wishes: Wishes,
+    choices: RestoreChoices,
 }
 
 #[allow(clippy::missing_errors_doc, reason = "each method fails as Error describes")]
 impl Plan {
     /// Selects the topics.
-    pub fn new(source: Source, wishes: Wishes) -> Result<Self> {
+    pub fn new(source: Source, choices: RestoreChoices) -> Result<Self> {
         let all = &source.backup.topics;
-        if let Some(name) = wishes.topics.iter().find(|name| all.iter().all(|topic| topic.name != **name)) {
+        if let Some(name) = choices.topics.iter().find(|name| all.iter().all(|topic| topic.name != **name)) {
             return Err(Error::Missing(format!("the backup has no topic {name}")));
         }
         // A restored mirror would take writes beside its source, and a new link would leave its name out.
         let is_chosen =
-            |topic: &&SavedTopic| (wishes.topics.is_empty() && !topic.mirror) || wishes.topics.contains(&topic.name);
+            |topic: &&SavedTopic| (choices.topics.is_empty() && !topic.mirror) || choices.topics.contains(&topic.name);
         // The registry creates its own topic if there are no records to restore.
         let chosen = all.iter().filter(is_chosen).filter(|topic| topic.name != SCHEMAS || topic.folder.is_some());
         let planned = |saved: &SavedTopic| {
             let mut saved = saved.clone();
-            saved.replication_factor = wishes.replication_factor.unwrap_or(saved.replication_factor);
-            saved.overrides.extend(wishes.configs.clone());
-            Planned { saved, checked: StepResult::default(), origins: Vec::new() }
+            saved.replication_factor = choices.replication_factor.unwrap_or(saved.replication_factor);
+            saved.overrides.extend(choices.configs.clone());
+            PlannedTopic { saved, checked: StepResult::default(), origins: Vec::new() }
         };
         let (topics, groups) = (chosen.map(planned).collect(), (source.backup.groups.clone(), source.backup.taken_at));
         Ok(Self {
@@ -95,7 +95,7 @@ impl Plan {
             flaws: Vec::new(),
             groups,
             generation: 1,
-            wishes,
+            choices,
         })
     }
 
@@ -106,10 +106,10 @@ impl Plan {
     }
 
     /// Finds the records of each partition, and the generation. This changes nothing in the store.
-    pub fn choose(&mut self, archive: Archive<'_>, each: Each<'_>) -> Result<()> {
+    pub fn choose(&mut self, archive: Archive<'_>, each: ParallelFor<'_>) -> Result<()> {
         let earlier = self.source.earlier_choice(archive)?;
         let given =
-            self.wishes.point.clone().or_else(|| self.wishes.is_latest.then(String::new)).or_else(|| earlier.clone());
+            self.choices.point.clone().or_else(|| self.choices.is_latest.then(String::new)).or_else(|| earlier.clone());
         let candidates = given
             .map_or_else(|| self.source.points.clone(), |path| Vec::from_iter(Some(path).filter(|it| !it.is_empty())));
         for path in &candidates {
@@ -161,7 +161,7 @@ impl Plan {
         self.point.as_ref().map_or("", |(path, _)| path)
     }
 
-    fn try_point(&mut self, archive: Archive<'_>, path: &str, each: Each<'_>) -> Result<()> {
+    fn try_point(&mut self, archive: Archive<'_>, path: &str, each: ParallelFor<'_>) -> Result<()> {
         let point = archive.decode(path.to_owned(), None, Backup::decode)?;
         let groups = (point.groups.clone(), point.taken_at);
         self.point = Some((path.to_owned(), point));
@@ -172,17 +172,17 @@ impl Plan {
         Ok(())
     }
 
-    fn take_uploaded(&mut self, archive: Archive<'_>, each: Each<'_>) -> Result<()> {
+    fn take_uploaded(&mut self, archive: Archive<'_>, each: ParallelFor<'_>) -> Result<()> {
         // Partitions may have been added after the backup.
         let counts = map(each, "reading topics", &self.topics, |topic| {
             let names = topic.saved.folder.as_ref().map(|folder| archive.children(folder)).transpose()?;
-            let numbers = names.iter().flatten().filter_map(|name| Place::partition_of(name));
+            let numbers = names.iter().flatten().filter_map(|name| PartitionPath::partition_of(name));
             Ok(numbers.map(|number| number.saturating_add(1)).fold(topic.saved.partitions, i32::max))
         })?;
         self.topics.iter_mut().zip(counts).for_each(|(topic, count)| topic.saved.partitions = count);
         self.flaws = self.read_origins(archive, each)?;
         // The offsets of a point are never ahead of their output.
-        let points = self.source.points.iter().filter(|_| !self.wishes.has_offsets_of_backup);
+        let points = self.source.points.iter().filter(|_| !self.choices.has_offsets_of_backup);
         for path in points {
             match archive.decode(path.clone(), None, Backup::decode) {
                 Err(error @ RestoreError::Store(_)) => return Err(error.into()),
@@ -196,17 +196,19 @@ impl Plan {
         Ok(())
     }
 
-    fn reach(&self, folder: &str, number: i32) -> Reach {
-        let Some((_, point)) = &self.point else { return Reach::Uploaded(self.source.first_later_epoch()) };
-        point.ends.get(folder).and_then(|ends| ends.get(&number)).map_or(Reach::Nothing, |saved| Reach::Point {
-            manifest: saved.name(),
-            end: saved.end,
-            undecided: saved.undecided,
-            needed: saved.needed.unwrap_or(Offset::MAX),
+    fn reach(&self, folder: &str, number: i32) -> RestoreRange {
+        let Some((_, point)) = &self.point else { return RestoreRange::Uploaded(self.source.first_later_epoch()) };
+        point.ends.get(folder).and_then(|ends| ends.get(&number)).map_or(RestoreRange::Nothing, |saved| {
+            RestoreRange::Point {
+                manifest: saved.name(),
+                end: saved.end,
+                undecided: saved.undecided,
+                needed: saved.needed.unwrap_or(Offset::MAX),
+            }
         })
     }
 
-    fn partitions(&self) -> Vec<(&Planned, i32)> {
+    fn partitions(&self) -> Vec<(&PlannedTopic, i32)> {
         self.topics.iter().flat_map(|topic| (0..topic.saved.partitions).map(move |number| (topic, number))).collect()
     }
 
@@ -217,15 +219,15 @@ impl Plan {
     }
 
     /// Returns the missing or corrupt objects. The partitions of a topic that exists are only described.
-    fn read_origins(&mut self, archive: Archive<'_>, each: Each<'_>) -> Result<Vec<RestoreError>> {
+    fn read_origins(&mut self, archive: Archive<'_>, each: ParallelFor<'_>) -> Result<Vec<RestoreError>> {
         let found = map(each, "verifying partitions", &self.partitions(), |&(topic, number)| {
             let Some(folder) = &topic.saved.folder else { return Ok((Origin::default(), None)) };
-            let place = Place::new(folder, number);
+            let partition_path = PartitionPath::new(folder, number);
             if topic.checked.exists {
-                return Ok((self.existing(archive, topic, &place, number)?, None));
+                return Ok((self.existing(archive, topic, &partition_path, number)?, None));
             }
-            let (origin, flaw) = archive.origin(&place, self.reach(folder, number), self.source.nonce)?;
-            self.check_manifest(topic, &place, &origin).map(|()| (origin, flaw))
+            let (origin, flaw) = archive.origin(&partition_path, self.reach(folder, number), self.source.nonce)?;
+            self.check_manifest(topic, &partition_path, &origin).map(|()| (origin, flaw))
         })?;
         let (origins, flaws): (Vec<_>, Vec<_>) = found.into_iter().unzip();
         self.set_origins(origins.into_iter());
@@ -233,40 +235,47 @@ impl Plan {
     }
 
     /// Describes a partition that an earlier run has restored. Its new leader may have uploaded any part of it again.
-    fn existing(&self, archive: Archive<'_>, topic: &Planned, place: &Place, number: i32) -> Result<Origin> {
-        let mut origin = archive.restored(place, topic.checked.epoch, self.source.nonce)?;
+    fn existing(
+        &self,
+        archive: Archive<'_>,
+        topic: &PlannedTopic,
+        partition_path: &PartitionPath,
+        number: i32,
+    ) -> Result<Origin> {
+        let mut origin = archive.restored(partition_path, topic.checked.epoch, self.source.nonce)?;
         match self.reach(topic.saved.folder.as_deref().unwrap_or_default(), number) {
-            Reach::Point { end, .. } => origin.offsets = origin.offsets.start.min(end)..end,
-            Reach::Nothing => origin = Origin::default(),
-            Reach::Uploaded(_) => {}
+            RestoreRange::Point { end, .. } => origin.offsets = origin.offsets.start.min(end)..end,
+            RestoreRange::Nothing => origin = Origin::default(),
+            RestoreRange::Uploaded(_) => {}
         }
         Ok(origin)
     }
 
     /// A point knows which partitions were empty. Without one, a missing manifest may hide records.
-    fn check_manifest(&self, topic: &Planned, place: &Place, origin: &Origin) -> Result<()> {
-        if !origin.lacks_manifest || self.point.is_some() || self.wishes.accepts_empty {
+    fn check_manifest(&self, topic: &PlannedTopic, partition_path: &PartitionPath, origin: &Origin) -> Result<()> {
+        if !origin.lacks_manifest || self.point.is_some() || self.choices.accepts_empty {
             return Ok(());
         }
         Err(Error::Refused(format!(
             "topic {}: {} has objects, but no manifest\n  If the store is a copy, complete it. If the partition's first \
              upload was interrupted, let it begin empty with --accept-empty.",
             topic.saved.name,
-            place.folder()
+            partition_path.folder()
         )))
     }
 
     /// Registers the restore, and claims the partitions of the topics that do not exist yet.
-    pub fn claim(&mut self, archive: Archive<'_>, each: Each<'_>) -> Result<()> {
+    pub fn claim(&mut self, archive: Archive<'_>, each: ParallelFor<'_>) -> Result<()> {
         self.source.register(archive, self.generation, self.choice())?;
         let origins = map(each, "claiming partitions", &self.partitions(), |&(topic, number)| {
             let Some(folder) = &topic.saved.folder else { return Ok(Origin::default()) };
-            let (place, verified) = (Place::new(folder, number), topic.origins.get(number.unsigned_abs() as usize));
+            let (partition_path, verified) =
+                (PartitionPath::new(folder, number), topic.origins.get(number.unsigned_abs() as usize));
             if topic.checked.exists {
-                return self.existing(archive, topic, &place, number);
+                return self.existing(archive, topic, &partition_path, number);
             }
-            let pinned = archive.pin(&place, restore_epoch(self.generation), self.reach(folder, number))?;
-            self.check_manifest(topic, &place, &pinned)?;
+            let pinned = archive.pin(&partition_path, restore_epoch(self.generation), self.reach(folder, number))?;
+            self.check_manifest(topic, &partition_path, &pinned)?;
             Ok(Origin { later: pinned.later.max(verified.map_or(0, |origin| origin.later)), ..pinned })
         })?;
         self.set_origins(origins.into_iter());
@@ -277,7 +286,7 @@ impl Plan {
     /// to the end. One above it would skip new records.
     #[must_use]
     pub fn offsets(&self) -> (BTreeMap<String, SavedGroup>, usize) {
-        let topics: BTreeMap<&str, &Planned> =
+        let topics: BTreeMap<&str, &PlannedTopic> =
             self.topics.iter().map(|topic| (topic.saved.name.as_str(), topic)).collect();
         let (mut groups, mut moved) = (self.groups.0.clone(), 0);
         for SavedGroup { is_share, offsets } in groups.values_mut() {
@@ -297,7 +306,7 @@ impl Plan {
 
 /// Returns the results of `work` in the order of `items`.
 fn map<T: Sync, R: Send + Sync>(
-    each: Each<'_>,
+    each: ParallelFor<'_>,
     what: &'static str,
     items: &[T],
     work: impl Fn(&T) -> Result<R> + Sync,

@@ -8,7 +8,7 @@ use millrace_metadata::{Command, ConfigOperation, ConfigOperationKind, Image, Re
 use crate::format::{Backup, settings};
 
 /// The most items of one command.
-const ITEMS: usize = 500;
+const ITEMS_PER_COMMAND: usize = 500;
 
 pub(super) fn configs(backup: &Backup, image: &Image) -> Vec<Command> {
     let present: BTreeMap<_, _> = settings(image).collect();
@@ -44,5 +44,5 @@ pub(super) fn security(backup: &Backup, credentials: &[UserCredential], image: &
 }
 
 fn in_parts<T: Clone, C>(items: impl Iterator<Item = T>, command: impl Fn(Vec<T>) -> C) -> Vec<C> {
-    items.collect::<Vec<_>>().chunks(ITEMS).map(|part| command(part.to_vec())).collect()
+    items.collect::<Vec<_>>().chunks(ITEMS_PER_COMMAND).map(|part| command(part.to_vec())).collect()
 }

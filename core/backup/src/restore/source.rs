@@ -6,12 +6,12 @@
 use millrace_metadata::tiering::cluster_folder;
 use millrace_mutation::mutation;
 use millrace_tier::restore::{Archive, RestoreError};
-use millrace_tier::{FormatError, Listed, Request};
+use millrace_tier::{FormatError, ListedObject, Request};
 use millrace_types::{LeaderEpoch, restore_epoch};
 
+use crate::backup_folder::{BackupFolder, taken_at};
 use crate::error::{Error, Result};
 use crate::format::Backup;
-use crate::shelf::{Shelf, taken_at};
 
 /// The folder of the restores, in the store's root.
 pub const RESTORES: &str = "restores/";
@@ -61,9 +61,9 @@ pub struct Source {
 /// The store fails.
 pub fn newest_backup(
     cluster: &str,
-    list: impl Fn(&str) -> std::result::Result<Vec<Listed>, RestoreError>,
+    list: impl Fn(&str) -> std::result::Result<Vec<ListedObject>, RestoreError>,
 ) -> std::result::Result<Option<String>, RestoreError> {
-    let all = [list(&Shelf::Backups.of(cluster))?, list(&Shelf::Points.of(cluster))?];
+    let all = [list(&BackupFolder::Backups.of(cluster))?, list(&BackupFolder::Points.of(cluster))?];
     Ok(newest_first(all.into_iter().flatten().map(|object| object.path)).into_iter().next())
 }
 
@@ -81,7 +81,8 @@ impl Source {
         // An old point must not be taken because a listing lags or lies.
         let list =
             |folder: &str| archive.list_probed(folder, nonce).map(|all| all.into_iter().map(|object| object.path));
-        let (points, backups) = (newest_first(list(&Shelf::Points.of(from))?), list(&Shelf::Backups.of(from))?);
+        let (points, backups) =
+            (newest_first(list(&BackupFolder::Points.of(from))?), list(&BackupFolder::Backups.of(from))?);
         let restores = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
         let newest = || newest_first(points.iter().cloned().chain(backups));
         let mut unread = Vec::new();

@@ -4,16 +4,16 @@ use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::security::UserCredential;
 use millrace_metadata::tiering::{StoreReport, cluster_folder};
 use millrace_metadata::{Command, CreateTopics, Image, NewTopic, RestoreTopic};
-use millrace_tier::Place;
+use millrace_tier::PartitionPath;
 use millrace_tier::restore::pinned;
 use millrace_types::{generation_above, restore_epoch};
 use serde::{Deserialize, Serialize};
 
 use super::settings;
+use crate::backup_folder;
 use crate::error::{Error, Result};
 use crate::format::{Backup, SavedTopic, retention};
 use crate::host::Host;
-use crate::shelf;
 
 /// A step of a restore.
 #[derive(Debug, Serialize, Deserialize)]
@@ -106,7 +106,7 @@ fn refuse(message: &str) -> Error {
 
 async fn read(host: &dyn Host, path: &str, users: bool) -> Result<(Backup, Vec<UserCredential>)> {
     let gone = || refuse("the backup is gone or corrupt. If the old cluster still runs, stop it");
-    let backup = shelf::read(host, path).await?.ok_or_else(gone)?;
+    let backup = backup_folder::read(host, path).await?.ok_or_else(gone)?;
     let credentials =
         if users { backup.unseal(host.keys().as_ref().map(|(keys, _)| &**keys)) } else { Some(Vec::new()) };
     let advice = "no cluster key of the broker opens the users of the backup. Add the old cluster's key to \
@@ -137,7 +137,8 @@ async fn create(
     let (topic, generation) = (new_topic(&saved, &image), generation_above(claimed));
     // Only a user who may write to the store can take a folder over. It may belong to another cluster that runs.
     if let Some(folder) = saved.folder.as_ref().filter(|_| !validate_only) {
-        let found = host.get(Place::new(folder, 0).manifest(pinned(restore_epoch(generation))), Some(0..1)).await?;
+        let found =
+            host.get(PartitionPath::new(folder, 0).manifest(pinned(restore_epoch(generation))), Some(0..1)).await?;
         found.ok_or_else(|| refuse("its folder is not claimed. Use `millrace restore --from`"))?;
     }
     let command = match saved.folder {

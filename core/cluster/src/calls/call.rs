@@ -79,7 +79,7 @@ pub enum RoutedCall {
     Point(TopicPartition, Bytes),
     /// Has the leader of a partition compose dead letters, or append them (queues Q1). The body and the
     /// [`RoutedAnswer::Data`] have the group coordinator's own format.
-    Letters(TopicPartition, Bytes),
+    DeadLetters(TopicPartition, Bytes),
 }
 
 /// The answer to a [`RoutedCall`].
@@ -104,7 +104,7 @@ impl RoutedCall {
     #[must_use]
     pub const fn without_receiver(&self) -> RoutedAnswer {
         RoutedAnswer::Failed(match self {
-            Self::WriteMarker { .. } | Self::HighWatermark(_) | Self::Point(..) | Self::Letters(..) => {
+            Self::WriteMarker { .. } | Self::HighWatermark(_) | Self::Point(..) | Self::DeadLetters(..) => {
                 ErrorCode::NotLeaderOrFollower
             }
             Self::Verify { .. }

@@ -7,7 +7,7 @@ use millrace_types::{
 };
 
 use super::{Destination, RoutedCall};
-use crate::sessions::{PeerFormat, Plane, PlaneMessage};
+use crate::sessions::{PeerFormat, Subsystem, SubsystemMessage};
 
 const ANSWER: u8 = 1;
 const WRITE_MARKER: u8 = 2;
@@ -19,7 +19,7 @@ const HIGH_WATERMARK: u8 = 7;
 const IMPORT: u8 = 8;
 const LIST_IMPORTS: u8 = 9;
 const POINT: u8 = 10;
-const LETTERS: u8 = 11;
+const DEAD_LETTERS: u8 = 11;
 
 /// A message between two brokers. An answer repeats the token of its call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) enum Message {
 }
 
 impl Message {
-    pub(super) fn encode(&self) -> PlaneMessage {
+    pub(super) fn encode(&self) -> SubsystemMessage {
         let mut body = BytesMut::with_capacity(128);
         let out = &mut Writer::<PeerFormat>(&mut body);
         match self {
@@ -58,11 +58,11 @@ impl Message {
                     RoutedCall::ListImports { epoch, .. } => out.put(&LIST_IMPORTS).put(head).put(epoch),
                     RoutedCall::HighWatermark(_) => out.put(&HIGH_WATERMARK).put(head),
                     RoutedCall::Point(_, body) => out.put(&POINT).put(head).put(body),
-                    RoutedCall::Letters(_, body) => out.put(&LETTERS).put(head).put(body),
+                    RoutedCall::DeadLetters(_, body) => out.put(&DEAD_LETTERS).put(head).put(body),
                 }
             }
         };
-        PlaneMessage { plane: Plane::Calls, body: body.freeze() }
+        SubsystemMessage { subsystem: Subsystem::Calls, body: body.freeze() }
     }
 
     /// Decodes a message. Bytes after its last field are ignored, so that a later release can add fields.
@@ -113,7 +113,7 @@ fn read_call(
         LIST_IMPORTS => RoutedCall::ListImports { coordinator: destination.partition, epoch: from.get("epoch")? },
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
         POINT => RoutedCall::Point(destination, from.get("step")?),
-        LETTERS => RoutedCall::Letters(destination, from.get("step")?),
+        DEAD_LETTERS => RoutedCall::DeadLetters(destination, from.get("step")?),
         kind => return Err(FieldError::Kind("a routed call", kind)),
     })
 }

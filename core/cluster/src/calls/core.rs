@@ -207,7 +207,7 @@ impl Core for Calls {
         match event {
             CallsEvent::Call { from, call } => self.start(now, from, *call, false, out),
             CallsEvent::Answer { token, answer } => self.answered(now, token, answer, out),
-            CallsEvent::Plane { from, body } => self.received(now, from, body, out),
+            CallsEvent::Subsystem { from, body } => self.received(now, from, body, out),
             CallsEvent::SessionEnded(broker) => self.session_ended(broker, out),
             CallsEvent::Timer => self.expire(now, out),
         }

@@ -5,7 +5,7 @@ use millrace_replica::ReplyTo;
 use millrace_types::{BrokerId, Instant};
 
 use super::{Destination, RoutedAnswer, RoutedCall};
-use crate::sessions::PlaneMessage;
+use crate::sessions::SubsystemMessage;
 
 /// An input of [`Calls`](super::Calls).
 #[derive(Debug, Clone)]
@@ -25,7 +25,7 @@ pub enum CallsEvent {
         answer: RoutedAnswer,
     },
     /// Another broker has sent a call or an answer.
-    Plane {
+    Subsystem {
         /// The sender.
         from: BrokerId,
         /// The encoded message.
@@ -45,7 +45,7 @@ pub enum CallsEffect {
         /// The receiver.
         to: BrokerId,
         /// The encoded message.
-        message: PlaneMessage,
+        message: SubsystemMessage,
     },
     /// Pass a call to a replica or a coordinator of this broker.
     Deliver {

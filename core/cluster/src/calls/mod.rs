@@ -12,7 +12,8 @@
 //!
 //! 1. Look up the [`route`] of a new call on the caller's thread. Pass the call to [`Calls`] only if it needs another
 //!    broker.
-//! 2. Deliver the messages of [`Plane::Calls`](crate::sessions::Plane::Calls), and report each session that ends.
+//! 2. Deliver the messages of [`Subsystem::Calls`](crate::sessions::Subsystem::Calls), and report each session that
+//!    ends.
 //! 3. Answer each [`CallsEffect::Deliver`] and [`CallsEffect::RefreshMetadata`] with one [`CallsEvent::Answer`].
 
 mod call;

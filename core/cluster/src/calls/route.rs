@@ -49,9 +49,9 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
         RoutedCall::ListImports { coordinator, .. } => {
             image.topic(CONSUMER_OFFSETS).map(|topic| TopicPartition::new(topic.id, *coordinator))
         }
-        RoutedCall::HighWatermark(partition) | RoutedCall::Point(partition, _) | RoutedCall::Letters(partition, _) => {
-            Some(*partition)
-        }
+        RoutedCall::HighWatermark(partition)
+        | RoutedCall::Point(partition, _)
+        | RoutedCall::DeadLetters(partition, _) => Some(*partition),
         RoutedCall::FindTransaction { coordinator, .. } => {
             image.topic(TRANSACTION_STATE).map(|topic| TopicPartition::new(topic.id, *coordinator))
         }

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_metadata::{
-    Assignment, Broker, BrokerRole, CONSUMER_OFFSETS, Change, Entry, Image, Local, TRANSACTION_STATE, TopicRecord,
+    Assignment, Broker, BrokerRole, CONSUMER_OFFSETS, Change, Entry, Image, LocalState, TRANSACTION_STATE, TopicRecord,
     apply,
 };
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Caller, Core, Leadership, PartitionView, ReplyTo};
-use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
+use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk};
 use millrace_types::{
     BrokerId, DirectoryId, ErrorCode, Instant, Marker, Producer, Random, TopicId, TopicPartition, TransactionFlow,
     TransactionOutcome,
@@ -86,7 +86,7 @@ impl Side {
         let mut changes = vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }];
         changes.extend([Change::RegisterBroker(broker), topic("t", DATA.topic), topic(TRANSACTION_STATE, STATE.topic)]);
         changes.push(topic(CONSUMER_OFFSETS, OFFSETS.topic));
-        let mut image = Image::new(Local { broker: Some(BrokerId(me)), ..Local::default() });
+        let mut image = Image::new(LocalState { broker: Some(BrokerId(me)), ..LocalState::default() });
         apply(&mut image, &Entry::new(changes)).unwrap();
         let directory = Arc::new(Directory::new(image));
         directory.hints().set_reachable(BrokerId(3 - me), true);
@@ -105,7 +105,7 @@ impl Side {
             return;
         }
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-        let known = Known { clean: true, ..Known::default() };
+        let known = RecoveryInput { clean: true, ..RecoveryInput::default() };
         let (log, _) = Log::open(&disk, Path::new("log"), partition, LogConfig::default(), &known, at_ms(0)).unwrap();
         let view = Arc::new(PartitionView::new(partition, log.view()));
         view.set_leadership(Leadership { epoch, leader: Some(leader), is_own: true });
@@ -133,7 +133,7 @@ impl Side {
     /// Receives the oldest message that `other`, which is broker `from`, has sent.
     fn receive(&mut self, ms: u64, from: i32, other: &mut Self) {
         if let Some(body) = other.sent.pop_front() {
-            self.step(ms, CallsEvent::Plane { from: BrokerId(from), body });
+            self.step(ms, CallsEvent::Subsystem { from: BrokerId(from), body });
         }
     }
 
@@ -332,7 +332,7 @@ fn the_format_is_that_of_earlier_releases() {
     let samples = messages.map(|message| message.encode().body);
     // A changed byte can give the kind of a call that those releases do not have.
     let is_known = |message: &Message| {
-        !matches!(message, Message::Call { call: RoutedCall::Point(..) | RoutedCall::Letters(..), .. })
+        !matches!(message, Message::Call { call: RoutedCall::Point(..) | RoutedCall::DeadLetters(..), .. })
     };
     let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok().filter(is_known)?.encode().body);
     assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x9c59_a652_6543_5635);

@@ -3,7 +3,7 @@
 //!
 //! | waits for a permit | where | frees it |
 //! | --- | --- | --- |
-//! | the news that causes a first attempt: a replica's first sessions, or the loss of its leader | `sessions/replicas.rs` | a leader, or [`STALL`] |
+//! | the notice that causes a first attempt: a replica's first sessions, or the loss of its leader | `sessions/replicas.rs` | a leader, or [`STALL`] |
 //! | a retry: any other election that is due, as after a defeat or the return of a majority | the replica's host | the end of that attempt |
 //!
 //! A first attempt waits before its election delay, so that the voters keep their order (rule R16). It keeps its permit
@@ -50,7 +50,7 @@ impl Queue {
 /// The partitions that have got a permit.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Granted {
-    /// The sessions must send these replicas their news.
+    /// The sessions must send these replicas their notices.
     pub first_attempts: Vec<TopicPartition>,
     /// The caller must send these replicas `HoldCampaign(false)`.
     pub retries: Vec<TopicPartition>,
@@ -100,7 +100,7 @@ impl Campaigns {
         }
     }
 
-    /// Ends the first attempt of a partition that has a leader, or whose replica has got its news early.
+    /// Ends the first attempt of a partition that has a leader, or whose replica has got its notice early.
     pub(crate) fn done(&mut self, partition: TopicPartition) {
         self.first_attempts.members.remove(&partition);
         self.notified.remove(&partition);
@@ -139,7 +139,7 @@ impl Campaigns {
         was_full && !self.is_full() && self.waiting() > 0
     }
 
-    /// Grants the free permits. Without a session, first attempts have no news to get, and keep waiting.
+    /// Grants the free permits. Without a session, first attempts have no notice to get, and keep waiting.
     #[must_use]
     pub fn next(&mut self, now: Instant, has_session: bool) -> Granted {
         self.end_stall(now);

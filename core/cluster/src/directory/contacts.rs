@@ -1,11 +1,12 @@
 //! The brokers that this broker keeps sessions with, and their addresses.
 //!
 //! A broker that was down for long may find none of the current members in its metadata log. So it also learns
-//! addresses from knocks (single requests between brokers without a session). Of two addresses for one data directory,
+//! addresses from discovery requests. Of two addresses for one data directory,
 //! the one with the higher incarnation (count of process starts) wins (membership G6, G7).
 //!
 //! A broker that runs on a copy of a disk may report a higher incarnation than the original broker, and so replace the
-//! original's address. The original restores its address when it knocks, begins a session or registers.
+//! original's address. The original restores its address when it sends a discovery request, begins a session or
+//! registers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,14 +85,14 @@ impl Contacts {
     /// changed.
     fn put(&self, contact: Contact, replaces: impl FnOnce(&Contact, &Contact) -> bool) -> bool {
         let mut known = self.known.write();
-        let is_news = match known.get(&contact.broker) {
+        let is_changed = match known.get(&contact.broker) {
             None => known.len() < MAX_CONTACTS,
             Some(old) => *old != contact && replaces(old, &contact),
         };
-        if is_news {
+        if is_changed {
             known.insert(contact.broker, contact);
         }
-        is_news
+        is_changed
     }
 
     /// Updates the contacts after the metadata has changed from `before` to `image`: stores the addresses in `image`

@@ -42,7 +42,7 @@ const MAX_GIVEN_UP: usize = 1_000_000;
 /// The partitions without a leader. Any thread may query them. The leader table (`Leaders`) and the actors that run the
 /// replicas update them.
 #[derive(Debug, Default)]
-pub struct Leaderless {
+pub struct LeaderlessPartitions {
     /// The latest time until which any request may wait for a leader, in microseconds. It lets readers skip the lock
     /// while no election is in progress.
     until: AtomicU64,
@@ -72,7 +72,7 @@ struct Election {
     waiting: Vec<ReplyTo>,
 }
 
-impl Leaderless {
+impl LeaderlessPartitions {
     /// Marks the partition as leaderless, unless it is marked already.
     pub fn begin(&self, now: Instant, partition: TopicPartition) {
         let mut state = self.state.lock();
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn an_election_is_waited_for_until_it_ends_or_has_taken_long() {
-        let leaderless = Leaderless::default();
+        let leaderless = LeaderlessPartitions::default();
         assert_eq!(leaderless.wait(at(0), &LeaderQuery::All, from(1)), None, "all partitions have a leader");
         leaderless.begin(at(0), tp(1, 0));
         leaderless.begin(at(10), tp(1, 0));
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn a_partition_that_has_had_no_leader_for_long_is_not_waited_for_again() {
-        let leaderless = Leaderless::default();
+        let leaderless = LeaderlessPartitions::default();
         leaderless.begin(at(0), tp(1, 0));
         // Partition 0 is reported as leaderless again, as happens each time that a replica requests votes. Its wait of
         // one second has expired by then, and must not start over.
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn requests_for_leaders_wait_while_a_broker_may_be_gone() {
-        let leaderless = Leaderless::default();
+        let leaderless = LeaderlessPartitions::default();
         leaderless.note_disconnect(at(0), BrokerId(2));
         leaderless.note_disconnect(at(50), BrokerId(2));
         assert_eq!(leaderless.wait(at(50), &LeaderQuery::Topics(Vec::new()), from(1)), Some(at(100)));
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn requests_beyond_the_limit_do_not_wait() {
-        let leaderless = Leaderless::default();
+        let leaderless = LeaderlessPartitions::default();
         leaderless.begin(at(0), tp(1, 0));
         for token in 0..MAX_WAITING as u64 {
             assert!(leaderless.wait(at(1), &LeaderQuery::All, from(token)).is_some());

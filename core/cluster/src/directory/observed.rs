@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use millrace_metadata::log::Halt;
+use millrace_metadata::log::HaltReason;
 use millrace_replica::{InvariantViolation, SpaceReport};
 use millrace_types::{BrokerId, TopicPartition};
 use parking_lot::RwLock;
@@ -24,7 +24,7 @@ pub enum Liveness {
 
 /// The last gossip about a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Gossiped {
+pub struct GossipState {
     /// Whether the broker is alive.
     pub liveness: Liveness,
     /// Its load; `None` until gossip delivers the broker's first report of its load.
@@ -60,17 +60,17 @@ pub struct Progress {
 
 /// The latest gossip and reports. Any thread reads them.
 #[derive(Debug, Default)]
-pub struct Observed {
+pub struct ObservedState {
     set_aside: RwLock<BTreeMap<BrokerId, Vec<TopicPartition>>>,
-    gossip: RwLock<BTreeMap<BrokerId, Gossiped>>,
+    gossip: RwLock<BTreeMap<BrokerId, GossipState>>,
     /// The last report about each operation, and the most bytes that any report has had left.
     progress: RwLock<BTreeMap<u64, (Progress, u64)>>,
     space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
-    halt: OnceLock<Halt>,
+    halt: OnceLock<HaltReason>,
     violations: RwLock<BTreeMap<TopicPartition, InvariantViolation>>,
 }
 
-impl Observed {
+impl ObservedState {
     /// The partitions of which `broker` has set committed records aside, as it has last reported.
     #[must_use]
     pub fn set_aside(&self, broker: BrokerId) -> Vec<TopicPartition> {
@@ -84,12 +84,12 @@ impl Observed {
 
     /// The last gossip about `broker`; `None` if gossip has never listed it.
     #[must_use]
-    pub fn gossip(&self, broker: BrokerId) -> Option<Gossiped> {
+    pub fn gossip(&self, broker: BrokerId) -> Option<GossipState> {
         self.gossip.read().get(&broker).copied()
     }
 
     /// Replaces the gossip about all brokers.
-    pub fn set_gossip(&self, gossip: BTreeMap<BrokerId, Gossiped>) {
+    pub fn set_gossip(&self, gossip: BTreeMap<BrokerId, GossipState>) {
         *self.gossip.write() = gossip;
     }
 
@@ -126,12 +126,12 @@ impl Observed {
 
     /// The reason why this broker's metadata log has stopped, if it has.
     #[must_use]
-    pub fn halt(&self) -> Option<&Halt> {
+    pub fn halt(&self) -> Option<&HaltReason> {
         self.halt.get()
     }
 
     /// Publishes that this broker's metadata log has stopped until the process restarts.
-    pub fn set_halt(&self, reason: &Halt) {
+    pub fn set_halt(&self, reason: &HaltReason) {
         self.halt.get_or_init(|| reason.clone());
     }
 

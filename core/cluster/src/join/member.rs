@@ -1,14 +1,15 @@
-//! How a running broker answers a knock: a request from a broker that has no session with it (membership J3, G7).
+//! How a running broker answers a discovery request, which comes from a broker that has no session with it (membership
+//! J3, G7).
 
 use millrace_metadata::membership::{Applicant, MembershipCommand, MembershipResult};
 use millrace_metadata::{Command, CommandResult};
 use millrace_mutation::mutation;
 use millrace_types::{DirectoryId, ErrorCode};
 
-use super::message::{Answer, BoundAnswer, Knock, MAX_CONTACTS, Purpose, Verdict};
+use super::message::{Answer, BoundAnswer, DiscoveryRequest, JoinDecision, MAX_CONTACTS, Purpose};
 use crate::directory::{Contact, Directory};
 
-/// A broker that belongs to a cluster, as it presents itself in knocks and answers.
+/// A broker that belongs to a cluster, as it presents itself in discovery requests and answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     /// The cluster.
@@ -19,7 +20,7 @@ pub struct Member {
     pub contact: Contact,
 }
 
-/// The action that the host must take to answer a knock.
+/// The action that the host must take to answer a discovery request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
     /// Send this answer.
@@ -27,50 +28,55 @@ pub enum Reply {
         /// The answer.
         answer: Answer,
         /// Whether the contacts have changed, so that the sessions need `SessionsEvent::BrokersChanged`.
-        has_news: bool,
+        has_changes: bool,
     },
     /// Submit this command to the metadata core, and pass its result to [`Member::admitted`].
     Submit(Box<Command>),
 }
 
 impl Member {
-    /// Builds the knock (request) by which this broker tells other members its address.
+    /// Builds the discovery request by which this broker tells other members its address.
     #[must_use]
-    pub fn greeting(&self) -> Knock {
+    pub fn greeting(&self) -> DiscoveryRequest {
         let Contact { broker, directory, incarnation, ref address } = self.contact;
         let purpose = Purpose::Greet { cluster_id: self.cluster_id.clone(), broker, incarnation };
-        Knock { directory, address: address.clone(), purpose }
+        DiscoveryRequest { directory, address: address.clone(), purpose }
     }
 
-    /// Answers a knock. If the knock is a greeting from another member, also stores that member's address.
+    /// Answers a discovery request. If it is a greeting from another member, also stores that member's address.
     #[must_use]
-    pub fn answer(&self, directory: &Directory, knock: &Knock) -> Reply {
-        let plain = |verdict| Reply::Answer { answer: Answer::Bound(self.stated(verdict)), has_news: false };
-        match &knock.purpose {
-            Purpose::Ask if directory.image().may_return(knock.directory) => plain(Verdict::Healed),
-            Purpose::Ask => plain(Verdict::Noted),
+    pub fn answer(&self, directory: &Directory, discovery: &DiscoveryRequest) -> Reply {
+        let plain = |verdict| Reply::Answer { answer: Answer::Bound(self.stated(verdict)), has_changes: false };
+        match &discovery.purpose {
+            Purpose::Ask if directory.image().may_return(discovery.directory) => plain(JoinDecision::Healed),
+            Purpose::Ask => plain(JoinDecision::Noted),
             Purpose::Join { cluster_id, .. } | Purpose::Greet { cluster_id, .. } if *cluster_id != self.cluster_id => {
-                plain(Verdict::Later(format!("a broker of cluster {} was asked for {cluster_id}", self.cluster_id)))
+                plain(JoinDecision::Later(format!(
+                    "a broker of cluster {} was asked for {cluster_id}",
+                    self.cluster_id
+                )))
             }
-            _ if directory.image().membership().has_removed(knock.directory) => plain(Verdict::Removed),
-            Purpose::Join { .. } if directory.image().cluster_id().is_empty() => {
-                plain(Verdict::Later("the member is still waiting for the other brokers of its cluster".to_owned()))
-            }
+            _ if directory.image().membership().has_removed(discovery.directory) => plain(JoinDecision::Removed),
+            Purpose::Join { .. } if directory.image().cluster_id().is_empty() => plain(JoinDecision::Later(
+                "the member is still waiting for the other brokers of its cluster".to_owned(),
+            )),
             Purpose::Join { id, .. } => {
-                let applicant = Applicant { directory: knock.directory, id: *id, peer: knock.address.clone() };
+                let applicant = Applicant { directory: discovery.directory, id: *id, peer: discovery.address.clone() };
                 Reply::Submit(Box::new(Command::Membership(MembershipCommand::Admit(applicant))))
             }
             // Answer `Later`, not `Removed`: this member's metadata may be behind, and a newer entry may have admitted
             // the broker id again.
-            &Purpose::Greet { broker, .. } if directory.image().is_vacated(broker) => plain(Verdict::Later(format!(
-                "broker {broker} was removed from the cluster: start it on an empty directory, with --join"
-            ))),
+            &Purpose::Greet { broker, .. } if directory.image().is_vacated(broker) => plain(JoinDecision::Later(
+                format!("broker {broker} was removed from the cluster: start it on an empty directory, with --join"),
+            )),
             &Purpose::Greet { broker, incarnation, .. } => {
                 let contact =
-                    Contact { broker, directory: knock.directory, incarnation, address: knock.address.clone() };
+                    Contact { broker, directory: discovery.directory, incarnation, address: discovery.address.clone() };
                 match self.meet(directory, contact) {
-                    Ok(has_news) => Reply::Answer { answer: self.with_contacts(directory, Verdict::Noted), has_news },
-                    Err(why) => plain(Verdict::Duplicate(why)),
+                    Ok(has_changes) => {
+                        Reply::Answer { answer: self.with_contacts(directory, JoinDecision::Noted), has_changes }
+                    }
+                    Err(why) => plain(JoinDecision::Duplicate(why)),
                 }
             }
         }
@@ -81,14 +87,14 @@ impl Member {
     pub fn admitted(&self, directory: &Directory, result: &CommandResult) -> Answer {
         let verdict = match result {
             CommandResult::Membership(MembershipResult::Admitted(id)) => {
-                return self.with_contacts(directory, Verdict::Admitted(*id));
+                return self.with_contacts(directory, JoinDecision::Admitted(*id));
             }
             CommandResult::Failed(error) => match error.code {
-                ErrorCode::BrokerIdNotRegistered => Verdict::Removed,
-                ErrorCode::InvalidRegistration => Verdict::Refused(error.message.clone()),
-                _ => Verdict::Later(error.message.clone()),
+                ErrorCode::BrokerIdNotRegistered => JoinDecision::Removed,
+                ErrorCode::InvalidRegistration => JoinDecision::Refused(error.message.clone()),
+                _ => JoinDecision::Later(error.message.clone()),
             },
-            _ => Verdict::Later("the metadata log has returned the result of another command".to_owned()),
+            _ => JoinDecision::Later("the metadata log has returned the result of another command".to_owned()),
         };
         Answer::Bound(self.stated(verdict))
     }
@@ -116,12 +122,12 @@ impl Member {
         }
     }
 
-    pub(super) fn stated(&self, verdict: Verdict) -> BoundAnswer {
+    pub(super) fn stated(&self, verdict: JoinDecision) -> BoundAnswer {
         let (cluster_id, founder, directory) = (self.cluster_id.clone(), self.founder, self.contact.directory);
         BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts: Vec::new() }
     }
 
-    fn with_contacts(&self, directory: &Directory, verdict: Verdict) -> Answer {
+    fn with_contacts(&self, directory: &Directory, verdict: JoinDecision) -> Answer {
         let others = directory.contacts().all().into_iter().filter(|contact| contact.broker != self.contact.broker);
         let contacts = [self.contact.clone()].into_iter().chain(others).take(MAX_CONTACTS).collect();
         Answer::Bound(BoundAnswer { contacts, ..self.stated(verdict) })

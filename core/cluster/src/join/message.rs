@@ -1,4 +1,5 @@
-//! A knock and its answer: the one request and the one response between brokers without a session (membership J3).
+//! A discovery request and its answer: the one request and the one response between brokers without a session
+//! (membership J3).
 
 use millrace_metadata::PeerAddress;
 use millrace_types::{BrokerId, DirectoryId, Incarnation};
@@ -15,16 +16,16 @@ pub(super) const MAX_CONTACTS: usize = 256;
 /// The first message to a broker with which there is no session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct Knock {
+pub struct DiscoveryRequest {
     /// The sender's data directory.
     pub directory: DirectoryId,
     /// The sender's peer address.
     pub address: PeerAddress,
-    /// The reason for the knock.
+    /// The reason for the discovery request.
     pub purpose: Purpose,
 }
 
-/// The reason for a knock.
+/// The reason for a discovery request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum Purpose {
@@ -48,23 +49,25 @@ pub enum Purpose {
     },
 }
 
-/// The answer to a knock.
+/// The answer to a discovery request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Answer {
     /// The receiver belongs to no cluster yet.
-    Blank(BlankAnswer),
+    #[serde(rename = "blank")]
+    Unformatted(UnformattedAnswer),
     /// The receiver belongs to a cluster.
     Bound(BoundAnswer),
 }
 
-/// The result of a knock at one host name: the answer of each broker that the name resolves to, or why none answered.
+/// The result of a discovery request to one host name: the answer of each broker that the name resolves to, or why none
+/// answered.
 pub type Answers = Result<Vec<Answer>, String>;
 
-/// The answer of a blank broker, which belongs to no cluster yet.
+/// The answer of an unformatted broker, which belongs to no cluster yet.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct BlankAnswer {
+pub struct UnformattedAnswer {
     /// Its data directory.
     pub directory: DirectoryId,
     /// Its peer address.
@@ -75,7 +78,7 @@ pub struct BlankAnswer {
     pub seeds: Vec<Seed>,
 }
 
-/// A seed of a blank broker.
+/// A seed of an unformatted broker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Seed {
@@ -98,18 +101,18 @@ pub struct BoundAnswer {
     pub directory: DirectoryId,
     /// Whether it may still give up its empty cluster for another one (membership J9).
     pub may_yield: bool,
-    /// Its response to the purpose of the knock.
-    pub verdict: Verdict,
+    /// Its response to the purpose of the discovery request.
+    pub verdict: JoinDecision,
     /// Its own contact, then those of other members. A running member sends them only if it admits the sender, or
     /// accepts the sender's greeting.
     pub contacts: Vec<Contact>,
 }
 
-/// A member's response to the purpose of a knock.
+/// A member's response to the purpose of a discovery request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub enum Verdict {
-    /// The member has noted the knock.
+pub enum JoinDecision {
+    /// The member has noted the discovery request.
     Noted,
     /// The sender has this broker id.
     Admitted(BrokerId),
@@ -131,7 +134,7 @@ impl Answer {
     #[must_use]
     pub const fn directory(&self) -> DirectoryId {
         match self {
-            Self::Blank(blank) => blank.directory,
+            Self::Unformatted(unformatted) => unformatted.directory,
             Self::Bound(bound) => bound.directory,
         }
     }
@@ -140,7 +143,7 @@ impl Answer {
     #[must_use]
     pub const fn bound(&self) -> Option<&BoundAnswer> {
         match self {
-            Self::Blank(_) => None,
+            Self::Unformatted(_) => None,
             Self::Bound(bound) => Some(bound),
         }
     }

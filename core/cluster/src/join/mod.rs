@@ -1,31 +1,33 @@
 //! How a broker enters a cluster, and how it finds the other members after their addresses change (membership J1 to
 //! J10, G7; `docs/internals/joining.md`).
 //!
-//! Brokers without a session talk by *knocks*: one [`Knock`] and one [`Answer`] on a connection of their own. A data
-//! directory is *blank* until it has a cluster and a broker id, and *bound* from then on.
+//! Brokers without a session talk by *discovery requests*: one [`DiscoveryRequest`] and one [`Answer`] on a connection
+//! of their own. A data directory is *unformatted* until it has a cluster and a broker id, and *bound* from then on.
 //!
-//! | the data directory | knocks by | answers by |
+//! | the data directory | asks by | answers by |
 //! | --- | --- | --- |
-//! | is blank | [`Joiner`] | [`Joiner::answer`] |
-//! | has founded alone, and the broker starts with seeds | [`Loner`] | [`Loner::answer`] |
-//! | is bound, and the broker runs | [`Greeter`] | [`Member::answer`] |
+//! | is unformatted | [`Joiner`] | [`Joiner::answer`] |
+//! | has founded alone, and the broker starts with seeds | [`SoleBroker`] | [`SoleBroker::answer`] |
+//! | is bound, and the broker runs | [`AddressFinder`] | [`Member::answer`] |
 
-mod blank;
-mod greeter;
+mod address_finder;
 mod joiner;
-mod loner;
 mod member;
 mod message;
 mod seeds;
+mod sole_broker;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unformatted;
 mod wait;
 pub mod wire;
 
-pub use blank::{Binding, JoinOptions};
-pub use greeter::{Greeted, Greeter};
+pub use address_finder::{AddressFinder, DiscoveryOutcome};
 pub use joiner::{JoinEffect, JoinEvent, Joiner};
-pub use loner::{Loner, LonerDecision};
 pub use member::{Member, Reply};
-pub use message::{Answer, Answers, BlankAnswer, BoundAnswer, Knock, MAX_SEEDS, Purpose, Seed, Verdict};
-pub use wait::Wait;
+pub use message::{
+    Answer, Answers, BoundAnswer, DiscoveryRequest, JoinDecision, MAX_SEEDS, Purpose, Seed, UnformattedAnswer,
+};
+pub use sole_broker::{SoleBroker, SoleBrokerDecision};
+pub use unformatted::{Binding, JoinOptions};
+pub use wait::JoinBlocker;

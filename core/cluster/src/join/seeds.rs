@@ -7,11 +7,11 @@ use millrace_metadata::PeerAddress;
 use millrace_mutation::mutation;
 use millrace_types::DirectoryId;
 
-use super::message::{Answer, Answers, BlankAnswer, BoundAnswer, MAX_SEEDS, Seed};
-use super::wait::Wait;
+use super::message::{Answer, Answers, BoundAnswer, MAX_SEEDS, Seed, UnformattedAnswer};
+use super::wait::JoinBlocker;
 
 /// The brokers that found a cluster together, by data directory.
-pub(super) type FoundingSet<'a> = BTreeMap<DirectoryId, &'a BlankAnswer>;
+pub(super) type FoundingSet<'a> = BTreeMap<DirectoryId, &'a UnformattedAnswer>;
 
 /// The addresses that a broker without a cluster contacts, each with the latest answers from there.
 #[derive(Debug, Clone)]
@@ -31,7 +31,7 @@ impl Seeds {
         let mut names: Vec<&PeerAddress> = self.own.iter().collect();
         let mut at = 0;
         while let Some(name) = names.get(at).copied() {
-            for seed in self.blank_at(name).flat_map(|blank| &blank.seeds) {
+            for seed in self.unformatted_at(name).flat_map(|unformatted| &unformatted.seeds) {
                 if names.len() <= MAX_SEEDS && !names.contains(&&seed.name) {
                     names.push(&seed.name);
                 }
@@ -62,7 +62,7 @@ impl Seeds {
         self.answers.contains_key(name)
     }
 
-    /// Whether the knock at each of this broker's own seeds has been answered or has failed.
+    /// Whether the discovery request to each of this broker's own seeds has been answered or has failed.
     pub(super) fn have_all_results(&self) -> bool {
         self.own.iter().all(|name| self.has_result(name))
     }
@@ -71,9 +71,9 @@ impl Seeds {
         self.answers.get(name).and_then(|answers| answers.as_deref().ok()).unwrap_or_default()
     }
 
-    fn blank_at(&self, name: &PeerAddress) -> impl Iterator<Item = &BlankAnswer> + use<'_> {
+    fn unformatted_at(&self, name: &PeerAddress) -> impl Iterator<Item = &UnformattedAnswer> + use<'_> {
         self.at(name).iter().filter_map(|answer| match answer {
-            Answer::Blank(blank) => Some(blank),
+            Answer::Unformatted(unformatted) => Some(unformatted),
             Answer::Bound(_) => None,
         })
     }
@@ -106,29 +106,30 @@ impl Seeds {
     ///
     /// # Errors
     /// The reason why there is no such set, or not yet.
-    pub(super) fn founding_set<'a>(&'a self, me: &'a BlankAnswer) -> Result<FoundingSet<'a>, Wait> {
+    pub(super) fn founding_set<'a>(&'a self, me: &'a UnformattedAnswer) -> Result<FoundingSet<'a>, JoinBlocker> {
         let names = self.names();
         if names.len() > MAX_SEEDS {
-            return Err(Wait::TooMany);
+            return Err(JoinBlocker::TooMany);
         }
         if let Some(name) = names.iter().find(|name| self.at(name).len() > 1) {
-            return Err(Wait::Ambiguous((*name).clone()));
+            return Err(JoinBlocker::Ambiguous((*name).clone()));
         }
         let why = |name: &PeerAddress| self.answers.get(name).and_then(|answers| answers.clone().err());
         let silent = names.iter().filter(|name| self.at(name).is_empty());
         let silent: Vec<_> =
             silent.map(|name| ((*name).clone(), why(name).unwrap_or_else(|| "no answer yet".to_owned()))).collect();
         if !have_all_answered(silent.len(), names.len()) {
-            return Err(Wait::Silent(silent));
+            return Err(JoinBlocker::Silent(silent));
         }
-        let answers = names.iter().flat_map(|name| self.blank_at(name));
-        let set: FoundingSet<'a> = answers.chain([me]).map(|blank| (blank.directory, blank)).collect();
+        let answers = names.iter().flat_map(|name| self.unformatted_at(name));
+        let set: FoundingSet<'a> =
+            answers.chain([me]).map(|unformatted| (unformatted.directory, unformatted)).collect();
         if is_alone(&set) {
-            return Err(Wait::OnlyItself);
+            return Err(JoinBlocker::OnlyItself);
         }
         set.values().try_for_each(|member| self.check_same_view(member))?;
         match self.first_outsider(&set, me.directory) {
-            Some(outsider) => Err(Wait::Outside(outsider.address.clone())),
+            Some(outsider) => Err(JoinBlocker::Outside(outsider.address.clone())),
             None => Ok(set),
         }
     }
@@ -137,16 +138,16 @@ impl Seeds {
     ///
     /// Otherwise brokers behind one load-balanced name could pair up and found several clusters (membership J5).
     #[mutation(FoundByAnyName => Ok(()))]
-    fn check_same_view(&self, member: &BlankAnswer) -> Result<(), Wait> {
+    fn check_same_view(&self, member: &UnformattedAnswer) -> Result<(), JoinBlocker> {
         match member.seeds.iter().find(|seed| seed.leads_to != self.leads_to(&seed.name)) {
             None => Ok(()),
-            Some(seed) if seed.leads_to.is_none() => Err(Wait::Undecided(member.address.clone())),
-            Some(seed) => Err(Wait::Ambiguous(seed.name.clone())),
+            Some(seed) if seed.leads_to.is_none() => Err(JoinBlocker::Undecided(member.address.clone())),
+            Some(seed) => Err(JoinBlocker::Ambiguous(seed.name.clone())),
         }
     }
 
     /// Returns a broker of `set` whose seeds do not lead to `me`, not even through other brokers.
-    fn first_outsider<'a>(&self, set: &FoundingSet<'a>, me: DirectoryId) -> Option<&'a BlankAnswer> {
+    fn first_outsider<'a>(&self, set: &FoundingSet<'a>, me: DirectoryId) -> Option<&'a UnformattedAnswer> {
         let mut inside = BTreeSet::from([me]);
         loop {
             let leads_inside = |seed: &Seed| self.leads_to(&seed.name).is_some_and(|to| inside.contains(&to));

@@ -7,7 +7,7 @@ use super::message::MAX_SEEDS;
 
 /// The reason why a broker has neither joined nor founded a cluster yet.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum Wait {
+pub enum JoinBlocker {
     /// These addresses have not answered. Each comes with the reason.
     #[error("no seed belongs to a cluster, and a new one is founded only when all seeds answer: {}", pairs(.0, ": "))]
     Silent(Vec<(PeerAddress, String)>),

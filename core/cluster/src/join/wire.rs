@@ -1,10 +1,10 @@
-//! The four frames of a knock (one request and answer between brokers without a session). Both brokers prove in them
+//! The four frames of a discovery request and its answer. Both brokers prove in them
 //! that they have the cluster key (membership J10; `docs/peer_protocol.md`).
 //!
 //! ```text
 //! caller -> version, nonce
 //!        <- version, nonce, proof
-//! caller -> proof, knock
+//! caller -> proof, request
 //!        <- proof, answer
 //! ```
 //!
@@ -17,15 +17,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use super::message::{Answer, Knock, MAX_CONTACTS, MAX_SEEDS, Purpose};
+use super::message::{Answer, DiscoveryRequest, MAX_CONTACTS, MAX_SEEDS, Purpose};
 use crate::keys::KeyRing;
-use crate::sessions::{knock_body, knock_frame};
+use crate::sessions::{discovery_body, discovery_frame};
 
 /// The newest version of the exchange. A later release answers a caller in the caller's version.
 const VERSION: u16 = 1;
 
 /// The largest frame of an exchange, without its length prefix. An answer with all its contacts fits.
-pub const MAX_KNOCK_FRAME: usize = 128 << 10;
+pub const MAX_DISCOVERY_FRAME: usize = 128 << 10;
 
 /// The longest host name and the longest cluster id, in bytes.
 const MAX_NAME: usize = 255;
@@ -38,12 +38,12 @@ pub type Nonce = [u8; 16];
 
 /// The reason why an exchange has failed. In the error texts, "it" is the other broker.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum KnockError {
+pub enum DiscoveryError {
     /// A frame cannot be decoded.
     #[error("it has sent a malformed frame: {0}")]
     Malformed(String),
     /// The other broker has no version in common with this one.
-    #[error("it knocks in version {0}, and this broker in version {VERSION}")]
+    #[error("it sends discovery requests in version {0}, and this broker in version {VERSION}")]
     Version(u16),
     /// Only this broker has a key.
     #[error("it has no cluster key, and this broker has one: `cluster.key.file` must be the same")]
@@ -68,7 +68,7 @@ pub enum KnockError {
 #[derive(Debug, Clone, Copy)]
 enum Step {
     Challenge = 2,
-    Knock = 3,
+    DiscoveryRequest = 3,
     Answer = 4,
 }
 
@@ -81,30 +81,30 @@ pub struct Exchange<'a> {
     callee: Nonce,
 }
 
-/// Whether `frame`, the first frame of a connection, begins a knock exchange rather than a session.
+/// Whether `frame`, the first frame of a connection, begins a discovery request rather than a session.
 #[must_use]
-pub fn is_knock(frame: &Bytes) -> bool {
-    knock_body(frame.clone()).is_some()
+pub fn is_discovery(frame: &Bytes) -> bool {
+    discovery_body(frame.clone()).is_some()
 }
 
 impl<'a> Exchange<'a> {
     /// Begins an exchange as the caller. Returns the first frame.
     #[must_use]
     pub fn call(keys: Option<&'a KeyRing>, nonce: Nonce) -> (Self, Bytes) {
-        (Self { keys, caller: nonce, callee: Nonce::default() }, knock_frame(&[&VERSION.to_be_bytes(), &nonce]))
+        (Self { keys, caller: nonce, callee: Nonce::default() }, discovery_frame(&[&VERSION.to_be_bytes(), &nonce]))
     }
 
     /// Begins an exchange on the caller's first frame. Returns the second frame.
     ///
     /// # Errors
     /// The frame is malformed.
-    pub fn accept(keys: Option<&'a KeyRing>, nonce: Nonce, frame: Bytes) -> Result<(Self, Bytes), KnockError> {
+    pub fn accept(keys: Option<&'a KeyRing>, nonce: Nonce, frame: Bytes) -> Result<(Self, Bytes), DiscoveryError> {
         let (version, caller, _later_fields) = opening(frame)?;
         if version < VERSION {
-            return Err(KnockError::Version(version));
+            return Err(DiscoveryError::Version(version));
         }
         let exchange = Self { keys, caller, callee: nonce };
-        let frame = knock_frame(&[&VERSION.to_be_bytes(), &nonce, &exchange.prove(Step::Challenge, &[])]);
+        let frame = discovery_frame(&[&VERSION.to_be_bytes(), &nonce, &exchange.prove(Step::Challenge, &[])]);
         Ok((exchange, frame))
     }
 
@@ -112,33 +112,33 @@ impl<'a> Exchange<'a> {
     ///
     /// # Errors
     /// The frame is malformed, has another version, or lacks a valid proof. The caller then sends [`Self::refusal`].
-    pub fn knock(&mut self, frame: Bytes, knock: &Knock) -> Result<Bytes, KnockError> {
+    pub fn discovery(&mut self, frame: Bytes, discovery: &DiscoveryRequest) -> Result<Bytes, DiscoveryError> {
         if body(frame.clone())?.is_empty() {
-            return Err(KnockError::TlsRequired);
+            return Err(DiscoveryError::TlsRequired);
         }
         let (version, callee, proof) = opening(frame)?;
         if version != VERSION {
-            return Err(KnockError::Version(version));
+            return Err(DiscoveryError::Version(version));
         }
         self.callee = callee;
         self.verify(Step::Challenge, &proof)?;
-        Ok(self.seal(Step::Knock, knock))
+        Ok(self.seal(Step::DiscoveryRequest, discovery))
     }
 
     /// Reads the third frame.
     ///
     /// # Errors
     /// The frame is a refusal, is malformed, or lacks a valid proof. The callee then sends [`Self::refusal`].
-    pub fn read_knock(&self, frame: Bytes) -> Result<Knock, KnockError> {
-        let knock: Knock = self.open(Step::Knock, frame)?;
-        let cluster_id = match &knock.purpose {
+    pub fn read_discovery(&self, frame: Bytes) -> Result<DiscoveryRequest, DiscoveryError> {
+        let discovery: DiscoveryRequest = self.open(Step::DiscoveryRequest, frame)?;
+        let cluster_id = match &discovery.purpose {
             Purpose::Ask => "",
             Purpose::Join { cluster_id, .. } => cluster_id,
             Purpose::Greet { broker, .. } if broker.0 < 0 => return Err(malformed("a negative broker id")),
             Purpose::Greet { cluster_id, .. } => cluster_id,
         };
-        check_names([cluster_id, &knock.address.host])?;
-        Ok(knock)
+        check_names([cluster_id, &discovery.address.host])?;
+        Ok(discovery)
     }
 
     /// Returns the fourth frame.
@@ -151,14 +151,18 @@ impl<'a> Exchange<'a> {
     ///
     /// # Errors
     /// The frame is a refusal, is malformed, or has no valid proof.
-    pub fn read_answer(&self, frame: Bytes) -> Result<Answer, KnockError> {
+    pub fn read_answer(&self, frame: Bytes) -> Result<Answer, DiscoveryError> {
         let answer: Answer = self.open(Step::Answer, frame)?;
         match &answer {
-            Answer::Blank(blank) if blank.seeds.len() > MAX_SEEDS => return Err(malformed("too many seeds")),
+            Answer::Unformatted(unformatted) if unformatted.seeds.len() > MAX_SEEDS => {
+                return Err(malformed("too many seeds"));
+            }
             Answer::Bound(bound) if bound.contacts.len() > MAX_CONTACTS => return Err(malformed("too many contacts")),
             Answer::Bound(bound) if bound.cluster_id.is_empty() => return Err(malformed("an empty cluster id")),
-            Answer::Blank(blank) => {
-                check_names(blank.seeds.iter().map(|seed| &seed.name).chain([&blank.address]).map(|one| &*one.host))?;
+            Answer::Unformatted(unformatted) => {
+                check_names(
+                    unformatted.seeds.iter().map(|seed| &seed.name).chain([&unformatted.address]).map(|one| &*one.host),
+                )?;
             }
             Answer::Bound(bound) => {
                 check_names(bound.contacts.iter().map(|one| &*one.address.host).chain([&*bound.cluster_id]))?;
@@ -170,15 +174,16 @@ impl<'a> Exchange<'a> {
     /// The frame that tells the other broker of an error with its key, so that both can log the reason. Returns `None`
     /// for any other error.
     #[must_use]
-    pub fn refusal(error: &KnockError) -> Option<Bytes> {
-        let is_key = matches!(error, KnockError::KeyMissing | KnockError::KeyUnexpected | KnockError::KeyWrong);
-        is_key.then(|| knock_frame(&[]))
+    pub fn refusal(error: &DiscoveryError) -> Option<Bytes> {
+        let is_key =
+            matches!(error, DiscoveryError::KeyMissing | DiscoveryError::KeyUnexpected | DiscoveryError::KeyWrong);
+        is_key.then(|| discovery_frame(&[]))
     }
 
     /// The frame that a broker sends in place of the second one if it accepts only TLS, and the connection is plain.
     #[must_use]
     pub fn demand_for_tls() -> Bytes {
-        knock_frame(&[])
+        discovery_frame(&[])
     }
 
     fn covered(&self, step: Step, message: &[u8]) -> BytesMut {
@@ -193,54 +198,56 @@ impl<'a> Exchange<'a> {
     }
 
     /// Checks the proof at the start of `body`, and returns the message after it.
-    fn verify<'b>(&self, step: Step, body: &'b [u8]) -> Result<&'b [u8], KnockError> {
+    fn verify<'b>(&self, step: Step, body: &'b [u8]) -> Result<&'b [u8], DiscoveryError> {
         let (proof, message) = body.split_first_chunk::<32>().ok_or_else(|| malformed("no proof"))?;
         self.check_proof(proof, &self.covered(step, message)).map(|()| message)
     }
 
     /// Checks that `proof` was made with one of this broker's keys, or that neither broker has a key (membership J10).
-    #[mutation(KnockWithoutKey => Ok(()))]
-    fn check_proof(&self, proof: &[u8; 32], covered: &[u8]) -> Result<(), KnockError> {
+    #[mutation(DiscoveryWithoutKey => Ok(()))]
+    fn check_proof(&self, proof: &[u8; 32], covered: &[u8]) -> Result<(), DiscoveryError> {
         match (self.keys, *proof == NO_PROOF) {
             (None, true) => Ok(()),
-            (None, false) => Err(KnockError::KeyUnexpected),
-            (Some(_), true) => Err(KnockError::KeyMissing),
-            (Some(keys), false) => keys.verify(covered, proof).then_some(()).ok_or(KnockError::KeyWrong),
+            (None, false) => Err(DiscoveryError::KeyUnexpected),
+            (Some(_), true) => Err(DiscoveryError::KeyMissing),
+            (Some(keys), false) => keys.verify(covered, proof).then_some(()).ok_or(DiscoveryError::KeyWrong),
         }
     }
 
     fn seal(&self, step: Step, message: &impl Serialize) -> Bytes {
         // These messages have no map and no float, so encoding them does not fail.
         let message = serde_json::to_vec(message).unwrap_or_default();
-        knock_frame(&[&self.prove(step, &message), &message])
+        discovery_frame(&[&self.prove(step, &message), &message])
     }
 
-    fn open<T: DeserializeOwned>(&self, step: Step, frame: Bytes) -> Result<T, KnockError> {
+    fn open<T: DeserializeOwned>(&self, step: Step, frame: Bytes) -> Result<T, DiscoveryError> {
         let body = body(frame)?;
         if body.is_empty() {
-            return Err(KnockError::KeyRefused);
+            return Err(DiscoveryError::KeyRefused);
         }
         serde_json::from_slice(self.verify(step, &body)?).map_err(|error| malformed(&error.to_string()))
     }
 }
 
-fn body(frame: Bytes) -> Result<Bytes, KnockError> {
-    knock_body(frame).filter(|body| body.len() <= MAX_KNOCK_FRAME).ok_or_else(|| malformed("not a frame of a knock"))
+fn body(frame: Bytes) -> Result<Bytes, DiscoveryError> {
+    discovery_body(frame)
+        .filter(|body| body.len() <= MAX_DISCOVERY_FRAME)
+        .ok_or_else(|| malformed("not a frame of a discovery request"))
 }
 
 /// Splits one of the first two frames into the version, the nonce and the rest.
-fn opening(frame: Bytes) -> Result<(u16, Nonce, Bytes), KnockError> {
+fn opening(frame: Bytes) -> Result<(u16, Nonce, Bytes), DiscoveryError> {
     let body = body(frame)?;
     let (version, rest) = body.split_first_chunk::<2>().ok_or_else(|| malformed("no version"))?;
     let (nonce, rest) = rest.split_first_chunk::<16>().ok_or_else(|| malformed("no nonce"))?;
     Ok((u16::from_be_bytes(*version), *nonce, body.slice_ref(rest)))
 }
 
-fn check_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<(), KnockError> {
+fn check_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Result<(), DiscoveryError> {
     let fits = names.into_iter().all(|name| name.len() <= MAX_NAME);
     fits.then_some(()).ok_or_else(|| malformed("a name of more than 255 bytes"))
 }
 
-fn malformed(reason: &str) -> KnockError {
-    KnockError::Malformed(reason.to_owned())
+fn malformed(reason: &str) -> DiscoveryError {
+    DiscoveryError::Malformed(reason.to_owned())
 }

@@ -52,7 +52,7 @@ impl fmt::Display for ClusterTag {
 
 /// The reason why a datagram is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Unopened {
+pub enum DatagramError {
     /// It is too short or too long, or has an unknown format.
     #[error("it is no gossip of this release")]
     Format,
@@ -97,19 +97,19 @@ impl KeyRing {
     ///
     /// # Errors
     /// The datagram is malformed, of another cluster, or not authentic.
-    pub fn open(&self, cluster: ClusterTag, datagram: &[u8]) -> Result<Vec<u8>, Unopened> {
-        let (head, rest) = datagram.split_first_chunk::<HEAD_LENGTH>().ok_or(Unopened::Format)?;
-        let (nonce, sealed) = rest.split_first_chunk::<NONCE_LENGTH>().ok_or(Unopened::Format)?;
+    pub fn open(&self, cluster: ClusterTag, datagram: &[u8]) -> Result<Vec<u8>, DatagramError> {
+        let (head, rest) = datagram.split_first_chunk::<HEAD_LENGTH>().ok_or(DatagramError::Format)?;
+        let (nonce, sealed) = rest.split_first_chunk::<NONCE_LENGTH>().ok_or(DatagramError::Format)?;
         let [format, number, tag @ ..] = *head;
         if format != FORMAT || !(SEAL_LENGTH..=MAX_DATAGRAM).contains(&datagram.len()) {
-            return Err(Unopened::Format);
+            return Err(DatagramError::Format);
         }
         if tag != cluster.0 {
-            return Err(Unopened::Cluster);
+            return Err(DatagramError::Cluster);
         }
         // Two keys may have the same number, so each of them is tried.
         let mut keys = self.accepted().into_iter().filter(|key| key.number() == number);
         let open = |key: &Key| key.cipher().decrypt(&(*nonce).into(), Payload { msg: sealed, aad: head }).ok();
-        keys.find_map(open).ok_or(Unopened::Key)
+        keys.find_map(open).ok_or(DatagramError::Key)
     }
 }

@@ -30,7 +30,7 @@ const WINDOW: usize = 64;
 const MAX_STEP: u64 = 1 << 32;
 
 /// The number of random nonces that are remembered. A broker gets about two datagrams a second.
-const REMEMBERED: usize = 16_384;
+const MAX_NONCES: usize = 16_384;
 
 /// The result of the check of an authentic datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Sender {
     }
 }
 
-/// The state of one process. It holds `WINDOW` numbers for each registered broker, and `REMEMBERED` nonces.
+/// The state of one process. It holds `WINDOW` numbers for each registered broker, and `MAX_NONCES` nonces.
 #[derive(Debug)]
 pub struct ReplayGuard {
     me: BrokerId,
@@ -158,7 +158,7 @@ impl ReplayGuard {
         if (writer.start < last.start && writer.incarnation < last.incarnation) || !set.insert(nonce) {
             return Freshness::Replayed;
         }
-        if queue.len() == REMEMBERED {
+        if queue.len() == MAX_NONCES {
             queue.pop_front().inspect(|oldest| _ = set.remove(oldest));
         }
         queue.push_back(nonce);

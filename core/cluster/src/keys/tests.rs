@@ -50,7 +50,11 @@ fn an_error_names_the_line_and_nothing_prints_a_key() {
 fn understand_each_other(one: &KeyRing, other: &KeyRing) -> bool {
     [(one, other), (other, one)].iter().all(|(from, to)| {
         let opens = to.open(ClusterTag::of("a"), &sealed(from, b"ping")).as_deref() == Ok(b"ping");
-        assert_eq!(to.verify(b"knock", &from.prove(b"knock")), opens, "knocks and datagrams accept the same keys");
+        assert_eq!(
+            to.verify(b"knock", &from.prove(b"knock")),
+            opens,
+            "discovery requests and datagrams accept the same keys"
+        );
         opens
     })
 }
@@ -84,14 +88,14 @@ fn a_datagram_is_bounded_encrypted_and_refused_after_any_change() {
     assert_eq!(ring.seal(cluster, [7; NONCE_LENGTH], &[0; MAX_DATAGRAM - SEAL_LENGTH + 1]), None);
     let datagram = sealed(&ring, b"broker-1.example");
     assert!(!datagram.windows(6).any(|part| part == b"broker"));
-    assert_eq!(ring.open(ClusterTag::of("b"), &datagram), Err(Unopened::Cluster));
+    assert_eq!(ring.open(ClusterTag::of("b"), &datagram), Err(DatagramError::Cluster));
     for at in 0..datagram.len() {
         let mut changed = datagram.clone();
         changed[at] ^= 1;
         let expected = match at {
-            0 => Unopened::Format,
-            2..10 => Unopened::Cluster,
-            _ => Unopened::Key,
+            0 => DatagramError::Format,
+            2..10 => DatagramError::Cluster,
+            _ => DatagramError::Key,
         };
         assert_eq!(ring.open(cluster, &changed), Err(expected), "byte {at}");
         assert!(ring.open(cluster, &datagram[..at]).is_err(), "{at} bytes");

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
 use millrace_types::{BrokerId, LeaderEpoch, TopicPartition, kinds};
 
-use crate::sessions::{Plane, PlaneMessage};
+use crate::sessions::{Subsystem, SubsystemMessage};
 
 /// The maximum number of entries of one message.
 pub const MAX_ENTRIES: usize = 1_024;
@@ -61,10 +61,10 @@ pub enum LeadersMessage {
 impl LeadersMessage {
     /// Encodes the message for sending over a session.
     #[must_use]
-    pub fn encode(&self) -> PlaneMessage {
+    pub fn encode(&self) -> SubsystemMessage {
         let mut out = BytesMut::new();
         Writer::<LeadersFormat>(&mut out).put(self);
-        PlaneMessage { plane: Plane::Leaders, body: out.freeze() }
+        SubsystemMessage { subsystem: Subsystem::Leaders, body: out.freeze() }
     }
 
     /// Decodes a message.

@@ -14,7 +14,7 @@ use super::balance::Balance;
 use super::codec::{Entry, LeadersMessage};
 use super::elections::Elections;
 use super::event::{LeadersEffect, LeadersEvent};
-use super::owned::Owned;
+use super::owned::OwnLeaderships;
 use super::sender::Sender;
 use crate::directory::{Directory, Hint};
 
@@ -43,7 +43,7 @@ struct Remote {
 pub struct Leaders {
     me: BrokerId,
     directory: Arc<Directory>,
-    owned: Owned,
+    owned: OwnLeaderships,
     remotes: BTreeMap<BrokerId, Remote>,
     /// One stream of updates for each reachable broker.
     senders: BTreeMap<BrokerId, Sender>,
@@ -57,21 +57,21 @@ pub struct Leaders {
 
 impl Leaders {
     /// Creates the leader table of broker `me`, which publishes to `directory`. Where this broker is the preferred
-    /// leader, it asks to lead after it has been in sync for `patience`.
+    /// leader, it asks to lead after it has been in sync for `timeout`.
     ///
     /// `None` disables these requests.
     #[must_use]
-    pub fn new(me: BrokerId, directory: Arc<Directory>, patience: Option<Duration>) -> Self {
+    pub fn new(me: BrokerId, directory: Arc<Directory>, timeout: Option<Duration>) -> Self {
         Self {
             me,
             directory,
-            owned: Owned::default(),
+            owned: OwnLeaderships::default(),
             remotes: BTreeMap::new(),
             senders: BTreeMap::new(),
             next_stream: 1,
             lost: BTreeMap::new(),
             elections: Elections::default(),
-            balance: Balance::new(me, patience),
+            balance: Balance::new(me, timeout),
             timer: Instant::NEVER,
         }
     }
@@ -322,7 +322,7 @@ impl Core for Leaders {
             LeadersEvent::View(partition) | LeadersEvent::Unhosted(partition) => self.view(now.instant, partition, out),
             LeadersEvent::Reachable(peer) => self.peer_up(now.instant, peer.key.broker, out),
             LeadersEvent::Unreachable(broker) => self.peer_down(now.instant, broker, out),
-            LeadersEvent::Plane { from, body } => self.message(now.instant, from, body, out),
+            LeadersEvent::Subsystem { from, body } => self.message(now.instant, from, body, out),
             LeadersEvent::Elect { from, partition, to, deadline } => self.elect(from, partition, to, deadline, out),
             LeadersEvent::Timer => {
                 self.timer = Instant::NEVER;

@@ -5,7 +5,7 @@ use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::ReplyTo;
 use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicPartition};
 
-use crate::sessions::PlaneMessage;
+use crate::sessions::SubsystemMessage;
 
 /// An input of the leader table.
 #[derive(Debug, Clone)]
@@ -19,7 +19,7 @@ pub enum LeadersEvent {
     /// A broker has become unreachable.
     Unreachable(BrokerId),
     /// A message has arrived from the leader table of another broker.
-    Plane {
+    Subsystem {
         /// The sender.
         from: ReplicaInstance,
         /// The encoded [`super::LeadersMessage`].
@@ -48,7 +48,7 @@ pub enum LeadersEffect {
         /// The receiver.
         to: BrokerId,
         /// The encoded message.
-        message: PlaneMessage,
+        message: SubsystemMessage,
     },
     /// Notify the local replica of its leader ([`millrace_replica::ReplicaEvent::Hint`]).
     Hint {

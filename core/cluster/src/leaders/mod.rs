@@ -9,7 +9,7 @@
 //! forwards requests for a preferred leader election to the current leader, and asks for leadership where this broker
 //! is the preferred leader.
 //!
-//! Requests for a partition that has just lost its leader wait in [`Leaderless`].
+//! Requests for a partition that has just lost its leader wait in [`LeaderlessPartitions`].
 //!
 //! # The host's duties
 //!
@@ -17,11 +17,11 @@
 //!    ([`PartitionView::changes`](millrace_replica::PartitionView::changes)). Send [`LeadersEvent::Unhosted`] when the
 //!    view is withdrawn.
 //! 2. Forward the effects of the sessions in order, as [`LeadersEvent::Reachable`], [`LeadersEvent::Unreachable`] and
-//!    [`LeadersEvent::Plane`].
+//!    [`LeadersEvent::Subsystem`].
 //! 3. Deliver a connection's call for an election as [`LeadersEvent::Elect`]. [`LeadersEffect::Elected`] answers it.
-//! 4. Call [`Leaderless::begin`] when the metadata core announces new partitions. Whenever a view changes (item 1),
-//!    call [`Directory::settle`](crate::Directory::settle) before delivering the answers from that step of the replica.
-//!    Answer the requests that `settle` returns.
+//! 4. Call [`LeaderlessPartitions::begin`] when the metadata core announces new partitions. Whenever a view changes
+//!    (item 1), call [`Directory::settle`](crate::Directory::settle) before delivering the answers from that step of
+//!    the replica. Answer the requests that `settle` returns.
 //! 5. Pass [`LeadersEffect::Send`] to the sessions. Pass [`LeadersEffect::Hint`] and [`LeadersEffect::Transfer`] to the
 //!    replica, if it is still hosted.
 
@@ -40,4 +40,4 @@ pub use codec::{Entry, LeadersMessage, MAX_ENTRIES, MAX_IN_SYNC};
 pub use elections::MAX_ELECTIONS;
 pub use event::{LeadersEffect, LeadersEvent};
 
-pub use crate::directory::{ELECTION_WAIT, Hint, Hints, LeaderQuery, Leaderless};
+pub use crate::directory::{ELECTION_WAIT, Hint, Hints, LeaderQuery, LeaderlessPartitions};

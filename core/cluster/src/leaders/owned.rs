@@ -14,14 +14,14 @@ use super::codec::Entry;
 /// - `left` holds the versions of all [`Entry::Left`] entries.
 /// - No version is above `version`.
 #[derive(Debug, Default)]
-pub(super) struct Owned {
+pub(super) struct OwnLeaderships {
     entries: BTreeMap<TopicPartition, (u64, Entry)>,
     by_version: BTreeMap<u64, TopicPartition>,
     left: BTreeSet<u64>,
     version: u64,
 }
 
-impl Owned {
+impl OwnLeaderships {
     pub(super) fn get(&self, partition: TopicPartition) -> Option<&Entry> {
         self.entries.get(&partition).map(|(_, entry)| entry)
     }

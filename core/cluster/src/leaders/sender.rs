@@ -10,7 +10,7 @@ use millrace_types::BrokerId;
 
 use super::codec::{LeadersMessage, MAX_ENTRIES};
 use super::event::LeadersEffect;
-use super::owned::Owned;
+use super::owned::OwnLeaderships;
 
 /// The maximum number of unacknowledged updates to one broker.
 const WINDOW: usize = 4;
@@ -54,7 +54,7 @@ impl Sender {
     }
 
     /// Sends changed entries until the limit of unacknowledged updates is reached.
-    pub(super) fn advance(&mut self, owned: &Owned, out: &mut Vec<LeadersEffect>) {
+    pub(super) fn advance(&mut self, owned: &OwnLeaderships, out: &mut Vec<LeadersEffect>) {
         while self.in_flight.len() < WINDOW && !(self.complete && owned.is_unchanged_since(self.sent)) {
             let (entries, upto) = owned.since(self.sent, MAX_ENTRIES);
             self.sent = upto;

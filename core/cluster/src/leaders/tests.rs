@@ -10,13 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_metadata::membership::{MembershipChange, Operation, OperationKind};
 use millrace_metadata::{
-    Assignment, Broker, BrokerRole, Change, Command, Entry as Record, Image, Local, TopicIds, TopicRecord, apply, plan,
+    Assignment, Broker, BrokerRole, Change, Command, Entry as Record, Image, LocalState, TopicIds, TopicRecord, apply,
+    plan,
 };
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Caller, ConnectionId, Core, Leadership, PartitionView, ReplyTo};
-use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, LogView, SimDisk};
-use millrace_support::Dice;
+use millrace_storage::{Disk, FaultPlan, Log, LogConfig, LogView, RecoveryInput, SimDisk};
+use millrace_support::SeededRng;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 use uuid::Uuid;
 
@@ -38,13 +39,13 @@ fn peer(broker: i32) -> ReplicaInstance {
 
 fn log_view() -> LogView {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-    let known = Known { clean: true, ..Known::default() };
+    let known = RecoveryInput { clean: true, ..RecoveryInput::default() };
     let (log, _) = Log::open(&disk, Path::new("log"), tp(0), LogConfig::default(), &known, at_ms(0)).expect("opens");
     log.view()
 }
 
 fn image(broker: i32) -> Image {
-    let mut image = Image::new(Local { broker: Some(BrokerId(broker)), ..Local::default() });
+    let mut image = Image::new(LocalState { broker: Some(BrokerId(broker)), ..LocalState::default() });
     apply(
         &mut image,
         &Record::new(vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }]),
@@ -156,7 +157,7 @@ impl Net {
 
     fn deliver(&mut self, from: i32, to: i32) -> bool {
         let Some(body) = self.links.get_mut(&(from, to)).and_then(VecDeque::pop_front) else { return false };
-        self.step(to, LeadersEvent::Plane { from: peer(from), body });
+        self.step(to, LeadersEvent::Subsystem { from: peer(from), body });
         true
     }
 
@@ -377,9 +378,9 @@ fn an_election_that_does_not_come_times_out() {
 #[test]
 fn malformed_and_stale_messages_are_ignored() {
     let mut net = Net::joined();
-    net.step(1, LeadersEvent::Plane { from: peer(2), body: Bytes::from_static(&[9, 9]) });
+    net.step(1, LeadersEvent::Subsystem { from: peer(2), body: Bytes::from_static(&[9, 9]) });
     let stale = LeadersMessage::Ack { stream: 77, number: 3 };
-    net.step(1, LeadersEvent::Plane { from: peer(2), body: stale.encode().body });
+    net.step(1, LeadersEvent::Subsystem { from: peer(2), body: stale.encode().body });
     net.view(1, 0, 1, Some(1), &[1]);
     net.settle();
     assert_eq!(net.leader(2, 0), Some((1, 1, vec![1])));
@@ -389,15 +390,15 @@ fn malformed_and_stale_messages_are_ignored() {
 #[test]
 fn tables_agree_when_sessions_hold() {
     for seed in 0..200 {
-        let mut dice = Dice::congruential(seed);
+        let mut rng = SeededRng::congruential(seed);
         let mut net = Net::joined();
         // The actual epoch and leader of each partition, to compare the tables against.
         let mut truth: BTreeMap<i32, (LeaderEpoch, i32)> = BTreeMap::new();
-        let broker = |dice: &mut Dice| 1 + i32::try_from(dice.below(4)).expect("small");
+        let broker = |rng: &mut SeededRng| 1 + i32::try_from(rng.below(4)).expect("small");
         for _ in 0..300 {
-            let (a, b) = (broker(&mut dice), broker(&mut dice));
-            let number = i32::try_from(dice.below(6)).expect("small");
-            match dice.below(10) {
+            let (a, b) = (broker(&mut rng), broker(&mut rng));
+            let number = i32::try_from(rng.below(6)).expect("small");
+            match rng.below(10) {
                 0..=2 => {
                     let (epoch, leader) = truth.get(&number).copied().unwrap_or((0, 0));
                     if leader != a {

@@ -8,7 +8,7 @@ use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
 use millrace_types::{BrokerId, TopicPartition, fields, layout};
 
 use crate::directory::Progress;
-use crate::sessions::{Plane, PlaneMessage};
+use crate::sessions::{Subsystem, SubsystemMessage};
 
 /// The most entries in one message.
 pub(super) const MAX_ENTRIES: usize = 4_096;
@@ -59,7 +59,7 @@ impl Message {
     const PROGRESS: u8 = 3;
     const UNREACHABLE: u8 = 4;
 
-    pub(super) fn encode(&self) -> PlaneMessage {
+    pub(super) fn encode(&self) -> SubsystemMessage {
         let mut body = BytesMut::from(&[VERSION][..]);
         let out = &mut Writer::<OperationsFormat>(&mut body);
         match self {
@@ -72,7 +72,7 @@ impl Message {
             Self::Progress { operation, progress } => out.put(&Self::PROGRESS).put(operation).put(progress),
             Self::Unreachable(brokers) => out.put(&Self::UNREACHABLE).put(brokers),
         };
-        PlaneMessage { plane: Plane::Operations, body: body.freeze() }
+        SubsystemMessage { subsystem: Subsystem::Operations, body: body.freeze() }
     }
 
     /// Decodes a message. Bytes after its last field are ignored, so that a later release can add fields.

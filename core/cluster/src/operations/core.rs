@@ -12,13 +12,13 @@ use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random, TopicPartition};
 
 use super::codec::Message;
-use super::copies::{COPIES, Copies};
+use super::context::OperationContext;
+use super::copies::{COPIES_TOKEN, Copies};
 use super::event::{OperationsEffect, OperationsEvent};
 use super::execution::Execution;
-use super::handovers::{Goal, Handovers};
-use super::lost::Lost;
+use super::handovers::{HandoverScope, Handovers};
+use super::lost::LostBrokers;
 use super::rates::{has_throttle, limits};
-use super::scene::Scene;
 use super::settings::OperationSettings;
 use super::survey::{Survey, measure};
 use crate::directory::{Directory, Progress};
@@ -32,16 +32,17 @@ pub struct Operations {
     settings: OperationSettings,
     /// The metadata image that the last step has used.
     image: Arc<Image>,
-    /// See [`Scene::reassigned`].
+    /// See [`OperationContext::reassigned`].
     reassigned: Vec<TopicPartition>,
     parts: Parts,
     timer: Instant,
 }
 
-/// The mutable state of the executor. It is a separate struct so that it can change while a `Scene` borrows the rest.
+/// The mutable state of the executor. It is a separate struct so that it can change while a `OperationContext` borrows
+/// the rest.
 #[derive(Debug, Default)]
 struct Parts {
-    lost: Lost,
+    lost: LostBrokers,
     copies: Copies,
     handovers: Option<Handovers>,
     /// Whether a rebalance has just ended, so that leaderships must now go to the preferred leaders.
@@ -95,15 +96,15 @@ impl Operations {
 
 impl Parts {
     /// Does all work that is due, and returns when to be called again.
-    fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
-        let membership = scene.image.membership();
-        self.lost.follow(scene);
+    fn advance(&mut self, context: OperationContext<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+        let membership = context.image.membership();
+        self.lost.follow(context);
         let mut deadline =
-            self.lost.advance(scene, out).min(self.hand_over(scene, out)).min(self.copies.advance(scene, out));
+            self.lost.advance(context, out).min(self.hand_over(context, out)).min(self.copies.advance(context, out));
         let mut executed = Vec::new();
         for operation in membership.operations.values() {
             match operation.kind {
-                OperationKind::Drain { broker } if !scene.is_reachable(broker) => {
+                OperationKind::Drain { broker } if !context.is_reachable(broker) => {
                     // The drained broker is unreachable, so it cannot report its progress. An unreachable broker counts
                     // as leading nothing, so publish that the drain has no partitions left.
                     let none = Progress {
@@ -113,50 +114,57 @@ impl Parts {
                         time_left: None,
                         waits_for: None,
                     };
-                    scene.directory.observed().set_progress(operation.number, none);
+                    context.directory.observed().set_progress(operation.number, none);
                 }
                 OperationKind::Drain { .. } => {}
-                _ => executed.extend((executor(scene, operation) == Some(scene.me)).then_some(operation)),
+                _ => executed.extend((executor(context, operation) == Some(context.me)).then_some(operation)),
             }
         }
-        deadline = deadline.min(self.execute(scene, &executed, out));
-        let limits = limits(scene);
+        deadline = deadline.min(self.execute(context, &executed, out));
+        let limits = limits(context);
         if limits != self.limits {
             self.limits.clone_from(&limits);
             out.push(OperationsEffect::LimitCatchUp(limits));
         }
-        if scene.reassigned.is_empty() {
+        if context.reassigned.is_empty() {
             return deadline;
         }
         // The rate limits depend on the leaders of the moving partitions. This core gets no event when those leaders
         // change, so it recomputes the limits periodically.
-        deadline.min(scene.now.after(scene.settings.interval))
+        deadline.min(context.now.after(context.settings.interval))
     }
 
-    fn hand_over(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+    fn hand_over(&mut self, context: OperationContext<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
         let is_rebalanced = std::mem::take(&mut self.is_rebalanced);
         let present = self.handovers.take();
-        self.handovers = if scene.image.membership().operation_of(scene.me).is_some() {
-            present.filter(|present| present.goal == Goal::All).or_else(|| Some(Handovers::new(scene, Goal::All)))
+        self.handovers = if context.image.membership().operation_of(context.me).is_some() {
+            present
+                .filter(|present| present.goal == HandoverScope::All)
+                .or_else(|| Some(Handovers::new(context, HandoverScope::All)))
         } else if is_rebalanced {
-            Some(Handovers::new(scene, Goal::Preferred))
+            Some(Handovers::new(context, HandoverScope::Preferred))
         } else {
             present.filter(Handovers::has_preferred_left)
         };
-        self.handovers.as_mut().map_or(Instant::NEVER, |handovers| handovers.advance(scene, out))
+        self.handovers.as_mut().map_or(Instant::NEVER, |handovers| handovers.advance(context, out))
     }
 
-    fn execute(&mut self, scene: Scene<'_>, executed: &[&Operation], out: &mut Vec<OperationsEffect>) -> Instant {
+    fn execute(
+        &mut self,
+        context: OperationContext<'_>,
+        executed: &[&Operation],
+        out: &mut Vec<OperationsEffect>,
+    ) -> Instant {
         self.executions.retain(|number, _| executed.iter().any(|operation| operation.number == *number));
         if executed.is_empty() {
             self.survey = Survey::default();
             return Instant::NEVER;
         }
-        self.survey.advance(scene, out);
-        let absent = self.lost.for_plans(scene);
+        self.survey.advance(context, out);
+        let absent = self.lost.for_plans(context);
         let deadlines = executed.iter().map(|operation| {
             self.executions.entry(operation.number).or_default().advance(
-                scene,
+                context,
                 operation,
                 &absent,
                 &mut self.survey,
@@ -167,28 +175,34 @@ impl Parts {
     }
 
     /// Handles a message. Returns when `advance` must be called because of it.
-    fn receive(&mut self, scene: Scene<'_>, from: BrokerId, body: Bytes, out: &mut Vec<OperationsEffect>) -> Instant {
+    fn receive(
+        &mut self,
+        context: OperationContext<'_>,
+        from: BrokerId,
+        body: Bytes,
+        out: &mut Vec<OperationsEffect>,
+    ) -> Instant {
         match Message::decode(body) {
             Ok(Message::Ask { token, partitions }) => {
-                let (sizes, space) = (measure(scene.directory, &partitions), scene.directory.space().report());
+                let (sizes, space) = (measure(context.directory, &partitions), context.directory.space().report());
                 let message = Message::Sizes { token, sizes, space }.encode();
                 out.push(OperationsEffect::Send { to: from, message });
             }
             Ok(Message::Sizes { token, sizes, space }) => {
-                let expiry = space.map_or(Instant::NEVER, |report| self.copies.note_report(scene, from, report));
-                if token == COPIES {
-                    sizes.iter().for_each(|size| scene.directory.space().set_size(size.partition, size.tail()));
+                let expiry = space.map_or(Instant::NEVER, |report| self.copies.note_report(context, from, report));
+                if token == COPIES_TOKEN {
+                    sizes.iter().for_each(|size| context.directory.space().set_size(size.partition, size.tail()));
                 } else if !self.executions.is_empty() {
-                    self.survey.note_sizes(scene, from, token, &sizes);
+                    self.survey.note_sizes(context, from, token, &sizes);
                 }
                 return expiry.min(self.survey.deadline());
             }
             Ok(Message::Progress { operation, progress })
-                if scene.image.membership().operations.contains_key(&operation) =>
+                if context.image.membership().operations.contains_key(&operation) =>
             {
-                scene.directory.observed().set_progress(operation, progress);
+                context.directory.observed().set_progress(operation, progress);
             }
-            Ok(Message::Unreachable(brokers)) => self.lost.note_report(scene, from, &brokers),
+            Ok(Message::Unreachable(brokers)) => self.lost.note_report(context, from, &brokers),
             Ok(Message::Progress { .. }) => {}
             Err(error) => tracing::warn!(broker = %from, %error, "dropped an unreadable message about operations"),
         }
@@ -201,10 +215,10 @@ impl Parts {
 ///
 /// Brokers that disagree about reachability may both execute. That is safe, because the metadata log checks each move
 /// before it begins.
-fn executor(scene: Scene<'_>, operation: &Operation) -> Option<BrokerId> {
+fn executor(context: OperationContext<'_>, operation: &Operation) -> Option<BrokerId> {
     let hash = |id: &BrokerId| Random::seed(&[operation.number, u64::from(id.0.cast_unsigned())]);
     let is_subject = |id: &BrokerId| operation.kind.subject() == Some(*id);
-    scene.reachable().max_by_key(|id| (!is_subject(id), !scene.image.membership().is_leaving(*id), hash(id)))
+    context.reachable().max_by_key(|id| (!is_subject(id), !context.image.membership().is_leaving(*id), hash(id)))
 }
 
 impl Core for Operations {
@@ -223,22 +237,22 @@ impl Core for Operations {
             return;
         }
         let Self { me, directory, settings, image, reassigned, parts, .. } = self;
-        let scene = Scene { now: now.instant, me: *me, image, directory, settings, reassigned };
+        let context = OperationContext { now: now.instant, me: *me, image, directory, settings, reassigned };
         let deadline = match event {
             OperationsEvent::Leader(partition) if is_copy => {
                 // The timer gathers the copies that begin together into one question for each leader.
                 parts.copies.note_leader(partition);
-                scene.now
+                context.now
             }
             OperationsEvent::Leader(partition) => {
-                parts.handovers.iter_mut().for_each(|handovers| handovers.note_leader(scene, partition));
-                parts.hand_over(scene, out)
+                parts.handovers.iter_mut().for_each(|handovers| handovers.note_leader(context, partition));
+                parts.hand_over(context, out)
             }
-            OperationsEvent::Plane { from, body } => match parts.receive(scene, from, body, out) {
-                due if due <= scene.now => parts.advance(scene, out),
+            OperationsEvent::Subsystem { from, body } => match parts.receive(context, from, body, out) {
+                due if due <= context.now => parts.advance(context, out),
                 due => due,
             },
-            OperationsEvent::Changed | OperationsEvent::Timer => parts.advance(scene, out),
+            OperationsEvent::Changed | OperationsEvent::Timer => parts.advance(context, out),
         };
         if deadline < self.timer {
             self.timer = deadline;

@@ -7,7 +7,7 @@ use millrace_metadata::membership::MembershipCommand;
 use millrace_raft::ReplicaKey;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use crate::sessions::PlaneMessage;
+use crate::sessions::SubsystemMessage;
 
 /// An input of the executor.
 #[derive(Debug, Clone)]
@@ -17,7 +17,7 @@ pub enum OperationsEvent {
     /// The leader of a local replica has changed, or the replica was removed.
     Leader(TopicPartition),
     /// A message has arrived from the executor of another broker.
-    Plane {
+    Subsystem {
         /// The sender.
         from: BrokerId,
         /// The encoded message.
@@ -35,7 +35,7 @@ pub enum OperationsEffect {
         /// The receiver.
         to: BrokerId,
         /// The encoded message.
-        message: PlaneMessage,
+        message: SubsystemMessage,
     },
     /// Submit a command to the metadata log. The core needs no result: it sees the outcome in the next metadata image.
     Propose(MembershipCommand),

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use millrace_metadata::Assignment;
 use millrace_metadata::membership::{MembershipCommand, Operation, OperationKind};
-use millrace_metadata::moves::{Absent, Plan, Planner, Space, concerns, obstacle};
+use millrace_metadata::moves::{Plan, Planner, Space, UnreachableBrokers, concerns, obstacle};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+use super::context::OperationContext;
 use super::estimate::{Estimate, WINDOW};
 use super::event::OperationsEffect;
-use super::queue::{Hindrance, Queue};
-use super::scene::Scene;
+use super::queue::{MoveBlocker, Queue};
 use super::survey::Survey;
 use crate::directory::{Liveness, Progress};
 
@@ -21,17 +21,17 @@ const PLANNING_BUDGET: usize = 50_000;
 
 /// If the metadata log commits nothing for this long after a proposal, the progress report says that the operation
 /// waits for the metadata log.
-const LOG_PATIENCE: Duration = Duration::from_secs(3);
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often an operation that waits for disk space plans again, since another broker may have room by then.
-const SPACE_PATIENCE: Duration = Duration::from_secs(3);
+const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The inputs whose change makes a plan obsolete. Sizes and rates are not among them, since they change all the time.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Basis {
+struct PlanInputs {
     leaving: Vec<OperationKind>,
     receivers: Vec<BrokerId>,
-    absent: Absent,
+    absent: UnreachableBrokers,
 }
 
 /// The state of planning.
@@ -56,7 +56,7 @@ type Moving<'a> = (TopicPartition, &'a Assignment);
 /// The executor's state for one operation. Another broker can take over the operation without this state.
 #[derive(Debug, Default)]
 pub(super) struct Execution {
-    basis: Basis,
+    basis: PlanInputs,
     stage: Stage,
     /// The epoch of the image from which the last plan was made.
     planned_epoch: u64,
@@ -79,53 +79,53 @@ impl Execution {
     /// Takes the next steps, and returns when to be called again.
     pub(super) fn advance(
         &mut self,
-        scene: Scene<'_>,
+        context: OperationContext<'_>,
         operation: &Operation,
-        absent: &Absent,
+        absent: &UnreachableBrokers,
         survey: &mut Survey,
         out: &mut Vec<OperationsEffect>,
     ) -> Instant {
-        self.follow(scene, absent);
-        let own = scene.moving().filter(|(_, topic, known)| concerns(scene.image, operation, topic, known));
+        self.follow(context, absent);
+        let own = context.moving().filter(|(_, topic, known)| concerns(context.image, operation, topic, known));
         let own: Vec<Moving<'_>> = own.map(|(partition, _, known)| (partition, known)).collect();
-        let (first, effects) = (precedent(scene, operation), out.len());
+        let (first, effects) = (precedent(context, operation), out.len());
         let mut deadline = Instant::NEVER;
-        if has_returned(scene, operation.kind) {
-            if self.next_ending <= scene.now {
-                self.next_ending = scene.now.after(scene.settings.interval);
+        if has_returned(context, operation.kind) {
+            if self.next_ending <= context.now {
+                self.next_ending = context.now.after(context.settings.interval);
                 out.push(OperationsEffect::Propose(MembershipCommand::Cancel(operation.number)));
             }
         } else if first.is_none() {
-            self.follow_space(scene, operation, &own, survey);
-            self.plan(scene, operation, survey);
-            self.queue.dispatch(scene, operation, own.is_empty(), survey, out);
-            if own.is_empty() && self.queue.len() == 0 && self.next_ending <= scene.now {
-                self.end(scene, operation, out);
+            self.follow_space(context, operation, &own, survey);
+            self.plan(context, operation, survey);
+            self.queue.dispatch(context, operation, own.is_empty(), survey, out);
+            if own.is_empty() && self.queue.len() == 0 && self.next_ending <= context.now {
+                self.end(context, operation, out);
             }
             let has_planning = match self.stage {
-                Stage::Unplanned => survey.prepare(scene),
+                Stage::Unplanned => survey.prepare(context),
                 Stage::Planning(_) => true,
                 Stage::Planned { .. } => false,
             };
-            deadline = if has_planning { scene.now } else { self.queue.deadline() };
+            deadline = if has_planning { context.now } else { self.queue.deadline() };
         }
-        self.undecided = self.undecided.filter(|(epoch, _)| *epoch == scene.image.epoch());
+        self.undecided = self.undecided.filter(|(epoch, _)| *epoch == context.image.epoch());
         if out.len() > effects {
-            self.undecided.get_or_insert_with(|| (scene.image.epoch(), scene.now));
+            self.undecided.get_or_insert_with(|| (context.image.epoch(), context.now));
         }
-        if self.next_report <= scene.now {
-            self.next_report = scene.now.after(scene.settings.interval);
-            self.report(scene, operation, &own, first, survey, out);
+        if self.next_report <= context.now {
+            self.next_report = context.now.after(context.settings.interval);
+            self.report(context, operation, &own, first, survey, out);
         }
         deadline.min(self.next_report)
     }
 
     /// Drops the plan if the brokers have changed.
-    fn follow(&mut self, scene: Scene<'_>, absent: &Absent) {
-        let kinds = scene.image.membership().operations.values().map(|operation| operation.kind);
-        let basis = Basis {
+    fn follow(&mut self, context: OperationContext<'_>, absent: &UnreachableBrokers) {
+        let kinds = context.image.membership().operations.values().map(|operation| operation.kind);
+        let basis = PlanInputs {
             leaving: kinds.filter(|kind| kind.leaving().is_some()).collect(),
-            receivers: scene.image.data_brokers().map(|broker| broker.id).collect(),
+            receivers: context.image.data_brokers().map(|broker| broker.id).collect(),
             absent: absent.clone(),
         };
         if basis != self.basis {
@@ -135,25 +135,31 @@ impl Execution {
 
     /// Asks for another plan if moves wait for disk space (membership P10). A rebalance first lets its other moves end,
     /// because a plan does not level partitions that are moving.
-    fn follow_space(&mut self, scene: Scene<'_>, operation: &Operation, own: &[Moving<'_>], survey: &Survey) {
-        let is_old = matches!(self.stage, Stage::Planned { .. }) && self.planned_at.after(SPACE_PATIENCE) <= scene.now;
+    fn follow_space(
+        &mut self,
+        context: OperationContext<'_>,
+        operation: &Operation,
+        own: &[Moving<'_>],
+        survey: &Survey,
+    ) {
+        let is_old = matches!(self.stage, Stage::Planned { .. }) && self.planned_at.after(SPACE_TIMEOUT) <= context.now;
         if !is_old || self.queue.has_proposed() {
             return;
         }
-        let space = survey.space(scene);
-        let waiting = own.iter().filter_map(|(partition, known)| Hindrance::of_copies(&space, *partition, known));
+        let space = survey.space(context);
+        let waiting = own.iter().filter_map(|(partition, known)| MoveBlocker::of_copies(&space, *partition, known));
         let waiting = waiting.count();
         if (self.queue.lacks_space || waiting > 0) && (operation.kind.leaving().is_some() || waiting == own.len()) {
             self.stage = Stage::Unplanned;
         }
     }
 
-    fn plan(&mut self, scene: Scene<'_>, operation: &Operation, survey: &mut Survey) {
-        if matches!(self.stage, Stage::Unplanned) && survey.prepare(scene) {
+    fn plan(&mut self, context: OperationContext<'_>, operation: &Operation, survey: &mut Survey) {
+        if matches!(self.stage, Stage::Unplanned) && survey.prepare(context) {
             let levels = operation.kind.leaving().is_none() && !self.is_level;
-            let planner = Planner::new(Arc::clone(scene.image), operation.clone(), self.basis.absent.clone(), levels);
-            let planner = planner.with_space(survey.space(scene));
-            (self.stage, self.planned_epoch) = (Stage::Planning(Box::new(planner)), scene.image.epoch());
+            let planner = Planner::new(Arc::clone(context.image), operation.clone(), self.basis.absent.clone(), levels);
+            let planner = planner.with_space(survey.space(context));
+            (self.stage, self.planned_epoch) = (Stage::Planning(Box::new(planner)), context.image.epoch());
         }
         let Stage::Planning(planner) = &mut self.stage else { return };
         let Some(plan) = planner.advance(PLANNING_BUDGET, &|partition| survey.load(partition)) else { return };
@@ -161,33 +167,33 @@ impl Execution {
         moves.iter_mut().for_each(|planned| survey.count_only_tails(planned));
         tracing::debug!(operation = operation.number, moves = moves.len(), unplaced, "planned an operation");
         if unplaced == 0 {
-            self.next_ending = scene.now;
+            self.next_ending = context.now;
         }
         if !moves.is_empty() {
             self.estimate = Estimate::default();
         }
         self.stage =
             Stage::Planned { had_moves: !moves.is_empty(), unplaced: first_unplaced.map(|first| (first, unplaced)) };
-        (self.queue, self.unfinished, self.planned_at) = (Queue::new(moves), None, scene.now);
+        (self.queue, self.unfinished, self.planned_at) = (Queue::new(moves), None, context.now);
     }
 
     /// Ends the operation if it has reached its aim, or asks for another plan. Call it only when none of the
     /// operation's moves is queued or in progress.
-    fn end(&mut self, scene: Scene<'_>, operation: &Operation, out: &mut Vec<OperationsEffect>) {
+    fn end(&mut self, context: OperationContext<'_>, operation: &Operation, out: &mut Vec<OperationsEffect>) {
         let subject = operation.kind.leaving();
         let planned = match self.stage {
             Stage::Planned { had_moves, unplaced } => Some((had_moves, unplaced.is_some())),
             _ if subject.is_some() => None,
             _ => return,
         };
-        self.next_ending = scene.now.after(scene.settings.interval);
-        self.unfinished = obstacle(scene.image, operation);
+        self.next_ending = context.now.after(context.settings.interval);
+        self.unfinished = obstacle(context.image, operation);
         self.is_level = planned.is_some();
         if self.unfinished.is_some() || (subject.is_none() && planned != Some((false, false))) {
-            if planned.is_some_and(|(had_moves, _)| had_moves || self.planned_epoch != scene.image.epoch()) {
+            if planned.is_some_and(|(had_moves, _)| had_moves || self.planned_epoch != context.image.epoch()) {
                 self.stage = Stage::Unplanned;
             }
-        } else if let Some(id) = subject.filter(|id| scene.image.acceptors().iter().any(|one| one.broker == *id)) {
+        } else if let Some(id) = subject.filter(|id| context.image.acceptors().iter().any(|one| one.broker == *id)) {
             self.unfinished = Some(format!(
                 "Broker {id} is still an acceptor of the metadata log. The acceptors change a few seconds after most \
                  of the new ones are reachable."
@@ -201,7 +207,7 @@ impl Execution {
     /// finish before this one continues.
     fn report(
         &mut self,
-        scene: Scene<'_>,
+        context: OperationContext<'_>,
         operation: &Operation,
         own: &[Moving<'_>],
         first: Option<&Operation>,
@@ -212,19 +218,19 @@ impl Execution {
             Stage::Planned { unplaced, .. } => unplaced,
             _ if first.is_some() => None,
             // There is no plan yet, so the remaining work is unknown. Report later, since zero would look finished.
-            _ => return self.next_report = scene.now.after(scene.settings.interval / 5),
+            _ => return self.next_report = context.now.after(context.settings.interval / 5),
         };
         let lacking = own.iter().map(|(partition, known)| survey.lacking(*partition, known));
         let bytes_left = lacking.fold(self.queue.bytes(), u64::saturating_add);
         let partitions_left = (self.queue.len() + own.len()) as u64 + unplaced.map_or(0, |(_, count)| count);
-        let time_left = self.estimate.sample(scene.now, partitions_left, bytes_left, scene.rate_of(operation));
+        let time_left = self.estimate.sample(context.now, partitions_left, bytes_left, context.rate_of(operation));
         let waits_for = match first {
             Some(first) => Some(format!("Operation {}, a {}, goes first.", first.number, first.kind.name())),
-            None => self.waits_for(scene, own, &survey.space(scene), unplaced.map(|(partition, _)| partition)),
+            None => self.waits_for(context, own, &survey.space(context), unplaced.map(|(partition, _)| partition)),
         };
-        scene.report(
+        context.report(
             operation.number,
-            Progress { executor: scene.me, partitions_left, bytes_left, time_left, waits_for },
+            Progress { executor: context.me, partitions_left, bytes_left, time_left, waits_for },
             out,
         );
     }
@@ -232,24 +238,24 @@ impl Execution {
     /// Describes for the operator why the operation cannot advance; `None` if it can (L6).
     fn waits_for(
         &self,
-        scene: Scene<'_>,
+        context: OperationContext<'_>,
         own: &[Moving<'_>],
         space: &Space,
         unplaced: Option<TopicPartition>,
     ) -> Option<String> {
-        if self.undecided.is_some_and(|(_, since)| since.after(LOG_PATIENCE) <= scene.now) {
+        if self.undecided.is_some_and(|(_, since)| since.after(LOG_TIMEOUT) <= context.now) {
             return Some("The metadata log decides nothing. It needs a majority of its acceptors.".to_owned());
         }
-        let hindrance = |(partition, known): &Moving<'_>| {
-            Hindrance::of(scene, *partition, known, known.target_replicas())
-                .or_else(|| Hindrance::of_copies(space, *partition, known))
+        let blocker = |(partition, known): &Moving<'_>| {
+            MoveBlocker::of(context, *partition, known, known.target_replicas())
+                .or_else(|| MoveBlocker::of_copies(space, *partition, known))
         };
-        if let Some((partition, _)) = own.iter().find(|moving| hindrance(moving).is_none()) {
+        if let Some((partition, _)) = own.iter().find(|moving| blocker(moving).is_none()) {
             return self.estimate.is_stalled().then(|| {
                 format!(
                     "Partition {} has come no closer to its new replicas for {} s. It may be written faster than the \
                      operation's rate; `millrace explain` shows its replicas.",
-                    scene.name(*partition),
+                    context.name(*partition),
                     WINDOW.as_secs()
                 )
             });
@@ -257,11 +263,11 @@ impl Execution {
         if self.queue.has_proposed() || self.queue.is_paced {
             return None;
         }
-        let hindered = own.iter().find_map(hindrance).or(self.queue.hindrance).map(|one| one.describe(scene));
+        let hindered = own.iter().find_map(blocker).or(self.queue.blocker).map(|one| one.describe(context));
         let crowded =
             || (self.queue.len() > 0).then(|| "Its brokers are busy with moves of other operations.".to_owned());
         let short = || {
-            let name = scene.name(unplaced?);
+            let name = context.name(unplaced?);
             Some(format!("Too few reachable brokers can hold the replicas of partition {name}. Start or add a broker."))
         };
         hindered.or_else(crowded).or_else(short).or_else(|| self.unfinished.clone())
@@ -269,10 +275,10 @@ impl Execution {
 }
 
 /// Whether `kind` is a heal (the replacement of a lost broker), and that broker has turned out to be alive.
-fn has_returned(scene: Scene<'_>, kind: OperationKind) -> bool {
+fn has_returned(context: OperationContext<'_>, kind: OperationKind) -> bool {
     let OperationKind::Heal { broker, start } = kind else { return false };
-    let is_alive = scene.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness == Liveness::Alive);
-    is_alive || scene.is_reachable(broker) || scene.image.start_of(broker) != Some(start)
+    let is_alive = context.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness == Liveness::Alive);
+    is_alive || context.is_reachable(broker) || context.image.start_of(broker) != Some(start)
 }
 
 /// Returns an operation that must finish before this one continues (membership P4). A rebalance waits until all leaving
@@ -280,10 +286,10 @@ fn has_returned(scene: Scene<'_>, kind: OperationKind) -> bool {
 ///
 /// A decommission or replacement waits for a heal (the automatic replacement of a lost broker). It does not wait for a
 /// heal that is stuck, because the operator may have started the new operation to unblock that heal.
-fn precedent<'a>(scene: Scene<'a>, operation: &Operation) -> Option<&'a Operation> {
-    let mut others = scene.image.membership().operations.values();
+fn precedent<'a>(context: OperationContext<'a>, operation: &Operation) -> Option<&'a Operation> {
+    let mut others = context.image.membership().operations.values();
     let advances =
-        |heal: &Operation| scene.directory.observed().progress(heal.number).is_none_or(|one| one.waits_for.is_none());
+        |heal: &Operation| context.directory.observed().progress(heal.number).is_none_or(|one| one.waits_for.is_none());
     match operation.kind {
         OperationKind::Rebalance { .. } => others.find(|other| other.kind.leaving().is_some()),
         OperationKind::Decommission { .. } | OperationKind::Replace { .. } => {

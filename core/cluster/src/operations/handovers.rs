@@ -7,8 +7,8 @@ use millrace_metadata::membership::OperationKind;
 use millrace_raft::ReplicaKey;
 use millrace_types::{Instant, TopicPartition};
 
+use super::context::OperationContext;
 use super::event::OperationsEffect;
-use super::scene::Scene;
 use crate::directory::Progress;
 
 /// The most handovers at a time. Each pauses its partition until the successor is elected.
@@ -16,7 +16,7 @@ const MAX_HANDOVERS: usize = 16;
 
 /// The leaderships that the broker gives up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(super) enum HandoverScope {
     /// All of them. Handovers are retried for as long as an operation drains or removes this broker.
     All,
     /// Those whose preferred leader is another broker. Each handover is tried only once, since the preferred leader
@@ -27,7 +27,7 @@ pub(super) enum Goal {
 /// The partitions that this broker still leads.
 #[derive(Debug)]
 pub(super) struct Handovers {
-    pub(super) goal: Goal,
+    pub(super) goal: HandoverScope,
     led: BTreeSet<TopicPartition>,
     /// The partitions of `led` for which no handover was tried yet in the current pass over `led`.
     untried: VecDeque<TopicPartition>,
@@ -37,20 +37,20 @@ pub(super) struct Handovers {
 }
 
 impl Handovers {
-    pub(super) fn new(scene: Scene<'_>, goal: Goal) -> Self {
-        let hosted = scene.image.unsorted_topics().flat_map(|topic| topic.partitions_on(scene.me));
-        let led: BTreeSet<TopicPartition> = hosted.filter(|partition| leads(scene, *partition)).collect();
-        Self { goal, untried: led.iter().copied().collect(), led, asked: BTreeMap::new(), next_round: scene.now }
+    pub(super) fn new(context: OperationContext<'_>, goal: HandoverScope) -> Self {
+        let hosted = context.image.unsorted_topics().flat_map(|topic| topic.partitions_on(context.me));
+        let led: BTreeSet<TopicPartition> = hosted.filter(|partition| leads(context, *partition)).collect();
+        Self { goal, untried: led.iter().copied().collect(), led, asked: BTreeMap::new(), next_round: context.now }
     }
 
     /// Whether handovers to preferred leaders remain to be tried after a rebalance.
     pub(super) fn has_preferred_left(&self) -> bool {
-        self.goal == Goal::Preferred && !self.untried.is_empty()
+        self.goal == HandoverScope::Preferred && !self.untried.is_empty()
     }
 
     /// Notes that the leader of a local replica has changed.
-    pub(super) fn note_leader(&mut self, scene: Scene<'_>, partition: TopicPartition) {
-        if leads(scene, partition) {
+    pub(super) fn note_leader(&mut self, context: OperationContext<'_>, partition: TopicPartition) {
+        if leads(context, partition) {
             self.led.insert(partition);
         } else {
             self.led.remove(&partition);
@@ -59,54 +59,56 @@ impl Handovers {
     }
 
     /// Begins the next handovers, and returns when to be called again.
-    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
-        if self.next_round <= scene.now {
-            self.next_round = scene.now.after(scene.settings.interval);
-            self.asked.retain(|_, until| *until > scene.now);
-            if self.untried.is_empty() && self.goal == Goal::All {
+    pub(super) fn advance(&mut self, context: OperationContext<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+        if self.next_round <= context.now {
+            self.next_round = context.now.after(context.settings.interval);
+            self.asked.retain(|_, until| *until > context.now);
+            if self.untried.is_empty() && self.goal == HandoverScope::All {
                 self.untried.extend(&self.led);
             }
-            let own = scene.image.membership().operation_of(scene.me);
+            let own = context.image.membership().operation_of(context.me);
             if let Some(drain) = own.filter(|own| matches!(own.kind, OperationKind::Drain { .. })) {
-                scene.report(drain.number, self.progress(scene), out);
+                context.report(drain.number, self.progress(context), out);
             }
         }
         while self.asked.len() < MAX_HANDOVERS
             && let Some(partition) = self.untried.pop_front()
         {
-            if let Some(to) = self.successor(scene, partition).filter(|_| !self.asked.contains_key(&partition)) {
-                self.asked.insert(partition, scene.now.after(scene.settings.interval));
+            if let Some(to) = self.successor(context, partition).filter(|_| !self.asked.contains_key(&partition)) {
+                self.asked.insert(partition, context.now.after(context.settings.interval));
                 out.push(OperationsEffect::Transfer { partition, to });
             }
         }
         self.next_round
     }
 
-    fn progress(&self, scene: Scene<'_>) -> Progress {
+    fn progress(&self, context: OperationContext<'_>) -> Progress {
         let has_others = |partition: &TopicPartition| {
-            scene.find(*partition).is_some_and(|(_, known)| known.target_replicas().iter().any(|id| *id != scene.me))
+            context
+                .find(*partition)
+                .is_some_and(|(_, known)| known.target_replicas().iter().any(|id| *id != context.me))
         };
         let left: Vec<TopicPartition> = self.led.iter().copied().filter(has_others).collect();
-        let stuck = left.first().filter(|_| left.iter().all(|partition| self.successor(scene, *partition).is_none()));
+        let stuck = left.first().filter(|_| left.iter().all(|partition| self.successor(context, *partition).is_none()));
         let waits_for = stuck.map(|partition| {
-            let name = scene.name(*partition);
+            let name = context.name(*partition);
             format!("Partition {name} has no other in-sync replica on a broker that is neither drained nor leaving.")
         });
-        Progress { executor: scene.me, partitions_left: left.len() as u64, bytes_left: 0, time_left: None, waits_for }
+        Progress { executor: context.me, partitions_left: left.len() as u64, bytes_left: 0, time_left: None, waits_for }
     }
 
     /// Chooses the next leader: the first in-sync replica of the target assignment whose broker is neither drained nor
     /// leaving. `None` if there is none, or if this broker does not lead.
-    fn successor(&self, scene: Scene<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
-        let view = scene.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
-        let (in_sync, (_, known)) = (view.in_sync_brokers(), scene.find(partition)?);
-        let wanted = known.target_replicas().iter().take(if self.goal == Goal::All { usize::MAX } else { 1 });
-        let mut able = wanted.filter(|id| **id != scene.me && in_sync.contains(id));
-        let broker = scene.image.broker(*able.find(|id| scene.image.membership().operation_of(**id).is_none())?)?;
+    fn successor(&self, context: OperationContext<'_>, partition: TopicPartition) -> Option<ReplicaKey> {
+        let view = context.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
+        let (in_sync, (_, known)) = (view.in_sync_brokers(), context.find(partition)?);
+        let wanted = known.target_replicas().iter().take(if self.goal == HandoverScope::All { usize::MAX } else { 1 });
+        let mut able = wanted.filter(|id| **id != context.me && in_sync.contains(id));
+        let broker = context.image.broker(*able.find(|id| context.image.membership().operation_of(**id).is_none())?)?;
         Some(ReplicaKey { broker: broker.id, directory: broker.directory })
     }
 }
 
-fn leads(scene: Scene<'_>, partition: TopicPartition) -> bool {
-    scene.directory.partition(&partition).is_some_and(|view| view.leader_epoch().is_some())
+fn leads(context: OperationContext<'_>, partition: TopicPartition) -> bool {
+    context.directory.partition(&partition).is_some_and(|view| view.leader_epoch().is_some())
 }

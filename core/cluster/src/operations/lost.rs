@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_metadata::membership::{MembershipCommand, OperationKind};
-use millrace_metadata::moves::Absent;
+use millrace_metadata::moves::UnreachableBrokers;
 use millrace_metadata::{Command, CommandResult, TopicIds, plan};
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant};
 
 use super::codec::Message;
+use super::context::OperationContext;
 use super::event::OperationsEffect;
-use super::scene::Scene;
 use crate::directory::Liveness;
 
 /// The least and the most time between two reports of unreachable brokers.
 const REPORT_INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(5));
 
 /// Another broker's report of unreachable brokers expires after this many report intervals.
-const REPORT_LIFE: u32 = 3;
+const REPORT_TTL_INTERVALS: u32 = 3;
 
 /// A registered broker without a session.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ struct Absence {
 
 /// The unreachable brokers, as this broker and the others see them.
 #[derive(Debug, Default)]
-pub(super) struct Lost {
+pub(super) struct LostBrokers {
     absent: BTreeMap<BrokerId, Absence>,
     /// For each reporting broker: the time of its report, and the brokers that it has not reached for the whole
     /// timeout.
@@ -43,19 +43,19 @@ pub(super) struct Lost {
     next_report: Instant,
 }
 
-impl Lost {
+impl LostBrokers {
     /// Updates the unreachable brokers from the metadata and the sessions. A broker's timeout starts over if it has
     /// registered again, or if its heal was cancelled.
-    pub(super) fn follow(&mut self, scene: Scene<'_>) {
-        let is_absent = |id: &BrokerId| scene.image.broker(*id).is_some() && !scene.is_reachable(*id);
+    pub(super) fn follow(&mut self, context: OperationContext<'_>) {
+        let is_absent = |id: &BrokerId| context.image.broker(*id).is_some() && !context.is_reachable(*id);
         self.absent.retain(|id, _| is_absent(id));
-        self.reports.retain(|id, _| scene.is_reachable(*id));
-        for id in scene.image.brokers().keys().copied().filter(is_absent) {
-            let operation = scene.image.membership().operation_of(id);
+        self.reports.retain(|id, _| context.is_reachable(*id));
+        for id in context.image.brokers().keys().copied().filter(is_absent) {
+            let operation = context.image.membership().operation_of(id);
             let is_healed = operation.is_some_and(|operation| matches!(operation.kind, OperationKind::Heal { .. }));
-            let new = || Absence { since: scene.now, start: scene.image.start_of(id), is_healed, logged: None };
+            let new = || Absence { since: context.now, start: context.image.start_of(id), is_healed, logged: None };
             let absence = self.absent.entry(id).or_insert_with(new);
-            if absence.start != scene.image.start_of(id) || (absence.is_healed && !is_healed) {
+            if absence.start != context.image.start_of(id) || (absence.is_healed && !is_healed) {
                 *absence = new();
             }
             absence.is_healed = is_healed;
@@ -67,47 +67,56 @@ impl Lost {
     }
 
     /// The brokers that have been unreachable for so long that plans must not move replicas to them.
-    pub(super) fn for_plans(&self, scene: Scene<'_>) -> Absent {
-        Absent {
-            avoided: self.absent_for(scene.now, scene.settings.avoid_timeout.min(scene.settings.receiver_timeout)),
-            given_up: self.absent_for(scene.now, scene.settings.receiver_timeout),
+    pub(super) fn for_plans(&self, context: OperationContext<'_>) -> UnreachableBrokers {
+        UnreachableBrokers {
+            avoided: self
+                .absent_for(context.now, context.settings.avoid_timeout.min(context.settings.receiver_timeout)),
+            given_up: self.absent_for(context.now, context.settings.receiver_timeout),
         }
     }
 
     /// Stores the report of another broker.
-    pub(super) fn note_report(&mut self, scene: Scene<'_>, from: BrokerId, brokers: &[(BrokerId, Duration)]) {
-        let Some(timeout) = scene.settings.lost_timeout.filter(|_| scene.image.broker(from).is_some()) else { return };
+    pub(super) fn note_report(
+        &mut self,
+        context: OperationContext<'_>,
+        from: BrokerId,
+        brokers: &[(BrokerId, Duration)],
+    ) {
+        let Some(timeout) = context.settings.lost_timeout.filter(|_| context.image.broker(from).is_some()) else {
+            return;
+        };
         let missed = brokers.iter().filter(|(id, time)| *time >= timeout && self.absent.contains_key(id));
-        self.reports.insert(from, (scene.now, missed.map(|(id, _)| *id).collect()));
+        self.reports.insert(from, (context.now, missed.map(|(id, _)| *id).collect()));
     }
 
     /// Once a broker has been unreachable for `lost_timeout`, reports that to the other brokers. If they cannot reach
     /// it either, proposes a heal (its automatic replacement). Returns when to be called again.
-    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
-        let Some(timeout) = scene.settings.lost_timeout else { return Instant::NEVER };
-        let staying = |id: &BrokerId| !scene.image.membership().is_leaving(*id);
+    pub(super) fn advance(&mut self, context: OperationContext<'_>, out: &mut Vec<OperationsEffect>) -> Instant {
+        let Some(timeout) = context.settings.lost_timeout else { return Instant::NEVER };
+        let staying = |id: &BrokerId| !context.image.membership().is_leaving(*id);
         let first = self.absent.iter().filter(|(id, _)| staying(id)).map(|(_, absence)| absence.since).min();
         let due = first.map_or(Instant::NEVER, |since| since.after(timeout).max(self.next_report));
-        if due > scene.now {
+        if due > context.now {
             return due;
         }
         let interval = (timeout / 10).clamp(REPORT_INTERVAL.0, REPORT_INTERVAL.1);
-        self.next_report = scene.now.after(interval);
-        self.reports.retain(|_, (at, _)| at.after(interval * REPORT_LIFE) > scene.now);
-        let times = self.absent.iter().map(|(id, absence)| (*id, scene.now.since(absence.since)));
-        scene.broadcast(&Message::Unreachable(times.collect()), out);
-        for broker in self.absent_for(scene.now, timeout).into_iter().filter(staying) {
-            self.consider(scene, broker, out);
+        self.next_report = context.now.after(interval);
+        self.reports.retain(|_, (at, _)| at.after(interval * REPORT_TTL_INTERVALS) > context.now);
+        let times = self.absent.iter().map(|(id, absence)| (*id, context.now.since(absence.since)));
+        context.broadcast(&Message::Unreachable(times.collect()), out);
+        for broker in self.absent_for(context.now, timeout).into_iter().filter(staying) {
+            self.consider(context, broker, out);
         }
         self.next_report
     }
 
     /// Proposes a heal if a majority of the brokers cannot reach `broker`. Only the broker with the lowest id in that
     /// majority proposes.
-    fn consider(&mut self, scene: Scene<'_>, broker: BrokerId, out: &mut Vec<OperationsEffect>) {
+    fn consider(&mut self, context: OperationContext<'_>, broker: BrokerId, out: &mut Vec<OperationsEffect>) {
         let agreeing: Vec<BrokerId> =
             self.reports.iter().filter(|(_, (_, missed))| missed.contains(&broker)).map(|(id, _)| *id).collect();
-        if !is_majority(agreeing.len() + 1, scene.image.brokers().len()) || agreeing.iter().any(|id| *id < scene.me) {
+        if !is_majority(agreeing.len() + 1, context.image.brokers().len()) || agreeing.iter().any(|id| *id < context.me)
+        {
             return;
         }
         let gone: BTreeSet<BrokerId> = self.absent.keys().copied().collect();
@@ -117,13 +126,13 @@ impl Lost {
         // The metadata log does not tell this core why it refuses a command. So plan the command locally as a dry run,
         // and log the cause of a refusal for the operator.
         let refusal = || {
-            let image = scene.image.with_unreachable(gone.clone());
+            let image = context.image.with_unreachable(gone.clone());
             match plan(&image, &mut TopicIds::new(0), Command::Membership(command.clone())).result {
                 CommandResult::Failed(error) => Some(error.message),
                 _ => None,
             }
         };
-        let cause = sign_of_cut(scene, broker, &gone).map(str::to_owned).or_else(refusal);
+        let cause = sign_of_cut(context, broker, &gone).map(str::to_owned).or_else(refusal);
         match &cause {
             Some(_) if absence.logged == cause => {}
             Some(cause) => tracing::warn!(%broker, cause, "a broker is lost, but its replicas are not moved"),
@@ -148,11 +157,11 @@ fn is_majority(agreeing: usize, registered: usize) -> bool {
 /// Replacing brokers during a partition would overload the few reachable ones with copying, and remove brokers that
 /// still run.
 #[mutation(HealInCut => None)]
-fn sign_of_cut(scene: Scene<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<&'static str> {
-    let brokers = scene.image.brokers();
+fn sign_of_cut(context: OperationContext<'_>, broker: BrokerId, gone: &BTreeSet<BrokerId>) -> Option<&'static str> {
+    let brokers = context.image.brokers();
     let mut racks = gone.iter().filter_map(|id| brokers.get(id)?.rack.as_ref());
     let is_gone = |rack: &String| brokers.values().all(|one| one.rack.as_ref() != Some(rack) || gone.contains(&one.id));
-    if scene.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness != Liveness::Down) {
+    if context.directory.observed().gossip(broker).is_some_and(|gossip| gossip.liveness != Liveness::Down) {
         Some("Gossip still reaches it.")
     } else if gone.len() * 3 >= brokers.len() {
         Some("A third of the brokers or more are unreachable. If it is gone for good, run `millrace cluster replace`.")

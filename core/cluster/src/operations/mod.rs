@@ -9,9 +9,10 @@
 //!
 //! 1. Send [`OperationsEvent::Changed`] after the directory has published an image, or a change of reachability.
 //! 2. Send [`OperationsEvent::Leader`] after the leader of a local replica has changed, or the replica was removed.
-//! 3. Deliver the messages of [`Plane::Operations`](crate::sessions::Plane::Operations).
+//! 3. Deliver the messages of [`Subsystem::Operations`](crate::sessions::Subsystem::Operations).
 
 mod codec;
+mod context;
 mod copies;
 mod core;
 mod estimate;
@@ -21,7 +22,6 @@ mod handovers;
 mod lost;
 mod queue;
 mod rates;
-mod scene;
 mod settings;
 mod survey;
 #[cfg(test)]

@@ -8,8 +8,8 @@ use millrace_metadata::membership::{MembershipCommand, Move, Operation};
 use millrace_metadata::moves::{MAX_MOVES_PER_COMMAND, PlannedMove, Space, Traffic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+use super::context::OperationContext;
 use super::event::OperationsEffect;
-use super::scene::Scene;
 use super::survey::Survey;
 
 /// How much earlier a move may begin than the byte rate allows, so that a late timer costs no throughput.
@@ -21,7 +21,7 @@ const UNLIMITED_BYTES: u64 = 8 << 20;
 
 /// The reason why a move cannot advance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hindrance {
+pub(super) enum MoveBlocker {
     /// The partition has no reachable leader.
     NoLeader(TopicPartition),
     /// The move needs this broker, which is unreachable.
@@ -30,18 +30,23 @@ pub(super) enum Hindrance {
     NoSpace(TopicPartition, BrokerId, u64),
 }
 
-impl Hindrance {
+impl MoveBlocker {
     /// The reason why the partition cannot move to the replicas `to` now. A move that only reorders the replicas can
     /// always begin.
-    pub(super) fn of(scene: Scene<'_>, partition: TopicPartition, known: &Assignment, to: &[BrokerId]) -> Option<Self> {
+    pub(super) fn of(
+        context: OperationContext<'_>,
+        partition: TopicPartition,
+        known: &Assignment,
+        to: &[BrokerId],
+    ) -> Option<Self> {
         let is_new = |id: &BrokerId| !known.replicas.contains(id);
         let is_order = to.len() == known.replicas.len() && !to.iter().any(is_new) && to != known.replicas;
-        if !is_order && scene.directory.leader(&partition).is_none() {
+        if !is_order && context.directory.leader(&partition).is_none() {
             return Some(Self::NoLeader(partition));
         }
         // The new replicas must be reachable. If the move lowers the replica count, so must all replicas that remain.
         let mut needed = to.iter().filter(|id| is_new(id) || to.len() < known.replicas.len());
-        needed.find(|id| !scene.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
+        needed.find(|id| !context.is_reachable(**id)).map(|id| Self::Unreachable(partition, *id))
     }
 
     /// The copy of a running move that waits for disk space, if there is one.
@@ -50,14 +55,14 @@ impl Hindrance {
         known.target_replicas().iter().find_map(waits)
     }
 
-    pub(super) fn describe(self, scene: Scene<'_>) -> String {
+    pub(super) fn describe(self, context: OperationContext<'_>) -> String {
         match self {
-            Self::NoSpace(partition, broker, bytes) => scene.directory.lack_of_space(broker, partition, bytes),
+            Self::NoSpace(partition, broker, bytes) => context.directory.lack_of_space(broker, partition, bytes),
             Self::NoLeader(partition) => {
-                format!("Partition {} has no leader. `millrace explain` shows the cause.", scene.name(partition))
+                format!("Partition {} has no leader. `millrace explain` shows the cause.", context.name(partition))
             }
             Self::Unreachable(partition, broker) => {
-                format!("Broker {broker} is unreachable, and partition {} needs it.", scene.name(partition))
+                format!("Broker {broker} is unreachable, and partition {} needs it.", context.name(partition))
             }
         }
     }
@@ -76,7 +81,7 @@ pub(super) struct Queue {
     /// The rate with which `paid_until` was computed.
     rate: u64,
     /// The reason why the last `dispatch` could not begin a move, unless the cause was a rate or concurrency limit.
-    pub(super) hindrance: Option<Hindrance>,
+    pub(super) blocker: Option<MoveBlocker>,
     /// Whether a `dispatch` has delayed a move because of disk space.
     pub(super) lacks_space: bool,
     /// Whether the last `dispatch` has delayed a move because of the byte rate.
@@ -113,47 +118,47 @@ impl Queue {
     /// Proposes the moves that can begin. `is_idle` tells that no move of the operation is under way.
     pub(super) fn dispatch(
         &mut self,
-        scene: Scene<'_>,
+        context: OperationContext<'_>,
         operation: &Operation,
         is_idle: bool,
         survey: &mut Survey,
         out: &mut Vec<OperationsEffect>,
     ) {
-        if std::mem::replace(&mut self.rate, scene.rate_of(operation)) != self.rate {
-            self.paid_until = scene.now;
+        if std::mem::replace(&mut self.rate, context.rate_of(operation)) != self.rate {
+            self.paid_until = context.now;
         }
         let mut traffic = Traffic::default();
-        scene.moving().for_each(|(partition, _, known)| traffic.note(partition, known));
-        self.settle(scene, &mut traffic);
+        context.moving().for_each(|(partition, _, known)| traffic.note(partition, known));
+        self.settle(context, &mut traffic);
         if is_idle && self.proposed.is_empty() {
-            self.paid_until = self.paid_until.min(scene.now.after(self.cost(UNLIMITED_BYTES)));
+            self.paid_until = self.paid_until.min(context.now.after(self.cost(UNLIMITED_BYTES)));
         }
-        (self.hindrance, self.is_paced) = (None, false);
-        let (mut moves, mut without_room, mut rooms) = (Vec::new(), Vec::new(), survey.space(scene).rooms);
+        (self.blocker, self.is_paced) = (None, false);
+        let (mut moves, mut without_room, mut rooms) = (Vec::new(), Vec::new(), survey.space(context).rooms);
         for _ in 0..self.waiting.len().min(MAX_MOVES_PER_COMMAND.saturating_sub(self.proposed.len())) {
             let Some(planned) = self.waiting.pop_front() else { break };
-            let Some((partition, known)) = still_due(scene, &planned.step) else {
+            let Some((partition, known)) = still_due(context, &planned.step) else {
                 self.bytes = self.bytes.saturating_sub(planned.bytes);
                 continue;
             };
             let (receivers, bytes) = copies(&planned, known);
             let full = receivers.iter().find(|id| rooms.get(id).is_some_and(|room| *room < bytes));
-            let no_space = full.map(|id| Hindrance::NoSpace(partition, *id, bytes));
-            if let Some(hindrance) = Hindrance::of(scene, partition, known, &planned.step.to).or(no_space) {
+            let no_space = full.map(|id| MoveBlocker::NoSpace(partition, *id, bytes));
+            if let Some(blocker) = MoveBlocker::of(context, partition, known, &planned.step.to).or(no_space) {
                 self.lacks_space |= no_space.is_some();
-                self.hindrance.get_or_insert(hindrance);
+                self.blocker.get_or_insert(blocker);
                 self.waiting.push_back(planned);
-            } else if planned.bytes > 0 && self.paid_until > scene.now.after(BURST) {
+            } else if planned.bytes > 0 && self.paid_until > context.now.after(BURST) {
                 self.is_paced = true;
                 without_room.push(planned);
-            } else if traffic.admit(scene.image, partition, known, &planned.step.to) {
-                self.paid_until = self.paid_until.max(scene.now).after(self.cost(planned.bytes));
+            } else if traffic.admit(context.image, partition, known, &planned.step.to) {
+                self.paid_until = self.paid_until.max(context.now).after(self.cost(planned.bytes));
                 for id in receivers.into_iter().filter(|_| bytes > 0) {
                     rooms.entry(id).and_modify(|room| *room -= bytes);
-                    survey.promise(scene.now, id, bytes);
+                    survey.promise(context.now, id, bytes);
                 }
                 moves.push(planned.step.clone());
-                self.proposed.push((planned, scene.now.after(scene.settings.interval)));
+                self.proposed.push((planned, context.now.after(context.settings.interval)));
             } else {
                 without_room.push(planned);
             }
@@ -168,12 +173,12 @@ impl Queue {
     ///
     /// A proposed move goes back to `waiting` if it has not begun in time. It also goes back if another executor has
     /// meanwhile begun so many moves that one of the brokers involved is at its limit of concurrent moves.
-    fn settle(&mut self, scene: Scene<'_>, traffic: &mut Traffic) {
+    fn settle(&mut self, context: OperationContext<'_>, traffic: &mut Traffic) {
         for (planned, until) in std::mem::take(&mut self.proposed) {
-            match still_due(scene, &planned.step) {
+            match still_due(context, &planned.step) {
                 None => self.bytes = self.bytes.saturating_sub(planned.bytes),
                 Some((partition, known))
-                    if until > scene.now && traffic.admit(scene.image, partition, known, &planned.step.to) =>
+                    if until > context.now && traffic.admit(context.image, partition, known, &planned.step.to) =>
                 {
                     self.proposed.push((planned, until));
                 }
@@ -197,9 +202,9 @@ fn earlier(at: Instant, by: Duration) -> Instant {
 }
 
 /// The partition and its assignment, unless the move has begun or another change has made it obsolete.
-fn still_due<'a>(scene: Scene<'a>, step: &Move) -> Option<(TopicPartition, &'a Assignment)> {
+fn still_due<'a>(context: OperationContext<'a>, step: &Move) -> Option<(TopicPartition, &'a Assignment)> {
     let partition = TopicPartition::new(step.topic, step.partition);
-    let (_, known) = scene.find(partition)?;
-    let moves_witness = known.target_witness().is_some_and(|id| scene.image.membership().is_leaving(id));
+    let (_, known) = context.find(partition)?;
+    let moves_witness = known.target_witness().is_some_and(|id| context.image.membership().is_leaving(id));
     (known.target_replicas() == step.from && (step.from != step.to || moves_witness)).then_some((partition, known))
 }

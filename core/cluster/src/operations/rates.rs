@@ -13,7 +13,7 @@ use millrace_metadata::config::{
 };
 use millrace_types::BrokerId;
 
-use super::scene::Scene;
+use super::context::OperationContext;
 
 /// The lowest rate limit, in bytes per second. A session sends a whole frame, and then pauses until the rate allows the
 /// next one.
@@ -22,23 +22,23 @@ use super::scene::Scene;
 const MIN_RATE: u64 = 65_536;
 
 /// Returns the bytes per second that this broker may send to each broker which receives a replica from it.
-pub(super) fn limits(scene: Scene<'_>) -> BTreeMap<BrokerId, u64> {
+pub(super) fn limits(context: OperationContext<'_>) -> BTreeMap<BrokerId, u64> {
     let mut pairs: BTreeMap<u64, BTreeSet<(BrokerId, BrokerId)>> = BTreeMap::new();
-    for (partition, _, known) in scene.moving() {
+    for (partition, _, known) in context.moving() {
         let Some(number) = known.reassignment.as_ref().and_then(|target| target.operation) else { continue };
-        let Some(leader) = scene.directory.leader(&partition) else { continue };
-        let copying = known.adding().into_iter().filter(|id| scene.is_reachable(*id) && !leader.in_sync.contains(id));
+        let Some(leader) = context.directory.leader(&partition) else { continue };
+        let copying = known.adding().into_iter().filter(|id| context.is_reachable(*id) && !leader.in_sync.contains(id));
         pairs.entry(number).or_default().extend(copying.map(|receiver| (leader.broker, receiver)));
     }
     let mut limits = BTreeMap::new();
     for (number, pairs) in pairs {
-        let Some(operation) = scene.image.membership().operations.get(&number) else { continue };
-        let share = (scene.rate_of(operation) / pairs.len().max(1) as u64).max(MIN_RATE);
-        for (_, receiver) in pairs.into_iter().filter(|(sender, _)| *sender == scene.me) {
+        let Some(operation) = context.image.membership().operations.get(&number) else { continue };
+        let share = (context.rate_of(operation) / pairs.len().max(1) as u64).max(MIN_RATE);
+        for (_, receiver) in pairs.into_iter().filter(|(sender, _)| *sender == context.me) {
             limits.entry(receiver).and_modify(|limit: &mut u64| *limit = limit.saturating_add(share)).or_insert(share);
         }
     }
-    for (receiver, share) in throttled(scene) {
+    for (receiver, share) in throttled(context) {
         limits.entry(receiver).and_modify(|limit| *limit = share.min(*limit)).or_insert(share);
     }
     limits
@@ -57,12 +57,13 @@ pub(super) fn has_throttle(image: &Image) -> bool {
 }
 
 /// Returns the receivers of this broker, each with its share of a throttled rate. A receiver can have two shares.
-fn throttled(scene: Scene<'_>) -> Vec<(BrokerId, u64)> {
+fn throttled(context: OperationContext<'_>) -> Vec<(BrokerId, u64)> {
     // The pairs of sender and receiver that share the rate of one side of one broker.
     let mut sharing: BTreeMap<(usize, BrokerId), BTreeSet<(BrokerId, BrokerId)>> = BTreeMap::new();
-    for (partition, topic, known) in scene.moving() {
-        let Some(leader) = scene.directory.leader(&partition) else { continue };
-        for receiver in known.adding().into_iter().filter(|id| scene.is_reachable(*id) && !leader.in_sync.contains(id))
+    for (partition, topic, known) in context.moving() {
+        let Some(leader) = context.directory.leader(&partition) else { continue };
+        for receiver in
+            known.adding().into_iter().filter(|id| context.is_reachable(*id) && !leader.in_sync.contains(id))
         {
             for (side, owner) in [leader.broker, receiver].into_iter().enumerate() {
                 let own = format!("{}:{owner}", partition.partition);
@@ -74,9 +75,9 @@ fn throttled(scene: Scene<'_>) -> Vec<(BrokerId, u64)> {
         }
     }
     let shares = sharing.iter().flat_map(|(&(side, owner), pairs)| {
-        let layers = Layers::of(scene.image.broker_configs(), owner, &scene.image.local().config);
+        let layers = Layers::of(context.image.broker_configs(), owner, &context.image.local().config);
         let share = (layers.get(THROTTLES[side].0).unsigned_abs() / pairs.len() as u64).max(MIN_RATE);
-        pairs.iter().filter(move |(sender, _)| *sender == scene.me).map(move |(_, receiver)| (*receiver, share))
+        pairs.iter().filter(move |(sender, _)| *sender == context.me).map(move |(_, receiver)| (*receiver, share))
     });
     shares.collect()
 }

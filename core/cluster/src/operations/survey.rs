@@ -14,23 +14,23 @@ use millrace_metadata::{Assignment, Topic};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::codec::{MAX_ENTRIES, Message, Size};
+use super::context::OperationContext;
 use super::event::OperationsEffect;
-use super::scene::Scene;
 use crate::directory::Directory;
 
 /// How long the collected sizes and rates are reused for new plans.
-const LIFE: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// How long to wait for the answers about one page of partitions before asking about the next page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long after its proposal a move is subtracted from the room that its receiver reports. By then the receiver has
 /// begun the copy, and has subtracted it itself.
-const PROMISE: Duration = Duration::from_secs(2);
+const RESERVATION_TTL: Duration = Duration::from_secs(2);
 
 /// The token of the `Ask` messages about moving partitions. The `Ask` messages that page through all partitions use
 /// higher tokens.
-const MOVING: u64 = 0;
+const MOVING_TOKEN: u64 = 0;
 
 /// The last answer about a partition.
 #[derive(Debug, Clone, Copy)]
@@ -115,9 +115,9 @@ impl Survey {
     }
 
     /// The disk space of the brokers, less the copies that were just proposed.
-    pub(super) fn space(&self, scene: Scene<'_>) -> Space {
+    pub(super) fn space(&self, context: OperationContext<'_>) -> Space {
         let mut space = Space::default();
-        for (id, report) in scene.reachable().filter_map(|id| Some((id, scene.directory.space_of(id)?))) {
+        for (id, report) in context.reachable().filter_map(|id| Some((id, context.directory.space_of(id)?))) {
             space.rooms.insert(id, report.room);
             space.waiting.extend(report.named.into_iter().map(|(partition, bytes)| ((partition, id), bytes)));
         }
@@ -129,19 +129,19 @@ impl Survey {
 
     /// Notes that a copy of `bytes` to the broker `to` was proposed.
     pub(super) fn promise(&mut self, now: Instant, to: BrokerId, bytes: u64) {
-        self.promised.push((now.after(PROMISE), to, bytes));
+        self.promised.push((now.after(RESERVATION_TTL), to, bytes));
     }
 
     /// Whether the partitions' sizes and write rates are recent enough for a plan. If not, starts to collect them.
-    pub(super) fn prepare(&mut self, scene: Scene<'_>) -> bool {
-        if self.walk.is_none() && self.fresh_until <= scene.now {
+    pub(super) fn prepare(&mut self, context: OperationContext<'_>) -> bool {
+        if self.walk.is_none() && self.fresh_until <= context.now {
             self.samples.clear();
             self.walk = Some(Walk {
-                topics: scene.image.unsorted_topics().cloned().collect(),
+                topics: context.image.unsorted_topics().cloned().collect(),
                 next: (0, 0),
-                repeat_at: Some(scene.now.after(scene.settings.rate_window)),
+                repeat_at: Some(context.now.after(context.settings.rate_window)),
                 awaited: BTreeSet::new(),
-                until: scene.now,
+                until: context.now,
             });
         }
         self.walk.is_none()
@@ -153,40 +153,40 @@ impl Survey {
     }
 
     /// Asks about the next page of partitions, and about the moving ones, if that is due.
-    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<OperationsEffect>) {
-        if self.next_question <= scene.now {
-            self.next_question = scene.now.after(scene.settings.interval);
-            let moving = || scene.moving().take(MAX_ENTRIES);
+    pub(super) fn advance(&mut self, context: OperationContext<'_>, out: &mut Vec<OperationsEffect>) {
+        if self.next_question <= context.now {
+            self.next_question = context.now.after(context.settings.interval);
+            let moving = || context.moving().take(MAX_ENTRIES);
             let hosts: BTreeSet<_> =
                 moving().flat_map(|(partition, _, known)| known.involved().map(move |id| (partition, id))).collect();
             self.replicas.retain(|replica, _| hosts.contains(replica));
-            self.promised.retain(|(until, ..)| *until > scene.now);
+            self.promised.retain(|(until, ..)| *until > context.now);
             // Each answer has the disk space of its broker, so also ask the brokers without a moving partition.
-            let busy: BTreeSet<BrokerId> = hosts.iter().map(|(_, id)| *id).chain([scene.me]).collect();
-            let message = Message::Ask { token: MOVING, partitions: Vec::new() }.encode();
-            let idle = scene.reachable().filter(|id| !busy.contains(id));
+            let busy: BTreeSet<BrokerId> = hosts.iter().map(|(_, id)| *id).chain([context.me]).collect();
+            let message = Message::Ask { token: MOVING_TOKEN, partitions: Vec::new() }.encode();
+            let idle = context.reachable().filter(|id| !busy.contains(id));
             out.extend(idle.map(|to| OperationsEffect::Send { to, message: message.clone() }));
-            self.ask(scene, MOVING, hosts, out);
+            self.ask(context, MOVING_TOKEN, hosts, out);
         }
-        let Some(walk) = self.walk.as_mut().filter(|walk| walk.until <= scene.now) else { return };
-        let page = walk.page(scene);
+        let Some(walk) = self.walk.as_mut().filter(|walk| walk.until <= context.now) else { return };
+        let page = walk.page(context);
         if page.is_empty() {
             // The pass is complete. Skip the second pass if all logs are empty, since there is no write rate to
             // measure.
             match walk.repeat_at.take().filter(|_| self.samples.values().any(|sample| sample.load.bytes > 0)) {
                 Some(at) => (walk.next, walk.until) = ((0, 0), at),
-                None => (self.walk, self.fresh_until) = (None, scene.now.after(LIFE)),
+                None => (self.walk, self.fresh_until) = (None, context.now.after(CACHE_TTL)),
             }
             return;
         }
-        (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect(), scene.now.after(PAGE_TIMEOUT));
+        (walk.awaited, walk.until) = (page.iter().map(|(_, id)| *id).collect(), context.now.after(PAGE_TIMEOUT));
         self.token += 1;
-        self.ask(scene, self.token, page, out);
+        self.ask(context, self.token, page, out);
     }
 
     fn ask(
         &mut self,
-        scene: Scene<'_>,
+        context: OperationContext<'_>,
         token: u64,
         replicas: impl IntoIterator<Item = (TopicPartition, BrokerId)>,
         out: &mut Vec<OperationsEffect>,
@@ -194,8 +194,8 @@ impl Survey {
         let mut by_broker: BTreeMap<BrokerId, Vec<TopicPartition>> = BTreeMap::new();
         replicas.into_iter().for_each(|(partition, broker)| by_broker.entry(broker).or_default().push(partition));
         for (to, partitions) in by_broker {
-            if to == scene.me {
-                self.note_sizes(scene, to, token, &measure(scene.directory, &partitions));
+            if to == context.me {
+                self.note_sizes(context, to, token, &measure(context.directory, &partitions));
             } else {
                 out.push(OperationsEffect::Send { to, message: Message::Ask { token, partitions }.encode() });
             }
@@ -203,20 +203,20 @@ impl Survey {
     }
 
     /// Stores the answer of broker `from`.
-    pub(super) fn note_sizes(&mut self, scene: Scene<'_>, from: BrokerId, token: u64, sizes: &[Size]) {
-        let sizes = sizes.iter().filter(|size| scene.find(size.partition).is_some());
-        if token == MOVING {
+    pub(super) fn note_sizes(&mut self, context: OperationContext<'_>, from: BrokerId, token: u64, sizes: &[Size]) {
+        let sizes = sizes.iter().filter(|size| context.find(size.partition).is_some());
+        if token == MOVING_TOKEN {
             return self.replicas.extend(sizes.map(|size| ((size.partition, from), size.tail())));
         }
         let Some(walk) = self.walk.as_mut().filter(|_| token == self.token) else { return };
         if walk.awaited.remove(&from) && walk.awaited.is_empty() {
-            walk.until = scene.now;
+            walk.until = context.now;
         }
         for size in sizes {
-            let rate = self.samples.get(&size.partition).map_or(0, |before| rate(before, size, scene.now));
+            let rate = self.samples.get(&size.partition).map_or(0, |before| rate(before, size, context.now));
             self.samples.insert(
                 size.partition,
-                Sample { at: scene.now, end: size.end, load: Load { bytes: size.bytes, rate }, tail: size.tail() },
+                Sample { at: context.now, end: size.end, load: Load { bytes: size.bytes, rate }, tail: size.tail() },
             );
         }
     }
@@ -224,7 +224,7 @@ impl Survey {
 
 impl Walk {
     /// The next partitions, each with the broker to ask: its leader, or else any reachable replica.
-    fn page(&mut self, scene: Scene<'_>) -> Vec<(TopicPartition, BrokerId)> {
+    fn page(&mut self, context: OperationContext<'_>) -> Vec<(TopicPartition, BrokerId)> {
         let mut page = Vec::new();
         while page.len() < MAX_ENTRIES
             && let Some(topic) = self.topics.get(self.next.0)
@@ -234,8 +234,8 @@ impl Walk {
                 continue;
             };
             let partition = TopicPartition::new(topic.id, self.next.1);
-            let leader = scene.directory.leader(&partition).map(|leader| leader.broker);
-            let asked = leader.or_else(|| known.replicas.iter().copied().find(|id| scene.is_reachable(*id)));
+            let leader = context.directory.leader(&partition).map(|leader| leader.broker);
+            let asked = leader.or_else(|| known.replicas.iter().copied().find(|id| context.is_reachable(*id)));
             page.extend(asked.map(|broker| (partition, broker)));
             self.next.1 += 1;
         }

@@ -12,13 +12,13 @@ use millrace_metadata::membership::{Ended, MembershipCommand, OperationKind};
 use millrace_metadata::moves::moving;
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Leadership, PartitionView, SpaceReport};
-use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, SimDisk};
+use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk};
 use millrace_types::BrokerId;
 
 use self::world::{LOST_MS, World, tp};
 use super::OperationsEvent;
 use super::codec::{MAX_ENTRIES, Message, Size};
-use crate::directory::{Gossiped, Liveness, Progress};
+use crate::directory::{GossipState, Liveness, Progress};
 use crate::mutation::{Mutation, assert_noticed};
 
 const MIB: u64 = 1 << 20;
@@ -136,7 +136,7 @@ fn no_move_begins_without_disk_space_and_any_broker_that_gains_room_gets_the_rep
 }
 
 #[test]
-fn copies_that_run_out_of_space_stay_until_another_broker_has_room() {
+fn copies_that_run_out_of_space_stay_until_another_broker_has_capacity() {
     let mut world = leaving_with_rooms(6, [1_000, 0]);
     world.finishes_moves = false;
     world.run(3_000);
@@ -195,7 +195,7 @@ fn an_operation_that_cannot_advance_names_the_cause() {
 fn led_by_one() -> (World, Vec<Arc<PartitionView>>) {
     let mut world = World::new(&[""; 3], 20);
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-    let known = Known { clean: true, ..Known::default() };
+    let known = RecoveryInput { clean: true, ..RecoveryInput::default() };
     let (log, _) = Log::open(&disk, Path::new("log"), tp(0), LogConfig::default(), &known, at_ms(0)).unwrap();
     let views: Vec<_> = (0..20).map(|number| Arc::new(PartitionView::new(tp(number), log.view()))).collect();
     for (number, view) in views.iter().enumerate() {
@@ -234,7 +234,7 @@ fn a_drained_broker_hands_its_leaderships_to_in_sync_replicas() {
 }
 
 fn set_gossip(world: &World, broker: i32, liveness: Liveness) {
-    let gossip = BTreeMap::from([(BrokerId(broker), Gossiped { liveness, load: None })]);
+    let gossip = BTreeMap::from([(BrokerId(broker), GossipState { liveness, load: None })]);
     world.sides.values().for_each(|side| side.directory.observed().set_gossip(gossip.clone()));
 }
 

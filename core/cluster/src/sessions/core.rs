@@ -9,12 +9,12 @@ use millrace_raft::{FetchResponse, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random};
 
-use super::beats::{self, Beats};
 use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
-use super::event::{LinkId, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
+use super::event::{LinkId, PeerEvent, SessionsEffect, SessionsEvent, SocketEffect, StoredStart};
 use super::peer::{Output, Peer, PeerStatus};
 use super::replicas::LocalReplicas;
 use super::settings::{LocalBroker, PeerSettings};
+use super::wal_heartbeats::{self, WalHeartbeats};
 use crate::directory::Directory;
 use crate::frame::Frame;
 
@@ -28,12 +28,12 @@ pub struct Sessions {
     local: LocalBroker,
     /// The brokers of the cluster file.
     listed: BTreeSet<BrokerId>,
-    seen: Vec<Remembered>,
+    seen: Vec<StoredStart>,
     settings: PeerSettings,
     seed: u64,
     directory: Arc<Directory>,
     replicas: LocalReplicas,
-    beats: Beats,
+    wal_heartbeats: WalHeartbeats,
     /// The time of the pending `Timer` effect.
     timer: Instant,
 }
@@ -45,7 +45,7 @@ impl Sessions {
     pub fn new(
         local: &LocalBroker,
         brokers: impl IntoIterator<Item = BrokerId>,
-        seen: &[Remembered],
+        seen: &[StoredStart],
         settings: &PeerSettings,
         directory: Arc<Directory>,
         seed: u64,
@@ -59,7 +59,7 @@ impl Sessions {
             settings: settings.clone(),
             seed,
             replicas: LocalReplicas::new(Arc::clone(&directory), settings),
-            beats: Beats::new(settings.beat),
+            wal_heartbeats: WalHeartbeats::new(settings.wal_heartbeat),
             directory,
             timer: Instant::NEVER,
         };
@@ -118,35 +118,46 @@ impl Sessions {
         self.replicas.waiting()
     }
 
-    /// Notes the beat in `body`, which the process `from` has sent.
-    pub fn hear_beat(&mut self, from: ReplicaInstance, body: Bytes) {
-        match (beats::decode(body), self.peers.get_mut(&from.key.broker)) {
+    /// Notes the WAL heartbeat in `body`, which the process `from` has sent.
+    pub fn hear_wal_heartbeat(&mut self, from: ReplicaInstance, body: Bytes) {
+        match (wal_heartbeats::decode(body), self.peers.get_mut(&from.key.broker)) {
             (Ok((count, set_aside)), Some(peer)) => {
-                peer.hear_beat(from, count);
+                peer.hear_wal_heartbeat(from, count);
                 self.directory.observed().note_set_aside(from.key.broker, set_aside);
             }
             (Ok(_), None) => {}
-            (Err(error), _) => tracing::warn!(broker = %from.key.broker, %error, "ignoring a malformed beat"),
+            (Err(error), _) => tracing::warn!(broker = %from.key.broker, %error, "ignoring a malformed WAL heartbeat"),
         }
     }
 
-    /// When the next beat is due. Nobody would hear the beats of a broker without a session.
-    fn beat_deadline(&self) -> Instant {
-        if self.peers.values().any(|peer| peer.session().is_some()) { self.beats.deadline() } else { Instant::NEVER }
+    /// When the next WAL heartbeat is due. Nobody would hear the WAL heartbeats of a broker without a session.
+    fn wal_heartbeat_deadline(&self) -> Instant {
+        if self.peers.values().any(|peer| peer.session().is_some()) {
+            self.wal_heartbeats.deadline()
+        } else {
+            Instant::NEVER
+        }
     }
 
-    fn beat(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
-        let Some(start) = self.local.starts.last().filter(|_| self.beat_deadline() <= now) else { return };
+    fn wal_heartbeat(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
+        let Some(start) = self.local.starts.last().filter(|_| self.wal_heartbeat_deadline() <= now) else { return };
         let key = ReplicaKey { broker: self.local.broker, directory: self.local.directory };
-        let own =
-            self.beats.take_due(now).map(|count| (ReplicaInstance { key, incarnation: start.incarnation }, count));
-        out.push(SessionsEffect::Beat(self.peers.values().filter_map(Peer::last_beat).chain(own).collect()));
+        let own = self
+            .wal_heartbeats
+            .take_due(now)
+            .map(|count| (ReplicaInstance { key, incarnation: start.incarnation }, count));
+        out.push(SessionsEffect::WalHeartbeat(
+            self.peers.values().filter_map(Peer::last_wal_heartbeat).chain(own).collect(),
+        ));
     }
 
-    fn beat_written(&mut self, now: Instant, is_durable: bool, out: &mut Vec<SessionsEffect>) {
-        let message = beats::encode(self.beats.written(now), &self.directory.observed().set_aside(self.local.broker));
+    fn wal_heartbeat_written(&mut self, now: Instant, is_durable: bool, out: &mut Vec<SessionsEffect>) {
+        let message = wal_heartbeats::encode(
+            self.wal_heartbeats.written(now),
+            &self.directory.observed().set_aside(self.local.broker),
+        );
         if is_durable {
-            self.with_each_peer(now, out, |peer, out| peer.send_beat(now, &message, out));
+            self.with_each_peer(now, out, |peer, out| peer.send_wal_heartbeat(now, &message, out));
         }
     }
 
@@ -191,10 +202,10 @@ impl Sessions {
             _ => None,
         });
         let Some((at, from, messages)) = delivery else { return };
-        let (refusals, mut news) = (self.refuse_fetches(from, messages), Vec::new());
-        self.replicas.addressed(messages.iter().map(|message| message.partition), &mut news);
-        let after = at + news.len() + 1;
-        out.splice(at..at, news);
+        let (refusals, mut notices) = (self.refuse_fetches(from, messages), Vec::new());
+        self.replicas.addressed(messages.iter().map(|message| message.partition), &mut notices);
+        let after = at + notices.len() + 1;
+        out.splice(at..at, notices);
         if refusals.is_empty() {
             return;
         }
@@ -248,8 +259,8 @@ impl Sessions {
         }
     }
 
-    /// Whether this broker has neither a cluster file nor any metadata yet. It then cannot tell a member from a
-    /// stranger.
+    /// Whether this broker has neither a cluster file nor any metadata yet. It then cannot tell a member from an
+    /// unauthenticated client.
     ///
     /// Such a broker closes connections without sending a refusal. A refusal would raise a false alert if the other
     /// broker is a real member.
@@ -273,12 +284,12 @@ impl Sessions {
             peer.update(now, out, |peer, out| peer.timer_fired(now, delivered_until, out));
         }
         self.replicas.start_campaigns(now, out);
-        self.beat(now, out);
+        self.wal_heartbeat(now, out);
     }
 
     fn schedule(&mut self, out: &mut Vec<SessionsEffect>) {
         let deadline = self.peers.values().map(Peer::timer).fold(self.replicas.deadline(), Instant::min);
-        let deadline = deadline.min(self.beat_deadline());
+        let deadline = deadline.min(self.wal_heartbeat_deadline());
         if deadline < self.timer {
             self.timer = deadline;
             out.push(SessionsEffect::Timer(deadline));
@@ -321,12 +332,12 @@ impl Core for Sessions {
                 // A queued message changes no deadline before the end of the turn.
                 return;
             }
-            SessionsEvent::SendPlane { to, message } => {
-                self.with_peer(now, to, out, |peer, out| peer.send_plane(now, &message, out));
+            SessionsEvent::SendToSubsystem { to, message } => {
+                self.with_peer(now, to, out, |peer, out| peer.send_to_subsystem(now, &message, out));
             }
             SessionsEvent::TurnEnded => self.with_each_peer(now, out, |peer, out| peer.end_turn(now, out)),
             SessionsEvent::LimitCatchUp(limits) => self.limit_catch_up(now, &limits, out),
-            SessionsEvent::BeatWritten { is_durable } => self.beat_written(now, is_durable, out),
+            SessionsEvent::WalHeartbeatWritten { is_durable } => self.wal_heartbeat_written(now, is_durable, out),
             SessionsEvent::Hosted(partition) => self.replicas.add(now, partition, out),
             SessionsEvent::Unhosted(partition) => self.replicas.remove(now, partition, out),
             SessionsEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),

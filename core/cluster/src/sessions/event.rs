@@ -9,7 +9,7 @@ use millrace_replica::ReplicaEvent;
 use millrace_types::{BrokerId, DirectoryId, Instant, TopicPartition};
 
 use crate::frame::Frame;
-use crate::sessions::codec::{PeerMessage, PlaneMessage, Refusal, Start};
+use crate::sessions::codec::{PeerMessage, Refusal, StartId, SubsystemMessage};
 
 /// The id of a connection. The host assigns it, and never reuses it while the process runs.
 pub type LinkId = u64;
@@ -50,11 +50,11 @@ pub enum SessionsEvent {
         catch_up: bool,
     },
     /// The metadata core or the leader table sends a message to a peer.
-    SendPlane {
+    SendToSubsystem {
         /// The receiver.
         to: BrokerId,
         /// The message.
-        message: PlaneMessage,
+        message: SubsystemMessage,
     },
     /// The host has delivered all `Send` events of this event loop turn, so the core can batch the queued messages into
     /// frames.
@@ -64,8 +64,8 @@ pub enum SessionsEvent {
     ///
     /// A limit above the configured rate has no effect.
     LimitCatchUp(BTreeMap<BrokerId, u64>),
-    /// The write of a [`SessionsEffect::Beat`] has ended.
-    BeatWritten {
+    /// The write of a [`SessionsEffect::WalHeartbeat`] has ended.
+    WalHeartbeatWritten {
         /// Whether it has succeeded.
         is_durable: bool,
     },
@@ -90,8 +90,8 @@ pub enum SessionsEvent {
 pub enum PeerEvent {
     /// A dial has succeeded.
     Connected {
-        /// The `shard` (connection number within the session) from the `Dial` effect.
-        shard: u8,
+        /// The `channel` (connection number within the session) from the `Dial` effect.
+        channel: u8,
         /// The attempt number of the `Dial` effect.
         attempt: u64,
         /// The connection.
@@ -99,8 +99,8 @@ pub enum PeerEvent {
     },
     /// A dial has failed.
     DialFailed {
-        /// The `shard` (connection number within the session) from the `Dial` effect.
-        shard: u8,
+        /// The `channel` (connection number within the session) from the `Dial` effect.
+        channel: u8,
         /// The attempt number of the `Dial` effect.
         attempt: u64,
         /// Whether the peer's machine refused the connection, which means that the process is gone.
@@ -144,20 +144,20 @@ pub enum PeerEvent {
 
 /// A process start of a peer, as stored in the write-ahead log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Remembered {
+pub struct StoredStart {
     /// The broker.
     pub broker: BrokerId,
     /// Its data directory.
     pub directory: DirectoryId,
     /// The newest process start seen on this data directory.
-    pub start: Start,
-    /// The last beat heard of that process; 0 for none.
-    pub beats: u32,
+    pub start: StartId,
+    /// The last WAL heartbeat heard of that process; 0 for none.
+    pub wal_heartbeats: u32,
 }
 
 /// A notification from the sessions to local replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum News {
+pub enum SessionNotice {
     /// A session with this peer has begun.
     Up(ReplicaInstance),
     /// The session with a peer has ended.
@@ -173,13 +173,13 @@ pub enum News {
     Permit,
 }
 
-impl From<News> for ReplicaEvent {
-    fn from(news: News) -> Self {
-        match news {
-            News::Up(peer) => Self::SessionUp(peer),
-            News::Down { broker, last_received } => Self::SessionDown { broker, last_frame: last_received },
-            News::Refetch => Self::Refetch,
-            News::Permit => Self::HoldCampaign(false),
+impl From<SessionNotice> for ReplicaEvent {
+    fn from(notices: SessionNotice) -> Self {
+        match notices {
+            SessionNotice::Up(peer) => Self::SessionUp(peer),
+            SessionNotice::Down { broker, last_received } => Self::SessionDown { broker, last_frame: last_received },
+            SessionNotice::Refetch => Self::Refetch,
+            SessionNotice::Permit => Self::HoldCampaign(false),
         }
     }
 }
@@ -191,10 +191,10 @@ pub enum SessionsEffect {
     Socket(SocketEffect),
     /// Store a peer's process start durably, then report [`PeerEvent::Remembered`].
     Remember {
-        /// Identifies this write in the `Remembered` event. Tokens are unique per peer.
+        /// Identifies this write in the `StoredStart` event. Tokens are unique per peer.
         token: u64,
         /// The process start to store. It replaces the one stored for the same data directory.
-        seen: Remembered,
+        seen: StoredStart,
     },
     /// Record in the write-ahead log that a peer has stored this broker's current process start (incarnation and
     /// nonce).
@@ -205,16 +205,16 @@ pub enum SessionsEffect {
         /// The peer.
         broker: BrokerId,
         /// The start of this process.
-        start: Start,
+        start: StartId,
     },
-    /// Store this process's next beat durably, together with the last beats of the reachable peers.
-    Beat(Vec<(ReplicaInstance, u32)>),
+    /// Store this process's next WAL heartbeat durably, together with the last WAL heartbeats of the reachable peers.
+    WalHeartbeat(Vec<(ReplicaInstance, u32)>),
     /// Notify local replicas of a change in a session.
     Notify {
         /// The partitions of the replicas.
         partitions: Vec<TopicPartition>,
         /// The change.
-        news: News,
+        notices: SessionNotice,
     },
     /// Deliver messages to local replicas, in this order; see [`replica_event`].
     Deliver {
@@ -224,11 +224,11 @@ pub enum SessionsEffect {
         messages: Vec<PeerMessage>,
     },
     /// Deliver a message to the metadata core or the leader table.
-    Plane {
+    Subsystem {
         /// The sender.
         from: ReplicaInstance,
         /// The message.
-        message: PlaneMessage,
+        message: SubsystemMessage,
     },
     /// Fail the calls to and from a peer, since their messages may be lost.
     CallsLost(BrokerId),
@@ -257,7 +257,7 @@ pub enum SocketEffect {
         /// The peer.
         broker: BrokerId,
         /// The number of the connection within the session with this peer.
-        shard: u8,
+        channel: u8,
         /// The number of the connection attempt.
         attempt: u64,
     },

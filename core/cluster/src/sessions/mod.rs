@@ -35,10 +35,10 @@
 //!    [`SessionsEffect::Notify`] and [`SessionsEffect::Deliver`] to each replica in the order of the effects.
 //! 8. *Time.* Send [`SessionsEvent::Timer`] at the requested time, after the frames that arrived before it. If the
 //!    timer is late, first report the delay as [`SessionsEvent::Lag`].
-//! 9. *Beats.* Append [`SessionsEffect::Beat`] to the write-ahead log, and report [`SessionsEvent::BeatWritten`]. Pass
-//!    the messages of [`Plane::Beats`] to [`Sessions::hear_beat`].
+//! 9. *WAL heartbeats.* Append [`SessionsEffect::WalHeartbeat`] to the write-ahead log, and report
+//!    [`SessionsEvent::WalHeartbeatWritten`]. Pass the messages of [`Subsystem::WalHeartbeats`] to
+//!    [`Sessions::hear_wal_heartbeat`].
 
-mod beats;
 mod codec;
 mod core;
 mod event;
@@ -47,14 +47,17 @@ mod replicas;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod wal_heartbeats;
 
 pub use self::core::Sessions;
 pub use codec::{
     Hello, LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, MAX_STARTS, OLDEST_PROTOCOL, PROTOCOL, PeerFrame,
-    PeerMessage, PeerWireError, Plane, PlaneMessage, Refusal, Start, decode, frame_size, hello_frame, is_keepalive,
-    keepalive_frame, refused_frame,
+    PeerMessage, PeerWireError, Refusal, StartId, Subsystem, SubsystemMessage, decode, frame_size, hello_frame,
+    is_keepalive, keepalive_frame, refused_frame,
 };
-pub(crate) use codec::{PeerFormat, knock_body, knock_frame, relay_body, relay_frame};
-pub use event::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect, replica_event};
-pub use peer::{MAX_SHARDS, PeerStatus, UNREPORTED_BYTES, shard_of};
+pub(crate) use codec::{PeerFormat, discovery_body, discovery_frame, relay_body, relay_frame};
+pub use event::{
+    LinkId, PeerEvent, SessionNotice, SessionsEffect, SessionsEvent, SocketEffect, StoredStart, replica_event,
+};
+pub use peer::{MAX_CHANNELS, PeerStatus, UNREPORTED_BYTES, channel_of};
 pub use settings::{LocalBroker, PeerSettings};

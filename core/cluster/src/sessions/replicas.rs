@@ -10,13 +10,13 @@ use std::sync::Arc;
 use millrace_raft::ReplicaInstance;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use super::event::{News, SessionsEffect};
+use super::event::{SessionNotice, SessionsEffect};
 use super::settings::PeerSettings;
 use crate::directory::Directory;
 
 /// The news that a replica has not got yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Held {
+enum PendingNotices {
     /// The replica knows of no session. It gets no other news until it has been told of those that are up.
     Sessions,
     /// The session with its leader has ended, and the last bytes arrived at this time.
@@ -29,7 +29,7 @@ pub(super) struct LocalReplicas {
     directory: Arc<Directory>,
     hosted: BTreeSet<TopicPartition>,
     sessions: BTreeMap<BrokerId, ReplicaInstance>,
-    held: BTreeMap<TopicPartition, Held>,
+    held: BTreeMap<TopicPartition, PendingNotices>,
 }
 
 impl LocalReplicas {
@@ -55,7 +55,7 @@ impl LocalReplicas {
     /// Adds a replica. It learns of the sessions in its turn, or at once if it will not campaign or must not wait.
     pub(super) fn add(&mut self, now: Instant, partition: TopicPartition, out: &mut Vec<SessionsEffect>) {
         self.hosted.insert(partition);
-        self.held.insert(partition, Held::Sessions);
+        self.held.insert(partition, PendingNotices::Sessions);
         let is_leaderless = self.directory.partition(&partition).is_some_and(|view| view.leader().is_none());
         if is_leaderless && !self.is_internal(partition) {
             self.directory.campaigns().add([partition]);
@@ -97,7 +97,7 @@ impl LocalReplicas {
         self.release_lost(|leader| leader == peer.key.broker, out);
         self.sessions.insert(peer.key.broker, peer);
         out.push(SessionsEffect::Reachable(peer));
-        notify(self.informed().collect(), News::Up(peer), out);
+        notify(self.informed().collect(), SessionNotice::Up(peer), out);
         self.start_campaigns(now, out);
     }
 
@@ -113,7 +113,7 @@ impl LocalReplicas {
         self.sessions.remove(&broker);
         let (mut led, others): (Vec<_>, Vec<_>) =
             self.informed().partition(|partition| self.leader(*partition) == Some(broker));
-        notify(others, News::Down { broker, last_received }, out);
+        notify(others, SessionNotice::Down { broker, last_received }, out);
         let written = |partition: &TopicPartition| {
             self.directory.partition(partition).map(|replica| replica.log.newest_timestamp())
         };
@@ -122,7 +122,7 @@ impl LocalReplicas {
         led.sort_by_cached_key(|partition| (!self.is_internal(*partition), Reverse(written(partition)), *partition));
         // A replica may have found this leader without the news of the loss of its previous one.
         self.release(led.iter().copied(), out);
-        self.held.extend(led.iter().map(|partition| (*partition, Held::LostLeader(broker, last_received))));
+        self.held.extend(led.iter().map(|partition| (*partition, PendingNotices::LostLeader(broker, last_received))));
         out.push(SessionsEffect::Unreachable(broker));
         self.directory.campaigns().add(led);
         if self.sessions.is_empty() {
@@ -136,7 +136,7 @@ impl LocalReplicas {
     pub(super) fn start_campaigns(&mut self, now: Instant, out: &mut Vec<SessionsEffect>) {
         let granted = self.directory.campaigns().next(now, !self.sessions.is_empty());
         self.release(granted.first_attempts, out);
-        notify(granted.retries, News::Permit, out);
+        notify(granted.retries, SessionNotice::Permit, out);
     }
 
     /// Tells the local replicas that follow `broker` to fetch again, in the partitions that `is_affected` selects.
@@ -153,13 +153,12 @@ impl LocalReplicas {
             None => true,
         };
         let partitions = self.hosted.iter().copied().filter(|partition| is_affected(*partition) && follows(partition));
-        notify(partitions.collect(), News::Refetch, out);
+        notify(partitions.collect(), SessionNotice::Refetch, out);
     }
 
     /// Tells the replicas at once whose lost leader `is_meant`.
     fn release_lost(&mut self, is_meant: impl Fn(BrokerId) -> bool, out: &mut Vec<SessionsEffect>) {
-        let is_lost =
-            |one: &TopicPartition| matches!(self.held.get(one), Some(Held::LostLeader(leader, _)) if is_meant(*leader));
+        let is_lost = |one: &TopicPartition| matches!(self.held.get(one), Some(PendingNotices::LostLeader(leader, _)) if is_meant(*leader));
         let lost = self.directory.campaigns().order().filter(is_lost).collect();
         self.release_early(lost, out);
     }
@@ -171,24 +170,26 @@ impl LocalReplicas {
 
     /// Sends the news that is held for these replicas.
     fn release(&mut self, partitions: impl IntoIterator<Item = TopicPartition>, out: &mut Vec<SessionsEffect>) {
-        let mut by_news: BTreeMap<Held, Vec<TopicPartition>> = BTreeMap::new();
+        let mut by_notice: BTreeMap<PendingNotices, Vec<TopicPartition>> = BTreeMap::new();
         for partition in partitions {
             if let Some(held) = self.held.remove(&partition) {
-                by_news.entry(held).or_default().push(partition);
+                by_notice.entry(held).or_default().push(partition);
             }
         }
-        for (held, partitions) in by_news {
+        for (held, partitions) in by_notice {
             match held {
-                Held::Sessions => self.sessions.values().for_each(|up| notify(partitions.clone(), News::Up(*up), out)),
-                Held::LostLeader(broker, last_received) => {
-                    notify(partitions, News::Down { broker, last_received }, out)
+                PendingNotices::Sessions => {
+                    self.sessions.values().for_each(|up| notify(partitions.clone(), SessionNotice::Up(*up), out))
+                }
+                PendingNotices::LostLeader(broker, last_received) => {
+                    notify(partitions, SessionNotice::Down { broker, last_received }, out)
                 }
             }
         }
     }
 
     fn is_new(&self, partition: &TopicPartition) -> bool {
-        self.held.get(partition) == Some(&Held::Sessions)
+        self.held.get(partition) == Some(&PendingNotices::Sessions)
     }
 
     /// The replicas that have been told of the sessions.
@@ -210,9 +211,9 @@ impl LocalReplicas {
     }
 }
 
-fn notify(partitions: Vec<TopicPartition>, news: News, out: &mut Vec<SessionsEffect>) {
+fn notify(partitions: Vec<TopicPartition>, notices: SessionNotice, out: &mut Vec<SessionsEffect>) {
     if !partitions.is_empty() {
-        out.push(SessionsEffect::Notify { partitions, news });
+        out.push(SessionsEffect::Notify { partitions, notices });
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_types::{BrokerId, DirectoryId};
 
-use super::codec::Start;
+use super::codec::StartId;
 use crate::directory::ELECTIONS;
 
 /// The identity of this broker process.
@@ -19,9 +19,9 @@ pub struct LocalBroker {
     pub directory: DirectoryId,
     /// The most recent process starts on the data directory, oldest first. The last is the start of this process, which
     /// must already be stored durably.
-    pub starts: Vec<Start>,
+    pub starts: Vec<StartId>,
     /// For each peer, the newest process start of this data directory that the peer is known to have stored.
-    pub reported: BTreeMap<BrokerId, Start>,
+    pub reported: BTreeMap<BrokerId, StartId>,
     /// The generation of the metadata log. A peer with a different one is refused.
     pub generation: u32,
 }
@@ -29,16 +29,18 @@ pub struct LocalBroker {
 /// Timeouts, size limits and rate limits of the session with a peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerSettings {
-    /// `num.replica.fetchers`: the number of connections (shards) per peer that carry records, 1 to 64. The control and
+    /// `num.replica.fetchers`: the number of channels per peer that carry records, 1 to 64. The control and
     /// catch-up connections are extra. The value of the dialing broker applies.
-    pub shards: u8,
+    pub channels: u8,
     /// A connection is closed after receiving nothing for this long. Closing the control connection ends the session.
     pub session_timeout: Duration,
     /// The interval between keepalives on each connection.
     pub keepalive: Duration,
-    /// The interval between beats, each of which is a write to the write-ahead log; `None` for no beats.
-    pub beat: Option<Duration>,
-    /// The time limit of a dial or a handshake. A session also ends if one of its shards is disconnected for this long.
+    /// The interval between WAL heartbeats, each of which is a write to the write-ahead log; `None` for no WAL
+    /// heartbeats.
+    pub wal_heartbeat: Option<Duration>,
+    /// The time limit of a dial or a handshake. A session also ends if one of its channels is disconnected for this
+    /// long.
     pub handshake_timeout: Duration,
     /// The initial backoff between two dials; it doubles with each failure. The actual pause is random, between half of
     /// the backoff and all of it.
@@ -68,10 +70,10 @@ pub struct PeerSettings {
 impl Default for PeerSettings {
     fn default() -> Self {
         Self {
-            shards: 2,
+            channels: 2,
             session_timeout: Duration::from_millis(400),
             keepalive: Duration::from_millis(100),
-            beat: None,
+            wal_heartbeat: None,
             handshake_timeout: Duration::from_secs(2),
             backoff_min: Duration::from_millis(10),
             backoff_max: Duration::from_millis(250),

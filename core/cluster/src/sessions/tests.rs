@@ -8,19 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_metadata::{Image, Local};
+use millrace_metadata::{Image, LocalState};
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_raft::{Acknowledged, BeginEpoch, ConfigurationId, FetchRequest, Message, Position, ReplicaKey};
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Core, Leadership, PartitionView};
-use millrace_storage::{Disk, FaultPlan, Known, Log, LogConfig, LogView, SimDisk};
+use millrace_storage::{Disk, FaultPlan, Log, LogConfig, LogView, RecoveryInput, SimDisk};
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::*;
 use crate::directory::Directory;
 use crate::sessions::codec::{
-    LENGTH_LEN, PeerFrame, Plane, PlaneMessage, Refusal, Start, decode, hello_frame, keepalive_frame,
+    LENGTH_LEN, PeerFrame, Refusal, StartId, Subsystem, SubsystemMessage, decode, hello_frame, keepalive_frame,
 };
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
@@ -40,7 +40,7 @@ pub(super) fn key(broker: i32) -> ReplicaKey {
 
 fn open_log() -> Log {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-    let known = Known { clean: true, ..Known::default() };
+    let known = RecoveryInput { clean: true, ..RecoveryInput::default() };
     let config = LogConfig::default();
     Log::open(&disk, Path::new("log"), tp(0), config, &known, at_ms(0)).expect("opens").0
 }
@@ -53,9 +53,9 @@ pub(super) fn log_view() -> LogView {
 struct Side {
     core: Sessions,
     directory: Arc<Directory>,
-    notified: Vec<(Vec<TopicPartition>, News)>,
+    notified: Vec<(Vec<TopicPartition>, SessionNotice)>,
     delivered: Vec<(TopicPartition, ReplicaEventName)>,
-    planes: Vec<PlaneMessage>,
+    subsystems: Vec<SubsystemMessage>,
 }
 
 type ReplicaEventName = String;
@@ -66,15 +66,15 @@ impl Side {
             cluster_id: CLUSTER.to_owned(),
             broker: BrokerId(broker),
             directory: directory_of(broker),
-            starts: (1..=incarnation).map(|number| Start { incarnation: number, nonce: number }).collect(),
+            starts: (1..=incarnation).map(|number| StartId { incarnation: number, nonce: number }).collect(),
             reported: BTreeMap::new(),
             generation: 0,
         };
-        let image = Image::new(Local { broker: Some(BrokerId(broker)), ..Local::default() });
+        let image = Image::new(LocalState { broker: Some(BrokerId(broker)), ..LocalState::default() });
         let directory = Arc::new(Directory::new(image));
         let brokers = [1, 2].map(BrokerId);
         let core = Sessions::new(&local, brokers, &[], &PeerSettings::default(), Arc::clone(&directory), 7);
-        Self { core, directory, notified: Vec::new(), delivered: Vec::new(), planes: Vec::new() }
+        Self { core, directory, notified: Vec::new(), delivered: Vec::new(), subsystems: Vec::new() }
     }
 
     fn lead(&self, partition: TopicPartition, leader: Option<i32>, epoch: i32, log: &LogView) {
@@ -88,7 +88,7 @@ impl Side {
 struct Pair {
     now: Now,
     sides: BTreeMap<i32, Side>,
-    mail: VecDeque<(i32, SessionsEvent)>,
+    mailbox: VecDeque<(i32, SessionsEvent)>,
     timers: BTreeMap<i32, Instant>,
     /// The last connection id given to broker 1. Broker 1's end of a connection has an even id `n`, and broker 2's end
     /// has `n + 1`.
@@ -102,7 +102,7 @@ impl Pair {
         let mut pair = Self {
             now: at_ms(0),
             sides,
-            mail: VecDeque::new(),
+            mailbox: VecDeque::new(),
             timers: BTreeMap::new(),
             links: 0,
             refused: Vec::new(),
@@ -122,21 +122,21 @@ impl Pair {
         for effect in out {
             let at = self.sides.get_mut(&side).expect("it stepped");
             match effect {
-                SessionsEffect::Socket(SocketEffect::Dial { broker, shard, attempt }) => {
+                SessionsEffect::Socket(SocketEffect::Dial { broker, channel, attempt }) => {
                     assert_eq!((side, broker), (1, BrokerId(2)), "the smaller id dials");
                     let event = if self.sides.contains_key(&other) {
                         self.links += 2;
-                        PeerEvent::Connected { shard, attempt, connection: self.links }
+                        PeerEvent::Connected { channel, attempt, connection: self.links }
                     } else {
-                        PeerEvent::DialFailed { shard, attempt, refused: true }
+                        PeerEvent::DialFailed { channel, attempt, refused: true }
                     };
-                    self.mail.push_back((side, SessionsEvent::Peer { broker, event }));
+                    self.mailbox.push_back((side, SessionsEvent::Peer { broker, event }));
                 }
                 SessionsEffect::Socket(SocketEffect::Write { connection, frame }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let bytes = frame.len();
                     let written = PeerEvent::Written { connection, bytes };
-                    self.mail.push_back((side, SessionsEvent::Peer { broker: BrokerId(other), event: written }));
+                    self.mailbox.push_back((side, SessionsEvent::Peer { broker: BrokerId(other), event: written }));
                     let frame = frame.to_bytes().slice(LENGTH_LEN..);
                     let greets = side == 1 && matches!(decode(frame.clone()), Ok(PeerFrame::Hello(_)));
                     let event = PeerEvent::Frame { connection: there, frame: frame.clone() };
@@ -145,31 +145,31 @@ impl Pair {
                     } else {
                         SessionsEvent::Peer { broker: BrokerId(side), event }
                     };
-                    self.mail.push_back((other, event));
+                    self.mailbox.push_back((other, event));
                 }
                 SessionsEffect::Remember { token, seen } => {
                     let event = PeerEvent::Remembered { token };
-                    self.mail.push_back((side, SessionsEvent::Peer { broker: seen.broker, event }));
+                    self.mailbox.push_back((side, SessionsEvent::Peer { broker: seen.broker, event }));
                 }
-                SessionsEffect::Notify { partitions, news } => at.notified.push((partitions, news)),
+                SessionsEffect::Notify { partitions, notices } => at.notified.push((partitions, notices)),
                 SessionsEffect::Deliver { from, messages } => {
                     for message in messages {
                         let (partition, event) = replica_event(from, BrokerId(side), message);
                         at.delivered.push((partition, format!("{event:?}")));
                     }
                 }
-                SessionsEffect::Plane { message, .. } => at.planes.push(message),
+                SessionsEffect::Subsystem { message, .. } => at.subsystems.push(message),
                 SessionsEffect::Refused { reason, .. } => self.refused.push(reason),
                 SessionsEffect::Timer(when) => drop(self.timers.insert(side, when)),
                 SessionsEffect::Socket(SocketEffect::Keepalives { connection, .. }) => {
                     let there = if side == 1 { connection + 1 } else { connection - 1 };
                     let frame = keepalive_frame(1).slice(LENGTH_LEN..);
                     let event = PeerEvent::Frame { connection: there, frame };
-                    self.mail.push_back((other, SessionsEvent::Peer { broker: BrokerId(side), event }));
+                    self.mailbox.push_back((other, SessionsEvent::Peer { broker: BrokerId(side), event }));
                 }
                 SessionsEffect::Socket(SocketEffect::Close { .. })
                 | SessionsEffect::Reported { .. }
-                | SessionsEffect::Beat(_)
+                | SessionsEffect::WalHeartbeat(_)
                 | SessionsEffect::CallsLost(_)
                 | SessionsEffect::Reachable(_)
                 | SessionsEffect::Unreachable(_) => {}
@@ -178,7 +178,7 @@ impl Pair {
     }
 
     fn settle(&mut self) {
-        while let Some((side, event)) = self.mail.pop_front() {
+        while let Some((side, event)) = self.mailbox.pop_front() {
             self.step(side, event);
         }
     }
@@ -206,7 +206,7 @@ impl Pair {
         self.settle();
     }
 
-    fn notified(&mut self) -> Vec<(Vec<TopicPartition>, News)> {
+    fn notified(&mut self) -> Vec<(Vec<TopicPartition>, SessionNotice)> {
         std::mem::take(&mut self.sides.get_mut(&1).expect("broker 1 stays").notified)
     }
 }
@@ -218,7 +218,7 @@ fn a_new_replica_is_notified_of_existing_sessions() {
     pair.step(1, SessionsEvent::Hosted(tp(0)));
     let notified = pair.notified();
     assert!(
-        matches!(notified.as_slice(), [(to, News::Up(peer))] if *to == [tp(0)] && peer.key == key(2)),
+        matches!(notified.as_slice(), [(to, SessionNotice::Up(peer))] if *to == [tp(0)] && peer.key == key(2)),
         "{notified:?}"
     );
     pair.step(1, SessionsEvent::Unhosted(tp(0)));
@@ -236,8 +236,8 @@ fn messages_reach_the_replica_they_are_for_in_their_order() {
     }
     pair.settle();
     assert!(pair.sides[&1].delivered.is_empty(), "nothing leaves before the turn ends");
-    let message = PlaneMessage { plane: Plane::Metadata, body: Bytes::from_static(b"chosen") };
-    pair.step(2, SessionsEvent::SendPlane { to: BrokerId(1), message: message.clone() });
+    let message = SubsystemMessage { subsystem: Subsystem::Metadata, body: Bytes::from_static(b"chosen") };
+    pair.step(2, SessionsEvent::SendToSubsystem { to: BrokerId(1), message: message.clone() });
     pair.step(2, SessionsEvent::TurnEnded);
     pair.settle();
     let delivered = &pair.sides[&1].delivered;
@@ -246,7 +246,7 @@ fn messages_reach_the_replica_they_are_for_in_their_order() {
         assert_eq!(*partition, tp(4));
         assert!(event.contains(&format!("epoch: {epoch}")), "{event}");
     }
-    assert_eq!(pair.sides[&1].planes, [message]);
+    assert_eq!(pair.sides[&1].subsystems, [message]);
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn a_fetch_from_a_missing_replica_gets_not_leader() {
         position: Position { epoch, offset: 7 },
         acknowledged: Acknowledged { epoch, offset: 7 },
         recovering: false,
-        unfit: false,
+        ineligible: false,
         configuration: ConfigurationId { generation: 0, epoch: 0, version: 1 },
         high_watermark: 7,
         log_start: 0,
@@ -302,7 +302,7 @@ fn followers_and_witnesses_fetch_again_after_a_loss() {
     }
     pair.settle();
     pair.pass(Duration::from_millis(300));
-    let asked = |(to, news): (Vec<TopicPartition>, News)| (news == News::Refetch).then_some(to);
+    let asked = |(to, notices): (Vec<TopicPartition>, SessionNotice)| (notices == SessionNotice::Refetch).then_some(to);
     let asked: BTreeSet<TopicPartition> = pair.notified().into_iter().filter_map(asked).flatten().collect();
     assert_eq!(asked, BTreeSet::from([tp(0), tp(2)]));
 }
@@ -336,10 +336,10 @@ fn an_unknown_broker_is_refused() {
         broker: BrokerId(9),
         to: BrokerId(2),
         directory: directory_of(9),
-        starts: vec![Start { incarnation: 1, nonce: 1 }],
+        starts: vec![StartId { incarnation: 1, nonce: 1 }],
         generation: 0,
-        shard: 0,
-        shards: 2,
+        channel: 0,
+        channels: 2,
         attempt: 1,
     };
     let mut out = Vec::new();

@@ -4,15 +4,15 @@
 //! which statements a certificate covers, and which unidentified connection is closed when there are too many.
 
 mod claims;
-mod lobby;
 mod mode;
 mod name;
+mod pending_connections;
 mod relay;
 #[cfg(test)]
 mod tests;
 
 pub use claims::{is_describing_api, relays_everything};
-pub use lobby::Lobby;
 pub use mode::PeerTlsMode;
 pub use name::CertifiedName;
+pub use pending_connections::PendingConnections;
 pub use relay::{MAX_RELAYED_REQUEST, Relay, RelayRefusal};

@@ -45,7 +45,8 @@ impl PeerTlsMode {
         self >= Self::Accept
     }
 
-    /// Whether the broker accepts plain connections, and gossip from brokers without a key. Any stranger can send both.
+    /// Whether the broker accepts plain connections, and gossip from brokers without a key. Any unauthenticated client
+    /// can send both.
     #[must_use]
     #[mutation(PlainDespiteRequire => true)]
     pub fn accepts_plain(self) -> bool {

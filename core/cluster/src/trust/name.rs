@@ -8,7 +8,7 @@ use std::fmt;
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
-use crate::join::{Answer, Knock, Purpose};
+use crate::join::{Answer, DiscoveryRequest, Purpose};
 use crate::keys::ClusterTag;
 
 const NEWCOMER: &str = "urn:millrace:newcomer";
@@ -30,7 +30,7 @@ pub enum CertifiedName {
 
 impl CertifiedName {
     /// The name of broker `id` in a cluster. It has only a hash of the cluster id, because a TLS server shows its
-    /// certificate to any stranger.
+    /// certificate to any unauthenticated client.
     #[must_use]
     pub fn of_member(id: BrokerId, cluster_id: &str) -> Self {
         Self::Broker { id: Some(id), cluster: Some(ClusterTag::of(cluster_id).to_string()) }
@@ -66,10 +66,10 @@ impl CertifiedName {
         matches!(self, Self::Broker { id, .. } if id.is_none_or(|id| id == broker)) && self.allows_cluster(cluster_id)
     }
 
-    /// Whether the holder of the certificate may send `knock`, a request to join or an announcement of its address.
+    /// Whether the holder of the certificate may send `discovery`, a request to join or an announcement of its address.
     #[must_use]
-    pub fn covers_knock(&self, knock: &Knock) -> bool {
-        match (&knock.purpose, self) {
+    pub fn covers_discovery(&self, discovery: &DiscoveryRequest) -> bool {
+        match (&discovery.purpose, self) {
             (Purpose::Ask, _) => true,
             // If the broker left the choice to the cluster, it could get an id that its certificate does not name.
             (Purpose::Join { cluster_id, id: wanted }, Self::Broker { id: Some(id), .. }) => {
@@ -80,7 +80,7 @@ impl CertifiedName {
         }
     }
 
-    /// Whether the holder of the certificate may give `answer` to a knock.
+    /// Whether the holder of the certificate may give `answer` to a discovery request.
     #[must_use]
     pub fn covers_answer(&self, answer: &Answer) -> bool {
         answer.bound().is_none_or(|bound| self.allows_cluster(&bound.cluster_id))

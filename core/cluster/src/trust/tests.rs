@@ -1,4 +1,4 @@
-//! Tests of the modes, the names in certificates, relayed requests and the lobby.
+//! Tests of the modes, the names in certificates, relayed requests and the pending connections.
 
 use std::net::IpAddr;
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::join::tests::{founded, member};
-use crate::join::{Knock, Purpose};
+use crate::join::{DiscoveryRequest, Purpose};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::sessions::{LENGTH_LEN, keepalive_frame, relay_frame};
 
@@ -51,7 +51,7 @@ fn a_name_covers_only_its_own_broker_and_cluster() {
 }
 
 #[test]
-fn a_knock_must_fit_the_name() {
+fn a_discovery_must_fit_the_name() {
     let greeting = member(2).greeting();
     let join = |id: Option<i32>| Purpose::Join { cluster_id: "c".to_owned(), id: id.map(BrokerId) };
     let purposes = [Purpose::Ask, join(None), join(Some(2)), greeting.purpose.clone()];
@@ -62,7 +62,7 @@ fn a_knock_must_fit_the_name() {
         ("urn:millrace:broker:3", [true, false, false, false]),
         ("urn:millrace:broker:*:d", [true, false, false, false]),
     ] {
-        let covers = |purpose| name(uri).covers_knock(&Knock { purpose, ..greeting.clone() });
+        let covers = |purpose| name(uri).covers_discovery(&DiscoveryRequest { purpose, ..greeting.clone() });
         assert_eq!(purposes.clone().map(covers), covered, "{uri}");
     }
 }
@@ -93,22 +93,22 @@ fn only_requests_that_describe_are_relayed() {
     assert_eq!(PeerTlsMode::ALL.map(|mode| relays_everything(mode, false)), [true; 4]);
 }
 
-/// Address 0 floods the lobby, and four other addresses have at most one connection each. The model is a list in the
+/// Address 0 floods the port, and four other addresses have at most one connection each. The model is a list in the
 /// order of arrival.
 #[test]
 fn a_flood_displaces_only_its_own_oldest_connections() {
     const CAPACITY: usize = 8;
     for seed in 0..20 {
-        let (mut random, mut lobby) = (Random::new(seed), Lobby::new(CAPACITY));
+        let (mut random, mut pending_connections) = (Random::new(seed), PendingConnections::new(CAPACITY));
         let mut model: Vec<(u64, u8, usize)> = Vec::new();
         for step in 0..300 {
             if !model.is_empty() && random.below(4) == 0 {
-                lobby.leave(model.remove(random.below(model.len())).0);
+                pending_connections.leave(model.remove(random.below(model.len())).0);
                 continue;
             }
             let drawn = u8::try_from(random.below(5)).unwrap();
             let from = if model.iter().any(|(_, from, _)| *from == drawn) { 0 } else { drawn };
-            let (ticket, displaced) = lobby.enter(IpAddr::from([192, 0, 2, from]), step);
+            let (ticket, displaced) = pending_connections.enter(IpAddr::from([192, 0, 2, from]), step);
             model.push((ticket, from, step));
             let oldest = model.iter().position(|(_, from, _)| *from == 0).filter(|_| model.len() > CAPACITY);
             assert_eq!(displaced, oldest.map(|at| model.remove(at).2), "seed {seed}, step {step}");

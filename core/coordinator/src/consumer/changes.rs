@@ -10,7 +10,7 @@ use crate::record::{
     ConsumerKey, ConsumerMember, CurrentValue, EpochValue, FormatError, Partitions, PatternValue, decode_target,
     encode_target,
 };
-use crate::work::{Timer, Usage, Work};
+use crate::work::{GroupContext, Timer, Usage};
 
 /// An estimate of the bytes that a record needs besides its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 16;
@@ -67,7 +67,7 @@ impl Change {
 
 impl ConsumerGroup {
     /// Appends the record of `change` and applies it. Does nothing if the log already has that value.
-    pub(super) fn write(&mut self, change: Change, work: &mut Work<'_>) {
+    pub(super) fn write(&mut self, change: Change, work: &mut GroupContext<'_>) {
         let (key, value) = (change.key(), change.value());
         if self.records.get(&key) != value.as_ref() {
             work.append(key.encode(&self.id), value.clone());
@@ -133,7 +133,7 @@ impl ConsumerGroup {
     /// Prepares a replayed group for requests. No epoch changes, so a new coordinator causes no rebalance (groups A6).
     ///
     /// If the log has lost single records, the members that are incomplete are removed. They then join again.
-    pub(crate) fn loaded(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn loaded(&mut self, work: &mut GroupContext<'_>) {
         self.statics.clear();
         self.owners.clear();
         let mut incomplete: Vec<Arc<str>> = Vec::new();
@@ -161,7 +161,7 @@ impl ConsumerGroup {
     }
 
     /// Appends a tombstone for each of the group's records, and cancels its timers.
-    pub(crate) fn delete(self, work: &mut Work<'_>) {
+    pub(crate) fn delete(self, work: &mut GroupContext<'_>) {
         for key in self.records.keys() {
             work.append(key.encode(&self.id), None);
         }

@@ -18,7 +18,7 @@ use crate::record::{
 };
 use crate::request::{Heartbeat, JoinGroup, JoinProtocol, LeavingMember, SyncGroup};
 use crate::response::{JoinedGroup, LeftMember, SyncedGroup};
-use crate::work::Work;
+use crate::work::GroupContext;
 
 /// The member id and the error for the response to a refused `JoinGroup`.
 type RefusedJoin = (Arc<str>, ErrorCode);
@@ -30,7 +30,7 @@ impl ConsumerGroup {
         ids: &mut MemberIds,
         request: &JoinGroup,
         protocols: Vec<JoinProtocol>,
-        work: &mut Work<'_>,
+        work: &mut GroupContext<'_>,
     ) -> Result<JoinedGroup, RefusedJoin> {
         let refuse = |error| (request.member_id.clone(), error);
         let first = protocols.first().filter(|_| self.accepts(request, work));
@@ -52,7 +52,7 @@ impl ConsumerGroup {
             assignor: None,
             classic: Some(ClassicSettings { session_timeout_ms: millis(request.session_timeout), protocols }),
         };
-        self.check_room(&id, &member, predecessor.as_ref(), work).map_err(|refusal| refuse(refusal.error))?;
+        self.check_capacity(&id, &member, predecessor.as_ref(), work).map_err(|refusal| refuse(refusal.error))?;
         if let Some(old_id) = predecessor.filter(|old_id| *old_id != id) {
             self.replace_static(&old_id, &id, work);
         }
@@ -77,7 +77,7 @@ impl ConsumerGroup {
 
     /// Whether the member may join. All classic members need a protocol in common, because the group becomes a classic
     /// group again when its other members have left.
-    fn accepts(&self, request: &JoinGroup, work: &Work<'_>) -> bool {
+    fn accepts(&self, request: &JoinGroup, work: &GroupContext<'_>) -> bool {
         let is_allowed =
             work.config.consumer.migration != Migration::Disabled || self.members.contains_key(&request.member_id);
         is_allowed
@@ -112,7 +112,11 @@ impl ConsumerGroup {
     }
 
     /// Answers a `SyncGroup` with the member's assigned partitions.
-    pub(crate) fn classic_sync(&mut self, request: &SyncGroup, work: &mut Work<'_>) -> Result<SyncedGroup, ErrorCode> {
+    pub(crate) fn classic_sync(
+        &mut self,
+        request: &SyncGroup,
+        work: &mut GroupContext<'_>,
+    ) -> Result<SyncedGroup, ErrorCode> {
         let id = &request.member_id;
         let (classic, current) = self.find_classic(id, request.instance_id.as_ref(), request.generation)?;
         let protocol = classic.protocols.first().map(|protocol| protocol.name.clone());
@@ -131,7 +135,11 @@ impl ConsumerGroup {
     }
 
     /// Answers a `Heartbeat`. Asks the member to join again if that would bring it closer to its target.
-    pub(crate) fn classic_heartbeat(&mut self, request: &Heartbeat, work: &mut Work<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn classic_heartbeat(
+        &mut self,
+        request: &Heartbeat,
+        work: &mut GroupContext<'_>,
+    ) -> Result<(), ErrorCode> {
         let id = &request.member_id;
         self.find_classic(id, request.instance_id.as_ref(), request.generation)?;
         self.restart_session(id, work);
@@ -148,7 +156,11 @@ impl ConsumerGroup {
     }
 
     /// Answers a `LeaveGroup`. Administrators also use it to remove members of the consumer protocol.
-    pub(crate) fn classic_leave(&mut self, members: Vec<LeavingMember>, work: &mut Work<'_>) -> Vec<LeftMember> {
+    pub(crate) fn classic_leave(
+        &mut self,
+        members: Vec<LeavingMember>,
+        work: &mut GroupContext<'_>,
+    ) -> Vec<LeftMember> {
         let mut gone = Vec::new();
         let mut left = Vec::with_capacity(members.len());
         for LeavingMember { member_id, instance_id } in members {

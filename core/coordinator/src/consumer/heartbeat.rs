@@ -6,13 +6,13 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
-use super::{AWAY, Change, ConsumerGroup};
+use super::{Change, ConsumerGroup, STATIC_LEAVE_EPOCH};
 use crate::config::ConsumerConfig;
 use crate::pattern::Pattern;
 use crate::record::{ConsumerMember, CurrentValue, MAX_STRING_BYTES, Partitions, Progress, by_topic};
 use crate::request::ConsumerHeartbeat;
-use crate::response::{ConsumerBeat, Refusal};
-use crate::work::Work;
+use crate::response::{ConsumerHeartbeatResult, Refusal};
+use crate::work::GroupContext;
 
 /// The heartbeat interval of a member that waits for an assignment or for partitions. Members learn of progress only
 /// from heartbeats, so the normal interval would add seconds to each step of a rebalance.
@@ -39,8 +39,11 @@ pub(crate) fn check_heartbeat(
         (is_empty(&request.instance_id), "The instance id is empty."),
         (is_empty(&request.rack), "The rack id is empty."),
         (texts.any(|text| text.len() > MAX_STRING_BYTES), "A string is longer than 32767 bytes."),
-        (request.epoch < AWAY, "The member epoch is below -2."),
-        (request.epoch == AWAY && request.instance_id.is_none(), "Only a static member can leave with epoch -2."),
+        (request.epoch < STATIC_LEAVE_EPOCH, "The member epoch is below -2."),
+        (
+            request.epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none(),
+            "Only a static member can leave with epoch -2.",
+        ),
         (is_joining && request.rebalance_timeout.is_none(), "A joining member must send its rebalance timeout."),
         (is_joining && request.topics.is_none() && request.pattern.is_none(), "A joining member must subscribe."),
         (
@@ -92,13 +95,18 @@ impl ConsumerGroup {
     pub(crate) fn heartbeat(
         &mut self,
         request: &ConsumerHeartbeat,
-        work: &mut Work<'_>,
-    ) -> Result<ConsumerBeat, Refusal> {
+        work: &mut GroupContext<'_>,
+    ) -> Result<ConsumerHeartbeatResult, Refusal> {
         let id = &request.member_id;
         if request.epoch < 0 {
             self.leave(request, work)?;
             let interval = Duration::ZERO;
-            return Ok(ConsumerBeat { member_id: id.clone(), epoch: request.epoch, interval, assignment: None });
+            return Ok(ConsumerHeartbeatResult {
+                member_id: id.clone(),
+                epoch: request.epoch,
+                interval,
+                assignment: None,
+            });
         }
         let predecessor = if request.epoch == 0 { self.predecessor(request)? } else { Some(self.sender(request)?) };
         let old = predecessor.as_ref().and_then(|id| self.members.get(id));
@@ -106,7 +114,7 @@ impl ConsumerGroup {
         let member = member_of(request, old.filter(|_| request.epoch > 0).cloned().unwrap_or_default());
         let has_changed = old != Some(&member);
         if has_changed {
-            self.check_room(id, &member, predecessor.as_ref(), work)?;
+            self.check_capacity(id, &member, predecessor.as_ref(), work)?;
         }
         if let Some(old_id) = predecessor.filter(|old_id| old_id != id) {
             self.replace_static(&old_id, id, work);
@@ -129,7 +137,7 @@ impl ConsumerGroup {
         let mut assignment = tells.then(|| by_topic(current.assigned.keys()));
         // After a permission is revoked, the member keeps the topic's partitions until the assignor runs again.
         assignment.iter_mut().for_each(|all| all.retain(|(topic, _)| self.may_receive(request, work.catalog, *topic)));
-        Ok(ConsumerBeat {
+        Ok(ConsumerHeartbeatResult {
             member_id: id.clone(),
             epoch: current.epoch,
             interval: self.interval(current, work),
@@ -153,7 +161,8 @@ impl ConsumerGroup {
     /// classic protocol never announces that it leaves, so it can always be replaced.
     #[mutation(ReplaceLiveStaticMember => true)]
     fn has_released_instance(&self, id: &str) -> bool {
-        self.find(id, None).is_ok_and(|(member, current)| current.epoch == AWAY || member.classic.is_some())
+        self.find(id, None)
+            .is_ok_and(|(member, current)| current.epoch == STATIC_LEAVE_EPOCH || member.classic.is_some())
     }
 
     /// Checks the member id and the epoch of a member that has already joined, and returns the id.
@@ -168,13 +177,13 @@ impl ConsumerGroup {
         Err(Refusal::new(ErrorCode::FencedMemberEpoch, &text))
     }
 
-    fn leave(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) -> Result<(), ErrorCode> {
+    fn leave(&mut self, request: &ConsumerHeartbeat, work: &mut GroupContext<'_>) -> Result<(), ErrorCode> {
         let id = &request.member_id;
         let (_, current) = self.find(id, request.instance_id.as_ref())?;
-        if request.epoch == AWAY {
+        if request.epoch == STATIC_LEAVE_EPOCH {
             // The member keeps its assigned partitions until its session ends, in case its next process comes in time.
             let assigned = current.assigned.keys().map(|partition| (*partition, 0)).collect();
-            let away = CurrentValue { epoch: AWAY, assigned, ..CurrentValue::default() };
+            let away = CurrentValue { epoch: STATIC_LEAVE_EPOCH, assigned, ..CurrentValue::default() };
             self.write(Change::Current(id.clone(), Some(away)), work);
             self.rebalances.cancel(id);
         } else {
@@ -184,7 +193,7 @@ impl ConsumerGroup {
     }
 
     /// When the member should send its next heartbeat.
-    fn interval(&self, current: &CurrentValue, work: &Work<'_>) -> Duration {
+    fn interval(&self, current: &CurrentValue, work: &GroupContext<'_>) -> Duration {
         let is_waiting = current.progress == Progress::Waiting
             || (self.epoch.epoch > self.target_epoch.epoch && self.refused_epoch != Some(self.epoch.epoch))
             || self.searches.is_running();

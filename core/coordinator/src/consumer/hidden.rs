@@ -17,18 +17,18 @@ use super::{Change, ConsumerGroup};
 use crate::catalog::Catalog;
 use crate::record::Subscription;
 use crate::request::ConsumerHeartbeat;
-use crate::work::Work;
+use crate::work::GroupContext;
 
 /// The principal of a member, and its address as in a request.
 type Viewer = (Principal, Arc<str>);
 
 /// The matches of a member's pattern that the member may not describe.
 #[derive(Debug)]
-pub(super) struct Hidden {
+pub(super) struct HiddenTopics {
     /// The sender of the member's last heartbeat.
     viewer: Viewer,
     /// `None` until the pattern is resolved.
-    basis: Option<Basis>,
+    basis: Option<VisibilityInputs>,
     /// Members with the same hidden topics share this set.
     pub(super) names: Arc<BTreeSet<Arc<str>>>,
     /// A hash of `names`, by which equal sets are found quickly.
@@ -37,7 +37,7 @@ pub(super) struct Hidden {
 
 /// Everything from which the hidden topics of a member follow.
 #[derive(Debug, PartialEq, Eq)]
-struct Basis {
+struct VisibilityInputs {
     metadata_version: i64,
     matches_version: i64,
     subscription: Subscription,
@@ -74,14 +74,14 @@ impl ConsumerGroup {
         match self.hidden.get_mut(&request.member_id) {
             Some(known) => known.viewer = viewer,
             None => {
-                let unknown = Hidden { viewer, basis: None, names: Arc::default(), hash: 0 };
+                let unknown = HiddenTopics { viewer, basis: None, names: Arc::default(), hash: 0 };
                 self.hidden.insert(request.member_id.clone(), unknown);
             }
         }
     }
 
     /// Updates the hidden topics of the member `id`. If they have changed, the group needs a new assignment.
-    pub(super) fn follow_permissions(&mut self, id: &str, work: &mut Work<'_>) {
+    pub(super) fn follow_permissions(&mut self, id: &str, work: &mut GroupContext<'_>) {
         if self.find_hidden(id, work.catalog) {
             self.outdate_target(work);
         }
@@ -93,7 +93,7 @@ impl ConsumerGroup {
     /// patterns, and spell the names of all topics from the group's epochs.
     #[mutation(AssignBeforeHiding)]
     pub(super) fn hide_from_new_subscriptions(&mut self, catalog: &dyn Catalog) {
-        let is_new = |(id, hidden): &(&Arc<str>, &Hidden)| {
+        let is_new = |(id, hidden): &(&Arc<str>, &HiddenTopics)| {
             let subscription = self.members.get(*id).map(|member| &member.subscription);
             hidden.basis.as_ref().map(|basis| &basis.subscription) != subscription
         };
@@ -112,7 +112,7 @@ impl ConsumerGroup {
             known.basis = None;
             return false;
         };
-        let basis = Basis {
+        let basis = VisibilityInputs {
             metadata_version: catalog.version(),
             matches_version: matches.version,
             subscription: subscription.clone(),
@@ -140,7 +140,7 @@ impl ConsumerGroup {
 
     /// Removes hidden topics from the target assignment of the sender of `request`. They can be there because the
     /// assignor has run during the heartbeat of another member, before this member's permissions were checked.
-    pub(super) fn withhold_hidden(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) {
+    pub(super) fn withhold_hidden(&mut self, request: &ConsumerHeartbeat, work: &mut GroupContext<'_>) {
         let Some(target) = self.targets.get(&request.member_id).filter(|_| request.principal.is_some()) else { return };
         let mut hidden: BTreeSet<TopicId> = target.iter().map(|partition| partition.topic).collect();
         hidden.retain(|topic| !self.may_receive(request, work.catalog, *topic));
@@ -163,7 +163,7 @@ impl ConsumerGroup {
             || catalog.public_name(topic).is_none_or(|name| is_named(&name) || is_visible(&name))
     }
 
-    fn outdate_target(&mut self, work: &mut Work<'_>) {
+    fn outdate_target(&mut self, work: &mut GroupContext<'_>) {
         if self.epoch.epoch == self.target_epoch.epoch {
             self.raise_epoch(work);
         }

@@ -8,17 +8,17 @@ use super::{Change, ConsumerGroup, duration};
 use crate::config::ConsumerTiming;
 use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, Progress};
 use crate::response::Refusal;
-use crate::work::{Timer, Work};
+use crate::work::{GroupContext, Timer};
 
 impl ConsumerGroup {
     /// Checks that the group and the shard have room for `member` under the id `id`. `replaced` is the existing member
     /// whose place it takes, which may be the member itself.
-    pub(crate) fn check_room(
+    pub(crate) fn check_capacity(
         &self,
         id: &Arc<str>,
         member: &ConsumerMember,
         replaced: Option<&Arc<str>>,
-        work: &Work<'_>,
+        work: &GroupContext<'_>,
     ) -> Result<(), Refusal> {
         let full = |text: &str| Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
         let max = work.config.consumer.max_size;
@@ -37,7 +37,7 @@ impl ConsumerGroup {
     }
 
     /// Stores a new or changed member. Raises the group epoch if the change affects the assignment.
-    pub(super) fn put_member(&mut self, id: &Arc<str>, member: ConsumerMember, work: &mut Work<'_>) {
+    pub(super) fn put_member(&mut self, id: &Arc<str>, member: ConsumerMember, work: &mut GroupContext<'_>) {
         let old = self.members.get(id);
         let is_new = old.is_none();
         let is_relevant =
@@ -57,7 +57,7 @@ impl ConsumerGroup {
     }
 
     /// Gives the place and the partitions of the static member `old` to its next process, `new` (groups A7).
-    pub(super) fn replace_static(&mut self, old: &Arc<str>, new: &Arc<str>, work: &mut Work<'_>) {
+    pub(super) fn replace_static(&mut self, old: &Arc<str>, new: &Arc<str>, work: &mut GroupContext<'_>) {
         if self.members.contains_key(new) {
             self.remove_members(std::slice::from_ref(new), work);
         }
@@ -73,7 +73,7 @@ impl ConsumerGroup {
     }
 
     /// Removes members, which frees their partitions, and raises the group epoch once.
-    pub(super) fn remove_members(&mut self, ids: &[Arc<str>], work: &mut Work<'_>) {
+    pub(super) fn remove_members(&mut self, ids: &[Arc<str>], work: &mut GroupContext<'_>) {
         ids.iter().for_each(|id| self.erase(id, work));
         self.follow_patterns(work);
         self.raise_epoch(work);
@@ -83,7 +83,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn erase(&mut self, id: &Arc<str>, work: &mut Work<'_>) {
+    fn erase(&mut self, id: &Arc<str>, work: &mut GroupContext<'_>) {
         self.write(Change::Current(id.clone(), None), work);
         self.write(Change::Target(id.clone(), None), work);
         self.write(Change::Member(id.clone(), None), work);
@@ -106,11 +106,11 @@ impl ConsumerGroup {
         }
     }
 
-    pub(super) fn timing(&self, work: &Work<'_>) -> ConsumerTiming {
+    pub(super) fn timing(&self, work: &GroupContext<'_>) -> ConsumerTiming {
         work.catalog.timing(&self.id, work.config.consumer.timing)
     }
 
-    pub(super) fn restart_session(&mut self, id: &Arc<str>, work: &Work<'_>) {
+    pub(super) fn restart_session(&mut self, id: &Arc<str>, work: &GroupContext<'_>) {
         let Some(member) = self.members.get(id) else { return };
         let timeout = match &member.classic {
             Some(classic) => duration(classic.session_timeout_ms),
@@ -120,14 +120,14 @@ impl ConsumerGroup {
     }
 
     /// Gives a member its rebalance timeout to act. The member is removed unless the timeout is cancelled before.
-    pub(super) fn start_rebalance_timeout(&mut self, id: &Arc<str>, work: &Work<'_>) {
+    pub(super) fn start_rebalance_timeout(&mut self, id: &Arc<str>, work: &GroupContext<'_>) {
         if let Some(member) = self.members.get(id) {
             self.rebalances.set(id.clone(), work.now.instant.after(duration(member.rebalance_timeout_ms)));
         }
     }
 
     /// Removes the members whose session or rebalance timeout has expired.
-    pub(crate) fn expire_members(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn expire_members(&mut self, work: &mut GroupContext<'_>) {
         let now = work.now.instant;
         let expired: Vec<_> =
             std::iter::from_fn(|| self.sessions.pop(now).or_else(|| self.rebalances.pop(now))).collect();
@@ -138,7 +138,7 @@ impl ConsumerGroup {
     }
 
     /// Sets the shard's timers to this group's next deadlines. Must be called after every change of the group.
-    pub(crate) fn set_timers(&self, work: &mut Work<'_>) {
+    pub(crate) fn set_timers(&self, work: &mut GroupContext<'_>) {
         match self.sessions.next().min(self.rebalances.next()) {
             Instant::NEVER => work.cancel(&Timer::Members(self.id.clone())),
             at => work.timers.set(Timer::Members(self.id.clone()), at),

@@ -10,7 +10,7 @@ use crate::record::{
     Subscription, decode_assignment,
 };
 use crate::request::JoinProtocol;
-use crate::work::Work;
+use crate::work::GroupContext;
 
 /// The assignors of Kafka's clients. They work without their user data, which librdkafka copies into assignments.
 const STANDARD_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
@@ -76,7 +76,7 @@ impl ConsumerGroup {
     }
 
     /// Creates a group from the result of [`ConsumerGroup::upgrade`], and starts the sessions of its members.
-    pub(crate) fn from_changes(id: Arc<str>, changes: Vec<Change>, work: &mut Work<'_>) -> Self {
+    pub(crate) fn from_changes(id: Arc<str>, changes: Vec<Change>, work: &mut GroupContext<'_>) -> Self {
         let mut group = Self::new(id);
         changes.into_iter().for_each(|change| group.write(change, work));
         group.loaded(work);

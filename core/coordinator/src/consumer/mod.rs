@@ -39,7 +39,7 @@ use crate::timers::Timers;
 pub(crate) const CONSUMER: &str = "consumer";
 
 /// The member epoch with which a static member leaves while it keeps its partitions.
-const AWAY: i32 = -2;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The epochs of a new group. They begin at 1, because a member epoch of 0 means that the member is joining.
 const FIRST_EPOCH: EpochValue = EpochValue { epoch: 1, detail: 0 };
@@ -84,7 +84,7 @@ pub(crate) struct ConsumerGroup {
     refused_epoch: Option<i32>,
     searches: patterns::Searches,
     /// For each member with a pattern: the matches that it may not describe. It is empty while ACLs are off.
-    hidden: BTreeMap<Arc<str>, hidden::Hidden>,
+    hidden: BTreeMap<Arc<str>, hidden::HiddenTopics>,
     /// The epoch in the last accepted heartbeat of each member.
     heard: BTreeMap<Arc<str>, i32>,
     /// When the session of each member ends.

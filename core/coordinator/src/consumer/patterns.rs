@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{Change, ConsumerGroup};
 use crate::pattern::Pattern;
 use crate::record::{ConsumerKey, PatternValue};
-use crate::work::Work;
+use crate::work::GroupContext;
 
 /// The work of one slice, in the unit of [`Pattern::cost`]. It is enough for about 400 names and a typical pattern.
 const SLICE_COST: usize = 32 << 20;
@@ -46,7 +46,7 @@ impl Searches {
 impl ConsumerGroup {
     /// Drops the patterns that no member uses, starts a search for each new or outdated one, and runs one slice.
     /// Returns whether the topics of a pattern have changed. The caller must then raise the group epoch.
-    pub(super) fn follow_patterns(&mut self, work: &mut Work<'_>) -> bool {
+    pub(super) fn follow_patterns(&mut self, work: &mut GroupContext<'_>) -> bool {
         let used: BTreeSet<Arc<str>> = self.subscriptions.keys().filter_map(|used| used.pattern.clone()).collect();
         for unused in self.patterns.keys().filter(|pattern| !used.contains(*pattern)).cloned().collect::<Vec<_>>() {
             self.write(Change::Pattern(unused, None), work);
@@ -67,13 +67,13 @@ impl ConsumerGroup {
     }
 
     /// Runs the next slice of a search, and raises the group epoch if the search finds other topics than before.
-    pub(crate) fn continue_search(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn continue_search(&mut self, work: &mut GroupContext<'_>) {
         if self.search_slice(work) {
             self.raise_epoch(work);
         }
     }
 
-    fn search_slice(&mut self, work: &mut Work<'_>) -> bool {
+    fn search_slice(&mut self, work: &mut GroupContext<'_>) -> bool {
         let Some((pattern, mut search)) = self.searches.running.pop_first() else { return false };
         // Compiling again for each slice is cheap, and a waiting search then holds no compiled pattern in memory.
         let compiled = Pattern::of_topics(&pattern).ok();
@@ -99,7 +99,7 @@ impl ConsumerGroup {
     }
 
     /// Stores the result of a search, and returns whether it differs from the previous one.
-    fn finish_search(&mut self, pattern: Arc<str>, search: Search, work: &mut Work<'_>) -> bool {
+    fn finish_search(&mut self, pattern: Arc<str>, search: Search, work: &mut GroupContext<'_>) -> bool {
         let Search { version, mut names, found, .. } = search;
         if version != work.catalog.version() {
             // The topics have changed during the search, so the next heartbeat must start another one.

@@ -9,8 +9,8 @@ use millrace_mutation::mutation;
 use millrace_types::TopicPartition;
 
 use super::{Change, ConsumerGroup};
-use crate::record::{CurrentValue, Held, Partitions, Progress};
-use crate::work::Work;
+use crate::record::{CurrentValue, OwnedPartitions, Partitions, Progress};
+use crate::work::GroupContext;
 
 impl ConsumerGroup {
     /// Advances the member `id`, and returns whether its assigned partitions have changed.
@@ -22,7 +22,7 @@ impl ConsumerGroup {
         id: &Arc<str>,
         known_epoch: i32,
         owned: Option<&Partitions>,
-        work: &mut Work<'_>,
+        work: &mut GroupContext<'_>,
     ) -> bool {
         let Some(current) = self.current.get(id) else { return false };
         let is_blocked = match current.progress {
@@ -53,7 +53,8 @@ impl ConsumerGroup {
         let none = Partitions::new();
         let target = self.targets.get(id).unwrap_or(&none);
         let held = current.assigned.iter().map(|(partition, since)| (*partition, *since));
-        let (mut assigned, revoking): (Held, Held) = held.partition(|(partition, _)| target.contains(partition));
+        let (mut assigned, revoking): (OwnedPartitions, OwnedPartitions) =
+            held.partition(|(partition, _)| target.contains(partition));
         let previous_epoch = current.previous_epoch;
         if !revoking.is_empty() && may_own_any(owned, &revoking) {
             return CurrentValue {
@@ -69,7 +70,7 @@ impl ConsumerGroup {
             assigned.entry(*partition).or_insert(epoch);
         }
         let progress = if assigned.len() == target.len() { Progress::Stable } else { Progress::Waiting };
-        CurrentValue { epoch, previous_epoch, progress, assigned, revoking: Held::new() }
+        CurrentValue { epoch, previous_epoch, progress, assigned, revoking: OwnedPartitions::new() }
     }
 
     /// Whether the member's target has partitions that it does not own yet, and that it could receive now.
@@ -87,6 +88,6 @@ impl ConsumerGroup {
 
 /// Whether a member that reports `owned` may still consume one of `partitions`. A member that reports nothing may.
 #[mutation(SilenceReleasesPartitions => owned.is_some_and(|owned| partitions.keys().any(|at| owned.contains(at))))]
-fn may_own_any(owned: Option<&Partitions>, partitions: &Held) -> bool {
+fn may_own_any(owned: Option<&Partitions>, partitions: &OwnedPartitions) -> bool {
     owned.is_none_or(|owned| partitions.keys().any(|partition| owned.contains(partition)))
 }

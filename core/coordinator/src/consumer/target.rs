@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use siphasher::sip::SipHasher13;
 
-use super::assignor::{Candidate, Problem};
-use super::hidden::Hidden;
+use super::assignor::{AssignorInput, Candidate};
+use super::hidden::HiddenTopics;
 use super::{Change, ConsumerGroup, millis};
 use crate::catalog::Catalog;
 use crate::config::{Assignor, ConsumerConfig};
 use crate::record::{ConsumerKey, EpochValue, Subscription};
-use crate::work::Work;
+use crate::work::GroupContext;
 
 /// The bytes that one partition adds to the records of a target assignment and of a current assignment.
 const PARTITION_BYTES: usize = 12;
@@ -26,13 +26,13 @@ type MatchesKey<'a> = (&'a Arc<str>, Option<u64>);
 impl ConsumerGroup {
     /// Follows changes of the topics, and computes a new target assignment if one is due. Every heartbeat takes these
     /// steps. Members learn of changes only from heartbeats, so nothing is gained by acting sooner.
-    pub(super) fn update_target(&mut self, work: &mut Work<'_>) {
+    pub(super) fn update_target(&mut self, work: &mut GroupContext<'_>) {
         self.follow_topics(work);
         self.assign_if_due(work);
     }
 
     /// Raises the group epoch if the subscribed topics have changed.
-    pub(super) fn follow_topics(&mut self, work: &mut Work<'_>) {
+    pub(super) fn follow_topics(&mut self, work: &mut GroupContext<'_>) {
         let version = work.catalog.version();
         if self.compared_version.replace(version) != Some(version) {
             let has_new_matches = self.follow_patterns(work);
@@ -42,7 +42,7 @@ impl ConsumerGroup {
         }
     }
 
-    pub(super) fn assign_if_due(&mut self, work: &mut Work<'_>) {
+    pub(super) fn assign_if_due(&mut self, work: &mut GroupContext<'_>) {
         if self.epoch.epoch > self.target_epoch.epoch && self.is_assignment_due(work) {
             self.assign(work);
         }
@@ -50,13 +50,13 @@ impl ConsumerGroup {
 
     /// Whether the assignment interval has passed. The interval lets many members that start together share one run of
     /// the assignor (KIP-1263). The first member of a group does not wait.
-    fn is_assignment_due(&self, work: &Work<'_>) -> bool {
+    fn is_assignment_due(&self, work: &GroupContext<'_>) -> bool {
         let interval = i64::from(millis(self.timing(work).assignment_interval));
         self.targets.is_empty() || !(0..interval).contains(&work.now.wall.saturating_sub(self.target_epoch.detail))
     }
 
     /// Marks the target assignment as outdated.
-    pub(super) fn raise_epoch(&mut self, work: &mut Work<'_>) {
+    pub(super) fn raise_epoch(&mut self, work: &mut GroupContext<'_>) {
         let epoch = EpochValue { epoch: self.epoch.epoch.saturating_add(1), detail: self.topics_hash(work.catalog) };
         self.write(Change::Epoch(Some(epoch)), work);
     }
@@ -92,12 +92,12 @@ impl ConsumerGroup {
     }
 
     /// Returns the distinct keys of the members' patterns, each with its hidden topics.
-    fn matches_keys(&self) -> BTreeMap<MatchesKey<'_>, Option<&Hidden>> {
+    fn matches_keys(&self) -> BTreeMap<MatchesKey<'_>, Option<&HiddenTopics>> {
         self.members.keys().filter_map(|id| Some((self.matches_key(id)?, self.hidden.get(id)))).collect()
     }
 
     /// Computes and stores the target assignment for the current group epoch.
-    pub(super) fn assign(&mut self, work: &mut Work<'_>) {
+    pub(super) fn assign(&mut self, work: &mut GroupContext<'_>) {
         // While a new pattern is being resolved, its member would seem to subscribe to nothing and lose its partitions.
         let mut patterns = self.subscriptions.keys().filter_map(|subscription| subscription.pattern.as_ref());
         if patterns.any(|pattern| !self.patterns.contains_key(pattern)) {
@@ -108,7 +108,7 @@ impl ConsumerGroup {
         let mut order: Vec<_> = self.members.iter().collect();
         order.sort_by_key(|(_, member)| (member.instance_id.is_none(), member.instance_id.as_ref()));
         let mut problem = self.subscribed_topics(work.catalog);
-        if !self.has_room_for(&problem, work) {
+        if !self.has_capacity_for(&problem, work) {
             if self.refused_epoch.replace(self.epoch.epoch) != Some(self.epoch.epoch) {
                 tracing::warn!(group = &*self.id, "a group keeps its old assignment: its coordinator is out of room");
             }
@@ -133,9 +133,9 @@ impl ConsumerGroup {
 
     /// Returns the assignor's input without the members. Its topic lists are the names of each subscription, followed
     /// by the visible matches for each distinct [`MatchesKey`].
-    fn subscribed_topics(&self, catalog: &dyn Catalog) -> Problem<'_> {
+    fn subscribed_topics(&self, catalog: &dyn Catalog) -> AssignorInput<'_> {
         let (patterns, keys) = (self.used_patterns(), self.matches_keys());
-        let mut problem = Problem { lists: self.subscriptions.len() + keys.len(), ..Problem::default() };
+        let mut problem = AssignorInput { lists: self.subscriptions.len() + keys.len(), ..AssignorInput::default() };
         let mut add = |list: usize, name: &Arc<str>| {
             let Some((id, partitions)) = catalog.public_topic(name) else { return };
             let topic = problem.topics.entry(id).or_default();
@@ -155,7 +155,7 @@ impl ConsumerGroup {
     }
 
     /// Whether the shard has room for an assignment of these topics. An assignment that does not grow always fits.
-    fn has_room_for(&self, problem: &Problem<'_>, work: &Work<'_>) -> bool {
+    fn has_capacity_for(&self, problem: &AssignorInput<'_>, work: &GroupContext<'_>) -> bool {
         let counts = problem.topics.values().map(|topic| usize::try_from(topic.partitions).unwrap_or(0));
         let assigned: usize = self.targets.values().map(BTreeSet::len).sum();
         if counts.clone().sum::<usize>() <= assigned {

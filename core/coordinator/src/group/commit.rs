@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, ProducerId, Timestamp};
 
-use super::{Group, StagedOffset, Work};
+use super::{Group, GroupContext, StagedOffset};
 use crate::outcome::Record;
 use crate::record::{MAX_STRING_BYTES, OffsetMark, OffsetValue, offset_key};
 use crate::request::{CommitOffset, CommitOffsets, CommitTopic};
@@ -34,8 +34,8 @@ impl Group {
     }
 
     /// Commits the offsets of a valid request. A commit restarts the session of its member, as a heartbeat does.
-    pub(crate) fn commit(&mut self, request: CommitOffsets, work: &mut Work<'_>) -> Vec<CommittedTopic> {
-        self.commit_with(request, work, |group, topic, partition, value, record, work| {
+    pub(crate) fn commit(&mut self, request: CommitOffsets, work: &mut GroupContext<'_>) -> Vec<CommittedTopic> {
+        self.check_and_store(request, work, |group, topic, partition, value, record, work| {
             work.out.records.push(record);
             group.apply_offset(topic, partition, Some(value));
         })
@@ -48,10 +48,10 @@ impl Group {
         request: CommitOffsets,
         producer: ProducerId,
         write: u64,
-        work: &mut Work<'_>,
+        work: &mut GroupContext<'_>,
     ) -> (Vec<CommittedTopic>, Vec<Record>) {
         let mut records = Vec::new();
-        let results = self.commit_with(request, work, |group, topic, partition, value, record, _| {
+        let results = self.check_and_store(request, work, |group, topic, partition, value, record, _| {
             records.push(record);
             group.stage(topic, partition, StagedOffset { producer, write, value });
         });
@@ -59,11 +59,11 @@ impl Group {
     }
 
     /// Calls `store` with the topic, partition, value and record of each acceptable offset.
-    fn commit_with(
+    fn check_and_store(
         &mut self,
         request: CommitOffsets,
-        work: &mut Work<'_>,
-        mut store: impl FnMut(&mut Self, &Arc<str>, i32, OffsetValue, Record, &mut Work<'_>),
+        work: &mut GroupContext<'_>,
+        mut store: impl FnMut(&mut Self, &Arc<str>, i32, OffsetValue, Record, &mut GroupContext<'_>),
     ) -> Vec<CommittedTopic> {
         self.restart_session(&request.member_id, work);
         let expire_timestamp = request.retention.map(|retention| {
@@ -93,7 +93,7 @@ impl Group {
         offset: CommitOffset,
         expire_timestamp: Option<Timestamp>,
         mark: Option<OffsetMark>,
-        work: &Work<'_>,
+        work: &GroupContext<'_>,
     ) -> Result<(OffsetValue, Record), ErrorCode> {
         // As in Kafka, `offset.metadata.max.bytes` limits the number of Java characters, which are UTF-16 code units.
         let is_longer = || offset.metadata.encode_utf16().count() > work.config.offset_metadata_max_bytes;

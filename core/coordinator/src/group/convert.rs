@@ -4,11 +4,11 @@
 use millrace_types::ErrorCode;
 
 use super::membership::{refuse_join, refuse_sync};
-use super::{Group, Member, Timer, Work};
+use super::{Group, GroupContext, Member, Timer};
 use crate::consumer::{CONSUMER, ConsumerGroup, may_describe_classic, member_of, named_topics};
 use crate::record::{ConsumerMember, GroupValue, group_key};
 use crate::request::ConsumerHeartbeat;
-use crate::response::{ConsumerBeat, Refusal};
+use crate::response::{ConsumerHeartbeatResult, Refusal};
 
 impl Group {
     /// The members and assignments, if the group uses the consumer protocol.
@@ -25,8 +25,8 @@ impl Group {
     /// becomes a classic group.
     pub(crate) fn with_consumer<R>(
         &mut self,
-        work: &mut Work<'_>,
-        act: impl FnOnce(&mut ConsumerGroup, &mut Work<'_>) -> R,
+        work: &mut GroupContext<'_>,
+        act: impl FnOnce(&mut ConsumerGroup, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         let consumer = self.consumer.as_mut()?;
         let written = work.out.records.len();
@@ -45,7 +45,7 @@ impl Group {
     }
 
     /// Starts the sessions of the members that were restored from the log.
-    pub(crate) fn loaded(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn loaded(&mut self, work: &mut GroupContext<'_>) {
         if self.consumer.is_some() && self.persisted.is_some() {
             // Only a log that has lost records has both kinds. The classic members then join again.
             self.end_classic(work);
@@ -58,12 +58,12 @@ impl Group {
     pub(crate) fn consumer_heartbeat(
         &mut self,
         request: &ConsumerHeartbeat,
-        work: &mut Work<'_>,
-    ) -> Result<ConsumerBeat, Refusal> {
+        work: &mut GroupContext<'_>,
+    ) -> Result<ConsumerHeartbeatResult, Refusal> {
         if self.consumer.is_none() && request.epoch == 0 {
             // A member that will be refused must not convert the group.
             let member = member_of(request, ConsumerMember::default());
-            ConsumerGroup::new(self.id.clone()).check_room(&request.member_id, &member, None, work)?;
+            ConsumerGroup::new(self.id.clone()).check_capacity(&request.member_id, &member, None, work)?;
             self.upgrade(request, work)?;
         }
         // Clients join again after `UNKNOWN_MEMBER_ID`. Kafka's `GROUP_ID_NOT_FOUND` would stop the application.
@@ -71,7 +71,7 @@ impl Group {
         self.with_consumer(work, |consumer, work| consumer.heartbeat(request, work)).unwrap_or_else(unknown)
     }
 
-    fn upgrade(&mut self, request: &ConsumerHeartbeat, work: &mut Work<'_>) -> Result<(), Refusal> {
+    fn upgrade(&mut self, request: &ConsumerHeartbeat, work: &mut GroupContext<'_>) -> Result<(), Refusal> {
         if self.members.is_empty() {
             self.end_classic(work);
             self.consumer = Some(Box::new(ConsumerGroup::new(self.id.clone())));
@@ -101,7 +101,7 @@ impl Group {
     }
 
     /// Drops the state of the classic protocol. Members whose requests were waiting are told to join again.
-    pub(super) fn end_classic(&mut self, work: &mut Work<'_>) {
+    pub(super) fn end_classic(&mut self, work: &mut GroupContext<'_>) {
         for member in self.members.values() {
             if let Some(token) = member.join {
                 work.reply(token, refuse_join(member.id.clone(), ErrorCode::RebalanceInProgress));
@@ -122,14 +122,14 @@ impl Group {
     }
 
     /// Deletes the records of the consumer protocol, if the group has any.
-    pub(super) fn end_consumer(&mut self, work: &mut Work<'_>) {
+    pub(super) fn end_consumer(&mut self, work: &mut GroupContext<'_>) {
         if let Some(consumer) = self.consumer.take() {
             consumer.delete(work);
         }
     }
 
     /// Makes the group a classic group if all its members are classic and fit into one record, and starts a rebalance.
-    fn downgrade(&mut self, work: &mut Work<'_>) {
+    fn downgrade(&mut self, work: &mut GroupContext<'_>) {
         let Some((generation, protocol, members)) = self.consumer().and_then(|group| group.downgrade(work.catalog))
         else {
             return;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Group, Member, Work};
+use super::{Group, GroupContext, Member};
 use crate::outcome::Record;
 use crate::record::{GroupValue, OffsetValue, group_key, offset_key};
 use crate::state::GroupState;
@@ -17,7 +17,7 @@ const RECORD_OVERHEAD_BYTES: usize = 16;
 impl Group {
     /// Appends the group's metadata record. Returns false, and appends nothing, if the record would not fit into a
     /// batch.
-    pub(super) fn write(&mut self, work: &mut Work<'_>) -> bool {
+    pub(super) fn write(&mut self, work: &mut GroupContext<'_>) -> bool {
         let protocol = self.protocol.as_deref();
         let value = GroupValue {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
@@ -43,7 +43,7 @@ impl Group {
     ///
     /// A crash between the two steps only leaves the group with fewer offsets. In the reverse order, a crash could
     /// leave offsets without a group. A new group of the same name would inherit them.
-    pub(crate) fn delete(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn delete(&mut self, work: &mut GroupContext<'_>) {
         debug_assert!(self.members.is_empty(), "only empty groups are deleted");
         while let Some(member_id) = self.pending.first().cloned() {
             self.remove_pending(&member_id, work);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_types::Timestamp;
 
-use super::{Group, Work};
+use super::{Group, GroupContext};
 use crate::consumer::ConsumerGroup;
 use crate::record::{OffsetMark, OffsetValue};
 use crate::state::GroupState;
@@ -18,7 +18,7 @@ impl Group {
     ///
     /// An offset that was committed with its own retention time expires after that time instead. Nothing expires during
     /// a rebalance. The retention of an imported offset begins only after the promotion of its topic (rule E10).
-    pub(crate) fn expire_offsets(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn expire_offsets(&mut self, work: &mut GroupContext<'_>) {
         let retention = Timestamp::try_from(work.config.offsets_retention.as_millis()).unwrap_or(Timestamp::MAX);
         let since = match (&self.protocol_type, self.state) {
             _ if self.consumer.is_some() => self.consumer().and_then(ConsumerGroup::empty_since),

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use millrace_types::ErrorCode;
 
-use super::{Group, Work};
+use super::{Group, GroupContext};
 use crate::request::Heartbeat;
 use crate::state::GroupState;
 
 impl Group {
     /// Answers a `Heartbeat`.
-    pub(crate) fn heartbeat(&mut self, request: &Heartbeat, work: &mut Work<'_>) -> ErrorCode {
+    pub(crate) fn heartbeat(&mut self, request: &Heartbeat, work: &mut GroupContext<'_>) -> ErrorCode {
         if let Some(result) = self.with_consumer(work, |consumer, work| consumer.classic_heartbeat(request, work)) {
             return result.err().unwrap_or(ErrorCode::None);
         }
@@ -34,7 +34,7 @@ impl Group {
     }
 
     /// Removes a member whose session has expired, or a pending member id that was not used to join in time.
-    pub(crate) fn on_session_timer(&mut self, member_id: &Arc<str>, work: &mut Work<'_>) {
+    pub(crate) fn on_session_timer(&mut self, member_id: &Arc<str>, work: &mut GroupContext<'_>) {
         if self.remove_pending(member_id, work) {
             self.complete_join_if_all_joined(work);
             return;

@@ -5,30 +5,30 @@ use std::sync::Arc;
 
 use millrace_types::{Offset, TopicPartition};
 
-use super::{Group, Work};
+use super::{Group, GroupContext};
 use crate::catalog::Catalog;
-use crate::import::{Found, HeldImports};
+use crate::import::{ExistingOffset, HeldImports};
 use crate::record::{OffsetMark, OffsetValue, offset_key};
 
 impl Group {
     /// Compares an import with the group's offset in a partition of the mirror `topic`.
-    pub(crate) fn find(&self, topic: &Arc<str>, at: TopicPartition, offset: Offset, metadata: &str) -> Found {
+    pub(crate) fn find(&self, topic: &Arc<str>, at: TopicPartition, offset: Offset, metadata: &str) -> ExistingOffset {
         // An import's record would follow the staged one in the log, and so win over it (transactions T13).
         if self.is_staged(topic, at.partition) {
-            return Found::Commit;
+            return ExistingOffset::Commit;
         }
         let Some(value) = self.offsets.get(topic).and_then(|offsets| offsets.get(&at.partition)) else {
-            return Found::Nothing;
+            return ExistingOffset::Nothing;
         };
         match value.mark {
             Some(OffsetMark::Imported(epoch)) => {
-                Found::Import { epoch, is_equal: value.offset == offset && &*value.metadata == metadata }
+                ExistingOffset::Import { epoch, is_equal: value.offset == offset && &*value.metadata == metadata }
             }
-            Some(OffsetMark::Committed(id)) if id == at.topic => Found::Commit,
+            Some(OffsetMark::Committed(id)) if id == at.topic => ExistingOffset::Commit,
             // The record of an offset with its own retention time has no room for a mark.
-            None if value.expire_timestamp.is_some() => Found::Commit,
+            None if value.expire_timestamp.is_some() => ExistingOffset::Commit,
             // The offset belongs to an earlier topic of this name, whose deletion the coordinator has missed.
-            Some(OffsetMark::Committed(_)) | None => Found::Nothing,
+            Some(OffsetMark::Committed(_)) | None => ExistingOffset::Nothing,
         }
     }
 
@@ -46,13 +46,19 @@ impl Group {
         HeldImports { group: self.id.clone(), is_share: false, epochs }
     }
 
-    pub(crate) fn write_offset(&mut self, topic: &Arc<str>, partition: i32, value: OffsetValue, work: &mut Work<'_>) {
+    pub(crate) fn write_offset(
+        &mut self,
+        topic: &Arc<str>,
+        partition: i32,
+        value: OffsetValue,
+        work: &mut GroupContext<'_>,
+    ) {
         work.append(offset_key(&self.id, topic, partition), Some(value.encode()));
         self.apply_offset(topic, partition, Some(value));
     }
 
     /// Turns the imports of topics that are no longer mirrors into commits, whose retention begins now.
-    pub(super) fn commit_imports(&mut self, work: &mut Work<'_>) {
+    pub(super) fn commit_imports(&mut self, work: &mut GroupContext<'_>) {
         let mut commits = Vec::new();
         for (topic, offsets) in &self.offsets {
             for (partition, value) in offsets {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_types::ErrorCode;
 
 use super::membership::refuse_join;
-use super::{Group, Work};
+use super::{Group, GroupContext};
 use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::member_id::MemberIds;
 use crate::record::{ClassicSubscription, decode_assignment};
@@ -16,7 +16,7 @@ use crate::state::GroupState;
 
 impl Group {
     /// Handles a `JoinGroup`. The caller has already checked the session timeout and the limits on members and memory.
-    pub(crate) fn join(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut Work<'_>) {
+    pub(crate) fn join(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut GroupContext<'_>) {
         if self.consumer().is_some_and(ConsumerGroup::has_members) {
             let protocols = super::member::own_protocols(&request.protocols);
             match self.with_consumer(work, |consumer, work| consumer.classic_join(ids, request, protocols, work)) {
@@ -30,7 +30,7 @@ impl Group {
             // A group without members takes the protocol of the next member that joins.
             self.end_consumer(work);
         }
-        let refusal = if !self.has_room_for(&request.member_id, work) {
+        let refusal = if !self.has_capacity_for(&request.member_id, work) {
             self.remove_surplus(&request.member_id, work);
             Some(("".into(), ErrorCode::GroupMaxSizeReached))
         } else if !self.supports(&request.protocol_type, &request.protocols) {
@@ -50,7 +50,7 @@ impl Group {
     /// already rejoined count.
     ///
     /// So if the group is larger than a newly lowered limit, the last members to rejoin are refused.
-    fn has_room_for(&self, member_id: &str, work: &Work<'_>) -> bool {
+    fn has_capacity_for(&self, member_id: &str, work: &GroupContext<'_>) -> bool {
         let max = work.config.max_group_size;
         let member = self.members.get(member_id);
         match self.state {
@@ -62,13 +62,13 @@ impl Group {
         }
     }
 
-    fn remove_surplus(&mut self, member_id: &str, work: &mut Work<'_>) {
+    fn remove_surplus(&mut self, member_id: &str, work: &mut GroupContext<'_>) {
         self.remove_pending(member_id, work);
         self.remove_member(member_id, work);
         self.complete_join_if_all_joined(work);
     }
 
-    fn join_new(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut Work<'_>) {
+    fn join_new(&mut self, ids: &mut MemberIds, token: u64, request: &JoinGroup, work: &mut GroupContext<'_>) {
         let Some(instance_id) = &request.instance_id else {
             let member_id = ids.draw(&request.client_id);
             if request.requires_known_member_id {
@@ -86,7 +86,7 @@ impl Group {
         }
     }
 
-    fn add_and_rebalance(&mut self, member_id: Arc<str>, request: &JoinGroup, token: u64, work: &mut Work<'_>) {
+    fn add_and_rebalance(&mut self, member_id: Arc<str>, request: &JoinGroup, token: u64, work: &mut GroupContext<'_>) {
         if let Some(initial) = &mut self.initial {
             initial.extended = true;
         }
@@ -102,7 +102,7 @@ impl Group {
         new_id: Arc<str>,
         request: &JoinGroup,
         token: u64,
-        work: &mut Work<'_>,
+        work: &mut GroupContext<'_>,
     ) {
         let old_leader = self.leader.clone().unwrap_or_default();
         let is_settled = self.state == GroupState::Stable && !self.owes_rejoin(old_id);
@@ -154,7 +154,7 @@ impl Group {
         !unassigned.is_empty()
     }
 
-    fn join_known(&mut self, token: u64, request: &JoinGroup, work: &mut Work<'_>) -> Result<(), ErrorCode> {
+    fn join_known(&mut self, token: u64, request: &JoinGroup, work: &mut GroupContext<'_>) -> Result<(), ErrorCode> {
         let member_id = &request.member_id;
         if self.pending.contains(member_id) {
             if request.instance_id.is_some() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::ErrorCode;
 
-use super::{Group, Member, Timer, Work};
+use super::{Group, GroupContext, Member, Timer};
 use crate::request::JoinGroup;
 use crate::response::{GroupResponse, JoinedGroup, SyncedGroup};
 
@@ -35,7 +35,7 @@ impl Group {
 
     /// Records a member id that the coordinator hands out to a client. The id expires unless the client joins with it
     /// within `session_timeout` (KIP-394).
-    pub(super) fn add_pending(&mut self, member_id: Arc<str>, session_timeout: Duration, work: &mut Work<'_>) {
+    pub(super) fn add_pending(&mut self, member_id: Arc<str>, session_timeout: Duration, work: &mut GroupContext<'_>) {
         debug_assert!(!self.members.contains_key(&member_id), "member ids are unique");
         work.set_timer(Timer::Session(self.id.clone(), member_id.clone()), session_timeout);
         let bytes = member_id.len() + self.id.len();
@@ -46,7 +46,7 @@ impl Group {
     }
 
     /// Removes a pending member id (handed out, but not yet used to join). Returns false if `member_id` is not pending.
-    pub(super) fn remove_pending(&mut self, member_id: &str, work: &mut Work<'_>) -> bool {
+    pub(super) fn remove_pending(&mut self, member_id: &str, work: &mut GroupContext<'_>) -> bool {
         let Some(member_id) = self.pending.take(member_id) else { return false };
         self.usage.members -= 1;
         self.usage.member_bytes -= member_id.len() + self.id.len();
@@ -61,7 +61,7 @@ impl Group {
 
     /// Revokes one pending member id (handed out, but not yet used to join), if there is any. This may complete a
     /// rebalance that was waiting for the id.
-    pub(crate) fn revoke_pending_id(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn revoke_pending_id(&mut self, work: &mut GroupContext<'_>) {
         if let Some(member_id) = self.pending.first().cloned() {
             self.remove_pending(&member_id, work);
             self.complete_join_if_all_joined(work);
@@ -69,7 +69,7 @@ impl Group {
     }
 
     /// Adds a member. `token` identifies its `JoinGroup`, which is answered when the join phase completes.
-    pub(super) fn add_member(&mut self, id: Arc<str>, request: &JoinGroup, token: u64, work: &mut Work<'_>) {
+    pub(super) fn add_member(&mut self, id: Arc<str>, request: &JoinGroup, token: u64, work: &mut GroupContext<'_>) {
         self.remove_pending(&id, work);
         if self.members.is_empty() {
             self.protocol_type = Some(request.protocol_type.clone());
@@ -113,7 +113,7 @@ impl Group {
 
     /// Removes a member. Its waiting requests are answered `UNKNOWN_MEMBER_ID`, so that a client that is still alive
     /// joins again.
-    pub(super) fn remove_member(&mut self, member_id: &str, work: &mut Work<'_>) {
+    pub(super) fn remove_member(&mut self, member_id: &str, work: &mut GroupContext<'_>) {
         let Some(member) = self.extract(member_id) else { return };
         if let Some(token) = member.join {
             work.reply(token, refuse_join("".into(), ErrorCode::UnknownMemberId));
@@ -129,7 +129,7 @@ impl Group {
 
     /// Gives a static member a new member id. Requests that still wait under `old_id` are answered with
     /// `FENCED_INSTANCE_ID` (KIP-345).
-    pub(super) fn replace_static(&mut self, old_id: &str, new_id: Arc<str>, work: &mut Work<'_>) {
+    pub(super) fn replace_static(&mut self, old_id: &str, new_id: Arc<str>, work: &mut GroupContext<'_>) {
         let was_leader = self.is_leader(old_id);
         let Some(mut member) = self.extract(old_id) else { return };
         if let Some(token) = member.join.take() {
@@ -149,7 +149,13 @@ impl Group {
     }
 
     /// Updates the protocols and timeouts of a rejoining member, and stores `token` to answer its `JoinGroup` later.
-    pub(super) fn update_member(&mut self, member_id: &str, request: &JoinGroup, token: u64, work: &mut Work<'_>) {
+    pub(super) fn update_member(
+        &mut self,
+        member_id: &str,
+        request: &JoinGroup,
+        token: u64,
+        work: &mut GroupContext<'_>,
+    ) {
         let Some(mut member) = self.members.remove(member_id) else { return };
         self.uncount_protocols(&member);
         self.usage.member_bytes -= member.bytes();
@@ -188,7 +194,7 @@ impl Group {
     }
 
     /// Answers the waiting `JoinGroup` of a member, if there is one.
-    pub(super) fn answer_join(&mut self, member_id: &str, response: GroupResponse, work: &mut Work<'_>) {
+    pub(super) fn answer_join(&mut self, member_id: &str, response: GroupResponse, work: &mut GroupContext<'_>) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         if let Some(token) = member.join.take() {
             self.awaiting_join -= 1;
@@ -197,7 +203,7 @@ impl Group {
     }
 
     /// Restarts the session timeout of a member.
-    pub(super) fn restart_session(&self, member_id: &str, work: &mut Work<'_>) {
+    pub(super) fn restart_session(&self, member_id: &str, work: &mut GroupContext<'_>) {
         if let Some(member) = self.members.get(member_id) {
             work.set_timer(Timer::Session(self.id.clone(), member.id.clone()), member.session_timeout);
         }
@@ -205,7 +211,7 @@ impl Group {
 
     /// Starts the session timers of the members restored from the log. Starts a rebalance if the group exceeds
     /// `max_group_size`, or was stored without a complete assignment.
-    pub(crate) fn begin_sessions(&mut self, max_group_size: usize, work: &mut Work<'_>) {
+    pub(crate) fn begin_sessions(&mut self, max_group_size: usize, work: &mut GroupContext<'_>) {
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in &members {
             self.restart_session(member_id, work);

@@ -32,7 +32,7 @@ pub(crate) use member::{Member, join_bytes};
 pub(crate) use membership::{refuse_join, refuse_sync};
 pub(crate) use staged::{StagedOffset, staged_bytes};
 
-pub(crate) use crate::work::{Timer, Usage, Work};
+pub(crate) use crate::work::{GroupContext, Timer, Usage};
 
 use crate::consumer::{CONSUMER, ConsumerGroup};
 use crate::record::OffsetValue;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use millrace_types::ErrorCode;
 
-use super::{CONSUMER, Group, Work};
+use super::{CONSUMER, Group, GroupContext};
 use crate::record::{OffsetValue, offset_key, visit_topics};
 use crate::request::TopicPartitions;
 use crate::response::{CommittedTopic, FetchedOffset, FetchedTopic};
@@ -34,7 +34,7 @@ impl Group {
     pub(crate) fn delete_offsets(
         &mut self,
         topics: Vec<TopicPartitions>,
-        work: &mut Work<'_>,
+        work: &mut GroupContext<'_>,
     ) -> Result<Vec<CommittedTopic>, ErrorCode> {
         if self.state != GroupState::Empty && !self.is_consumer() {
             return Err(ErrorCode::NonEmptyGroup);
@@ -65,7 +65,7 @@ impl Group {
     }
 
     /// Removes the group's offsets for the deleted `topics`, even if members still subscribe to those topics.
-    pub(crate) fn forget_topics(&mut self, topics: &BTreeSet<Arc<str>>, work: &mut Work<'_>) {
+    pub(crate) fn forget_topics(&mut self, topics: &BTreeSet<Arc<str>>, work: &mut GroupContext<'_>) {
         let gone = self.offsets.iter().filter(|(topic, _)| topics.contains(*topic));
         let gone: Vec<(Arc<str>, Vec<i32>)> =
             gone.map(|(topic, partitions)| (topic.clone(), partitions.keys().copied().collect())).collect();
@@ -87,7 +87,7 @@ impl Group {
     }
 
     /// Removes the partition's committed offset and appends a tombstone. Does nothing if no offset is committed.
-    pub(crate) fn delete_offset(&mut self, topic: &Arc<str>, partition: i32, work: &mut Work<'_>) {
+    pub(crate) fn delete_offset(&mut self, topic: &Arc<str>, partition: i32, work: &mut GroupContext<'_>) {
         if self.offsets.get(topic).is_some_and(|partitions| partitions.contains_key(&partition)) {
             work.append(offset_key(&self.id, topic, partition), None);
             self.apply_offset(topic, partition, None);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use millrace_types::ErrorCode;
 
 use super::membership::refuse_sync;
-use super::{Group, InitialDelay, Timer, Work};
+use super::{Group, GroupContext, InitialDelay, Timer};
 use crate::response::{GroupResponse, JoinedGroup};
 use crate::state::GroupState;
 
@@ -20,7 +20,7 @@ use crate::state::GroupState;
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
 impl Group {
-    pub(super) fn enter_state(&mut self, next: GroupState, work: &Work<'_>) {
+    pub(super) fn enter_state(&mut self, next: GroupState, work: &GroupContext<'_>) {
         debug_assert!(self.state.may_become(next), "{} to {next}", self.state);
         self.state = next;
         self.state_since = Some(work.now.wall);
@@ -33,7 +33,7 @@ impl Group {
 
     /// Starts a rebalance after the members or their protocols have changed. If the group is already waiting for
     /// members to rejoin, only checks whether all have done so, and then completes the join phase.
-    pub(super) fn rebalance(&mut self, work: &mut Work<'_>) {
+    pub(super) fn rebalance(&mut self, work: &mut GroupContext<'_>) {
         match self.state {
             GroupState::PreparingRebalance => self.complete_join_if_all_joined(work),
             GroupState::Empty | GroupState::CompletingRebalance | GroupState::Stable => self.prepare_rebalance(work),
@@ -43,13 +43,13 @@ impl Group {
 
     /// Completes the rebalance in progress if all members have joined. Does nothing during the initial rebalance delay
     /// of a previously empty group, because more members may still arrive.
-    pub(super) fn complete_join_if_all_joined(&mut self, work: &mut Work<'_>) {
+    pub(super) fn complete_join_if_all_joined(&mut self, work: &mut GroupContext<'_>) {
         if self.state == GroupState::PreparingRebalance && self.initial.is_none() && self.has_all_joined() {
             self.complete_join(work);
         }
     }
 
-    pub(super) fn prepare_rebalance(&mut self, work: &mut Work<'_>) {
+    pub(super) fn prepare_rebalance(&mut self, work: &mut GroupContext<'_>) {
         if self.state == GroupState::CompletingRebalance {
             self.refuse_waiting_syncs(ErrorCode::RebalanceInProgress, work);
         }
@@ -69,7 +69,7 @@ impl Group {
     }
 
     /// Handles the expiry of the rebalance timeout or of the initial rebalance delay.
-    pub(crate) fn on_join_timer(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn on_join_timer(&mut self, work: &mut GroupContext<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
         }
@@ -85,7 +85,7 @@ impl Group {
     }
 
     /// Removes the members that did not send `SyncGroup` in time, and starts a rebalance if there were any.
-    pub(crate) fn on_sync_timer(&mut self, work: &mut Work<'_>) {
+    pub(crate) fn on_sync_timer(&mut self, work: &mut GroupContext<'_>) {
         let completing = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !completing || self.unsynced.is_empty() {
             return;
@@ -97,7 +97,7 @@ impl Group {
     }
 
     /// Records that a member has sent `SyncGroup`. Cancels the sync timer once all members have.
-    pub(super) fn has_synced(&mut self, member_id: &str, work: &mut Work<'_>) {
+    pub(super) fn has_synced(&mut self, member_id: &str, work: &mut GroupContext<'_>) {
         if self.unsynced.remove(member_id) && self.unsynced.is_empty() {
             work.cancel(&Timer::Sync(self.id.clone()));
         }
@@ -108,7 +108,7 @@ impl Group {
     }
 
     /// Ends the join phase: removes the dynamic members that have not rejoined, and starts the next generation.
-    fn complete_join(&mut self, work: &mut Work<'_>) {
+    fn complete_join(&mut self, work: &mut GroupContext<'_>) {
         debug_assert_eq!(self.state, GroupState::PreparingRebalance);
         work.cancel(&Timer::Join(self.id.clone()));
         let is_gone = |member: &&super::Member| !member.is_awaiting_join() && member.instance_id.is_none();
@@ -151,7 +151,7 @@ impl Group {
         true
     }
 
-    fn answer_all_joins(&mut self, work: &mut Work<'_>) {
+    fn answer_all_joins(&mut self, work: &mut GroupContext<'_>) {
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in &members {
             let response = self.joined(member_id, self.is_leader(member_id), false);
@@ -215,7 +215,7 @@ impl Group {
     }
 
     /// Answers every waiting `SyncGroup` with `error`, and removes all assignments.
-    pub(super) fn refuse_waiting_syncs(&mut self, error: ErrorCode, work: &mut Work<'_>) {
+    pub(super) fn refuse_waiting_syncs(&mut self, error: ErrorCode, work: &mut GroupContext<'_>) {
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in members {
             self.set_assignment(&member_id, Bytes::new());

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use millrace_types::ErrorCode;
 
 use super::membership::refuse_sync;
-use super::{Group, Work};
+use super::{Group, GroupContext};
 use crate::request::SyncGroup;
 use crate::response::{GroupResponse, SyncedGroup};
 use crate::state::GroupState;
 
 impl Group {
     /// Handles a `SyncGroup`. The response is deferred until the group leader has sent the assignments.
-    pub(crate) fn sync(&mut self, token: u64, request: SyncGroup, work: &mut Work<'_>) {
+    pub(crate) fn sync(&mut self, token: u64, request: SyncGroup, work: &mut GroupContext<'_>) {
         if let Some(synced) = self.with_consumer(work, |consumer, work| consumer.classic_sync(&request, work)) {
             work.reply(token, synced.map_or_else(refuse_sync, GroupResponse::Sync));
             return;
@@ -59,7 +59,7 @@ impl Group {
     }
 
     /// Stores the assignments that the leader sent. A member that the leader left out gets an empty assignment.
-    fn assign(&mut self, assignments: Vec<(Arc<str>, Bytes)>, work: &mut Work<'_>) {
+    fn assign(&mut self, assignments: Vec<(Arc<str>, Bytes)>, work: &mut GroupContext<'_>) {
         let mut assignments: BTreeMap<_, _> = assignments.into_iter().collect();
         let members: Vec<_> = self.members.keys().cloned().collect();
         for member_id in &members {

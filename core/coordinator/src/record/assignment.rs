@@ -13,7 +13,7 @@ use super::reader::Reader;
 pub(crate) type Partitions = BTreeSet<TopicPartition>;
 
 /// Partitions, each with the member epoch in which its member received it (KIP-1251).
-pub(crate) type Held = BTreeMap<TopicPartition, i32>;
+pub(crate) type OwnedPartitions = BTreeMap<TopicPartition, i32>;
 
 /// How far a member has come on the way to its target assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -34,9 +34,9 @@ pub(crate) struct CurrentValue {
     /// The epoch that the member still uses if it has missed the response with `epoch`.
     pub(crate) previous_epoch: i32,
     pub(crate) progress: Progress,
-    pub(crate) assigned: Held,
+    pub(crate) assigned: OwnedPartitions,
     /// The partitions that the member was told to give up, and has not yet reported as given up.
-    pub(crate) revoking: Held,
+    pub(crate) revoking: OwnedPartitions,
 }
 
 impl CurrentValue {
@@ -136,8 +136,8 @@ pub(crate) fn group_by_topic<'a, T: Clone + PartialEq + 'a>(
 }
 
 /// Reads a list of topics with partitions. A partition without a stored epoch gets `default_epoch`.
-fn read_held(reader: &mut Reader<'_>, default_epoch: i32) -> Result<Held, FormatError> {
-    let mut held = Held::new();
+fn read_held(reader: &mut Reader<'_>, default_epoch: i32) -> Result<OwnedPartitions, FormatError> {
+    let mut held = OwnedPartitions::new();
     for _ in 0..reader.count(18, "topics")? {
         let topic = TopicId(reader.uuid("topicId")?);
         let partitions = reader.int32s("partitions")?;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::FormatError;
 use super::flexible::{decode, encode, read_all, read_partition, write_partition};
-use crate::import::{HeldImports, Import, Imported};
+use crate::import::{HeldImports, Import, ImportResult};
 
 impl Import {
     /// Encodes the import for another broker.
@@ -40,7 +40,7 @@ impl Import {
     }
 }
 
-impl Imported {
+impl ImportResult {
     /// Encodes the result for another broker.
     #[must_use]
     pub fn encode(&self) -> Bytes {

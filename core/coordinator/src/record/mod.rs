@@ -30,7 +30,7 @@ mod tests;
 mod writer;
 
 pub(crate) use assignment::{
-    CurrentValue, Held, Partitions, Progress, by_topic, decode_target, encode_target, group_by_topic,
+    CurrentValue, OwnedPartitions, Partitions, Progress, by_topic, decode_target, encode_target, group_by_topic,
 };
 pub(crate) use consumer_key::ConsumerKey;
 pub(crate) use consumer_value::{ClassicSettings, ConsumerMember, EpochValue, PatternValue, Subscription};

@@ -14,7 +14,7 @@ const SCHEMA: &str = "OffsetCommitValue";
 /// Kafka's tag for the topic id.
 const TOPIC_ID: u32 = 0;
 /// A tag that Kafka does not use, and that its tools skip.
-const IMPORTED_IN: u32 = 10_000;
+const IMPORTED_IN_TAG: u32 = 10_000;
 
 /// The origin of an offset in an adopted topic (rule E10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl OffsetValue {
         reader.tagged("tagged fields", |tag, mut field| {
             match tag {
                 TOPIC_ID => value.mark = Some(OffsetMark::Committed(TopicId(field.uuid("topicId")?))),
-                IMPORTED_IN => value.mark = Some(OffsetMark::Imported(field.int64("importedIn")?.cast_unsigned())),
+                IMPORTED_IN_TAG => value.mark = Some(OffsetMark::Imported(field.int64("importedIn")?.cast_unsigned())),
                 _ => {}
             }
             Ok(())
@@ -102,7 +102,7 @@ impl OffsetValue {
         match (self.expire_timestamp, self.mark) {
             (Some(at), _) => writer.int64(at),
             (None, Some(OffsetMark::Committed(id))) => writer.tagged(&[(TOPIC_ID, id.0.as_bytes())]),
-            (None, Some(OffsetMark::Imported(epoch))) => writer.tagged(&[(IMPORTED_IN, &epoch.to_be_bytes())]),
+            (None, Some(OffsetMark::Imported(epoch))) => writer.tagged(&[(IMPORTED_IN_TAG, &epoch.to_be_bytes())]),
             (None, None) => {}
         }
         writer.finish()

@@ -124,21 +124,21 @@ pub struct PartitionExchange {
     pub epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
-/// A member's verdict on consecutive offsets.
+/// A member's acknowledgement on consecutive offsets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Acknowledgement {
     /// The offsets.
     pub offsets: RangeInclusive<Offset>,
     /// The effect on their records.
-    pub verdict: Verdict,
+    pub ack: AckType,
 }
 
 /// The effect of an [`Acknowledgement`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AckType {
     /// The records are accepted, or missing in the log.
     Finish,
-    /// The member gives the records up. Without an origin, the coordinator sees [`Verdict::Finish`].
+    /// The member gives the records up. Without an origin, the coordinator sees [`AckType::Finish`].
     Reject,
     /// The records should be delivered again.
     Release,
@@ -149,7 +149,7 @@ pub enum Verdict {
 impl PartitionExchange {
     /// Whether an acknowledgement renews a lock.
     pub(crate) fn renews(&self) -> bool {
-        self.acknowledgements.iter().any(|one| one.verdict == Verdict::Renew)
+        self.acknowledgements.iter().any(|one| one.ack == AckType::Renew)
     }
 }
 
@@ -164,12 +164,12 @@ pub struct Offer {
     /// pieces. The other offsets are never delivered: they hold markers, aborted records, or no records any more.
     pub batches: Vec<RangeInclusive<Offset>>,
     /// Set if the leader has followed a [`ReadPlan`](crate::ReadPlan). It needs an origin.
-    pub planned: Option<Planned>,
+    pub planned: Option<QueueOffer>,
 }
 
 /// The additions of an [`Offer`] for a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Planned {
+pub struct QueueOffer {
     /// The offsets within the stretch that the leader has not read, in ascending order.
     pub unread: Vec<RangeInclusive<Offset>>,
     /// The leader has looked at the single records from this offset on.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId, TopicPartition};
 
-use super::{AssignedTopic, ConsumerBeat, Refusal};
-use crate::state::{DelayRoom, GroupState, SharePosition};
+use super::{AssignedTopic, ConsumerHeartbeatResult, Refusal};
+use crate::state::{DelayCapacity, GroupState, SharePosition};
 
 /// The response to a [`ShareRequest`](crate::ShareRequest).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShareResponse {
     /// `ShareGroupHeartbeat`.
-    Heartbeat(Result<ConsumerBeat, Refusal>),
+    Heartbeat(Result<ConsumerHeartbeatResult, Refusal>),
     /// `ShareGroupDescribe`: in the order of the request.
     Describe(Vec<Result<DescribedShareGroup, Refusal>>),
     /// The start offsets that were described, altered or deleted.
@@ -116,7 +116,7 @@ pub struct ReadPlan {
     /// Whether it needs their keys too.
     pub needs_keys: bool,
     /// Its room for the partition's delayed jobs, by which the leader refuses new ones.
-    pub room: DelayRoom,
+    pub room: DelayCapacity,
     /// Whether a job waits for an acknowledgement of this member.
     pub awaits_member: bool,
 }
@@ -138,14 +138,14 @@ pub struct JobCounts {
     pub running: i64,
     /// Jobs in their back-off.
     pub retrying: i64,
-    /// Jobs that were given up, and wait for their letter.
+    /// Jobs that were given up, and wait for their dead letter.
     pub dead: i64,
     /// The earliest end of a delay or a back-off.
     pub next_due: Option<Timestamp>,
     /// Whether the records in flight are at their limit.
     pub is_full: bool,
     /// The room for delayed jobs.
-    pub room: DelayRoom,
-    /// The reason why the last letters could not be written.
+    pub room: DelayCapacity,
+    /// The reason why the last dead letters could not be written.
     pub problem: Option<Arc<str>>,
 }

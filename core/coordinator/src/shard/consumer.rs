@@ -10,7 +10,7 @@ use crate::consumer::check_heartbeat;
 use crate::group::Group;
 use crate::outcome::Outcome;
 use crate::request::ConsumerHeartbeat;
-use crate::response::{ConsumerBeat, DescribedConsumerGroup, Refusal};
+use crate::response::{ConsumerHeartbeatResult, DescribedConsumerGroup, Refusal};
 
 impl GroupShard {
     /// Replaces the shard's view of the cluster's topics. Each group follows the change at its next heartbeat.
@@ -35,7 +35,7 @@ impl GroupShard {
         now: Now,
         mut request: ConsumerHeartbeat,
         out: &mut Outcome,
-    ) -> Result<ConsumerBeat, Refusal> {
+    ) -> Result<ConsumerHeartbeatResult, Refusal> {
         check_heartbeat(&request, self.groups.get(&request.group).and_then(Group::consumer), &self.config.consumer)?;
         if self.is_share_group(&request.group) {
             return Err(Refusal::new(

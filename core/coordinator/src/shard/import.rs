@@ -7,7 +7,7 @@ use millrace_types::{ErrorCode, Now, TopicPartition};
 use super::GroupShard;
 use super::limits::OFFSET_BYTES;
 use crate::group::Group;
-use crate::import::{Found, HeldImports, Import, Imported};
+use crate::import::{ExistingOffset, HeldImports, Import, ImportResult};
 use crate::outcome::Outcome;
 use crate::record::{MAX_STRING_BYTES, OffsetMark, OffsetValue};
 
@@ -36,7 +36,7 @@ impl GroupShard {
         id: &Arc<str>,
         import: Import,
         out: &mut Outcome,
-    ) -> Result<Imported, ErrorCode> {
+    ) -> Result<ImportResult, ErrorCode> {
         let Import { epoch, is_share, offsets } = import;
         let (catalog, group) = (&*self.catalog, self.groups.get(id));
         let (mut kept, mut writes, mut gone) = (Vec::new(), Vec::new(), Vec::new());
@@ -50,7 +50,7 @@ impl GroupShard {
             };
             let found = match group {
                 None if is_share => self.shares.find(id, at, offset),
-                None if !self.is_share_group(id) => Found::Nothing,
+                None if !self.is_share_group(id) => ExistingOffset::Nothing,
                 Some(group) if !is_share => group.find(&topic, at, offset, &metadata),
                 _ => return Err(ErrorCode::InconsistentGroupProtocol),
             };
@@ -61,22 +61,22 @@ impl GroupShard {
             }
             if offset < 0 {
                 gone.extend(found.is_older(epoch).then_some((topic, at)));
-            } else if found == Found::Nothing && epoch < self.listed_in {
+            } else if found == ExistingOffset::Nothing && epoch < self.listed_in {
                 return Err(ErrorCode::FencedStateEpoch);
             } else if found.gives_way(epoch) {
                 writes.push((topic, at, offset, metadata));
-            } else if found == Found::Commit {
+            } else if found == ExistingOffset::Commit {
                 kept.push(at);
             }
         }
         gone.iter().for_each(|(topic, at)| self.remove_import(now, id, topic, *at, out));
         if writes.is_empty() {
-            return Ok(Imported { kept });
+            return Ok(ImportResult { kept });
         }
         if is_share {
             let starts = writes.into_iter().map(|(_, at, start, _)| (at, start));
             self.with_shares(now, out, |shares, env| shares.import(id, epoch, starts, env))?;
-            return Ok(Imported { kept });
+            return Ok(ImportResult { kept });
         }
         self.check_offsets(id, writes.iter().map(|(topic, at, _, metadata)| (&**topic, at.partition, &**metadata)))?;
         if !self.groups.contains_key(id) {
@@ -91,6 +91,6 @@ impl GroupShard {
                 group.write_offset(&topic, at.partition, value, work);
             }
         });
-        Ok(Imported { kept })
+        Ok(ImportResult { kept })
     }
 }

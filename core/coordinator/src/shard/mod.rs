@@ -24,13 +24,13 @@ pub use replay::ReplayError;
 
 use crate::catalog::{Catalog, NoTopics};
 use crate::config::GroupConfig;
-use crate::group::{Group, Timer, Usage, Work};
+use crate::group::{Group, GroupContext, Timer, Usage};
 use crate::member_id::MemberIds;
 use crate::outcome::Outcome;
 use crate::share::ShareGroups;
 use crate::state::GroupState;
 use crate::timers::Timers;
-use crate::work::Room;
+use crate::work::ShardCapacity;
 
 /// The groups of one partition of `__consumer_offsets`. The crate documentation describes how a caller must drive the
 /// shard.
@@ -113,16 +113,17 @@ impl GroupShard {
         now: Now,
         id: &str,
         out: &mut Outcome,
-        act: impl FnOnce(&mut Group, &mut Work<'_>) -> R,
+        act: impl FnOnce(&mut Group, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         let group = self.groups.get_mut(id)?;
         let before = group.usage();
         let (first, was_consumer) = (out.records.len(), group.consumer().is_some());
-        let room = Room {
+        let room = ShardCapacity {
             members: self.config.max_members.saturating_sub(self.usage.members),
             bytes: self.config.max_member_bytes.saturating_sub(self.usage.member_bytes),
         };
-        let mut work = Work { now, config: &self.config, catalog: &*self.catalog, room, timers: &mut self.timers, out };
+        let mut work =
+            GroupContext { now, config: &self.config, catalog: &*self.catalog, room, timers: &mut self.timers, out };
         let result = act(group, &mut work);
         if (was_consumer || group.consumer().is_some()) && out.records.len() > first + 1 {
             out.atomic.push(first..out.records.len());

@@ -9,8 +9,8 @@ use crate::outcome::Outcome;
 use crate::request::share::ShareRequest;
 use crate::response::share::ShareResponse;
 use crate::response::{GroupResponse, Refusal};
-use crate::share::{Env, LetterCall, QueueStats, ShareGroups};
-use crate::state::DelayRoom;
+use crate::share::{DeadLetterCall, Env, QueueStats, ShareGroups};
+use crate::state::DelayCapacity;
 
 impl GroupShard {
     /// The number of share groups.
@@ -26,19 +26,19 @@ impl GroupShard {
     }
 
     /// Tells the shard how much memory the broker has left for delayed jobs.
-    pub const fn set_delay_room(&mut self, room: DelayRoom) {
-        self.shares.delay_room = room;
+    pub const fn set_delay_capacity(&mut self, room: DelayCapacity) {
+        self.shares.delay_capacity = room;
     }
 
     /// Returns the next call about dead letters, with its token and the partition whose leader gets it. The host makes
-    /// the call once all records so far are committed, and reports its end to [`GroupShard::on_letter_answer`].
-    pub fn next_letter_call(&mut self) -> Option<(u64, TopicPartition, LetterCall)> {
-        self.shares.next_letter_call()
+    /// the call once all records so far are committed, and reports its end to [`GroupShard::on_dead_letter_answer`].
+    pub fn next_dead_letter_call(&mut self) -> Option<(u64, TopicPartition, DeadLetterCall)> {
+        self.shares.next_dead_letter_call()
     }
 
     /// Handles the answer to a call about dead letters. A success without data is empty.
-    pub fn on_letter_answer(&mut self, now: Now, token: u64, answer: Result<Bytes, ErrorCode>, out: &mut Outcome) {
-        self.with_shares(now, out, |shares, env| shares.on_letter_answer(token, answer, env));
+    pub fn on_dead_letter_answer(&mut self, now: Now, token: u64, answer: Result<Bytes, ErrorCode>, out: &mut Outcome) {
+        self.with_shares(now, out, |shares, env| shares.on_dead_letter_answer(token, answer, env));
     }
 
     pub(super) fn with_shares<R>(

@@ -13,7 +13,7 @@ use super::requests::refuse_topic;
 use super::{GroupShard, ReplayError};
 use crate::connections::{Connections, is_superseded};
 use crate::group::{Group, StagedOffset, staged_bytes};
-use crate::outcome::{Outcome, TransactionalWrite, Written};
+use crate::outcome::{Outcome, TransactionalWrite, WriteResult};
 use crate::record::{Key, OffsetValue};
 use crate::request::{CommitInTransaction, CommitOffsets};
 use crate::response::{CommittedTopic, GroupResponse};
@@ -142,22 +142,22 @@ impl GroupShard {
     }
 
     /// Handles the result of the oldest [`TransactionalWrite`] that had none, and answers its request.
-    pub fn on_written(&mut self, written: Written, out: &mut Outcome) {
+    pub fn on_written(&mut self, written: WriteResult, out: &mut Outcome) {
         let Some((token, pending)) = self.transactions.pending.pop_front() else { return };
         self.transactions.finished += 1;
         let write = self.transactions.finished;
         let response = match (pending, written) {
-            (PendingWrite::Offsets { group, producer, .. }, Written::Refused(error)) => {
+            (PendingWrite::Offsets { group, producer, .. }, WriteResult::Refused(error)) => {
                 self.apply(&group, false, |group| group.cancel_write(write));
                 self.forget_finished(producer);
                 GroupResponse::Failed(error)
             }
-            (PendingWrite::Offsets { group, producer, results }, Written::Committed | Written::Repeated) => {
+            (PendingWrite::Offsets { group, producer, results }, WriteResult::Committed | WriteResult::Repeated) => {
                 self.apply(&group, false, |group| group.confirm_write(producer, write));
                 GroupResponse::Commit(results)
             }
-            (PendingWrite::Marker(_), Written::Refused(error)) => GroupResponse::Failed(error),
-            (PendingWrite::Marker(marker), Written::Committed | Written::Repeated) => {
+            (PendingWrite::Marker(_), WriteResult::Refused(error)) => GroupResponse::Failed(error),
+            (PendingWrite::Marker(marker), WriteResult::Committed | WriteResult::Repeated) => {
                 if is_new_marker(written) {
                     self.end_transaction(marker.producer.id, write, marker.outcome);
                 }
@@ -211,8 +211,8 @@ impl GroupShard {
 /// Whether a marker was appended by this write. A repeated marker may arrive after the producer's next transaction has
 /// staged offsets, and must not end that transaction.
 #[mutation(ApplyRepeatedMarker => true)]
-fn is_new_marker(written: Written) -> bool {
-    written == Written::Committed
+fn is_new_marker(written: WriteResult) -> bool {
+    written == WriteResult::Committed
 }
 
 #[cfg(test)]

@@ -7,13 +7,13 @@
 use millrace_mutation::mutation;
 use millrace_types::Offset;
 
-use super::delivery::{Delivery, Lock, Offsets, Run};
+use super::delivery::{Delivery, Lock, Offsets, RecordRun};
 use super::queue::Rules;
-use crate::request::share::{Offer, Planned};
+use crate::request::share::{Offer, QueueOffer};
 
 /// The records that a member still wants in one call, from all of its partitions.
 #[derive(Debug)]
-pub(super) struct Demand {
+pub(super) struct FetchLimit {
     pub(super) lock: Lock,
     /// The number of records. It is checked only between batches, because the member gets whole batches anyway.
     pub(super) wanted: i64,
@@ -39,7 +39,7 @@ fn is_suspect(count: i16, limit: i16) -> bool {
 }
 
 /// Whether the next delivery of `run` is its last one.
-fn is_last(run: &Run, limit: i16) -> bool {
+fn is_last(run: &RecordRun, limit: i16) -> bool {
     run.is_free() && run.count >= limit - 1 && is_suspect(run.count, limit)
 }
 
@@ -50,14 +50,14 @@ fn leaves_nothing_out(offer: &Offer, position: Offset) -> bool {
     offer.from <= position
 }
 
-impl Demand {
+impl FetchLimit {
     /// How many of `size` consecutive records of one batch the member takes.
     fn of_batch(&self, size: i64) -> i64 {
         if self.is_exact { size.min(self.wanted).max(0) } else { size }
     }
 
     /// Takes the first records of a suspect `run` that lie below `end`. The call then acquires nothing else.
-    fn take_suspects(&mut self, run: &Run, end: Offset) -> Option<Run> {
+    fn take_suspects(&mut self, run: &RecordRun, end: Offset) -> Option<RecordRun> {
         let is_last = is_last(run, self.delivery_limit);
         if self.has_records || self.wanted <= 0 || end <= run.first || (is_last && self.holds_suspects) {
             return None;
@@ -77,12 +77,12 @@ impl Delivery {
 
     /// Whether `member` holds records that were suspect when it acquired them.
     pub(super) fn has_given_suspects(&self, member: &str, limit: i16) -> bool {
-        let is_held = |run: &Run| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member);
+        let is_held = |run: &RecordRun| run.lock.as_ref().is_some_and(|lock| &*lock.owner == member);
         self.runs.iter().any(|run| is_held(run) && is_suspect(run.count - 1, limit))
     }
 
     /// Whether the member must acknowledge other records before it gets the next one.
-    pub(super) fn withholds(&self, demand: &Demand) -> bool {
+    pub(super) fn withholds(&self, demand: &FetchLimit) -> bool {
         let next = || self.runs.iter().find(|run| run.is_free());
         demand.holds_suspects && next().is_some_and(|run| is_last(run, demand.delivery_limit))
     }
@@ -92,11 +92,11 @@ impl Delivery {
         &mut self,
         offer: &Offer,
         log_start: Offset,
-        demand: &mut Demand,
+        demand: &mut FetchLimit,
         rules: &Rules,
     ) -> Vec<(Offsets, i16)> {
         // An offer without a plan has no keys, so a group with order by key admits nothing of it.
-        let unplanned = Planned::default();
+        let unplanned = QueueOffer::default();
         let planned = offer.planned.as_ref().or_else(|| rules.settings.is_ordered.then_some(&unplanned));
         if planned.is_none() && !leaves_nothing_out(offer, self.first_available().unwrap_or(self.next)) {
             return Vec::new();
@@ -118,14 +118,21 @@ impl Delivery {
         };
         demand.has_records |= !taken.is_empty();
         let spans: Vec<Offsets> = taken.iter().map(|run| run.first..=run.last).collect();
-        let locked = |run: Run| Run { count: run.count.saturating_add(1), lock: Some(demand.lock.clone()), ..run };
+        let locked =
+            |run: RecordRun| RecordRun { count: run.count.saturating_add(1), lock: Some(demand.lock.clone()), ..run };
         self.edit(&spans, |run, _| Some(locked(run)));
         taken.into_iter().map(|run| (run.first..=run.last, run.count.saturating_add(1))).collect()
     }
 
     /// Selects free records below `end`, and as many new ones as there is `room`. These become free runs. Without a
     /// `room`, the new records have been admitted already.
-    fn take_batches(&mut self, offer: &Offer, end: Offset, demand: &mut Demand, room: Option<i64>) -> Vec<Run> {
+    fn take_batches(
+        &mut self,
+        offer: &Offer,
+        end: Offset,
+        demand: &mut FetchLimit,
+        room: Option<i64>,
+    ) -> Vec<RecordRun> {
         let (mut taken, admits) = (Self::default(), room.is_some());
         let (mut room, mut reached) = (room.unwrap_or(0), offer.to);
         for batch in &offer.batches {
@@ -148,7 +155,7 @@ impl Delivery {
             // A batch is cut at the limit of locks only if the member would otherwise get nothing.
             let fresh = if asked <= room || taken.runs.is_empty() { asked.min(room.max(0)) } else { 0 };
             if fresh > 0 {
-                let run = Run::fresh(first, first + fresh - 1, None);
+                let run = RecordRun::fresh(first, first + fresh - 1, None);
                 taken.push(run.clone());
                 self.pass(run.last + 1);
                 self.runs.push(run);

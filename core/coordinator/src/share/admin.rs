@@ -8,7 +8,7 @@ use millrace_types::{ErrorCode, TopicId, TopicPartition};
 use super::leader::Leader;
 use super::members::Assignment;
 use super::record::ShareKey;
-use super::{Env, Member, ShareGroup, ShareGroups, Work};
+use super::{Env, Member, ShareContext, ShareGroup, ShareGroups};
 use crate::catalog::Catalog;
 use crate::record::{MAX_STRING_BYTES, by_topic, encode_assignment, encode_subscription};
 use crate::request::TopicPartitions;
@@ -171,7 +171,7 @@ impl ShareGroups {
         &mut self,
         id: &str,
         env: &mut Env<'_>,
-        act: impl FnOnce(&mut ShareGroup, &mut Work<'_, '_>) -> R,
+        act: impl FnOnce(&mut ShareGroup, &mut ShareContext<'_, '_>) -> R,
     ) -> Result<R, Refusal> {
         let result = self.with_group(id, env, |group, work| group.members.is_empty().then(|| act(group, work)));
         result.ok_or_else(|| not_found(id))?.ok_or_else(|| ErrorCode::NonEmptyGroup.into())
@@ -200,7 +200,7 @@ impl ShareGroup {
         name: Arc<str>,
         offsets: &StartOffsets,
         seen: &mut BTreeSet<TopicPartition>,
-        work: &mut Work<'_, '_>,
+        work: &mut ShareContext<'_, '_>,
     ) -> ShareTopic {
         let topic = work.env.catalog.topic(&name);
         let id = topic.map(|(id, _)| id);

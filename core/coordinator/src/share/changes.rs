@@ -7,10 +7,10 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
-use super::delivery::{Delivery, Hold};
+use super::delivery::{Delivery, RecordState};
 use super::leader::Leader;
 use super::record::{MemberValue, ShareKey, decode_page, encode_page};
-use super::{Due, Env, Member, ShareGroup, ShareGroups, Usage, Work};
+use super::{Env, GroupDeadline, Member, ShareContext, ShareGroup, ShareGroups, Usage};
 use crate::catalog::Catalog;
 use crate::outcome::Record;
 use crate::record::FormatError;
@@ -135,7 +135,7 @@ impl ShareGroup {
         delayed.changed.clear();
     }
 
-    fn loaded(&mut self, work: &mut Work<'_, '_>) {
+    fn loaded(&mut self, work: &mut ShareContext<'_, '_>) {
         let (now, settings) = (work.env.now.instant, work.settings);
         self.partitions.retain(|_, delivery| delivery.stored_bytes > 0 || delivery.queue.delayed.len() > 0);
         work.usage.members += self.members.len();
@@ -144,7 +144,7 @@ impl ShareGroup {
         for (id, member) in &mut self.members {
             member.epoch = self.epoch;
             work.usage.bytes += member_bytes(&self.id, id, &member.value);
-            work.timers.set((self.id.clone(), Due::Session(id.clone())), now.after(settings.session_timeout));
+            work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), now.after(settings.session_timeout));
         }
         let (until, rules) = (now.after(settings.lock_duration), work.rules());
         for (partition, delivery) in &mut self.partitions {
@@ -154,7 +154,7 @@ impl ShareGroup {
             }
             for run in &mut delivery.runs {
                 run.lock.iter_mut().for_each(|lock| lock.until = until);
-                if let Some(Hold::Backoff(end, due)) = &mut run.hold {
+                if let Some(RecordState::Backoff(end, due)) = &mut run.hold {
                     *end =
                         rules.instant_of(*due, settings.max_backoff.max(settings.backoff).max(settings.lock_duration));
                 }
@@ -169,12 +169,12 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn write(&self, key: &ShareKey, value: Option<Bytes>, work: &mut Work<'_, '_>) {
+    pub(super) fn write(&self, key: &ShareKey, value: Option<Bytes>, work: &mut ShareContext<'_, '_>) {
         work.env.out.records.push(Record { key: key.encode(&self.id), value });
     }
 
     /// Raises the group epoch, so that each member gets its assignment with its next heartbeat.
-    pub(super) fn begin_epoch(&mut self, work: &mut Work<'_, '_>) {
+    pub(super) fn begin_epoch(&mut self, work: &mut ShareContext<'_, '_>) {
         self.epoch = self.epoch.saturating_add(1);
         self.topics_hash = self.hash_topics(work.env.catalog);
         let value = encode(|writer| {
@@ -188,11 +188,11 @@ impl ShareGroup {
     ///
     /// The new epoch is written first. If a crash kept only the member's record, the other members would not hear of
     /// their new assignments.
-    pub(super) fn set_member(&mut self, id: &Arc<str>, value: Option<MemberValue>, work: &mut Work<'_, '_>) {
+    pub(super) fn set_member(&mut self, id: &Arc<str>, value: Option<MemberValue>, work: &mut ShareContext<'_, '_>) {
         if let Some(old) = self.members.remove(id) {
             work.usage.members -= 1;
             work.usage.bytes -= member_bytes(&self.id, id, &old.value);
-            work.timers.cancel(&(self.id.clone(), Due::Session(id.clone())));
+            work.timers.cancel(&(self.id.clone(), GroupDeadline::Session(id.clone())));
         }
         let encoded = value.as_ref().map(MemberValue::encode);
         if let Some(value) = value {
@@ -224,7 +224,7 @@ impl ShareGroup {
         partition: TopicPartition,
         next: Offset,
         leader: Leader,
-        work: &mut Work<'_, '_>,
+        work: &mut ShareContext<'_, '_>,
     ) -> bool {
         let first_partitions = self.first_partitions(partition.topic);
         let (usage, config) = (&mut *work.usage, work.env.config);
@@ -245,13 +245,13 @@ impl ShareGroup {
     }
 
     /// Lets the time pass in a partition. Writes its state if that has changed, and answers the calls that wait for it.
-    pub(super) fn store(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+    pub(super) fn store(&mut self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
         let Some(delivery) = self.partitions.get_mut(&partition) else { return };
         let rules = delivery.configure(work.rules());
         delivery.advance(&rules);
         delivery.report(&mut work.usage.queues);
-        if delivery.queue.counted.awaiting_letters > 0 {
-            work.mail.post((self.id.clone(), partition));
+        if delivery.queue.counted.awaiting_dead_letters > 0 {
+            work.dead_letter_writer.post((self.id.clone(), partition));
         }
         delivery.has_changed |= !delivery.queue.delayed.changed.is_empty();
         if !needs_record(delivery) {
@@ -266,8 +266,8 @@ impl ShareGroup {
         self.wake(partition, work);
     }
 
-    pub(super) fn set_timer(&self, partition: TopicPartition, work: &mut Work<'_, '_>) {
-        let timer = (self.id.clone(), Due::Records(partition));
+    pub(super) fn set_timer(&self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
+        let timer = (self.id.clone(), GroupDeadline::Records(partition));
         match self.partitions.get(&partition).and_then(|delivery| delivery.deadline(&work.rules())) {
             Some(deadline) => work.timers.set(timer, deadline),
             None => work.timers.cancel(&timer),
@@ -277,7 +277,7 @@ impl ShareGroup {
     /// Deletes the state of the partitions that `is_gone` selects, and returns them.
     pub(super) fn remove_partitions(
         &mut self,
-        work: &mut Work<'_, '_>,
+        work: &mut ShareContext<'_, '_>,
         is_gone: impl Fn(&TopicPartition, &Delivery) -> bool,
     ) -> Vec<TopicPartition> {
         let gone: Vec<_> = self.partitions.iter().filter(|(at, state)| is_gone(at, state)).map(|(at, _)| *at).collect();
@@ -285,7 +285,7 @@ impl ShareGroup {
         gone
     }
 
-    pub(super) fn remove_partition(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+    pub(super) fn remove_partition(&mut self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
         let Some(mut delivery) = self.partitions.remove(&partition) else { return };
         work.usage.partitions -= 1;
         work.usage.bytes -= delivery.stored_bytes;
@@ -303,7 +303,7 @@ fn write_state(
     partition: TopicPartition,
     delivery: &mut Delivery,
     value: Option<Bytes>,
-    work: &mut Work<'_, '_>,
+    work: &mut ShareContext<'_, '_>,
 ) {
     let (out, pages) = (&mut *work.env.out, take_changed_pages(delivery));
     if (1..=MAX_ATOMIC_PAGES).contains(&pages.len()) {

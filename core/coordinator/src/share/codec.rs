@@ -13,10 +13,10 @@ use crate::record::flexible::{
 };
 use crate::record::{FormatError, Reader, Writer};
 use crate::request::share::{
-    Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, Planned, ShareCall, ShareOrigin, Verdict,
+    AckType, Acknowledgement, Job, MAX_SHARE_MEMBER_ID, Offer, PartitionExchange, QueueOffer, ShareCall, ShareOrigin,
 };
 use crate::response::share::{JobCounts, PartitionExchanged, ReadPlan, ShareAnswer};
-use crate::state::{DelayRoom, SharePosition};
+use crate::state::{DelayCapacity, SharePosition};
 
 const EXCHANGE: i8 = 0;
 const CLOSING_EXCHANGE: i8 = 1;
@@ -138,10 +138,10 @@ fn write_exchange(writer: &mut Writer, exchange: &PartitionExchange) {
     writer.count(exchange.acknowledgements.len());
     for acknowledgement in &exchange.acknowledgements {
         write_offsets(writer, &acknowledgement.offsets);
-        writer.int8(match acknowledgement.verdict {
-            Verdict::Finish | Verdict::Reject => 0,
-            Verdict::Release => 1,
-            Verdict::Renew => 2,
+        writer.int8(match acknowledgement.ack {
+            AckType::Finish | AckType::Reject => 0,
+            AckType::Release => 1,
+            AckType::Renew => 2,
         });
     }
     writer.int64(exchange.initial.unwrap_or(-1));
@@ -158,13 +158,13 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
     let (log_start, mut end) = (reader.int64("logStart")?, 0);
     let acknowledgements = read_all(reader, 17, "acknowledgements", |reader| {
         let offsets = read_offsets(reader, &mut end)?;
-        let verdict = match reader.int8("verdict")? {
-            0 => Verdict::Finish,
-            1 => Verdict::Release,
-            2 => Verdict::Renew,
+        let ack = match reader.int8("verdict")? {
+            0 => AckType::Finish,
+            1 => AckType::Release,
+            2 => AckType::Renew,
             _ => return Err(FormatError::Truncated { field: "verdict" }),
         };
-        Ok(Acknowledgement { offsets, verdict })
+        Ok(Acknowledgement { offsets, ack })
     })?;
     let initial = Some(reader.int64("initial")?).filter(|initial| *initial >= 0);
     let (from, mut end, mut offer) = (reader.int64("from")?, 0, None);
@@ -177,11 +177,11 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
 
 fn has_queue_fields(exchange: &PartitionExchange) -> bool {
     exchange.offer.as_ref().is_some_and(|offer| offer.planned.is_some())
-        || exchange.acknowledgements.iter().any(|one| one.verdict == Verdict::Reject)
+        || exchange.acknowledgements.iter().any(|one| one.ack == AckType::Reject)
 }
 
 fn write_queue(writer: &mut Writer, exchange: &PartitionExchange) {
-    exchange.acknowledgements.iter().for_each(|one| writer.int8((one.verdict == Verdict::Reject).into()));
+    exchange.acknowledgements.iter().for_each(|one| writer.int8((one.ack == AckType::Reject).into()));
     let Some(planned) = exchange.offer.as_ref().and_then(|offer| offer.planned.as_ref()) else {
         return writer.int8(-1);
     };
@@ -197,7 +197,7 @@ fn write_queue(writer: &mut Writer, exchange: &PartitionExchange) {
 fn read_queue(reader: &mut Reader<'_>, exchange: &mut PartitionExchange) -> Result<(), FormatError> {
     for one in &mut exchange.acknowledgements {
         if reader.int8("isRejected")? != 0 {
-            one.verdict = Verdict::Reject;
+            one.ack = AckType::Reject;
         }
     }
     let has_keys = reader.int8("hasKeys")?;
@@ -211,7 +211,7 @@ fn read_queue(reader: &mut Reader<'_>, exchange: &mut PartitionExchange) -> Resu
             })
         })?;
         let offer = exchange.offer.as_mut().ok_or(FormatError::Truncated { field: "offer" })?;
-        offer.planned = Some(Planned { unread, inspected_from, has_keys: has_keys > 0, jobs });
+        offer.planned = Some(QueueOffer { unread, inspected_from, has_keys: has_keys > 0, jobs });
     }
     Ok(())
 }
@@ -332,11 +332,11 @@ impl JobCounts {
     }
 }
 
-const fn room_of(flags: i8) -> DelayRoom {
+const fn room_of(flags: i8) -> DelayCapacity {
     match (flags >> 1) & 3 {
-        0 => DelayRoom::Ample,
-        1 => DelayRoom::Scarce,
-        _ => DelayRoom::Full,
+        0 => DelayCapacity::Ample,
+        1 => DelayCapacity::Scarce,
+        _ => DelayCapacity::Full,
     }
 }
 

@@ -21,7 +21,7 @@ const KEY_BYTES: usize = 32;
 
 /// Invariant: a page is not empty, ascends, and is either in `by_due` with its earliest time or in `ripe`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Delayed {
+pub(super) struct DelayedRecords {
     pages: BTreeMap<i64, Vec<Job>>,
     by_due: BTreeSet<(Timestamp, i64)>,
     /// The pages with a due job. The lowest comes first, so that a backlog is read in the order of the log.
@@ -43,7 +43,7 @@ fn is_due(job: &Job, now: Timestamp) -> bool {
     job.due <= now
 }
 
-impl Delayed {
+impl DelayedRecords {
     pub(super) const fn len(&self) -> usize {
         self.len
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! never delivered --> (delayed) --> (behind its key) --> free --acquire--> locked --accept, gap--> finished
 //!                                                         ^                 |  |                      ^
-//!                                                         +-- (back-off) <--+  +--> (awaits letter) --+
+//!                                                         +-- (back-off) <--+  +--> (awaits dead letter) --+
 //!                                                          release, lock expiry     reject, delivery limit
 //! ```
 //!
@@ -19,7 +19,7 @@ use millrace_types::{ErrorCode, Instant, Offset, Timestamp};
 use super::keys::Keys;
 use super::leader::Leader;
 use super::queue::{Queue, Rules};
-use crate::request::share::{Acknowledgement, Verdict};
+use crate::request::share::{AckType, Acknowledgement};
 
 pub(super) type Offsets = RangeInclusive<Offset>;
 
@@ -29,7 +29,7 @@ pub(super) struct Delivery {
     /// No offset from this one on has been delivered.
     pub(super) next: Offset,
     /// The records in flight.
-    pub(super) runs: Vec<Run>,
+    pub(super) runs: Vec<RecordRun>,
     /// The leader to whose log the offsets refer.
     pub(super) leader: Leader,
     /// The topic's number of partitions when the group began to read the topic; 0 if that is unknown.
@@ -45,7 +45,7 @@ pub(super) struct Delivery {
 
 /// Consecutive records in flight that have the same state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Run {
+pub(super) struct RecordRun {
     pub(super) first: Offset,
     pub(super) last: Offset,
     /// How often the records have been acquired.
@@ -53,17 +53,17 @@ pub(super) struct Run {
     /// `None` if no member holds the records.
     pub(super) lock: Option<Lock>,
     /// The reason why records without a lock are not free.
-    pub(super) hold: Option<Hold>,
+    pub(super) hold: Option<RecordState>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Hold {
+pub(super) enum RecordState {
     /// The end of the back-off. The wall clock's time is stored, for the next coordinator.
     Backoff(Instant, Timestamp),
     /// An earlier record with the same key is in flight, or may be. This state is not stored.
     Key,
-    /// The records were given up, and await their letters.
-    Letter(Cause),
+    /// The records were given up, and await their dead letters.
+    DeadLetter(Cause),
 }
 
 /// The reason why a record was given up.
@@ -90,7 +90,7 @@ pub(super) struct Response {
     pub(super) number: u64,
 }
 
-impl Run {
+impl RecordRun {
     /// The part of the run that lies within `first..=last`.
     pub(super) fn part(&self, first: Offset, last: Offset) -> Self {
         Self { first: first.max(self.first), last: last.min(self.last), ..self.clone() }
@@ -101,7 +101,7 @@ impl Run {
     }
 
     /// Records that have never been delivered.
-    pub(super) const fn fresh(first: Offset, last: Offset, hold: Option<Hold>) -> Self {
+    pub(super) const fn fresh(first: Offset, last: Offset, hold: Option<RecordState>) -> Self {
         Self { first, last, count: 0, lock: None, hold }
     }
 
@@ -111,11 +111,11 @@ impl Run {
 
     /// Whether a worker may be running the records. A new leader turns their lock into a back-off (queues Q7).
     pub(super) const fn may_run(&self) -> bool {
-        self.lock.is_some() || matches!(self.hold, Some(Hold::Backoff(..)))
+        self.lock.is_some() || matches!(self.hold, Some(RecordState::Backoff(..)))
     }
 
-    pub(super) const fn awaits_letter(&self) -> bool {
-        matches!(self.hold, Some(Hold::Letter(_)))
+    pub(super) const fn awaits_dead_letter(&self) -> bool {
+        matches!(self.hold, Some(RecordState::DeadLetter(_)))
     }
 
     /// Ends the lock for another delivery, or gives the records up if they have reached the delivery limit.
@@ -128,14 +128,14 @@ impl Run {
 
     fn given_up(self, cause: Cause, rules: &Rules, given_up: &mut u64) -> Option<Self> {
         *given_up += self.len().unsigned_abs();
-        needs_letter(rules).then_some(Self { lock: None, hold: Some(Hold::Letter(cause)), ..self })
+        needs_dead_letter(rules).then_some(Self { lock: None, hold: Some(RecordState::DeadLetter(cause)), ..self })
     }
 }
 
-/// A job that is given up stays in flight until its letter is committed (queues Q1).
+/// A job that is given up stays in flight until its dead letter is committed (queues Q1).
 #[mutation(DropDeadJob => false)]
-fn needs_letter(rules: &Rules) -> bool {
-    rules.settings.has_letters
+fn needs_dead_letter(rules: &Rules) -> bool {
+    rules.settings.has_dead_letters
 }
 
 /// Without a limit, a record that crashes its consumers would be delivered for ever (share groups D4).
@@ -147,14 +147,14 @@ fn may_be_delivered_again(count: i16, limit: i16) -> bool {
 /// Only the holder of a lock may acknowledge the record (share groups D2). A member whose lock has expired could
 /// otherwise release a record that another member is processing.
 #[mutation(AcknowledgeWithoutLock => true)]
-fn is_locked_by(run: &Run, member: &str) -> bool {
+fn is_locked_by(run: &RecordRun, member: &str) -> bool {
     run.lock.as_ref().is_some_and(|lock| &*lock.owner == member)
 }
 
 /// Whether a member may release records that it does not hold, which changes nothing (share groups D11). A call whose
 /// answer was lost may have released them, and another member may have acquired them since.
 #[mutation(RefuseRepeatedRelease => false)]
-fn may_release_again(run: &Run, is_repeat: bool) -> bool {
+fn may_release_again(run: &RecordRun, is_repeat: bool) -> bool {
     is_repeat || run.lock.is_none()
 }
 
@@ -166,25 +166,25 @@ impl Delivery {
     }
 
     pub(super) fn in_flight(&self) -> i64 {
-        self.runs.iter().map(Run::len).sum()
+        self.runs.iter().map(RecordRun::len).sum()
     }
 
     /// The number of records in the runs that `is_counted` selects.
-    pub(super) fn count(&self, is_counted: impl Fn(&Run) -> bool) -> i64 {
-        self.runs.iter().filter(|run| is_counted(run)).map(Run::len).sum()
+    pub(super) fn count(&self, is_counted: impl Fn(&RecordRun) -> bool) -> i64 {
+        self.runs.iter().filter(|run| is_counted(run)).map(RecordRun::len).sum()
     }
 
     pub(super) fn first_available(&self) -> Option<Offset> {
         self.runs.iter().find(|run| run.is_free()).map(|run| run.first)
     }
 
-    pub(super) fn overlapping(&self, offsets: &Offsets) -> impl Iterator<Item = &Run> {
+    pub(super) fn overlapping(&self, offsets: &Offsets) -> impl Iterator<Item = &RecordRun> {
         let (from, last) = (self.runs.partition_point(|run| run.last < *offsets.start()), *offsets.end());
         self.runs.iter().skip(from).take_while(move |run| run.first <= last)
     }
 
     /// Appends a run, and merges it into the last one if both have the same state.
-    pub(super) fn push(&mut self, run: Run) {
+    pub(super) fn push(&mut self, run: RecordRun) {
         match self.runs.last_mut() {
             Some(last)
                 if last.last + 1 == run.first
@@ -198,7 +198,7 @@ impl Delivery {
 
     /// Replaces the records in flight that lie in one of the ascending `spans`. `change` gets each such part of a run
     /// and the index of its span, and returns `None` to finish the part.
-    pub(super) fn edit(&mut self, spans: &[Offsets], mut change: impl FnMut(Run, usize) -> Option<Run>) {
+    pub(super) fn edit(&mut self, spans: &[Offsets], mut change: impl FnMut(RecordRun, usize) -> Option<RecordRun>) {
         if spans.is_empty() {
             return;
         }
@@ -229,7 +229,7 @@ impl Delivery {
 
     /// Frees the records in `spans` that waited for their keys.
     pub(super) fn unblock(&mut self, spans: &[Offsets]) {
-        self.edit(spans, |run, _| Some(Run { hold: run.hold.filter(|hold| *hold != Hold::Key), ..run }));
+        self.edit(spans, |run, _| Some(RecordRun { hold: run.hold.filter(|hold| *hold != RecordState::Key), ..run }));
     }
 
     /// Finishes all offsets below `offset` that have never been delivered.
@@ -248,12 +248,12 @@ impl Delivery {
         all: &[Acknowledgement],
         rules: &Rules,
     ) -> ErrorCode {
-        let own = |run: &Run| lock.filter(|lock| is_locked_by(run, &lock.owner));
+        let own = |run: &RecordRun| lock.filter(|lock| is_locked_by(run, &lock.owner));
         let is_valid = |one: &Acknowledgement| {
-            let is_done = |run: &Run| match one.verdict {
-                Verdict::Release => may_release_again(run, is_repeat),
-                Verdict::Reject => run.awaits_letter(),
-                Verdict::Finish | Verdict::Renew => false,
+            let is_done = |run: &RecordRun| match one.ack {
+                AckType::Release => may_release_again(run, is_repeat),
+                AckType::Reject => run.awaits_dead_letter(),
+                AckType::Finish | AckType::Renew => false,
             };
             *one.offsets.end() < self.next
                 && !self.queue.delayed.overlaps(&one.offsets)
@@ -264,13 +264,13 @@ impl Delivery {
         }
         let spans: Vec<Offsets> = all.iter().map(|one| one.offsets.clone()).collect();
         let mut given_up = 0;
-        self.edit(&spans, |run, at| match own(&run).zip(all.get(at).map(|one| one.verdict)) {
+        self.edit(&spans, |run, at| match own(&run).zip(all.get(at).map(|one| one.ack)) {
             None => Some(run),
-            Some((_, Verdict::Finish)) => None,
-            Some((_, Verdict::Reject)) => run.given_up(Cause::Rejected, rules, &mut given_up),
-            Some((_, Verdict::Release)) => run.released(rules, &mut given_up),
-            Some((new, Verdict::Renew)) => {
-                Some(Run { lock: run.lock.map(|old| Lock { until: new.until, ..old }), ..run })
+            Some((_, AckType::Finish)) => None,
+            Some((_, AckType::Reject)) => run.given_up(Cause::Rejected, rules, &mut given_up),
+            Some((_, AckType::Release)) => run.released(rules, &mut given_up),
+            Some((new, AckType::Renew)) => {
+                Some(RecordRun { lock: run.lock.map(|old| Lock { until: new.until, ..old }), ..run })
             }
         });
         self.queue.given_up += given_up;
@@ -287,10 +287,10 @@ impl Delivery {
     }
 
     /// Releases the records whose lock `is_void`, and does not count their delivery. They then wait for their `hold`.
-    pub(super) fn take_back(&mut self, is_void: impl Fn(&Lock) -> bool, hold: impl Fn(&Lock) -> Option<Hold>) {
-        let is_affected = |run: &Run| run.lock.as_ref().is_some_and(&is_void);
+    pub(super) fn take_back(&mut self, is_void: impl Fn(&Lock) -> bool, hold: impl Fn(&Lock) -> Option<RecordState>) {
+        let is_affected = |run: &RecordRun| run.lock.as_ref().is_some_and(&is_void);
         if self.runs.iter().any(is_affected) {
-            let undo = |run: Run| Run {
+            let undo = |run: RecordRun| RecordRun {
                 count: (run.count - 1).max(0),
                 hold: run.lock.as_ref().and_then(&hold),
                 lock: None,

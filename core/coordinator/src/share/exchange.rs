@@ -6,11 +6,11 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
-use super::acquire::Demand;
+use super::acquire::FetchLimit;
 use super::delivery::{Lock, Response};
 use super::leader::Leader;
 use super::queue::Rules;
-use super::{Due, Env, ShareGroup, ShareGroups, Wait, Work};
+use super::{Env, GroupDeadline, ShareContext, ShareGroup, ShareGroups, Wait};
 use crate::request::share::{PartitionExchange, ShareCall, ShareOrigin};
 use crate::response::GroupResponse;
 use crate::response::share::{PartitionExchanged, ShareAnswer, ShareResponse};
@@ -29,7 +29,7 @@ impl ShareGroups {
             ShareCall::Exchange { member, origin, max_records, is_exact, closes, partitions } => {
                 let until = work.env.now.instant.after(work.settings.lock_duration);
                 let response = origin.map(|origin| Response { connection: origin.connection, number: origin.response });
-                let demand = Demand {
+                let demand = FetchLimit {
                     lock: Lock { owner: member, until, response },
                     wanted: i64::from(max_records),
                     is_exact,
@@ -58,18 +58,18 @@ impl ShareGroups {
     pub(crate) fn on_timer(&mut self, env: &mut Env<'_>) {
         let now = env.now.instant;
         while let Some((id, due)) = self.timers.pop(now) {
-            if let Due::Letters(partition) = due {
-                self.mail.resume((id, partition));
+            if let GroupDeadline::DeadLetters(partition) = due {
+                self.dead_letter_writer.resume((id, partition));
                 continue;
             }
             self.with_group(&id, env, |group, work| match due {
-                Due::Session(member) => group.expire_member(&member, work),
-                Due::Letters(_) => {}
-                Due::Records(partition) => {
+                GroupDeadline::Session(member) => group.expire_member(&member, work),
+                GroupDeadline::DeadLetters(_) => {}
+                GroupDeadline::Records(partition) => {
                     group.release(partition, work, |lock, _| lock.until <= now);
                     group.set_timer(partition, work);
                 }
-                Due::Wait(member, broker) => group.end_wait((member, broker), work),
+                GroupDeadline::Wait(member, broker) => group.end_wait((member, broker), work),
             });
         }
     }
@@ -99,8 +99,8 @@ impl ShareGroup {
         requests: &[PartitionExchange],
         origin: Option<ShareOrigin>,
         closes: bool,
-        mut demand: Demand,
-        work: &mut Work<'_, '_>,
+        mut demand: FetchLimit,
+        work: &mut ShareContext<'_, '_>,
     ) -> ShareAnswer {
         let (lock, limit) = (demand.lock.clone(), demand.delivery_limit);
         let is_member = self.members.contains_key(&lock.owner);
@@ -150,9 +150,9 @@ impl ShareGroup {
         request: &PartitionExchange,
         lock: &Lock,
         origin: Option<ShareOrigin>,
-        work: &mut Work<'_, '_>,
+        work: &mut ShareContext<'_, '_>,
     ) -> (ErrorCode, Option<SharePosition>) {
-        let (partition, has_verdicts) = (request.partition, !request.acknowledgements.is_empty());
+        let (partition, has_acks) = (request.partition, !request.acknowledgements.is_empty());
         let (mut position, mut error) = (SharePosition::Blocked, ErrorCode::None);
         if self.members.contains_key(&lock.owner) && !self.partitions.contains_key(&partition) {
             match if self.was_added(partition) { Some(request.log_start.max(0)) } else { request.initial } {
@@ -164,7 +164,7 @@ impl ShareGroup {
             }
         }
         let Some(delivery) = self.partitions.get_mut(&partition) else {
-            return (if has_verdicts { ErrorCode::InvalidRecordState } else { error }, Some(position));
+            return (if has_acks { ErrorCode::InvalidRecordState } else { error }, Some(position));
         };
         let rules = delivery.configure(work.rules());
         let holder = Some(lock).filter(|_| origin.is_none() || !delivery.leader.has_replaced(request.leader_epoch));
@@ -173,7 +173,7 @@ impl ShareGroup {
         delivery.take_back(|held| sender.is_some_and(|caller| was_never_sent(held, caller)), |_| None);
         if request.renews() && !work.settings.may_renew {
             error = ErrorCode::InvalidRecordState;
-        } else if has_verdicts {
+        } else if has_acks {
             let is_repeat = origin.is_some_and(|origin| origin.is_repeat);
             error = delivery.acknowledge(holder, is_repeat, &request.acknowledgements, &rules);
         }
@@ -187,7 +187,7 @@ impl ShareGroup {
     pub(super) fn release(
         &mut self,
         partition: TopicPartition,
-        work: &mut Work<'_, '_>,
+        work: &mut ShareContext<'_, '_>,
         is_over: impl Fn(&Lock, &Rules) -> bool,
     ) {
         if let Some(delivery) = self.partitions.get_mut(&partition) {
@@ -197,11 +197,11 @@ impl ShareGroup {
         }
     }
 
-    fn position(&self, partition: &TopicPartition, work: &Work<'_, '_>) -> SharePosition {
+    fn position(&self, partition: &TopicPartition, work: &ShareContext<'_, '_>) -> SharePosition {
         self.partitions.get(partition).map_or(SharePosition::Unset, |delivery| delivery.position(&work.rules()))
     }
 
-    fn wait(&mut self, key: (Arc<str>, BrokerId), wait: Wait, timeout: Duration, work: &mut Work<'_, '_>) {
+    fn wait(&mut self, key: (Arc<str>, BrokerId), wait: Wait, timeout: Duration, work: &mut ShareContext<'_, '_>) {
         // The member may fetch on two connections. A leader pauses after a failed wait, but repeats a successful one at
         // once. With a success, the two fetches would end each other's waits in a busy loop.
         self.answer_wait(key.clone(), GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable), work);
@@ -209,31 +209,32 @@ impl ShareGroup {
             return work.env.out.reply(wait.token, GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable));
         }
         let is_over = self.members.contains_key(&key.0)
-            && wait.seen.iter().any(|(partition, seen)| has_news(*seen, self.position(partition, work)));
+            && wait.seen.iter().any(|(partition, seen)| has_changes(*seen, self.position(partition, work)));
         self.waits.insert(key.clone(), wait);
         if is_over {
             return self.end_wait(key, work);
         }
         let until = work.env.now.instant.after(timeout.min(MAX_WAIT));
-        work.timers.set((self.id.clone(), Due::Wait(key.0, key.1)), until);
+        work.timers.set((self.id.clone(), GroupDeadline::Wait(key.0, key.1)), until);
     }
 
-    pub(super) fn end_wait(&mut self, key: (Arc<str>, BrokerId), work: &mut Work<'_, '_>) {
+    pub(super) fn end_wait(&mut self, key: (Arc<str>, BrokerId), work: &mut ShareContext<'_, '_>) {
         self.answer_wait(key, GroupResponse::Share(ShareResponse::Call(ShareAnswer::default())), work);
     }
 
-    fn answer_wait(&mut self, key: (Arc<str>, BrokerId), response: GroupResponse, work: &mut Work<'_, '_>) {
+    fn answer_wait(&mut self, key: (Arc<str>, BrokerId), response: GroupResponse, work: &mut ShareContext<'_, '_>) {
         if let Some(wait) = self.waits.remove(&key) {
-            work.timers.cancel(&(self.id.clone(), Due::Wait(key.0, key.1)));
+            work.timers.cancel(&(self.id.clone(), GroupDeadline::Wait(key.0, key.1)));
             work.env.out.reply(wait.token, response);
         }
     }
 
     /// Ends the waits of the members that can now get records from `partition`.
-    pub(super) fn wake(&mut self, partition: TopicPartition, work: &mut Work<'_, '_>) {
+    pub(super) fn wake(&mut self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
         let position = self.position(&partition, work);
         let is_over = |((member, _), wait): &(&(Arc<str>, BrokerId), &Wait)| {
-            wait.seen.get(&partition).is_some_and(|seen| has_news(*seen, position)) && self.members.contains_key(member)
+            wait.seen.get(&partition).is_some_and(|seen| has_changes(*seen, position))
+                && self.members.contains_key(member)
         };
         for key in self.waits.iter().filter(is_over).map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.end_wait(key, work);
@@ -243,7 +244,7 @@ impl ShareGroup {
 
 /// Whether a leader that has `seen` one position must hear of the `current` one. A higher offset is no news, because
 /// the leader watches the end of its log itself.
-fn has_news(seen: SharePosition, current: SharePosition) -> bool {
+fn has_changes(seen: SharePosition, current: SharePosition) -> bool {
     match (seen, current) {
         (SharePosition::At(seen), SharePosition::At(current)) => current < seen,
         (_, current) => matches!(current, SharePosition::At(_)),

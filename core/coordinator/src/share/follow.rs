@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use millrace_types::Offset;
 
-use super::delivery::{Delivery, Hold, Run};
+use super::delivery::{Delivery, RecordRun, RecordState};
 use super::leader::Leader;
 use super::queue::Rules;
 use crate::request::share::PartitionExchange;
@@ -15,18 +15,18 @@ const MAX_EPOCHS: usize = 8;
 
 /// How long a leader with an older epoch is refused while the newer one is silent. A deposed leader resigns much
 /// sooner. So a caller that persists has a log that began again, and the group must not wait for the old one for ever.
-const FENCE: Duration = Duration::from_secs(30);
+const FENCE_PERIOD: Duration = Duration::from_secs(30);
 
-impl Run {
-    /// Finishes records that the log no longer has, unless they await their letters or may still run (queues Q7).
+impl RecordRun {
+    /// Finishes records that the log no longer has, unless they await their dead letters or may still run (queues Q7).
     pub(super) fn removed(self, rules: &Rules) -> Option<Self> {
         // No worker runs longer than its lock, and no retry follows this back-off.
         let latest = rules.now.instant.after(rules.settings.lock_duration);
         let hold = match self.hold {
-            Some(Hold::Backoff(until, _)) if until > latest => Some(rules.hold_until(latest)),
+            Some(RecordState::Backoff(until, _)) if until > latest => Some(rules.hold_until(latest)),
             other => other,
         };
-        (self.awaits_letter() || (rules.awaits_lost_workers() && self.may_run())).then_some(Self { hold, ..self })
+        (self.awaits_dead_letter() || (rules.awaits_lost_workers() && self.may_run())).then_some(Self { hold, ..self })
     }
 }
 
@@ -42,7 +42,7 @@ impl Delivery {
         let (epoch, known, now) = (request.leader_epoch, &mut self.leader, rules.now.instant);
         if !known.has_replaced(epoch) {
             known.fences_since = None;
-        } else if process.is_some() && now < known.fences_since.get_or_insert(now).after(FENCE) {
+        } else if process.is_some() && now < known.fences_since.get_or_insert(now).after(FENCE_PERIOD) {
             return Err(SharePosition::Fenced);
         }
         if process.is_none() {

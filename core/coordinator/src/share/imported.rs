@@ -7,14 +7,17 @@ use millrace_types::{ErrorCode, Offset, TopicPartition};
 use super::leader::Leader;
 use super::{Env, ShareGroups};
 use crate::catalog::Catalog;
-use crate::import::{Found, HeldImports};
+use crate::import::{ExistingOffset, HeldImports};
 
 impl ShareGroups {
     /// Compares an import with the start offset of the group `id` in a partition.
-    pub(crate) fn find(&self, id: &str, at: TopicPartition, start: Offset) -> Found {
-        self.groups.get(id).and_then(|group| group.partitions.get(&at)).map_or(Found::Nothing, |delivery| {
+    pub(crate) fn find(&self, id: &str, at: TopicPartition, start: Offset) -> ExistingOffset {
+        self.groups.get(id).and_then(|group| group.partitions.get(&at)).map_or(ExistingOffset::Nothing, |delivery| {
             let is_equal = delivery.start() == start;
-            delivery.leader.imported_in.map_or(Found::Commit, |epoch| Found::Import { epoch, is_equal })
+            delivery
+                .leader
+                .imported_in
+                .map_or(ExistingOffset::Commit, |epoch| ExistingOffset::Import { epoch, is_equal })
         })
     }
 
@@ -45,14 +48,14 @@ impl ShareGroups {
         env: &mut Env<'_>,
     ) -> Result<(), ErrorCode> {
         self.create(id, env).map_err(|refusal| refusal.error)?;
-        let had_room = self.with_group(id, env, |group, work| {
+        let had_capacity = self.with_group(id, env, |group, work| {
             starts.all(|(at, start)| {
                 let source = Leader { imported_in: Some(epoch), ..Leader::default() };
-                let has_room = group.begin_partition(at, start, source, work);
+                let has_capacity = group.begin_partition(at, start, source, work);
                 group.store(at, work);
-                has_room
+                has_capacity
             })
         });
-        if had_room == Some(true) { Ok(()) } else { Err(ErrorCode::PolicyViolation) }
+        if had_capacity == Some(true) { Ok(()) } else { Err(ErrorCode::PolicyViolation) }
     }
 }

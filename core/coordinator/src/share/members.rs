@@ -13,11 +13,11 @@ use siphasher::sip::SipHasher13;
 
 use super::changes::member_bytes;
 use super::record::MemberValue;
-use super::{Due, Env, ShareGroup, ShareGroups, Work};
+use super::{Env, GroupDeadline, ShareContext, ShareGroup, ShareGroups};
 use crate::catalog::Catalog;
 use crate::record::MAX_STRING_BYTES;
 use crate::request::share::{MAX_SHARE_MEMBER_ID, ShareHeartbeat};
-use crate::response::{ConsumerBeat, Refusal};
+use crate::response::{ConsumerHeartbeatResult, Refusal};
 
 /// The partitions of one member, by topic.
 pub(super) type Assignment = Vec<(TopicId, Vec<i32>)>;
@@ -40,7 +40,11 @@ fn check(request: &ShareHeartbeat) -> Result<(), Refusal> {
 }
 
 impl ShareGroups {
-    pub(crate) fn heartbeat(&mut self, request: &ShareHeartbeat, env: &mut Env<'_>) -> Result<ConsumerBeat, Refusal> {
+    pub(crate) fn heartbeat(
+        &mut self,
+        request: &ShareHeartbeat,
+        env: &mut Env<'_>,
+    ) -> Result<ConsumerHeartbeatResult, Refusal> {
         check(request)?;
         if request.epoch == 0 {
             self.create(&request.group, env)?;
@@ -51,7 +55,11 @@ impl ShareGroups {
 }
 
 impl ShareGroup {
-    fn heartbeat(&mut self, request: &ShareHeartbeat, work: &mut Work<'_, '_>) -> Result<ConsumerBeat, Refusal> {
+    fn heartbeat(
+        &mut self,
+        request: &ShareHeartbeat,
+        work: &mut ShareContext<'_, '_>,
+    ) -> Result<ConsumerHeartbeatResult, Refusal> {
         let id = &request.member_id;
         let old = self.members.get(id).map(|member| &member.value);
         if old.is_none() && request.epoch != 0 {
@@ -61,7 +69,12 @@ impl ShareGroup {
             // The member keeps its locks. Clients send their last acknowledgements while they leave, and the end of the
             // share session releases the rest.
             self.set_member(id, None, work);
-            return Ok(ConsumerBeat { member_id: id.clone(), epoch: -1, interval: Duration::ZERO, assignment: None });
+            return Ok(ConsumerHeartbeatResult {
+                member_id: id.clone(),
+                epoch: -1,
+                interval: Duration::ZERO,
+                assignment: None,
+            });
         }
         if request.epoch > self.epoch {
             let text = format!("The member epoch {} is above the group epoch {}.", request.epoch, self.epoch);
@@ -74,7 +87,7 @@ impl ShareGroup {
             value.topics = topics.iter().cloned().collect();
         }
         if old != Some(&value) {
-            self.check_room(id, &value, work)?;
+            self.check_capacity(id, &value, work)?;
             self.set_member(id, Some(value), work);
         }
         let catalog = work.env.catalog;
@@ -83,11 +96,11 @@ impl ShareGroup {
             self.begin_epoch(work);
         }
         let session_end = work.env.now.instant.after(work.settings.session_timeout);
-        work.timers.set((self.id.clone(), Due::Session(id.clone())), session_end);
+        work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), session_end);
         self.members.entry(id.clone()).and_modify(|member| member.epoch = self.epoch);
         // Clients send their subscription again after an error or a timeout, when they may have missed an assignment.
         let tells = request.epoch != self.epoch || request.topics.is_some();
-        Ok(ConsumerBeat {
+        Ok(ConsumerHeartbeatResult {
             member_id: id.clone(),
             epoch: self.epoch,
             interval: work.settings.heartbeat_interval,
@@ -96,7 +109,7 @@ impl ShareGroup {
     }
 
     /// Checks that the group and the shard have room for a new or changed member.
-    fn check_room(&self, id: &str, value: &MemberValue, work: &Work<'_, '_>) -> Result<(), Refusal> {
+    fn check_capacity(&self, id: &str, value: &MemberValue, work: &ShareContext<'_, '_>) -> Result<(), Refusal> {
         let (config, bytes) = (work.env.config, member_bytes(&self.id, id, value));
         let old_bytes = self.members.get(id).map(|member| member_bytes(&self.id, id, &member.value));
         let full = |text: &str| Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
@@ -117,7 +130,7 @@ impl ShareGroup {
     }
 
     /// Removes a member whose session has ended, and releases its records.
-    pub(super) fn expire_member(&mut self, id: &Arc<str>, work: &mut Work<'_, '_>) {
+    pub(super) fn expire_member(&mut self, id: &Arc<str>, work: &mut ShareContext<'_, '_>) {
         self.set_member(id, None, work);
         for partition in self.partitions.keys().copied().collect::<Vec<_>>() {
             self.release(partition, work, |lock, rules| lock.owner == *id && !rules.awaits_lost_workers());

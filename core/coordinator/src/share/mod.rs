@@ -7,7 +7,7 @@
 //! - `delivery` tracks the records of one partition that are in flight. `acquire` selects the records for a member,
 //!   and `follow` follows the partition from the log of one `leader` to the next.
 //! - `queue` adds the rules of job queues: `delayed` holds the jobs that are not due, and `keys` the order by key.
-//!   `letters` has the dead letters written.
+//!   `dead_letters` has the dead letters written.
 //! - `exchange` answers the calls of partition leaders, whose wire format is in `codec`.
 //! - `admin` describes, resets and deletes groups. `imported` takes over start offsets from another cluster.
 //! - `record` is the format in the log, and `changes` writes and replays it.
@@ -16,6 +16,7 @@ mod acquire;
 mod admin;
 mod changes;
 mod codec;
+mod dead_letters;
 mod delayed;
 mod delivery;
 mod exchange;
@@ -23,7 +24,6 @@ mod follow;
 mod imported;
 mod keys;
 mod leader;
-mod letters;
 mod members;
 mod queue;
 mod record;
@@ -36,38 +36,38 @@ use std::sync::Arc;
 
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
+pub use dead_letters::{DeadJob, DeadLetterCall, DeadLetters};
 pub use delivery::Cause;
-pub use letters::{DeadJob, LetterCall, Letters};
 pub use queue::QueueStats;
 pub(crate) use record::ShareKey;
 pub(crate) use work::Env;
 
+use self::dead_letters::DeadLetterWriter;
 use self::delivery::Delivery;
-use self::letters::Mail;
 use self::record::MemberValue;
-use self::work::{Usage, Work};
-use crate::state::{DelayRoom, SharePosition};
+use self::work::{ShareContext, Usage};
+use crate::state::{DelayCapacity, SharePosition};
 use crate::timers::Timers;
 
 /// The share groups of one shard.
 #[derive(Debug)]
 pub(crate) struct ShareGroups {
     groups: BTreeMap<Arc<str>, ShareGroup>,
-    timers: Timers<(Arc<str>, Due)>,
+    timers: Timers<(Arc<str>, GroupDeadline)>,
     usage: Usage,
-    mail: Mail,
-    pub(crate) delay_room: DelayRoom,
+    dead_letter_writer: DeadLetterWriter,
+    pub(crate) delay_capacity: DelayCapacity,
 }
 
 /// A deadline of one group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Due {
+enum GroupDeadline {
     /// The session of this member ends.
     Session(Arc<str>),
     /// A lock, a back-off or a delay in this partition ends.
     Records(TopicPartition),
-    /// The pause after a failed attempt to write this partition's letters ends.
-    Letters(TopicPartition),
+    /// The pause after a failed attempt to write this partition's dead letters ends.
+    DeadLetters(TopicPartition),
     /// This broker's wait for this member ends.
     Wait(Arc<str>, BrokerId),
 }
@@ -102,8 +102,9 @@ struct Wait {
 
 impl ShareGroups {
     pub(crate) fn new() -> Self {
-        let (usage, mail, delay_room) = (Usage::default(), Mail::default(), DelayRoom::Ample);
-        Self { groups: BTreeMap::new(), timers: Timers::new(), usage, mail, delay_room }
+        let (usage, dead_letter_writer, delay_capacity) =
+            (Usage::default(), DeadLetterWriter::default(), DelayCapacity::Ample);
+        Self { groups: BTreeMap::new(), timers: Timers::new(), usage, dead_letter_writer, delay_capacity }
     }
 
     pub(crate) const fn queue_stats(&self) -> QueueStats {
@@ -133,11 +134,14 @@ impl ShareGroups {
         &mut self,
         id: &str,
         env: &mut Env<'_>,
-        act: impl FnOnce(&mut ShareGroup, &mut Work<'_, '_>) -> R,
+        act: impl FnOnce(&mut ShareGroup, &mut ShareContext<'_, '_>) -> R,
     ) -> Option<R> {
         let group = self.groups.get_mut(id)?;
         let settings = env.catalog.share_settings(id, env.config.share);
-        let Self { timers, usage, mail, delay_room, .. } = self;
-        Some(act(group, &mut Work { env, settings, timers, usage, mail, delay_room: *delay_room }))
+        let Self { timers, usage, dead_letter_writer, delay_capacity, .. } = self;
+        Some(act(
+            group,
+            &mut ShareContext { env, settings, timers, usage, dead_letter_writer, delay_capacity: *delay_capacity },
+        ))
     }
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{Instant, Now, Offset, Timestamp, TopicPartition};
 
-use super::delayed::Delayed;
-use super::delivery::{Delivery, Hold, Offsets, Run};
+use super::delayed::DelayedRecords;
+use super::delivery::{Delivery, Offsets, RecordRun, RecordState};
 use super::keys::Keys;
 use crate::config::ShareSettings;
-use crate::request::share::{Job, Offer, Planned};
+use crate::request::share::{Job, Offer, QueueOffer};
 use crate::response::share::{JobCounts, ReadPlan};
-use crate::state::{DelayRoom, SharePosition};
+use crate::state::{DelayCapacity, SharePosition};
 
 /// The most ranges of a plan. Competing members take the first ones, so it has more than one member wants.
 const MAX_RANGES: usize = 128;
@@ -34,12 +34,12 @@ pub struct QueueStats {
     pub delayed: usize,
     /// Their memory.
     pub delayed_bytes: usize,
-    /// The number of jobs that await their letters.
-    pub awaiting_letters: usize,
+    /// The number of jobs that await their dead letters.
+    pub awaiting_dead_letters: usize,
     /// The number of records that were rejected or have reached the delivery limit, since the shard was loaded.
     pub given_up: u64,
-    /// The number of letters that were written since then.
-    pub letters: u64,
+    /// The number of dead letters that were written since then.
+    pub dead_letters: u64,
 }
 
 /// The settings and the limits of one step.
@@ -49,7 +49,7 @@ pub(super) struct Rules {
     pub(super) settings: ShareSettings,
     /// The version of the metadata with these settings.
     pub(super) version: i64,
-    pub(super) delay_room: DelayRoom,
+    pub(super) delay_capacity: DelayCapacity,
 }
 
 /// The part of a delivery state that only queues use.
@@ -57,16 +57,16 @@ pub(super) struct Rules {
 pub(super) struct Queue {
     /// The group's settings of the same names, as of the version `Delivery::known_at` or a later one.
     pub(super) is_ordered: bool,
-    pub(super) has_letters: bool,
-    pub(super) delayed: Delayed,
+    pub(super) has_dead_letters: bool,
+    pub(super) delayed: DelayedRecords,
     /// `None` without order by key.
     pub(super) keys: Option<Keys>,
     /// If there was no memory for the delayed job at `next`, the time at which it is due.
     pub(super) lacks_memory: Option<Timestamp>,
-    /// The reason why the last letters could not be written.
+    /// The reason why the last dead letters could not be written.
     pub(super) problem: Option<Arc<str>>,
-    /// The offset at which the next letters begin.
-    pub(super) letters_from: Offset,
+    /// The offset at which the next dead letters begin.
+    pub(super) dead_letters_from: Offset,
     /// The records that were given up since the shard's statistics were last updated.
     pub(super) given_up: u64,
     /// This partition's part of those statistics.
@@ -76,11 +76,11 @@ pub(super) struct Queue {
 impl Rules {
     /// The pause after the delivery number `count` has failed (queues Q3).
     #[mutation(RetryAtOnce => None)]
-    pub(super) fn backoff(&self, count: i16) -> Option<Hold> {
+    pub(super) fn backoff(&self, count: i16) -> Option<RecordState> {
         let ShareSettings { backoff, max_backoff, .. } = self.settings;
         let pause = backoff.saturating_mul(1 << (count - 1).clamp(0, 31)).min(max_backoff.max(backoff));
         let millis = Timestamp::try_from(pause.as_millis()).ok().filter(|millis| *millis > 0)?;
-        Some(Hold::Backoff(self.now.instant.after(pause), self.now.wall.saturating_add(millis)))
+        Some(RecordState::Backoff(self.now.instant.after(pause), self.now.wall.saturating_add(millis)))
     }
 
     /// Whether a job waits for the end of its lock's time, although its worker can no longer acknowledge it (queues Q7).
@@ -90,9 +90,9 @@ impl Rules {
         self.settings.is_ordered
     }
 
-    pub(super) fn hold_until(&self, end: Instant) -> Hold {
+    pub(super) fn hold_until(&self, end: Instant) -> RecordState {
         let millis = Timestamp::try_from(end.since(self.now.instant).as_millis()).unwrap_or(Timestamp::MAX);
-        Hold::Backoff(end, self.now.wall.saturating_add(millis))
+        RecordState::Backoff(end, self.now.wall.saturating_add(millis))
     }
 
     /// The time of the monotonic clock at which the wall clock shows `due`, but at most `longest` from now.
@@ -103,7 +103,7 @@ impl Rules {
 }
 
 /// Whether settings from metadata of this `version` may replace the stored ones (queues Q6). A new coordinator's
-/// metadata may be behind. It would then drop the jobs that await their letters, and deliver keys out of order.
+/// metadata may be behind. It would then drop the jobs that await their dead letters, and deliver keys out of order.
 #[mutation(TrustOldSettings => true)]
 fn is_current(version: i64, delivery: &Delivery) -> bool {
     version >= delivery.known_at
@@ -118,15 +118,16 @@ fn unknown_from(delivery: &Delivery) -> Offset {
 impl Delivery {
     /// Adapts the state to the group's settings, and returns the rules that apply to it.
     pub(super) fn configure(&mut self, mut rules: Rules) -> Rules {
-        let wanted = (rules.settings.is_ordered, rules.settings.has_letters);
-        if wanted != (self.queue.is_ordered, self.queue.has_letters) && is_current(rules.version, self) {
-            (self.queue.is_ordered, self.queue.has_letters) = wanted;
+        let wanted = (rules.settings.is_ordered, rules.settings.has_dead_letters);
+        if wanted != (self.queue.is_ordered, self.queue.has_dead_letters) && is_current(rules.version, self) {
+            (self.queue.is_ordered, self.queue.has_dead_letters) = wanted;
             (self.known_at, self.has_changed) = (rules.version, true);
-            if !self.queue.has_letters {
-                self.edit(&[0..=Offset::MAX], |run, _| Some(run).filter(|run| !run.awaits_letter()));
+            if !self.queue.has_dead_letters {
+                self.edit(&[0..=Offset::MAX], |run, _| Some(run).filter(|run| !run.awaits_dead_letter()));
             }
         }
-        (rules.settings.is_ordered, rules.settings.has_letters) = (self.queue.is_ordered, self.queue.has_letters);
+        (rules.settings.is_ordered, rules.settings.has_dead_letters) =
+            (self.queue.is_ordered, self.queue.has_dead_letters);
         if self.queue.is_ordered != self.queue.keys.is_some() {
             self.queue.delayed.set_ordered(self.queue.is_ordered);
             self.queue.keys = None;
@@ -135,8 +136,9 @@ impl Delivery {
                 let mut keys = Keys::default();
                 keys.known_to = unknown_from(self);
                 // A record that was delivered before is the first of its key.
-                let hold = |run: &Run| if run.is_free() && run.count == 0 { Some(Hold::Key) } else { run.hold };
-                self.edit(&[keys.known_to..=Offset::MAX], |run, _| Some(Run { hold: hold(&run), ..run }));
+                let hold =
+                    |run: &RecordRun| if run.is_free() && run.count == 0 { Some(RecordState::Key) } else { run.hold };
+                self.edit(&[keys.known_to..=Offset::MAX], |run, _| Some(RecordRun { hold: hold(&run), ..run }));
                 self.queue.keys = Some(keys);
             }
         }
@@ -147,16 +149,19 @@ impl Delivery {
 
     /// Ends the back-offs that are over, and puts due jobs in flight as far as there is room.
     pub(super) fn advance(&mut self, rules: &Rules) {
-        let is_over = |run: &Run| matches!(run.hold, Some(Hold::Backoff(until, _)) if until <= rules.now.instant);
+        let is_over =
+            |run: &RecordRun| matches!(run.hold, Some(RecordState::Backoff(until, _)) if until <= rules.now.instant);
         if self.runs.iter().any(is_over) {
-            self.edit(&[0..=Offset::MAX], |run, _| Some(if is_over(&run) { Run { hold: None, ..run } } else { run }));
+            self.edit(&[0..=Offset::MAX], |run, _| {
+                Some(if is_over(&run) { RecordRun { hold: None, ..run } } else { run })
+            });
         }
         if self.queue.delayed.next_due().is_none_or(|due| due > rules.now.wall) {
             return;
         }
         let due = self.queue.delayed.take_due(rules.now.wall, usize::try_from(self.room(rules)).unwrap_or(0));
         if !due.is_empty() {
-            let mut runs: Vec<Run> = due.into_iter().map(|job| self.enter(job)).collect();
+            let mut runs: Vec<RecordRun> = due.into_iter().map(|job| self.enter(job)).collect();
             runs.append(&mut self.runs);
             runs.sort_by_key(|run| run.first);
             runs.into_iter().for_each(|run| self.push(run));
@@ -165,10 +170,10 @@ impl Delivery {
     }
 
     /// Returns the run of a job that comes into flight.
-    fn enter(&mut self, job: Job) -> Run {
+    fn enter(&mut self, job: Job) -> RecordRun {
         let is_free =
             self.queue.keys.as_mut().is_none_or(|keys| job.offset < keys.known_to && keys.add(job.offset, job.key));
-        Run::fresh(job.offset, job.offset, (!is_free).then_some(Hold::Key))
+        RecordRun::fresh(job.offset, job.offset, (!is_free).then_some(RecordState::Key))
     }
 
     /// How many more records may be in flight.
@@ -178,8 +183,8 @@ impl Delivery {
 
     /// The next time at which the state changes by itself.
     pub(super) fn deadline(&self, rules: &Rules) -> Option<Instant> {
-        let end = |run: &Run| match run.hold {
-            Some(Hold::Backoff(until, _)) => Some(until),
+        let end = |run: &RecordRun| match run.hold {
+            Some(RecordState::Backoff(until, _)) => Some(until),
             _ => Some(run.lock.as_ref()?.until),
         };
         let due = self.queue.delayed.next_due().filter(|_| self.room(rules) > 0);
@@ -197,7 +202,7 @@ impl Delivery {
     /// Whether new records must wait. The backlog of a key is admitted in portions, and not after each of its jobs.
     fn is_full(&self, rules: &Rules) -> bool {
         let (room, limit) = (self.room(rules), rules.settings.max_locks);
-        room <= 0 || (room < limit / 32 && self.count(|run| run.hold == Some(Hold::Key)) > limit / 2)
+        room <= 0 || (room < limit / 32 && self.count(|run| run.hold == Some(RecordState::Key)) > limit / 2)
     }
 
     fn may_admit(&self, rules: &Rules) -> bool {
@@ -216,7 +221,7 @@ impl Delivery {
     /// `member` holds, so that one call can finish a job and acquire the next one of its key.
     pub(super) fn plan(&self, member: &str, rules: &Rules) -> ReadPlan {
         let inspect_from = self.unknown_keys().ok().flatten().unwrap_or(self.next);
-        let from = |run: &Run| if run.is_free() { run.first } else { run.first.max(inspect_from) };
+        let from = |run: &RecordRun| if run.is_free() { run.first } else { run.first.max(inspect_from) };
         let wanted = self.runs.iter().map(|run| from(run)..=run.last).filter(|offsets| !offsets.is_empty());
         let fresh =
             self.may_admit(rules).then(|| self.next..=self.next.saturating_add(self.room(rules).max(MIN_FRESH) - 1));
@@ -233,27 +238,29 @@ impl Delivery {
             ranges,
             inspect_from,
             needs_keys: self.queue.is_ordered,
-            room: self.delay_room(rules),
+            room: self.delay_capacity(rules),
             awaits_member,
         }
     }
 
     fn has_memory(&self, rules: &Rules) -> bool {
-        rules.delay_room != DelayRoom::Full || self.queue.delayed.len() < OWN_DELAYED
+        rules.delay_capacity != DelayCapacity::Full || self.queue.delayed.len() < OWN_DELAYED
     }
 
     /// The room for the delayed jobs of this partition.
-    fn delay_room(&self, rules: &Rules) -> DelayRoom {
-        match rules.delay_room {
-            _ if self.queue.lacks_memory.is_some() => DelayRoom::Full,
-            DelayRoom::Scarce | DelayRoom::Full if self.queue.delayed.len() >= OWN_DELAYED / 2 => DelayRoom::Scarce,
-            _ => DelayRoom::Ample,
+    fn delay_capacity(&self, rules: &Rules) -> DelayCapacity {
+        match rules.delay_capacity {
+            _ if self.queue.lacks_memory.is_some() => DelayCapacity::Full,
+            DelayCapacity::Scarce | DelayCapacity::Full if self.queue.delayed.len() >= OWN_DELAYED / 2 => {
+                DelayCapacity::Scarce
+            }
+            _ => DelayCapacity::Ample,
         }
     }
 
     /// Learns the keys of the records in flight in the order of their offsets, as far as `offer` has them. The records
     /// below `log_start` count as having none, unless they may still run.
-    pub(super) fn learn_keys(&mut self, offer: Option<(&Offer, &Planned)>, log_start: Offset) {
+    pub(super) fn learn_keys(&mut self, offer: Option<(&Offer, &QueueOffer)>, log_start: Offset) {
         let Some(mut keys) = self.queue.keys.take_if(|keys| keys.known_to < Offset::MAX) else { return };
         let unknown = keys.known_to..=Offset::MAX;
         let mut records = self.overlapping(&unknown).flat_map(|run| (run.first..=run.last).map(move |at| (at, run)));
@@ -286,12 +293,12 @@ impl Delivery {
     }
 
     /// Admits the new records of `offer`, batch by batch, until `wanted` records are free.
-    pub(super) fn admit(&mut self, offer: &Offer, planned: &Planned, wanted: i64, rules: &Rules) {
+    pub(super) fn admit(&mut self, offer: &Offer, planned: &QueueOffer, wanted: i64, rules: &Rules) {
         let is_inspected = planned.inspected_from <= self.next && (planned.has_keys || !self.queue.is_ordered);
         if !is_inspected || !self.may_admit(rules) {
             return;
         }
-        let (end, mut room, mut free) = (offer.read_end(self.next), self.room(rules), self.count(Run::is_free));
+        let (end, mut room, mut free) = (offer.read_end(self.next), self.room(rules), self.count(RecordRun::is_free));
         for batch in offer.batches.iter().take_while(|batch| *batch.start() < end) {
             if free >= wanted {
                 return;
@@ -321,31 +328,34 @@ impl Delivery {
     }
 
     pub(super) fn job_counts(&self, partition: TopicPartition, rules: &Rules) -> JobCounts {
-        let backoff = |run: &Run| if let Some(Hold::Backoff(_, due)) = run.hold { Some(due) } else { None };
+        let backoff =
+            |run: &RecordRun| if let Some(RecordState::Backoff(_, due)) = run.hold { Some(due) } else { None };
         JobCounts {
             partition,
             next: self.next,
-            free: self.count(Run::is_free),
-            blocked: self.count(|run| run.hold == Some(Hold::Key)),
+            free: self.count(RecordRun::is_free),
+            blocked: self.count(|run| run.hold == Some(RecordState::Key)),
             delayed: i64::try_from(self.queue.delayed.len()).unwrap_or(i64::MAX),
             running: self.count(|run| run.lock.is_some()),
             retrying: self.count(|run| backoff(run).is_some()),
-            dead: self.count(Run::awaits_letter),
+            dead: self.count(RecordRun::awaits_dead_letter),
             next_due: self.runs.iter().filter_map(backoff).chain(self.queue.delayed.next_due()).min(),
             is_full: self.is_full(rules),
-            room: self.delay_room(rules),
-            problem: self.queue.problem.clone().filter(|_| self.runs.iter().any(Run::awaits_letter)),
+            room: self.delay_capacity(rules),
+            problem: self.queue.problem.clone().filter(|_| self.runs.iter().any(RecordRun::awaits_dead_letter)),
         }
     }
 
     /// Brings this partition's part of the shard's statistics up to date.
     pub(super) fn report(&mut self, all: &mut QueueStats) {
-        let awaiting_letters = usize::try_from(self.count(Run::awaits_letter)).unwrap_or(0);
+        let awaiting_dead_letters = usize::try_from(self.count(RecordRun::awaits_dead_letter)).unwrap_or(0);
         let Queue { delayed, given_up, counted, .. } = &mut self.queue;
-        let new = QueueStats { delayed: delayed.len(), delayed_bytes: delayed.bytes(), awaiting_letters, ..*counted };
+        let new =
+            QueueStats { delayed: delayed.len(), delayed_bytes: delayed.bytes(), awaiting_dead_letters, ..*counted };
         all.delayed = all.delayed - counted.delayed + new.delayed;
         all.delayed_bytes = all.delayed_bytes - counted.delayed_bytes + new.delayed_bytes;
-        all.awaiting_letters = all.awaiting_letters - counted.awaiting_letters + new.awaiting_letters;
+        all.awaiting_dead_letters =
+            all.awaiting_dead_letters - counted.awaiting_dead_letters + new.awaiting_dead_letters;
         all.given_up += std::mem::take(given_up);
         *counted = new;
     }
@@ -369,7 +379,7 @@ impl Offer {
     }
 }
 
-impl Planned {
+impl QueueOffer {
     fn job(&self, offset: Offset) -> Job {
         let listed = self.jobs.binary_search_by_key(&offset, |job| job.offset).ok().and_then(|at| self.jobs.get(at));
         listed.copied().unwrap_or(Job { offset, due: 0, key: Job::NO_KEY })

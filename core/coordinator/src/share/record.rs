@@ -10,9 +10,9 @@
 //!                                               [leader epoch int32, first offset int64],
 //!                                               [connection int64, response int64] for the runs with a lock,
 //!                                               metadata epoch int64 only if the start offset is imported
-//!                                        tag 1: flags int8 (1 order by key, 2 letters),
+//!                                        tag 1: flags int8 (1 order by key, 2 dead letters),
 //!                                               [run's index int32, end of its back-off int64; or -1 if it is
-//!                                               rejected, -2 if it is exhausted, and awaits its letter]
+//!                                               rejected, -2 if it is exhausted, and awaits its dead letter]
 //! key 1001  as key 1000, page int64      value: [offset - 64 * page int8, due time int64, hash of the key int64]
 //! ```
 //!
@@ -26,7 +26,7 @@ use bytes::Bytes;
 use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
 use super::delayed::PAGE;
-use super::delivery::{Cause, Delivery, Hold, Lock, Response, Run};
+use super::delivery::{Cause, Delivery, Lock, RecordRun, RecordState, Response};
 use super::leader::Leader;
 use crate::record::flexible::{decode, decode_tags, encode, encode_tagged, read_all, read_partition, write_partition};
 use crate::record::{FormatError, Reader, Writer};
@@ -179,7 +179,7 @@ impl Delivery {
                 end = first + length;
                 let owner = usize::try_from(owner).ok().and_then(|at| owners.get(at).cloned());
                 let lock = owner.map(|owner| Lock { owner, until: Instant::NEVER, response: None });
-                Ok(Run { first, last: end - 1, count, lock, hold: None })
+                Ok(RecordRun { first, last: end - 1, count, lock, hold: None })
             })?;
             Ok(Self { next, runs, leader: Leader::of_epoch(leader_epoch), known_at, ..Self::default() })
         })?;
@@ -200,14 +200,14 @@ impl Delivery {
 
     fn read_queue(&mut self, reader: &mut Reader<'_>) -> Result<(), FormatError> {
         let flags = reader.int8("flags")?;
-        (self.queue.is_ordered, self.queue.has_letters) = (flags & 1 != 0, flags & 2 != 0);
+        (self.queue.is_ordered, self.queue.has_dead_letters) = (flags & 1 != 0, flags & 2 != 0);
         for _ in 0..reader.count(12, "holds")? {
             let run = usize::try_from(reader.int32("run")?).ok().and_then(|at| self.runs.get_mut(at));
             let run = run.filter(|run| run.lock.is_none()).ok_or(FormatError::Truncated { field: "holds" })?;
             run.hold = Some(match reader.int64("hold")? {
-                REJECTED => Hold::Letter(Cause::Rejected),
-                EXHAUSTED => Hold::Letter(Cause::Exhausted),
-                due => Hold::Backoff(Instant::NEVER, due),
+                REJECTED => RecordState::DeadLetter(Cause::Rejected),
+                EXHAUSTED => RecordState::DeadLetter(Cause::Exhausted),
+                due => RecordState::Backoff(Instant::NEVER, due),
             });
         }
         Ok(())
@@ -215,14 +215,14 @@ impl Delivery {
 
     /// Returns `None` unless the group is a queue.
     fn queue_writer(&self) -> Option<impl FnOnce(&mut Writer)> {
-        let stored = |(at, run): (i32, &Run)| match run.hold? {
-            Hold::Letter(Cause::Rejected) => Some((at, REJECTED)),
-            Hold::Letter(Cause::Exhausted) => Some((at, EXHAUSTED)),
-            Hold::Backoff(_, due) => Some((at, due.max(0))),
-            Hold::Key => None,
+        let stored = |(at, run): (i32, &RecordRun)| match run.hold? {
+            RecordState::DeadLetter(Cause::Rejected) => Some((at, REJECTED)),
+            RecordState::DeadLetter(Cause::Exhausted) => Some((at, EXHAUSTED)),
+            RecordState::Backoff(_, due) => Some((at, due.max(0))),
+            RecordState::Key => None,
         };
         let holds: Vec<(i32, i64)> = (0..).zip(&self.runs).filter_map(stored).collect();
-        let flags = i8::from(self.queue.is_ordered) | (i8::from(self.queue.has_letters) << 1);
+        let flags = i8::from(self.queue.is_ordered) | (i8::from(self.queue.has_dead_letters) << 1);
         (flags != 0 || !holds.is_empty()).then_some(move |writer: &mut Writer| {
             writer.int8(flags);
             writer.count(holds.len());

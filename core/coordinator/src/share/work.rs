@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use millrace_types::Now;
 
-use super::Due;
-use super::letters::Mail;
+use super::GroupDeadline;
+use super::dead_letters::DeadLetterWriter;
 use super::queue::{QueueStats, Rules};
 use crate::catalog::Catalog;
 use crate::config::{GroupConfig, ShareSettings};
 use crate::outcome::Outcome;
-use crate::state::DelayRoom;
+use crate::state::DelayCapacity;
 use crate::timers::Timers;
 
 /// The limit of a partition's records in flight while the shard's records are at their size limit.
@@ -36,22 +36,22 @@ pub(crate) struct Env<'a> {
 }
 
 /// The context in which one group handles one request or deadline.
-pub(super) struct Work<'a, 'b> {
+pub(super) struct ShareContext<'a, 'b> {
     pub(super) env: &'a mut Env<'b>,
     /// The broker's settings, changed by the group's own configuration.
     pub(super) settings: ShareSettings,
-    pub(super) timers: &'a mut Timers<(Arc<str>, Due)>,
+    pub(super) timers: &'a mut Timers<(Arc<str>, GroupDeadline)>,
     pub(super) usage: &'a mut Usage,
-    pub(super) mail: &'a mut Mail,
-    pub(super) delay_room: DelayRoom,
+    pub(super) dead_letter_writer: &'a mut DeadLetterWriter,
+    pub(super) delay_capacity: DelayCapacity,
 }
 
-impl Work<'_, '_> {
+impl ShareContext<'_, '_> {
     /// The rules of this step.
     pub(super) fn rules(&self) -> Rules {
-        let (has_room, max_locks) = (self.usage.bytes < self.env.config.max_live_bytes, self.settings.max_locks);
-        let max_locks = if has_room { max_locks } else { max_locks.min(LOCKS_WITHOUT_ROOM) };
+        let (has_capacity, max_locks) = (self.usage.bytes < self.env.config.max_live_bytes, self.settings.max_locks);
+        let max_locks = if has_capacity { max_locks } else { max_locks.min(LOCKS_WITHOUT_ROOM) };
         let (settings, version) = (ShareSettings { max_locks, ..self.settings }, self.env.catalog.version());
-        Rules { now: self.env.now, settings, version, delay_room: self.delay_room }
+        Rules { now: self.env.now, settings, version, delay_capacity: self.delay_capacity }
     }
 }

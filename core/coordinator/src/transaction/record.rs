@@ -15,7 +15,7 @@ use bytes::Bytes;
 use millrace_types::{Producer, TransactionFlow};
 
 use super::state::TransactionState;
-use super::stored::{Stored, by_topic};
+use super::stored::{TransactionMetadata, by_topic};
 use crate::record::{FormatError, Reader, Writer};
 
 const KEY: &str = "TransactionLogKey";
@@ -50,12 +50,12 @@ pub(super) fn decode_key(bytes: &[u8]) -> Result<Arc<str>, FormatError> {
 }
 
 /// Returns an upper bound for the size of the record, key and value together, in every later state of its transaction.
-pub(super) fn max_size(id: &str, stored: &Stored) -> usize {
+pub(super) fn max_size(id: &str, stored: &TransactionMetadata) -> usize {
     let topics = by_topic(&stored.partitions);
     96 + id.len() + topics.iter().map(|(name, numbers)| 9 + name.len() + 4 * numbers.len()).sum::<usize>()
 }
 
-pub(super) fn encode_value(stored: &Stored) -> Bytes {
+pub(super) fn encode_value(stored: &TransactionMetadata) -> Bytes {
     let mut writer = Writer::new(1, 128);
     writer.set_flexible();
     writer.int64(stored.producer.id);
@@ -83,7 +83,7 @@ pub(super) fn encode_value(stored: &Stored) -> Bytes {
     writer.finish()
 }
 
-pub(super) fn decode_value(bytes: &[u8]) -> Result<Stored, FormatError> {
+pub(super) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, FormatError> {
     let mut reader = Reader::new(bytes);
     match reader.int16("version")? {
         0 => {}
@@ -117,5 +117,5 @@ pub(super) fn decode_value(bytes: &[u8]) -> Result<Stored, FormatError> {
     })?;
     reader.finish(VALUE)?;
     let previous = previous_epoch.map(|epoch| Producer { id: previous_id, epoch });
-    Ok(Stored { producer, previous, next_id, timeout_ms, state, flow, partitions, updated, started })
+    Ok(TransactionMetadata { producer, previous, next_id, timeout_ms, state, flow, partitions, updated, started })
 }

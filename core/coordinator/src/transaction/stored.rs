@@ -13,7 +13,7 @@ use super::state::TransactionState;
 
 /// The whole state of one transactional id. Each record of `__transaction_state` holds one such value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(super) struct TransactionMetadata {
     /// The producer id and epoch. While the state is `Prepare`, the markers carry them.
     pub(super) producer: Producer,
     /// The producer before the last rise of the epoch, if that client may continue. It may have missed the answer with
@@ -39,7 +39,7 @@ fn is_exhausted(epoch: i16) -> bool {
     epoch >= i16::MAX - 1
 }
 
-impl Stored {
+impl TransactionMetadata {
     /// Returns the state after `InitProducerId`. `last` is the id's producer until now, if the id exists.
     pub(super) fn initialized(
         last: Option<Producer>,

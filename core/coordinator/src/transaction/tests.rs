@@ -14,7 +14,7 @@ use millrace_types::TransactionOutcome::{self, Abort, Commit};
 use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Producer, ProducerId};
 
 use super::TransactionResponse::{Done, Failed, Superseded};
-use super::stored::Stored;
+use super::stored::TransactionMetadata;
 use super::*;
 use crate::Record;
 
@@ -73,8 +73,8 @@ impl Host {
     /// Returns a host whose id already has the producer id 7 with this epoch.
     fn at_epoch(epoch: i16) -> Self {
         let mut host = Self::new();
-        let fresh = Stored::initialized(None, None, TIMEOUT_MS.cast_signed(), &*host.ids).unwrap();
-        let stored = Stored { producer: Producer { id: 7, epoch }, updated: host.now.wall, ..fresh };
+        let fresh = TransactionMetadata::initialized(None, None, TIMEOUT_MS.cast_signed(), &*host.ids).unwrap();
+        let stored = TransactionMetadata { producer: Producer { id: 7, epoch }, updated: host.now.wall, ..fresh };
         host.log.push(Some(Record { key: record::encode_key(ID), value: Some(record::encode_value(&stored)) }));
         host.fail_over();
         host

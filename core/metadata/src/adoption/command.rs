@@ -110,6 +110,6 @@ pub struct MirrorTopic {
     pub replication_factor: i16,
     /// The greatest leader epoch of its partitions.
     pub leader_epoch: LeaderEpoch,
-    /// The settings to carry, from [`crate::Carrier::carry`].
+    /// The settings to carry, from [`crate::SettingsCopier::carry`].
     pub configs: BTreeMap<String, String>,
 }

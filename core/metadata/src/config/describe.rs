@@ -9,7 +9,7 @@ use super::{CLIENT_METRICS_KEYS, GROUP_KEYS, SEGMENT_BYTES, TOPIC_KEYS, broker_k
 
 /// A key of a resource, as DescribeConfigs shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Described {
+pub struct DescribedKey {
     /// The key.
     pub key: &'static Key,
     /// The effective value. `None` if the key has no value or is sensitive.
@@ -35,7 +35,7 @@ pub struct DescribedSynonym {
 
 /// Describes every configuration key of a topic with these `overrides`.
 #[must_use]
-pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<Described> {
+pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<DescribedKey> {
     let describe = |key: &'static Key| {
         let mut candidates = layers.topic_candidates(key);
         let is_larger = |first: &Candidate| first.value.parse().is_ok_and(|bytes: i32| bytes > TIERED_SEGMENT_BYTES);
@@ -54,7 +54,7 @@ pub fn describe_topic(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
 
 /// Describes every configuration key of a broker.
 #[must_use]
-pub fn describe_broker(layers: &Layers<'_>) -> Vec<Described> {
+pub fn describe_broker(layers: &Layers<'_>) -> Vec<DescribedKey> {
     let describe = |key: &'static Key| {
         let mut candidates = layers.broker_candidates(key);
         // Kafka's clients expect the keys that identify a broker to be set explicitly. So for a key marked
@@ -71,7 +71,7 @@ pub fn describe_broker(layers: &Layers<'_>) -> Vec<Described> {
 
 /// Describes every configuration key of a client metrics subscription with these `overrides`.
 #[must_use]
-pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Described> {
+pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<DescribedKey> {
     let candidate = |key: &'static Key, value: String, source| Candidate { name: key.name, value, factor: 1, source };
     let describe = |key: &'static Key| {
         let set = overrides.get(key.name).map(|value| candidate(key, value.clone(), Source::ClientMetrics));
@@ -84,7 +84,7 @@ pub fn describe_client_metrics(overrides: &BTreeMap<String, String>) -> Vec<Desc
 /// Describes every configuration key of a group with these `overrides`. As in Kafka, a default value is listed under
 /// the name of the broker key that supplies it.
 #[must_use]
-pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<Described> {
+pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Vec<DescribedKey> {
     let candidate = |name, value: String, source| Candidate { name, value, factor: 1, source };
     let describe = |key: &'static Key| {
         let set = overrides.get(key.name).map(|value| candidate(key.name, value.clone(), Source::Group));
@@ -100,7 +100,7 @@ pub fn describe_group(overrides: &BTreeMap<String, String>, layers: &Layers<'_>)
 
 /// Describes the cluster-wide broker defaults. As in Kafka, only the keys that were set at run time are listed.
 #[must_use]
-pub fn describe_cluster_default(dynamic: &DynamicConfigs) -> Vec<Described> {
+pub fn describe_cluster_default(dynamic: &DynamicConfigs) -> Vec<DescribedKey> {
     let describe = |key: &'static Key| {
         let value = dynamic.default.get(key.name)?.clone();
         let set = Candidate { name: key.name, value, factor: 1, source: Source::DynamicDefault };
@@ -109,7 +109,7 @@ pub fn describe_cluster_default(dynamic: &DynamicConfigs) -> Vec<Described> {
     broker_keys().filter_map(describe).collect()
 }
 
-fn row(key: &'static Key, candidates: Vec<Candidate>, read_only: bool) -> Described {
+fn row(key: &'static Key, candidates: Vec<Candidate>, read_only: bool) -> DescribedKey {
     let shown = |value: String| if key.sensitive { None } else { Some(value) };
     let first = candidates.first();
     let value = first.map(Candidate::scaled).or_else(|| key.default_text()).and_then(shown);
@@ -119,5 +119,5 @@ fn row(key: &'static Key, candidates: Vec<Candidate>, read_only: bool) -> Descri
         value: shown(candidate.value),
         source: candidate.source,
     };
-    Described { key, value, source, read_only, synonyms: candidates.into_iter().map(synonym).collect() }
+    DescribedKey { key, value, source, read_only, synonyms: candidates.into_iter().map(synonym).collect() }
 }

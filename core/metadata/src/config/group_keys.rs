@@ -50,13 +50,13 @@ keys! {
     CONSUMER_SESSION_TIMEOUT_MS: i64 = millis("consumer.session.timeout.ms",
         [45_000, 1, INT], &[of(GROUP_CONSUMER_SESSION_TIMEOUT_MS)],
         "Time without a heartbeat after which a member is removed from a consumer group.");
-    LETTER_USER: String = key("errors.deadletterqueue.configured.by", Kind::Text(Some(""), Valid::Any),
+    DEAD_LETTER_USER: String = key("errors.deadletterqueue.configured.by", Kind::Text(Some(""), Valid::Any),
         "The user and the address whose ACLs apply to the group's dead letters. The broker sets it with each change of \
          their keys, and only a super user can name somebody else.");
-    LETTER_COPY: bool = key("errors.deadletterqueue.copy.record.enable", Kind::Boolean(false),
+    DEAD_LETTER_COPY: bool = key("errors.deadletterqueue.copy.record.enable", Kind::Boolean(false),
         "Whether a dead letter has the key, the value and the headers of its record.");
-    LETTER_TOPIC: String = key("errors.deadletterqueue.topic.name", Kind::Text(Some(""), Valid::Any),
-        "The topic that gets a letter for each record that a share group rejects or gives up; empty for none.");
+    DEAD_LETTER_TOPIC: String = key("errors.deadletterqueue.topic.name", Kind::Text(Some(""), Valid::Any),
+        "The topic that gets a dead letter for each record that a share group rejects or gives up; empty for none.");
     SHARE_ASSIGNMENT_INTERVAL_MS: i64 = millis("share.assignment.interval.ms",
         ASSIGNMENT, &[of_kafka("group.share.assignment.interval.ms")],
         "Has no effect: a share group is assigned as soon as it changes.");

@@ -36,7 +36,7 @@ pub use broker_config::BrokerConfigErrors;
 pub use broker_keys::*;
 pub use client_metrics::*;
 pub use describe::{
-    Described, DescribedSynonym, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
+    DescribedKey, DescribedSynonym, describe_broker, describe_client_metrics, describe_cluster_default, describe_group,
     describe_topic,
 };
 pub use group_keys::*;

@@ -72,7 +72,7 @@ pub struct TopicSettings {
     /// Whether `delivery.mode` is `scheduled`.
     pub is_scheduled: bool,
     /// `errors.deadletterqueue.group.enable`.
-    pub takes_letters: bool,
+    pub takes_dead_letters: bool,
     /// The settings of tiered storage, if the topic has a folder in the store.
     pub tier: Option<Arc<TierSettings>>,
     /// The greatest folder that the topic has given up, or 0.
@@ -203,7 +203,7 @@ impl TopicSettings {
             ]
             .map(|(switch, strategy)| switch.is_true_in(overrides).then(|| Strategy::from_name(&text(strategy)))?),
             is_scheduled,
-            takes_letters: TAKES_LETTERS.is_true_in(overrides),
+            takes_dead_letters: TAKES_DEAD_LETTERS.is_true_in(overrides),
             tier: None,
             gone_folder: 0,
             origin: Origin::Own,

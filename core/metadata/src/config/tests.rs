@@ -14,7 +14,7 @@ fn fixed(values: &[(&str, &str)]) -> BrokerConfig {
     BrokerConfig::new(values.iter().copied()).unwrap()
 }
 
-fn find<'a>(rows: &'a [Described], name: &str) -> &'a Described {
+fn find<'a>(rows: &'a [DescribedKey], name: &str) -> &'a DescribedKey {
     rows.iter().find(|row| row.key.name == name).unwrap()
 }
 

@@ -20,7 +20,7 @@ use crate::tiering::TopicTiering;
 pub(super) const TIERED_SEGMENT_BYTES: i32 = 128 << 20;
 
 /// The value of `local.retention.*` that stands for the value of `retention.*`.
-pub(crate) const AS_TOTAL: i64 = -2;
+pub(crate) const SAME_AS_RETENTION: i64 = -2;
 
 keys! {
     /// The keys of tiered storage, sorted by name.
@@ -64,7 +64,7 @@ impl TopicSettings {
         // A broker's file can change the default policy at any start, when records may be only remote (rule B17).
         self.compact &= overrides.contains_key(CLEANUP_POLICY.name);
         let local = |key, total| match layers.of_topic(overrides, key) {
-            AS_TOTAL if self.delete => total,
+            SAME_AS_RETENTION if self.delete => total,
             limit => limit.max(-1),
         };
         self.tier = Some(Arc::new(TierSettings {

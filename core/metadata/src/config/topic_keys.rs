@@ -105,7 +105,7 @@ keys! {
     DELIVERY_MODE: String = key("delivery.mode",
         Kind::Text(Some("immediate"), Valid::OneOf(&["immediate", "scheduled"])),
         "With scheduled, no consumer gets a record before the time of its timestamp.");
-    TAKES_LETTERS: bool = key("errors.deadletterqueue.group.enable", Kind::Boolean(false),
+    TAKES_DEAD_LETTERS: bool = key("errors.deadletterqueue.group.enable", Kind::Boolean(false),
         "Whether share groups may write dead letters to the topic.");
     FILE_DELETE_DELAY_MS: i64 = key("file.delete.delay.ms", long(0, 60_000),
         "How long the file of a segment stays on the disk after the segment was deleted.").unit(Unit::Millis)

@@ -27,7 +27,7 @@ const MANY_PEERS: u32 = 20;
 
 /// The minimum time between two gossip rounds. New information is passed on at once, unless the last round was less
 /// than this long ago.
-const NEWS_ROUND: Duration = Duration::from_millis(20);
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The gossip of one broker process.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ pub struct Gossip {
     random: Random,
     last_round: Instant,
     /// Whether this broker has learned something since the last round.
-    has_news: bool,
+    has_changes: bool,
     /// Whether the result of `statuses` has changed in this step.
     has_changed: bool,
 }
@@ -59,7 +59,7 @@ impl Gossip {
             own: OwnReport::default(),
             random,
             last_round: Instant::ZERO,
-            has_news: false,
+            has_changes: false,
             has_changed: false,
         }
     }
@@ -91,7 +91,7 @@ impl Gossip {
                 let report = Report { process: me, number: 0, digest, location };
                 if let Some(report) = self.own.offer(now, report, self.peers.len() + 1) {
                     self.swim.spread(report);
-                    (self.has_news, self.has_changed) = (true, true);
+                    (self.has_changes, self.has_changed) = (true, true);
                 }
             }
             GossipEvent::Datagram(payload) => match Packet::decode(&payload) {
@@ -103,7 +103,7 @@ impl Gossip {
         self.list_members(now);
         self.greet(now);
         if self.next_round() <= now {
-            (self.last_round, self.has_news) = (now, false);
+            (self.last_round, self.has_changes) = (now, false);
             self.swim.gossip();
         }
         for (to, message) in self.swim.take_messages() {
@@ -116,7 +116,7 @@ impl Gossip {
 
     fn next_round(&self) -> Instant {
         let peers = u32::try_from(self.peers.len()).unwrap_or(u32::MAX).clamp(2, MANY_PEERS);
-        let interval = if self.has_news { NEWS_ROUND } else { ROUND_PER_PEER * peers };
+        let interval = if self.has_changes { MIN_ROUND_INTERVAL } else { ROUND_PER_PEER * peers };
         if self.swim.has_rumours() { self.last_round.after(interval) } else { Instant::NEVER }
     }
 
@@ -194,7 +194,7 @@ impl Gossip {
         if peer.report.as_ref().is_none_or(|known| report.replaces(known)) {
             self.swim.spread(&report);
             peer.report = Some(report.clone());
-            (self.has_news, self.has_changed) = (true, true);
+            (self.has_changes, self.has_changed) = (true, true);
             out.push(GossipEffect::Learned(report));
         }
     }
@@ -202,7 +202,7 @@ impl Gossip {
     fn list_members(&mut self, now: Instant) {
         for member in self.swim.members() {
             if self.peers.get_mut(&member.id().broker()).is_some_and(|peer| peer.list(member)) {
-                (self.has_news, self.has_changed) = (true, true);
+                (self.has_changes, self.has_changed) = (true, true);
             }
         }
         for peer in self.peers.values_mut() {

@@ -16,19 +16,19 @@ use super::identity::Identity;
 use super::report::Report;
 
 /// The interval between the first greetings (`Announce` messages) to a broker.
-const EAGER: Duration = Duration::from_millis(100);
+const FAST_ANNOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How many greetings are sent at the interval `EAGER`.
-const EAGER_GREETINGS: u32 = 20;
+/// How many greetings are sent at the interval `FAST_ANNOUNCE_INTERVAL`.
+const FAST_ANNOUNCES: u32 = 20;
 
 /// The interval between later greetings. It is longer because greetings can go on forever: behind a firewall that
 /// blocks UDP, the TCP session is up but no greeting is answered.
-const PATIENT: Duration = Duration::from_millis(500);
+const SLOW_ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to search for a registered broker that SWIM does not list, before it counts as down.
 ///
 /// If a broker died before the others started, SWIM never learns of it, and so would never report it as down.
-const SEARCH: Duration = Duration::from_secs(10);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Another registered broker.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(super) struct Peer {
 
 impl Peer {
     pub(super) fn new(now: Instant, has_session: bool) -> Self {
-        let searched_until = Some(now.after(SEARCH));
+        let searched_until = Some(now.after(SEARCH_TIMEOUT));
         Self { member: None, report: None, has_session, has_spoken: false, searched_until, greetings: 0, greeted: None }
     }
 
@@ -69,12 +69,12 @@ impl Peer {
     /// Stores `member`, the broker's current entry in the SWIM member list. Returns whether it differs from the stored
     /// entry.
     pub(super) fn list(&mut self, member: &Member<Identity>) -> bool {
-        let is_news = self.member.replace(member.clone()).as_ref() != Some(member);
+        let is_changed = self.member.replace(member.clone()).as_ref() != Some(member);
         self.searched_until = None;
         if self.is_settled() {
             (self.greetings, self.has_spoken) = (0, false);
         }
-        is_news
+        is_changed
     }
 
     pub(super) const fn set_session(&mut self, is_up: bool) {
@@ -112,9 +112,9 @@ impl Peer {
     /// live broker instead, to get that broker's member list.
     pub(super) fn next_greeting(&self) -> Instant {
         let interval = match self.needs_greeting() {
-            true if self.greetings < EAGER_GREETINGS => EAGER,
-            true => PATIENT,
-            false if self.searched_until.is_some() => PATIENT,
+            true if self.greetings < FAST_ANNOUNCES => FAST_ANNOUNCE_INTERVAL,
+            true => SLOW_ANNOUNCE_INTERVAL,
+            false if self.searched_until.is_some() => SLOW_ANNOUNCE_INTERVAL,
             false => return Instant::NEVER,
         };
         self.greeted.map_or(Instant::ZERO, |at| at.after(interval))

@@ -9,7 +9,7 @@ use super::identity::Process;
 use crate::{Image, PeerAddress};
 
 /// An unchanged report is sent again after this time, for brokers that have missed it.
-const REFRESH: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The minimum time between two reports of a broker is this value times the number of brokers.
 ///
@@ -19,7 +19,7 @@ const SPACING_PER_BROKER: Duration = Duration::from_millis(50);
 
 /// The smallest change of the stored bytes or the write rate that triggers a new report. The change must also be at
 /// least 10 %. A change from or to zero always counts.
-const NOISE: u64 = 1_024;
+const MIN_REPORTED_CHANGE: u64 = 1_024;
 
 /// A broker's metadata version and load, as it reports them by gossip.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -49,7 +49,9 @@ impl Digest {
     }
 
     fn differs_much_from(&self, sent: &Self) -> bool {
-        let differs = |now: u64, sent: u64| now.abs_diff(sent) >= (sent / 10).max(NOISE) || (now == 0) != (sent == 0);
+        let differs = |now: u64, sent: u64| {
+            now.abs_diff(sent) >= (sent / 10).max(MIN_REPORTED_CHANGE) || (now == 0) != (sent == 0)
+        };
         self.metadata_epoch != sent.metadata_epoch
             || differs(self.stored_bytes, sent.stored_bytes)
             || differs(self.bytes_per_second, sent.bytes_per_second)
@@ -105,7 +107,7 @@ impl OwnReport {
             let spacing = SPACING_PER_BROKER.saturating_mul(u32::try_from(brokers).unwrap_or(u32::MAX));
             let has_moved = (report.process, &report.location) != (sent.process, &sent.location);
             let has_changed = report.digest.differs_much_from(&sent.digest) && now.since(*at) >= spacing;
-            if !has_moved && !has_changed && now.since(*at) < REFRESH {
+            if !has_moved && !has_changed && now.since(*at) < REFRESH_INTERVAL {
                 return None;
             }
             report.number = sent.number + 1;

@@ -5,7 +5,7 @@ use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
 use crate::apply::apply_encoded;
-use crate::ballot::{Ballot, Cell, Value};
+use crate::ballot::{AcceptorState, Ballot, Value};
 use crate::identity::{Acceptor, Proposer};
 
 use super::core::Log;
@@ -83,10 +83,10 @@ impl Log {
         }
     }
 
-    fn cell_mut(&mut self) -> &mut Cell {
+    fn cell_mut(&mut self) -> &mut AcceptorState {
         let slot = self.head.epoch() + 1;
         let promised = self.promised();
-        self.cell.get_or_insert(Cell { slot, promised, accepted: None })
+        self.cell.get_or_insert(AcceptorState { slot, promised, accepted: None })
     }
 
     pub(super) fn on_prepare(&mut self, from: Proposer, slot: u64, ballot: Ballot) {

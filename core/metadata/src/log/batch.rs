@@ -13,11 +13,11 @@ use crate::entry::{Change, Entry};
 use crate::identity::{Proposal, Proposer};
 use crate::image::Image;
 use crate::outcome::{CommandResult, ItemError};
-use crate::plan::{Planned, plan};
+use crate::plan::{CommandPlan, plan};
 
 use super::codec::MAX_VALUE_BYTES;
 use super::core::Log;
-use super::event::{Effect, Halt};
+use super::event::{Effect, HaltReason};
 use super::message::Message;
 use super::request::{Batch, Origin, PendingAnswer, Request, storage_failed, timed_out};
 use super::round::Stage;
@@ -71,7 +71,7 @@ impl Log {
         match entry.encode() {
             Ok(bytes) => (self.number, Some(bytes.into())),
             Err(error) => {
-                self.halt(Halt::Entry { epoch: self.head.epoch() + 1, reason: error.to_string() });
+                self.halt(HaltReason::Entry { epoch: self.head.epoch() + 1, reason: error.to_string() });
                 (self.number, None)
             }
         }
@@ -112,7 +112,7 @@ impl Log {
         let sole = self.is_sole();
         let limit = if sole { self.settings.max_entry_bytes } else { MAX_VALUE_BYTES };
         for command in &request.commands {
-            let Planned { entry, result } = self.plan_command(&after, command.clone());
+            let CommandPlan { entry, result } = self.plan_command(&after, command.clone());
             let Some(entry) = entry else {
                 results.push(result);
                 continue;
@@ -130,7 +130,7 @@ impl Log {
                 return Some(Some(request));
             }
             if let Err(error) = apply(&mut after, &entry) {
-                self.halt(Halt::Entry { epoch: after.epoch() + 1, reason: error.to_string() });
+                self.halt(HaltReason::Entry { epoch: after.epoch() + 1, reason: error.to_string() });
                 self.answer_failure(request.origin, &storage_failed());
                 for (request, ..) in std::mem::take(&mut batch.requests) {
                     self.answer_failure(request.origin, &storage_failed());
@@ -151,13 +151,13 @@ impl Log {
     }
 
     /// Plans a command, taking into account which brokers are reachable from this one.
-    fn plan_command(&mut self, image: &Image, command: Command) -> Planned {
+    fn plan_command(&mut self, image: &Image, command: Command) -> CommandPlan {
         if let Command::RegisterBroker(broker) = &command
             && image.broker(broker.id).is_some_and(|known| self.is_replaced_alive(known, broker))
         {
             let text = "A running process has registered this broker id with another data directory.";
             let error = ItemError::new(ErrorCode::DuplicateBrokerRegistration, text);
-            return Planned { entry: None, result: CommandResult::Failed(error) };
+            return CommandPlan { entry: None, result: CommandResult::Failed(error) };
         }
         let is_unreachable = |id: &BrokerId| *id != self.me.broker && self.sessions.get(*id).is_none();
         let unreachable = image.brokers().keys().copied().filter(is_unreachable).collect();
@@ -223,10 +223,10 @@ impl Log {
                     self.register_at = self.now.after(self.settings.register_retry);
                 }
             }
-            Origin::Upkeep => {
+            Origin::Maintenance => {
                 let has_failed = matches!(results.first(), None | Some(CommandResult::Failed(_)));
-                self.upkeep.is_submitted = false;
-                self.upkeep.paused_until = has_failed.then(|| self.now.after(self.settings.register_retry));
+                self.maintenance.is_submitted = false;
+                self.maintenance.paused_until = has_failed.then(|| self.now.after(self.settings.register_retry));
             }
             Origin::Forwarded { from, id, .. } => {
                 let outcome = (!results.is_empty()).then_some((epoch, results));

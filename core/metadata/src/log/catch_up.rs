@@ -91,7 +91,7 @@ impl Log {
     ///
     /// An acceptor that waits for a snapshot would answer a repeated request with another `Behind`. The two brokers
     /// would then exchange these messages in a tight loop.
-    pub(super) fn on_behind(&mut self, from: Proposer, applied: u64) {
+    pub(super) fn on_acceptor_behind(&mut self, from: Proposer, applied: u64) {
         if applied < self.head.epoch() && self.serve_entries(from.broker, applied) {
             self.ask(from.broker);
         }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use millrace_types::{BrokerId, Instant, Random};
 
-use crate::ballot::Cell;
+use crate::ballot::AcceptorState;
 use crate::broker::Broker;
 use crate::command::Command;
 use crate::identity::Proposer;
@@ -12,8 +12,8 @@ use crate::image::Image;
 use crate::record::Restored;
 use crate::topic_ids::TopicIds;
 
-use super::chores::{CatchUp, Upkeep};
-use super::event::{Effect, Event, Halt};
+use super::event::{Effect, Event, HaltReason};
+use super::maintenance_state::{CatchUp, Maintenance};
 use super::members::Members;
 use super::message::Message;
 use super::request::{Batch, Origin, PendingAnswer, Request, storage_failed, timed_out};
@@ -55,7 +55,7 @@ pub struct Log {
     pub(super) durable: Image,
     pub(super) tail: Tail,
     /// This acceptor's Paxos state (promised ballot, accepted entry) for the first slot that it has not seen decided.
-    pub(super) cell: Option<Cell>,
+    pub(super) cell: Option<AcceptorState>,
     pub(super) journal: Journal,
     pub(super) sessions: Sessions,
     pub(super) queue: VecDeque<Request>,
@@ -65,7 +65,7 @@ pub struct Log {
     pub(super) last_ballot: Option<(u64, u64)>,
     pub(super) pending_answers: VecDeque<PendingAnswer>,
     pub(super) catch_up: CatchUp,
-    pub(super) upkeep: Upkeep,
+    pub(super) maintenance: Maintenance,
     /// The time since which this broker has been unable to reach a majority of the acceptors; `None` while it can.
     pub(super) minority_since: Option<Instant>,
     /// The last sequence number that this process gave to a proposal, a barrier query or a forwarded request.
@@ -80,7 +80,7 @@ pub struct Log {
     pub(super) status_at: Instant,
     /// Fetching of missing entries is paused until this time, because the disk was full.
     pub(super) full_until: Instant,
-    pub(super) halted: Option<Halt>,
+    pub(super) halted: Option<HaltReason>,
     pub(super) started: Option<Instant>,
     /// Messages between this broker's proposer and its acceptor.
     loopback: VecDeque<Message>,
@@ -120,7 +120,7 @@ impl Log {
             last_ballot: None,
             pending_answers: VecDeque::new(),
             catch_up: CatchUp::default(),
-            upkeep: Upkeep::default(),
+            maintenance: Maintenance::default(),
             minority_since: None,
             number: 0,
             registering: false,
@@ -144,7 +144,7 @@ impl Log {
 
     /// Why the log has stopped, if it has.
     #[must_use]
-    pub const fn halted(&self) -> Option<&Halt> {
+    pub const fn halted(&self) -> Option<&HaltReason> {
         self.halted.as_ref()
     }
 
@@ -188,7 +188,7 @@ impl Log {
         if self.halted.is_some() {
             match event {
                 Event::Commit { ticket, .. } => self.answer_failure(Origin::Local(ticket), &storage_failed()),
-                Event::SessionUp(peer) => self.tell_of_split(peer.broker),
+                Event::SessionUp(peer) => self.report_split(peer.broker),
                 _ => {}
             }
             return;
@@ -208,7 +208,7 @@ impl Log {
             }
             Event::Persisted { token } => self.on_persisted(token),
             Event::Refused { token } => self.on_refused(token),
-            Event::Poisoned => self.halt(Halt::Poisoned),
+            Event::Poisoned => self.halt(HaltReason::Poisoned),
             Event::SessionUp(peer) => self.session_up(peer),
             Event::SessionDown(broker) => self.session_down(broker),
             Event::Timer => self.on_timer(),
@@ -236,7 +236,7 @@ impl Log {
             Message::Accept { slot, ballot, value } => self.on_accept(from, slot, ballot, value),
             Message::Accepted { slot, ballot } => self.on_accepted(from, slot, ballot),
             Message::Chosen { first, values, hash } => self.on_chosen(from, first, values, hash),
-            Message::Behind { applied, .. } => self.on_behind(from, applied),
+            Message::Behind { applied, .. } => self.on_acceptor_behind(from, applied),
             // This broker asked the sender to vote, but the sender does not consider itself an acceptor. So one of the
             // two lacks entries. No action is needed: that broker catches up after the next `Status` message.
             Message::NotAcceptor { .. } => {}
@@ -335,7 +335,7 @@ impl Log {
     }
 
     /// Halts the metadata log until the process restarts. Waiting commands fail, since their results are unknown.
-    pub(super) fn halt(&mut self, reason: Halt) {
+    pub(super) fn halt(&mut self, reason: HaltReason) {
         if self.halted.is_some() {
             return;
         }

@@ -27,7 +27,7 @@ impl Log {
         let due = due.into_iter().flatten().min().unwrap_or(Instant::NEVER);
         let later = [self.status_at, self.register_at, self.full_until]
             .into_iter()
-            .chain(self.upkeep.due)
+            .chain(self.maintenance.due)
             .filter(|at| *at > self.now);
         later.fold(due, Instant::min)
     }

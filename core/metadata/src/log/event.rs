@@ -100,13 +100,13 @@ pub enum Effect {
         result: CommandResult,
     },
     /// The log has stopped until the process restarts.
-    Halted(Halt),
+    Halted(HaltReason),
 }
 
 /// Why the log has stopped until the process restarts.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Halt {
+pub enum HaltReason {
     /// A write or a flush has failed.
     #[error("writing the metadata journal failed")]
     Poisoned,

@@ -13,7 +13,7 @@ use crate::outcome::CommandResult;
 
 use super::acceptor::founding_quorum;
 use super::core::Log;
-use super::event::Halt;
+use super::event::HaltReason;
 use super::request::{Origin, Request};
 
 /// Staggers the brokers' attempts to found the cluster, so that the first one can usually finish undisturbed.
@@ -57,8 +57,8 @@ impl Log {
         let level = self.registration.feature_level;
         let genesis = Change::Genesis { cluster_id: self.cluster_id.clone(), acceptors: Vec::new(), level };
         // A new cluster never needs a downgrade, so the founding broker sets the feature level at once. The exception
-        // is a cluster file that lists other brokers, because they may run an older release. In that case `upkeep.rs`
-        // sets the level after they have registered.
+        // is a cluster file that lists other brokers, because they may run an older release. In that case
+        // `maintenance.rs` sets the level after they have registered.
         let is_final = self.registration.supports(Feature::DynamicMembership) && self.members.is_alone();
         let level = is_final.then_some(MembershipChange::SetFeature(level));
         let founders = self.members.founders().map(|founders| MembershipChange::Found(founders.to_vec()));
@@ -117,7 +117,7 @@ impl Log {
             match (encoded, applied) {
                 (Ok(encoded), Ok(())) => self.advance_head(encoded.into(), entry, after),
                 (Err(reason), _) | (_, Err(reason)) => {
-                    self.halt(Halt::Entry { epoch: self.head.epoch() + 1, reason });
+                    self.halt(HaltReason::Entry { epoch: self.head.epoch() + 1, reason });
                     return;
                 }
             }

@@ -9,7 +9,7 @@ use crate::image::Image;
 use crate::record::{cell_record, snapshot_records};
 
 use super::core::Log;
-use super::event::{Effect, Halt};
+use super::event::{Effect, HaltReason};
 use super::message::Message;
 use super::request::{storage_failed, timed_out};
 
@@ -19,7 +19,7 @@ impl Log {
         let Some(cell) = self.cell.clone() else { return };
         match cell_record(&cell) {
             Ok(record) => self.journal.add_cell(record, cell),
-            Err(error) => self.halt(Halt::Entry { epoch: cell.slot, reason: error.to_string() }),
+            Err(error) => self.halt(HaltReason::Entry { epoch: cell.slot, reason: error.to_string() }),
         }
     }
 
@@ -28,7 +28,7 @@ impl Log {
     /// The slot's promised and accepted ballots must survive until the entry is durable. So no separate record clears
     /// them (M6).
     #[mutation(ForgetCellEarly => {
-        self.cell = self.cell.take().map(|cell| crate::ballot::Cell { promised: None, accepted: None, ..cell });
+        self.cell = self.cell.take().map(|cell| crate::ballot::AcceptorState { promised: None, accepted: None, ..cell });
         self.write_cell();
         self.journal.add_entry(record, entry, after)
     })]

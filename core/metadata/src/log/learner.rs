@@ -12,7 +12,7 @@ use crate::image::Image;
 use crate::record::encoded_entry_record;
 
 use super::core::Log;
-use super::event::{Effect, Halt};
+use super::event::{Effect, HaltReason};
 use super::message::Message;
 use super::round::{Round, Stage};
 
@@ -27,7 +27,7 @@ impl Log {
                 true
             }
             Err(error) => {
-                self.halt(Halt::Entry { epoch: self.head.epoch() + 1, reason: error.to_string() });
+                self.halt(HaltReason::Entry { epoch: self.head.epoch() + 1, reason: error.to_string() });
                 false
             }
         }
@@ -65,7 +65,7 @@ impl Log {
         let record = match encoded_entry_record(&value, &after) {
             Ok(record) => record,
             Err(error) => {
-                self.halt(Halt::Entry { epoch: after.epoch(), reason: error.to_string() });
+                self.halt(HaltReason::Entry { epoch: after.epoch(), reason: error.to_string() });
                 return;
             }
         };
@@ -123,14 +123,14 @@ impl Log {
     pub(super) fn check_hash(&mut self, from: Proposer, epoch: u64, other: ChainHash) {
         if let Some(own) = self.contradict(from, epoch, other) {
             let others: Vec<_> = self.sessions.brokers().filter(|broker| *broker != from.broker).collect();
-            self.halt(Halt::Hash { epoch, own, other, from });
-            others.into_iter().for_each(|broker| self.tell_of_split(broker));
+            self.halt(HaltReason::Hash { epoch, own, other, from });
+            others.into_iter().for_each(|broker| self.report_split(broker));
         }
     }
 
     /// Sends the hash at which the log has halted. A broker of the other history may meet nobody who still answers.
-    pub(super) fn tell_of_split(&mut self, to: BrokerId) {
-        if let Some(Halt::Hash { epoch, own, .. }) = self.halted {
+    pub(super) fn report_split(&mut self, to: BrokerId) {
+        if let Some(HaltReason::Hash { epoch, own, .. }) = self.halted {
             self.out.push(Effect::Send { to, message: Message::Status { applied: epoch, hash: own } });
         }
     }

@@ -14,8 +14,8 @@ pub(super) enum Origin {
     Local(u64),
     /// This broker's own registration.
     Registration,
-    /// A maintenance command that the log has submitted by itself, such as a change of acceptors (`upkeep.rs`).
-    Upkeep,
+    /// A maintenance command that the log has submitted by itself, such as a change of acceptors (`maintenance.rs`).
+    Maintenance,
     /// Commands that the process `from` has forwarded as its request `id`. Before that, it had proposed them itself in
     /// `slot`, under its proposal number `number`.
     Forwarded { from: Proposer, id: u64, slot: u64, number: u64 },

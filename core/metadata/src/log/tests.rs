@@ -16,7 +16,7 @@ use crate::ballot::{Ballot, Value};
 use crate::chain::ChainHash;
 use crate::command::{Command, CreateTopics, NewTopic};
 use crate::identity::Proposer;
-use crate::image::Local;
+use crate::image::LocalState;
 use crate::outcome::{CommandResult, ItemError};
 use crate::record::Replay;
 
@@ -31,7 +31,7 @@ fn log(id: i32, brokers: i32) -> Log {
         settings: Settings::default(),
         seed: 7,
     };
-    let restored = Replay::new(Local { broker: Some(BrokerId(id)), ..Local::default() }).restore().unwrap();
+    let restored = Replay::new(LocalState { broker: Some(BrokerId(id)), ..LocalState::default() }).restore().unwrap();
     Log::new(options, restored)
 }
 
@@ -124,7 +124,7 @@ fn a_different_hash_at_the_same_epoch_stops_the_log() {
     [2, 3].into_iter().for_each(|id| drop(step(&mut log, Event::SessionUp(process(id)))));
     let message = Message::Status { applied: 1, hash: ChainHash::default() };
     let mut effects = step(&mut log, Event::Receive { from: process(2), message });
-    assert!(matches!(log.halted(), Some(Halt::Hash { epoch: 1, .. })));
+    assert!(matches!(log.halted(), Some(HaltReason::Hash { epoch: 1, .. })));
     effects.extend(step(&mut log, Event::SessionUp(process(4))));
     let told = effects.iter().map(|effect| match effect {
         Effect::Send { to, message: Message::Status { applied: 1, .. } } => Some(to.0),

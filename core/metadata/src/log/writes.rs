@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use millrace_types::BrokerId;
 
 use super::message::Message;
-use crate::ballot::{Ballot, Cell};
+use crate::ballot::{AcceptorState, Ballot};
 use crate::entry::Entry;
 use crate::image::Image;
 
@@ -20,7 +20,7 @@ pub(super) struct Write {
     pub(super) image: Option<Image>,
     /// The acceptor's Paxos state after this write. `None` if the write leaves it unchanged, `Some(None)` if the write
     /// clears it.
-    pub(super) cell: Option<Option<Cell>>,
+    pub(super) cell: Option<Option<AcceptorState>>,
     /// Messages to send once this write is durable.
     pub(super) messages: Vec<(BrokerId, Message)>,
 }
@@ -32,13 +32,13 @@ pub(super) struct Journal {
     pub(super) in_progress: Option<Write>,
     pub(super) pending: VecDeque<Write>,
     /// The acceptor's promised and accepted ballots, as last written durably.
-    pub(super) cell: Option<Cell>,
+    pub(super) cell: Option<AcceptorState>,
     /// The count and total size in bytes of the records since the last snapshot.
     pub(super) unsnapshotted: (usize, usize),
 }
 
 impl Journal {
-    pub(super) fn new(cell: Option<Cell>, unsnapshotted: (usize, usize)) -> Self {
+    pub(super) fn new(cell: Option<AcceptorState>, unsnapshotted: (usize, usize)) -> Self {
         Self { cell, unsnapshotted, ..Self::default() }
     }
 
@@ -58,7 +58,7 @@ impl Journal {
         accepted.is_some_and(|(known, _)| *known == ballot)
     }
 
-    pub(super) fn add_cell(&mut self, record: Vec<u8>, cell: Cell) {
+    pub(super) fn add_cell(&mut self, record: Vec<u8>, cell: AcceptorState) {
         let write = self.last();
         write.records.push(record);
         write.cell = Some(Some(cell));

@@ -15,7 +15,7 @@ pub const REPLICA_BYTES: u64 = 1 << 20;
 ///
 /// Brokers are compared by their rate relative to the mean. In a nearly idle cluster, tiny differences would otherwise
 /// look large and cause moves.
-const LEAST_MEAN_RATE: f64 = 1_048_576.0;
+const MIN_MEAN_RATE: f64 = 1_048_576.0;
 
 /// Sizes and rates are capped at this value, so that no sum overflows.
 const MAX_FIGURE: u64 = 1 << 42;
@@ -107,7 +107,7 @@ impl Layout {
                 leads: 0,
             }
         });
-        Self { hosts: hosts.collect(), items: Vec::new(), changed: Vec::new(), mean: (1.0, LEAST_MEAN_RATE) }
+        Self { hosts: hosts.collect(), items: Vec::new(), changed: Vec::new(), mean: (1.0, MIN_MEAN_RATE) }
     }
 
     pub(super) fn position(&self, id: BrokerId) -> Option<usize> {
@@ -151,7 +151,7 @@ impl Layout {
         let counted = self.hosts.iter().filter(|host| host.is_open || host.is_leaving);
         let total = counted.fold(Load::default(), |sum, host| sum.plus(host.load));
         let open = self.open().count().max(1) as f64;
-        self.mean = ((total.bytes as f64 / open).max(1.0), (total.rate as f64 / open).max(LEAST_MEAN_RATE));
+        self.mean = ((total.bytes as f64 / open).max(1.0), (total.rate as f64 / open).max(MIN_MEAN_RATE));
     }
 
     /// Returns the bytes and the write rate of `load`, each divided by its mean per broker.

@@ -16,7 +16,7 @@ const TOLERANCE: f64 = 0.05;
 
 /// The minimum improvement in balance for which a replica is moved. A smaller gain could be a rounding error, and two
 /// such moves could undo each other forever.
-const LEAST_GAIN: f64 = 1e-14;
+const MIN_GAIN: f64 = 1e-14;
 
 /// The sort key of a replica: (measure, hash, index in `Layout::items`). The measure is the replica's size, or its
 /// write rate per stored byte.
@@ -26,13 +26,13 @@ type Key = (u64, u64, usize);
 
 /// The replicas that can be moved off one broker.
 #[derive(Debug, Default)]
-struct Stock {
+struct MovableReplicas {
     by_bytes: BTreeSet<Key>,
     /// The replicas that are written to, by their rate per stored byte.
     by_heat: BTreeSet<Key>,
 }
 
-/// The positions at which `Level::choose` resumes its scans for one pair of brokers in this pass.
+/// The positions at which `Balancer::choose` resumes its scans for one pair of brokers in this pass.
 ///
 /// Each field is the last replica that one scan has considered: replicas below the ideal size, replicas above it, and
 /// replicas by write rate.
@@ -45,8 +45,8 @@ struct Cursors {
 
 /// The state of the search.
 #[derive(Debug, Default)]
-pub(super) struct Level {
-    stocks: BTreeMap<usize, Stock>,
+pub(super) struct Balancer {
+    stocks: BTreeMap<usize, MovableReplicas>,
     cursors: BTreeMap<(usize, usize), Cursors>,
     /// The pairs (source broker, destination broker) for which this pass has found no further move.
     spent_pairs: BTreeSet<(usize, usize)>,
@@ -55,7 +55,7 @@ pub(super) struct Level {
     has_moved: bool,
 }
 
-impl Level {
+impl Balancer {
     /// Adds the replicas of the partition at index `item` to the candidates for moving.
     pub(super) fn offer(&mut self, layout: &Layout, item: usize) {
         layout.items[item].hosts.iter().for_each(|host| self.stock(layout, item, *host));
@@ -158,10 +158,10 @@ fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool
     let is_narrower = moved < 0.75 * (from - to);
     let [from, to, moved] = loads.map(|load| layout.shares(load));
     let gain = moved.0 * (from.0 - to.0 - moved.0) + moved.1 * (from.1 - to.1 - moved.1);
-    is_narrower && gain > LEAST_GAIN
+    is_narrower && gain > MIN_GAIN
 }
 
-/// The keys of a replica in [`Stock::by_bytes`] and [`Stock::by_heat`].
+/// The keys of a replica in [`MovableReplicas::by_bytes`] and [`MovableReplicas::by_heat`].
 fn keys(layout: &Layout, item: usize, host: usize) -> (Key, Option<Key>) {
     let Load { bytes, rate } = layout.items[item].load;
     let mixed = Random::seed(&[item as u64, host as u64]);

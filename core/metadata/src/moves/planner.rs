@@ -8,8 +8,8 @@ use millrace_types::{BrokerId, TopicPartition};
 
 use super::aim::{capacity, concerns, least_replicas, may_lower, successor_of};
 use super::layout::{Item, Layout, Load};
-use super::level::Level;
-use super::refill::{Need, refill, spread_leader, spread_racks};
+use super::level::Balancer;
+use super::refill::{ReplicaNeed, refill, spread_leader, spread_racks};
 use crate::image::Image;
 use crate::membership::{Move, Operation, OperationKind};
 use crate::topic::{Assignment, Topic};
@@ -20,7 +20,7 @@ const PARTITION_WORK: usize = 16;
 
 /// The brokers that the planning broker cannot reach.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Absent {
+pub struct UnreachableBrokers {
     /// The brokers that get no new replica.
     pub avoided: BTreeSet<BrokerId>,
     /// The brokers that have been unreachable for so long that unfinished moves to them are redirected to other
@@ -75,13 +75,13 @@ enum Phase {
 pub struct Planner {
     image: Arc<Image>,
     operation: Operation,
-    absent: Absent,
+    absent: UnreachableBrokers,
     space: Space,
     levels: bool,
     topics: Vec<Arc<Topic>>,
     layout: Layout,
-    needs: Vec<Need>,
-    level: Level,
+    needs: Vec<ReplicaNeed>,
+    level: Balancer,
     phase: Phase,
     plan: Plan,
 }
@@ -90,7 +90,7 @@ impl Planner {
     /// Creates a planner for `operation`. If `levels` is true, the plan also balances the load of the brokers.
     /// Otherwise it has only the moves that the operation requires.
     #[must_use]
-    pub fn new(image: Arc<Image>, operation: Operation, absent: Absent, levels: bool) -> Self {
+    pub fn new(image: Arc<Image>, operation: Operation, absent: UnreachableBrokers, levels: bool) -> Self {
         Self {
             topics: image.unsorted_topics().cloned().collect(),
             layout: Layout::new(&image, &absent.avoided),
@@ -100,7 +100,7 @@ impl Planner {
             space: Space::default(),
             levels,
             needs: Vec::new(),
-            level: Level::default(),
+            level: Balancer::default(),
             phase: Phase::Read { topic: 0, partition: 0 },
             plan: Plan::default(),
         }
@@ -157,7 +157,13 @@ impl Planner {
 
     /// Describes the change that the partition needs, if any. The replicas of all leaving brokers are placed together,
     /// so that several operations fill the remaining brokers evenly.
-    fn need(&self, topic: &Topic, partition: TopicPartition, known: &Assignment, hosts: &[usize]) -> Option<Need> {
+    fn need(
+        &self,
+        topic: &Topic,
+        partition: TopicPartition,
+        known: &Assignment,
+        hosts: &[usize],
+    ) -> Option<ReplicaNeed> {
         let image = &*self.image;
         let is_ours = known.reassignment.as_ref().map(|target| target.operation.is_some());
         let is_stuck = |id| self.absent.given_up.contains(&id) || self.space.waiting.contains_key(&(partition, id));
@@ -178,7 +184,7 @@ impl Planner {
         }
         let lowers = image.membership().operations.values().any(|one| may_lower(one.kind, topic));
         let least = if lowers { hosts.len().min(capacity(image, known.target_replicas())) } else { hosts.len() };
-        Some(Need { item: self.layout.items.len(), going, wanted: least.max(raised), least })
+        Some(ReplicaNeed { item: self.layout.items.len(), going, wanted: least.max(raised), least })
     }
 
     fn refill(&mut self, at: usize) -> Phase {

@@ -5,7 +5,7 @@ use super::layout::{Layout, Load};
 
 /// A partition that must move a replica or its witness, or needs more replicas.
 #[derive(Debug)]
-pub(super) struct Need {
+pub(super) struct ReplicaNeed {
     pub(super) item: usize,
     /// The brokers that must give their replica up, each with the broker that an operator has named in its place.
     pub(super) going: Vec<(usize, Option<usize>)>,
@@ -16,7 +16,7 @@ pub(super) struct Need {
 }
 
 /// Gives the partition its new brokers. Returns `false` if it cannot get the wanted number.
-pub(super) fn refill(layout: &mut Layout, need: &Need) -> bool {
+pub(super) fn refill(layout: &mut Layout, need: &ReplicaNeed) -> bool {
     let (before, load) = (layout.items[need.item].hosts.clone(), layout.items[need.item].load);
     let mut places: Vec<Option<usize>> = before.iter().copied().map(Some).collect();
     for (rank, host) in before.iter().enumerate() {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_types::{BrokerId, Random, TopicId, TopicPartition};
 use uuid::Uuid;
 
-use super::{Absent, Load, Plan, Planner, REPLICA_BYTES};
+use super::{Load, Plan, Planner, REPLICA_BYTES, UnreachableBrokers};
 use crate::entry::{Change, Entry, TopicRecord};
 use crate::image::tests::{broker, image};
 use crate::membership::{MembershipChange, Operation, OperationKind};
@@ -57,7 +57,7 @@ impl Model {
     }
 
     /// Returns the plan, and the number of steps that it took.
-    fn plan_in_steps(&mut self, kind: OperationKind, absent: Absent, budget: usize) -> (Plan, usize) {
+    fn plan_in_steps(&mut self, kind: OperationKind, absent: UnreachableBrokers, budget: usize) -> (Plan, usize) {
         let operation = Operation { number: 1, kind, bytes_per_second: None, moved: 0 };
         self.change(Change::Membership(MembershipChange::BeginOperation(operation.clone())));
         let mut planner = Planner::new(Arc::new(self.image.clone()), operation, absent, kind.leaving().is_none());
@@ -66,7 +66,7 @@ impl Model {
     }
 
     fn plan(&mut self, kind: OperationKind) -> Plan {
-        self.plan_in_steps(kind, Absent::default(), usize::MAX).0
+        self.plan_in_steps(kind, UnreachableBrokers::default(), usize::MAX).0
     }
 
     fn racks(&self, replicas: &[BrokerId]) -> usize {
@@ -230,7 +230,7 @@ fn a_replacement_takes_the_same_places() {
 fn a_partition_waits_rather_than_lose_a_replica_to_an_absent_broker() {
     let mut model = Model::new(&[0; 3], 3, vec![Load::default(); 6]);
     model.add(0);
-    let absent = Absent { avoided: BTreeSet::from([BrokerId(4)]), ..Absent::default() };
+    let absent = UnreachableBrokers { avoided: BTreeSet::from([BrokerId(4)]), ..UnreachableBrokers::default() };
     let kind = OperationKind::Decommission { broker: BrokerId(1), reduce_replicas: true };
     let (plan, _) = model.plan_in_steps(kind, absent, usize::MAX);
     assert_eq!((plan.moves.len(), plan.unplaced), (0, 6));
@@ -246,9 +246,9 @@ fn a_plan_does_not_depend_on_the_steps_in_which_it_is_made() {
         (0..partitions).map(|_| Load { bytes: random.number() % (1 << 30), rate: random.number() % MIB }).collect();
     let mut model = Model::new(&(0..20).map(|at| 1 + at % 3).collect::<Vec<_>>(), 3, loads);
     model.add(1);
-    let (plan, steps) = model.plan_in_steps(REBALANCE, Absent::default(), 200_000);
+    let (plan, steps) = model.plan_in_steps(REBALANCE, UnreachableBrokers::default(), 200_000);
     println!("{partitions} partitions: {} moves in {steps} steps", plan.moves.len());
-    let (again, small_steps) = model.plan_in_steps(REBALANCE, Absent::default(), 1_000);
+    let (again, small_steps) = model.plan_in_steps(REBALANCE, UnreachableBrokers::default(), 1_000);
     assert!(!plan.moves.is_empty() && plan == again);
     assert!(small_steps > 50 * steps, "{small_steps} small steps, {steps} large ones");
 }

@@ -65,7 +65,7 @@ impl Traffic {
         let stays = |id: BrokerId| !image.membership().is_leaving(id) && !known.has_replica(id) && !to.contains(&id);
         let brokers = occupied(known, to, to.len().is_multiple_of(2) && known.witness.is_some_and(stays));
         let is_counted = |id: &BrokerId| self.moves.get(&partition).is_some_and(|before| before.contains(id));
-        let fits = brokers.iter().all(|id| is_counted(id) || self.has_room(*id));
+        let fits = brokers.iter().all(|id| is_counted(id) || self.has_capacity(*id));
         if fits {
             self.put(partition, brokers);
         }
@@ -73,7 +73,7 @@ impl Traffic {
     }
 
     #[mutation(MoveWithoutLimit => true)]
-    fn has_room(&self, broker: BrokerId) -> bool {
+    fn has_capacity(&self, broker: BrokerId) -> bool {
         self.counts.get(&broker).is_none_or(|count| *count < MAX_MOVES_PER_BROKER)
     }
 

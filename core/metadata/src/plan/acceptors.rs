@@ -2,7 +2,7 @@
 
 use millrace_types::ErrorCode;
 
-use super::Planned;
+use super::CommandPlan;
 use crate::entry::Change;
 use crate::identity::Acceptor;
 use crate::image::Image;
@@ -10,17 +10,17 @@ use crate::outcome::CommandResult;
 
 /// Plans a change of acceptors. Refuses an empty list, and any acceptor that does not match a registered broker and its
 /// data directory, because such an acceptor could never vote.
-pub(super) fn plan(image: &Image, mut acceptors: Vec<Acceptor>) -> Planned {
+pub(super) fn plan(image: &Image, mut acceptors: Vec<Acceptor>) -> CommandPlan {
     acceptors.sort_unstable();
     acceptors.dedup();
     let registered = |one: &Acceptor| image.broker(one.broker).is_some_and(|broker| broker.directory == one.directory);
     if acceptors.is_empty() || !acceptors.iter().all(registered) {
-        return Planned::refused(
+        return CommandPlan::refused(
             ErrorCode::InvalidRequest,
             "An acceptor is not a registered broker with its registered data directory.",
         );
     }
     let same = *acceptors == *image.acceptors();
     let changes = if same { Vec::new() } else { vec![Change::SetAcceptors { acceptors }] };
-    Planned::new(changes, CommandResult::AcceptorsSet)
+    CommandPlan::new(changes, CommandResult::AcceptorsSet)
 }

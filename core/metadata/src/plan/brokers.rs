@@ -4,7 +4,7 @@ use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode};
 
 use super::membership::{done, duty_of, removal};
-use super::{Planned, internal_topic, operations};
+use super::{CommandPlan, internal_topic, operations};
 use crate::broker::Broker;
 use crate::entry::Change;
 use crate::image::Image;
@@ -19,10 +19,10 @@ const MAX_ADMITTED: usize = 256;
 
 /// Plans a membership command. In a cluster that comes from release 0.1.0, every command except `Finalize` is refused,
 /// because that release could not read the resulting entry (membership U5).
-pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
+pub(super) fn plan(image: &Image, command: MembershipCommand) -> CommandPlan {
     match command {
         MembershipCommand::Finalize => finalize(image),
-        _ if !image.membership().supports(Feature::DynamicMembership) => Planned::refused(
+        _ if !image.membership().supports(Feature::DynamicMembership) => CommandPlan::refused(
             ErrorCode::UnsupportedVersion,
             "The cluster's upgrade is not finalized. Upgrade all brokers, then run `millrace cluster finalize`.",
         ),
@@ -37,17 +37,17 @@ pub(super) fn plan(image: &Image, command: MembershipCommand) -> Planned {
         MembershipCommand::Cancel(number) => operations::cancel(image, number),
         MembershipCommand::Move { operation, moves } => operations::start_moves(image, operation, &moves),
         MembershipCommand::Finish(number) => operations::finish(image, number),
-        MembershipCommand::ReserveProducerIds => Planned::new(
+        MembershipCommand::ReserveProducerIds => CommandPlan::new(
             vec![Change::Membership(MembershipChange::ReserveProducerIds)],
             CommandResult::Membership(MembershipResult::Reserved(image.membership().producer_id_ranges)),
         ),
     }
 }
 
-pub(super) fn register(image: &Image, broker: Broker) -> Planned {
+pub(super) fn register(image: &Image, broker: Broker) -> CommandPlan {
     let is_newer = |other: &Broker| other.directory == broker.directory && other.incarnation > broker.incarnation;
     if image.broker(broker.id).is_some_and(is_newer) {
-        return Planned::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");
+        return CommandPlan::refused(ErrorCode::StaleBrokerEpoch, "A later process of this broker has registered.");
     }
     if is_removed(image, broker.directory) || image.is_vacated(broker.id) {
         return refused_as_removed();
@@ -61,7 +61,7 @@ pub(super) fn register(image: &Image, broker: Broker) -> Planned {
     let mut changes: Vec<Change> =
         unused.map(|(id, _)| Change::Membership(MembershipChange::ForgetAdmission(*id))).collect();
     changes.extend((!is_known).then_some(Change::RegisterBroker(broker)));
-    Planned::new(changes, CommandResult::Registered)
+    CommandPlan::new(changes, CommandResult::Registered)
 }
 
 /// Whether the directory belongs to a removed broker. Its replicas are outdated, so it must not return.
@@ -70,16 +70,16 @@ fn is_removed(image: &Image, directory: DirectoryId) -> bool {
     image.membership().has_removed(directory)
 }
 
-fn refused_as_removed() -> Planned {
+fn refused_as_removed() -> CommandPlan {
     let text = "This broker was removed from the cluster. Start it on an empty data directory to join again.";
-    Planned::refused(ErrorCode::BrokerIdNotRegistered, text)
+    CommandPlan::refused(ErrorCode::BrokerIdNotRegistered, text)
 }
 
 /// Raises the feature level. The entry also repeats the registration of every broker.
 ///
 /// Release 0.1.0 omits peer addresses and feature levels from its snapshots. A broker that loaded such a snapshot gets
 /// them back from the repeated registrations (membership U3).
-fn finalize(image: &Image) -> Planned {
+fn finalize(image: &Image) -> CommandPlan {
     if !image.has_upgrade_to_finalize() {
         return done(None);
     }
@@ -90,14 +90,14 @@ fn finalize(image: &Image) -> Planned {
             "These brokers have not started with this release yet: {list}. Upgrade them first. Start one that is lost \
              for good with its id, the cluster file and an empty data directory."
         );
-        return Planned::refused(ErrorCode::FeatureUpdateFailed, &text);
+        return CommandPlan::refused(ErrorCode::FeatureUpdateFailed, &text);
     }
     let level = Change::Membership(MembershipChange::SetFeature(image.local().release_level));
     let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
     let shrunk =
         internal_topic::shrink_offsets_segments(image).filter(|_| !image.membership().supports(Feature::Compaction));
     let changes = std::iter::once(level).chain(brokers).chain(shrunk);
-    Planned::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
+    CommandPlan::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
 }
 
 /// The brokers that keep an upgrade from being finalized: their last process did not report this release's feature
@@ -111,7 +111,7 @@ pub fn outdated_brokers(image: &Image) -> Vec<BrokerId> {
     older.chain(unknown).collect()
 }
 
-fn admit(image: &Image, applicant: Applicant) -> Planned {
+fn admit(image: &Image, applicant: Applicant) -> CommandPlan {
     let Applicant { directory, id, peer } = applicant;
     let former =
         image.membership().removed.iter().find(|one| one.was_lost && returned_directory(one.directory) == directory);
@@ -122,28 +122,28 @@ fn admit(image: &Image, applicant: Applicant) -> Planned {
     let id = match (id_of(image, directory), id) {
         (Some(known), Some(wanted)) if known != wanted => {
             let text = format!("This data directory was admitted as broker {known}, but its node.id is {wanted}.");
-            return Planned::refused(ErrorCode::InvalidRegistration, &text);
+            return CommandPlan::refused(ErrorCode::InvalidRegistration, &text);
         }
         (Some(known), _) => known,
         (None, Some(wanted)) if is_taken(image, wanted) => {
             let text = format!("A running broker has the id {wanted}. Stop it, or choose another node.id or none.");
-            return Planned::refused(ErrorCode::DuplicateBrokerRegistration, &text);
+            return CommandPlan::refused(ErrorCode::DuplicateBrokerRegistration, &text);
         }
         (None, _) if image.membership().admitted.len() >= MAX_ADMITTED => {
             let text = format!("{MAX_ADMITTED} admitted brokers have not registered yet. Try again later.");
-            return Planned::refused(ErrorCode::ThrottlingQuotaExceeded, &text);
+            return CommandPlan::refused(ErrorCode::ThrottlingQuotaExceeded, &text);
         }
         (None, wanted) => wanted.unwrap_or_else(|| next_id(image)),
     };
     if !(BrokerId(0)..=MAX_BROKER_ID).contains(&id) {
         let text = format!("The broker id {id} is not between 0 and {MAX_BROKER_ID}. Set node.id to an unused id.");
-        return Planned::refused(ErrorCode::InvalidRegistration, &text);
+        return CommandPlan::refused(ErrorCode::InvalidRegistration, &text);
     }
     let admission = Admission { directory, peer };
     let is_registered = image.broker(id).is_some_and(|broker| broker.directory == directory);
     let is_new = !is_registered && image.membership().admitted.get(&id) != Some(&admission);
     let change = is_new.then_some(Change::Membership(MembershipChange::AdmitBroker(id, admission)));
-    Planned::new(change.into_iter().collect(), CommandResult::Membership(MembershipResult::Admitted(id)))
+    CommandPlan::new(change.into_iter().collect(), CommandResult::Membership(MembershipResult::Admitted(id)))
 }
 
 /// The id that the directory already has. A joining broker that crashed before storing its id asks again, and must get
@@ -171,17 +171,17 @@ fn next_id(image: &Image) -> BrokerId {
     BrokerId(highest.map_or(1, |id| id.0.saturating_add(1)))
 }
 
-fn forget(image: &Image, id: BrokerId) -> Planned {
+fn forget(image: &Image, id: BrokerId) -> CommandPlan {
     if image.broker(id).is_none() {
         if image.membership().admitted.contains_key(&id) {
             return done([MembershipChange::ForgetAdmission(id)]);
         }
         let text = format!("Broker ID {id} is not currently registered");
-        return Planned::refused(ErrorCode::BrokerIdNotRegistered, &text);
+        return CommandPlan::refused(ErrorCode::BrokerIdNotRegistered, &text);
     }
     if let Some(duty) = duty_of(image, id) {
         let text = format!("Broker {id} cannot be removed: {duty}. Run `millrace cluster decommission {id}`.");
-        return Planned::refused(ErrorCode::InvalidRequest, &text);
+        return CommandPlan::refused(ErrorCode::InvalidRequest, &text);
     }
     done(removal(image, id))
 }

@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 use millrace_types::ErrorCode;
 
 use super::manual::{check_replicas, too_few_brokers};
-use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, kinds};
+use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, kinds};
 use crate::command::{CreatePartitions, NewPartitions};
 use crate::entry::{Change, NewAssignments};
 use crate::image::Image;
-use crate::named::Named;
+use crate::named::ByName;
 use crate::outcome::{CommandResult, ItemError};
 use crate::placement::{Placement, Witnesses, place};
 use crate::topic::{Assignment, Topic};
 
-pub(super) fn plan(image: &Image, request: CreatePartitions) -> Planned {
+pub(super) fn plan(image: &Image, request: CreatePartitions) -> CommandPlan {
     let twice = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     let mut answered: BTreeSet<&str> = BTreeSet::new();
     let mut changes = Vec::new();
@@ -35,7 +35,7 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> Planned {
     if request.validate_only {
         changes.clear();
     }
-    Planned::new(changes, CommandResult::CreatedPartitions(results))
+    CommandPlan::new(changes, CommandResult::CreatedPartitions(results))
 }
 
 fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewAssignments, ItemError> {
@@ -112,7 +112,7 @@ fn placed(image: &Image, topic: &Topic, additional: usize) -> Result<Vec<Assignm
         first: topic.partition_count(),
         partitions: i32::try_from(additional).unwrap_or(i32::MAX),
         replication_factor: factor,
-        seed: Named::hash(&topic.name),
+        seed: ByName::hash(&topic.name),
     };
     Ok(place(image, placement))
 }

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use millrace_types::{BrokerId, ErrorCode, TopicId};
 
 use super::manual::{check_replicas, too_few_brokers};
-use super::{MAX_PARTITIONS_PER_COMMAND, Planned, duplicates, internal_config, topic_config};
+use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
 use crate::config::DEFAULT_REPLICATION_FACTOR;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::name::{check_topic_name, holds_state, is_reserved};
-use crate::named::{Colliding, Named};
+use crate::named::{ByCollidingName, ByName};
 use crate::outcome::{CommandResult, CreatedTopic, ItemError, Outcome};
 use crate::placement::{Placement, Witnesses, place};
 use crate::topic::Assignment;
 use crate::topic_ids::TopicIds;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> Planned {
+pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> CommandPlan {
     let CreateTopics { topics, validate_only } = request;
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
@@ -49,14 +49,14 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
             }
         }
     }
-    Planned::new(changes, CommandResult::CreatedTopics(results))
+    CommandPlan::new(changes, CommandResult::CreatedTopics(results))
 }
 
 /// The topics of the command that are accepted so far.
 pub(super) struct Draft<'a> {
     pub(super) image: &'a Image,
     /// The topic names accepted so far that contain `.` or `_`, and so could collide with another name.
-    names: BTreeSet<Colliding>,
+    names: BTreeSet<ByCollidingName>,
     pub(super) partitions: usize,
     /// A restore or a link may also create the topic of the schema registry.
     is_copy: bool,
@@ -78,8 +78,8 @@ impl<'a> Draft<'a> {
             manual(self.image, &topic)?
         };
         self.partitions += partitions.len();
-        if Colliding::is_possible(&topic.name) {
-            self.names.insert(Colliding(Arc::from(topic.name.as_str())));
+        if ByCollidingName::is_possible(&topic.name) {
+            self.names.insert(ByCollidingName(Arc::from(topic.name.as_str())));
         }
         let id = fresh_id(self.image, ids);
         let factor = partitions.first().map_or(0, |first| first.replicas.len());
@@ -105,7 +105,7 @@ impl<'a> Draft<'a> {
         if !self.is_copy {
             internal_config::check_not_of_registry(self.image, name)?;
         }
-        let here = || self.names.get(&Colliding(Arc::from(name))).map(|colliding| &colliding.0);
+        let here = || self.names.get(&ByCollidingName(Arc::from(name))).map(|colliding| &colliding.0);
         let other = self.image.colliding(name).or_else(here);
         match other {
             None => Ok(()),
@@ -148,7 +148,7 @@ impl<'a> Draft<'a> {
         if usize::try_from(factor).unwrap_or(usize::MAX) > brokers {
             return Err(too_few_brokers(factor, self.image));
         }
-        let seed = Named::hash(&topic.name);
+        let seed = ByName::hash(&topic.name);
         Ok(place(self.image, Placement { first: 0, partitions, replication_factor: factor, seed }))
     }
 }

@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 
 use millrace_types::{ErrorCode, TopicId};
 
-use super::{Planned, duplicates, kinds};
+use super::{CommandPlan, duplicates, kinds};
 use crate::command::{DeleteTopics, TopicRef};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::{CommandResult, DeletedTopic, ItemError, Outcome};
 
-pub(super) fn plan(image: &Image, request: DeleteTopics) -> Planned {
+pub(super) fn plan(image: &Image, request: DeleteTopics) -> CommandPlan {
     // A request without topics must succeed. A broker sends one to bring its metadata up to date, before it skips the
     // transaction marker of a deleted topic.
     if !image.defaults().delete_topic_enable && !request.topics.is_empty() {
-        return Planned::refused(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
+        return CommandPlan::refused(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
     }
     let twice = duplicates(&request.topics);
     let mut answered: BTreeSet<&TopicRef> = BTreeSet::new();
@@ -36,7 +36,7 @@ pub(super) fn plan(image: &Image, request: DeleteTopics) -> Planned {
         results.push((topic.clone(), outcome));
     }
     let changes = deleted.into_iter().map(|id| Change::DeleteTopic { id }).collect();
-    Planned::new(changes, CommandResult::DeletedTopics(results))
+    CommandPlan::new(changes, CommandResult::DeletedTopics(results))
 }
 
 fn delete(image: &Image, topic: &TopicRef, deleted: &mut BTreeSet<TopicId>) -> Outcome<DeletedTopic> {

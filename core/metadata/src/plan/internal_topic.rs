@@ -7,14 +7,14 @@ use millrace_types::ErrorCode;
 
 use super::internal_config::{configs, fixed_configs};
 use super::reassignments::witness;
-use super::{Planned, create_topics, manual, topic_config};
+use super::{CommandPlan, create_topics, manual, topic_config};
 use crate::config::{OFFSETS_TOPIC_REPLICATION_FACTOR, SEGMENT_BYTES, TRANSACTION_STATE_LOG_REPLICATION_FACTOR};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::{Feature, Move, Operation, OperationKind};
-use crate::moves::{Absent, Load, Planner};
+use crate::moves::{Load, Planner, UnreachableBrokers};
 use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, holds_state, is_internal};
-use crate::named::Named;
+use crate::named::ByName;
 use crate::outcome::CommandResult;
 use crate::placement::{Placement, Witnesses, place};
 use crate::reassignment::{PartitionTarget, TopicTargets};
@@ -22,24 +22,24 @@ use crate::redundancy::short_topics;
 use crate::topic::Topic;
 use crate::topic_ids::TopicIds;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
+pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> CommandPlan {
     if is_internal(name) && !holds_state(name) {
         let code = ErrorCode::UnknownTopicOrPartition;
-        return Planned::refused(code, "This cluster does not use the topic.");
+        return CommandPlan::refused(code, "This cluster does not use the topic.");
     }
     if !holds_state(name) && !image.defaults().is_of_registry(name) {
-        return Planned::refused(ErrorCode::InvalidTopicException, "The topic is not an internal topic.");
+        return CommandPlan::refused(ErrorCode::InvalidTopicException, "The topic is not an internal topic.");
     }
     if name == TRANSACTION_STATE && !image.membership().supports(Feature::Transactions) {
         let text = "Transactions need a finalized upgrade. Upgrade all brokers, then run `millrace cluster finalize`.";
-        return Planned::refused(ErrorCode::UnsupportedVersion, text);
+        return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
     }
     if name == SCHEMAS && !image.membership().supports(Feature::Compaction) {
-        return Planned::refused(ErrorCode::UnsupportedVersion, topic_config::NOT_FINALIZED);
+        return CommandPlan::refused(ErrorCode::UnsupportedVersion, topic_config::NOT_FINALIZED);
     }
     if let Some(topic) = image.topic(name) {
         let result = CommandResult::InternalTopic { id: topic.id, partitions: topic.partition_count() };
-        return Planned::new(adopt(topic).into_iter().chain(raise(image, topic)).collect(), result);
+        return CommandPlan::new(adopt(topic).into_iter().chain(raise(image, topic)).collect(), result);
     }
     let defaults = image.defaults();
     let count = match name {
@@ -52,25 +52,25 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> Planned {
         _ => OFFSETS_TOPIC_REPLICATION_FACTOR,
     };
     let factor = match (image.data_brokers().count(), image.replication_factor(key)) {
-        (0, _) => return Planned::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
+        (0, _) => return CommandPlan::refused(ErrorCode::InvalidReplicationFactor, "No broker is registered."),
         // With a single data broker, the topic gets one replica. With more, the configured replication factor
         // applies, and the command fails if there are too few brokers for it.
         (1, _) => 1,
         (brokers, factor) if usize::try_from(factor).is_ok_and(|factor| factor > brokers) => {
-            return Planned { entry: None, result: CommandResult::Failed(manual::too_few_brokers(factor, image)) };
+            return CommandPlan { entry: None, result: CommandResult::Failed(manual::too_few_brokers(factor, image)) };
         }
         (_, factor) => factor,
     };
-    let placement = Placement { first: 0, partitions: count, replication_factor: factor, seed: Named::hash(name) };
+    let placement = Placement { first: 0, partitions: count, replication_factor: factor, seed: ByName::hash(name) };
     let overrides = match topic_config::check(name, configs(name, Some(defaults)), image) {
         Ok(overrides) => overrides,
-        Err(error) => return Planned { entry: None, result: CommandResult::Failed(error) },
+        Err(error) => return CommandPlan { entry: None, result: CommandResult::Failed(error) },
     };
     let id = create_topics::fresh_id(image, ids);
     let partitions = place(image, placement);
     let result = CommandResult::InternalTopic { id, partitions: count };
     let record = TopicRecord { id, name: name.to_owned(), partitions, overrides };
-    Planned::new(vec![Change::CreateTopic(record)], result)
+    CommandPlan::new(vec![Change::CreateTopic(record)], result)
 }
 
 /// Gives an existing internal topic its fixed settings. Release 0.1.0 let clients create `__transaction_state` as an
@@ -88,7 +88,14 @@ fn raise(image: &Image, topic: &Topic) -> Option<Change> {
     let avoided = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id)).collect();
     let kind = OperationKind::Rebalance { replicas: None };
     let operation = Operation { number: 0, kind, bytes_per_second: None, moved: 0 };
-    let planner = || Planner::new(Arc::new(image.clone()), operation, Absent { avoided, ..Absent::default() }, false);
+    let planner = || {
+        Planner::new(
+            Arc::new(image.clone()),
+            operation,
+            UnreachableBrokers { avoided, ..UnreachableBrokers::default() },
+            false,
+        )
+    };
     let plan = short.has_due(image, topic).then(planner)?.advance(usize::MAX, &|_| Load::default())?;
     let witnesses = Witnesses::of(image);
     let target = |Move { topic: id, partition, to, .. }: Move| {

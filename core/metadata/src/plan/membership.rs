@@ -3,16 +3,16 @@
 use millrace_mutation::mutation;
 use millrace_types::BrokerId;
 
-use super::Planned;
+use super::CommandPlan;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::{Ended, MembershipChange, MembershipResult, OperationKind};
 use crate::outcome::CommandResult;
 
 /// A command that succeeds with these changes.
-pub(super) fn done(changes: impl IntoIterator<Item = MembershipChange>) -> Planned {
+pub(super) fn done(changes: impl IntoIterator<Item = MembershipChange>) -> CommandPlan {
     let changes = changes.into_iter().map(Change::Membership).collect();
-    Planned::new(changes, CommandResult::Membership(MembershipResult::Done))
+    CommandPlan::new(changes, CommandResult::Membership(MembershipResult::Done))
 }
 
 /// Returns the changes that remove a broker and end the operations that involve it. The caller must have checked with

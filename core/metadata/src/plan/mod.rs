@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::ErrorCode;
 
-pub use self::adoption::{Carried, Carrier, Omitted, check_end, check_link};
+pub use self::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link};
 pub use self::brokers::outdated_brokers;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
@@ -44,14 +44,14 @@ pub(crate) const MAX_PARTITIONS_PER_COMMAND: usize = 10_000;
 
 /// The outcome of checking a command against an image: the entry to log and the result to return.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Planned {
+pub struct CommandPlan {
     /// The entry to log; `None` when nothing changes.
     pub entry: Option<Entry>,
     /// The result to answer once the entry is durable.
     pub result: CommandResult,
 }
 
-impl Planned {
+impl CommandPlan {
     fn new(changes: Vec<Change>, result: CommandResult) -> Self {
         let entry = (!changes.is_empty()).then(|| Entry::new(changes));
         Self { entry, result }
@@ -66,11 +66,12 @@ impl Planned {
 /// Validates `command` against `image`, and returns the entry to log and the command's result. New topics get their ids
 /// from `ids`. Planning is deterministic, and applying the returned entry to `image` never fails.
 #[must_use]
-pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> Planned {
+pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan {
     match command {
-        _ if !image.membership().is_open() && !helps_to_open(&command) => {
-            Planned::refused(ErrorCode::BrokerNotAvailable, "The cluster is new, and waits for its founders to join.")
-        }
+        _ if !image.membership().is_open() && !helps_to_open(&command) => CommandPlan::refused(
+            ErrorCode::BrokerNotAvailable,
+            "The cluster is new, and waits for its founders to join.",
+        ),
         Command::CreateTopics(request) => tiering::above_lost_cluster(image, create_topics::plan(image, ids, request)),
         Command::DeleteTopics(request) => delete_topics::plan(image, request),
         Command::CreatePartitions(request) => create_partitions::plan(image, request),

@@ -8,7 +8,7 @@ use millrace_mutation::mutation;
 use millrace_types::{BrokerId, ErrorCode, TopicId, TopicPartition};
 
 pub(super) use self::begin::begin;
-use super::Planned;
+use super::CommandPlan;
 use super::membership::{done, duty_of, removal};
 use super::reassignments::witness;
 use crate::entry::Change;
@@ -25,7 +25,7 @@ type Targets = BTreeMap<TopicId, Vec<PartitionTarget>>;
 
 /// Ends the operation, and reassigns the partitions that it is still moving back to their previous replicas (membership
 /// P8).
-pub(super) fn cancel(image: &Image, number: u64) -> Planned {
+pub(super) fn cancel(image: &Image, number: u64) -> CommandPlan {
     let operations = &image.membership().operations;
     let Some(operation) = operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Cancelled));
@@ -49,13 +49,13 @@ pub(super) fn cancel(image: &Image, number: u64) -> Planned {
 ///
 /// The result does not list the skipped moves: the broker that runs the operation sees from the updated metadata which
 /// ones have begun.
-pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> Planned {
+pub(super) fn start_moves(image: &Image, number: u64, moves: &[Move]) -> CommandPlan {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, None);
     };
     if moves.len() > MAX_MOVES_PER_COMMAND || matches!(operation.kind, OperationKind::Drain { .. }) {
         let text = format!("Operation {number} cannot begin {} moves at once.", moves.len());
-        return Planned::refused(ErrorCode::InvalidRequest, &text);
+        return CommandPlan::refused(ErrorCode::InvalidRequest, &text);
     }
     let (witnesses, mut traffic) = (Witnesses::of(image), Traffic::of(image));
     let (mut targets, mut seen) = (Targets::new(), BTreeSet::new());
@@ -118,12 +118,12 @@ fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment,
 
 /// Ends an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal), that
 /// broker is removed now.
-pub(super) fn finish(image: &Image, number: u64) -> Planned {
+pub(super) fn finish(image: &Image, number: u64) -> CommandPlan {
     let Some(operation) = image.membership().operations.get(&number) else {
         return not_in_progress(image, number, Some(Ended::Done));
     };
     if let Some(cause) = unfinished(image, operation) {
-        return Planned::refused(ErrorCode::InvalidRequest, &format!("Operation {number} cannot end. {cause}"));
+        return CommandPlan::refused(ErrorCode::InvalidRequest, &format!("Operation {number} cannot end. {cause}"));
     }
     match operation.kind.leaving() {
         Some(subject) => done(removal(image, subject)),
@@ -151,7 +151,7 @@ fn is_still_lost(image: &Image, broker: BrokerId, start: u64) -> bool {
 }
 
 /// Answers a command for an operation that is not in progress. It succeeds if the operation has ended as `wanted`.
-fn not_in_progress(image: &Image, number: u64, wanted: Option<Ended>) -> Planned {
+fn not_in_progress(image: &Image, number: u64, wanted: Option<Ended>) -> CommandPlan {
     let membership = image.membership();
     let text = match membership.ended.iter().find(|one| one.operation.number == number).map(|one| one.ended) {
         Some(ended) if Some(ended) == wanted => return done(None),
@@ -160,11 +160,11 @@ fn not_in_progress(image: &Image, number: u64, wanted: Option<Ended>) -> Planned
         None if (1..=membership.last_operation).contains(&number) => format!("Operation {number} has already ended."),
         None => format!("There is no operation {number}."),
     };
-    Planned::refused(ErrorCode::NoReassignmentInProgress, &text)
+    CommandPlan::refused(ErrorCode::NoReassignmentInProgress, &text)
 }
 
-fn with_targets(change: Option<MembershipChange>, targets: Targets) -> Planned {
+fn with_targets(change: Option<MembershipChange>, targets: Targets) -> CommandPlan {
     let targets = targets.into_iter().map(|(id, targets)| Change::SetTarget(TopicTargets { id, targets }));
     let changes = change.map(Change::Membership).into_iter().chain(targets).collect();
-    Planned::new(changes, CommandResult::Membership(MembershipResult::Done))
+    CommandPlan::new(changes, CommandResult::Membership(MembershipResult::Done))
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::edit::invalid;
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, CONFLUENT_KEY_SCHEMA_VALIDATION, CONFLUENT_VALUE_SCHEMA_VALIDATION,
-    DELIVERY_MODE, LETTER_KEYS, LETTER_TOPIC, LETTER_USER, MESSAGE_TIMESTAMP_TYPE, RETENTION_BYTES, TAKES_LETTERS,
-    is_queue_key,
+    DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, DELIVERY_MODE, MESSAGE_TIMESTAMP_TYPE, RETENTION_BYTES,
+    TAKES_DEAD_LETTERS, is_queue_key,
 };
 use crate::image::Image;
 use crate::membership::Feature;
@@ -24,7 +24,7 @@ const SCHEDULED_NEEDS: Needs = &[
     (RETENTION_BYTES.name, "-1", "retention by size would delete jobs that are not due"),
 ];
 
-const LETTERS_NEED: Needs = &[
+const DEAD_LETTERS_NEED: Needs = &[
     (CLEANUP_POLICY.name, "delete", "compaction would remove letters"),
     (CONDITIONAL_APPEND_ENABLE.name, "false", "letters keep the headers of their records"),
     (CONFLUENT_KEY_SCHEMA_VALIDATION.name, "false", "letters are not validated"),
@@ -42,11 +42,11 @@ fn check_supported(image: &Image) -> Outcome<()> {
 /// Checks the normalized `configs` of a topic. Each value that its kind needs and that it could inherit becomes its
 /// own, so that no change of the brokers' defaults ends a guarantee.
 pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> Outcome<()> {
-    if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_LETTERS.name) {
+    if configs.keys().any(|key| key.starts_with("delivery.") || key == TAKES_DEAD_LETTERS.name) {
         check_supported(image)?;
     }
     for (switch, on, needs) in
-        [(DELIVERY_MODE.name, "scheduled", SCHEDULED_NEEDS), (TAKES_LETTERS.name, "true", LETTERS_NEED)]
+        [(DELIVERY_MODE.name, "scheduled", SCHEDULED_NEEDS), (TAKES_DEAD_LETTERS.name, "true", DEAD_LETTERS_NEED)]
     {
         if configs.get(switch).is_none_or(|value| value != on) {
             continue;
@@ -68,17 +68,17 @@ pub(super) fn check_topic(name: &str, configs: &mut Configs, image: &Image) -> O
     Ok(())
 }
 
-/// Checks the normalized `configs` of a group, and drops the user of its letters if it has no other key for them.
+/// Checks the normalized `configs` of a group, and drops the user of its dead letters if it has no other key for them.
 pub(super) fn check_group(configs: &mut Configs, image: &Image) -> Outcome<()> {
-    if !configs.keys().any(|key| key.starts_with(LETTER_KEYS) && key != LETTER_USER.name) {
-        configs.remove(LETTER_USER.name);
+    if !configs.keys().any(|key| key.starts_with(DEAD_LETTER_KEYS) && key != DEAD_LETTER_USER.name) {
+        configs.remove(DEAD_LETTER_USER.name);
     }
     if configs.keys().any(|key| is_queue_key(key)) {
         check_supported(image)?;
     }
-    match configs.get(LETTER_TOPIC.name).filter(|name| !name.is_empty()) {
-        Some(name) if name.starts_with("__") => Err(invalid(&format!("{LETTER_TOPIC} must not begin with '__'."))),
-        Some(name) => check_topic_name(name).map_err(|why| invalid(&format!("{LETTER_TOPIC}: {why}"))),
+    match configs.get(DEAD_LETTER_TOPIC.name).filter(|name| !name.is_empty()) {
+        Some(name) if name.starts_with("__") => Err(invalid(&format!("{DEAD_LETTER_TOPIC} must not begin with '__'."))),
+        Some(name) => check_topic_name(name).map_err(|why| invalid(&format!("{DEAD_LETTER_TOPIC}: {why}"))),
         None => Ok(()),
     }
 }

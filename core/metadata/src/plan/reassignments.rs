@@ -6,7 +6,7 @@ use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, ErrorCode, TopicId};
 
 use super::manual::check_replicas;
-use super::{MAX_PARTITIONS_PER_COMMAND, Planned};
+use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND};
 use crate::command::{AlterReassignments, FinishReassignment, ReassignPartition};
 use crate::entry::Change;
 use crate::image::Image;
@@ -15,10 +15,10 @@ use crate::placement::Witnesses;
 use crate::reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
 use crate::topic::{Assignment, Topic};
 
-pub(super) fn alter(image: &Image, request: &AlterReassignments) -> Planned {
+pub(super) fn alter(image: &Image, request: &AlterReassignments) -> CommandPlan {
     if request.partitions.len() > MAX_PARTITIONS_PER_COMMAND {
         let text = "Excessively large number of partitions per request.";
-        return Planned::refused(ErrorCode::PolicyViolation, text);
+        return CommandPlan::refused(ErrorCode::PolicyViolation, text);
     }
     let witnesses = Witnesses::of(image);
     let mut targets: BTreeMap<TopicId, BTreeMap<i32, PartitionTarget>> = BTreeMap::new();
@@ -38,7 +38,7 @@ pub(super) fn alter(image: &Image, request: &AlterReassignments) -> Planned {
         let targets: Vec<_> = targets.into_values().filter(|target| is_new(&id, target)).collect();
         (!targets.is_empty()).then_some(Change::SetTarget(TopicTargets { id, targets }))
     });
-    Planned::new(changes.collect(), CommandResult::AlteredReassignments(results))
+    CommandPlan::new(changes.collect(), CommandResult::AlteredReassignments(results))
 }
 
 fn target(
@@ -96,24 +96,24 @@ pub(super) fn witness(
 }
 
 /// Completes a reassignment if the reported voters are the target brokers, each with its registered data directory.
-pub(super) fn finish(image: &Image, request: &FinishReassignment) -> Planned {
+pub(super) fn finish(image: &Image, request: &FinishReassignment) -> CommandPlan {
     let FinishReassignment { topic, partition, epoch, voters } = request;
     let known = image.topic_by_id(*topic).and_then(|topic| topic.assignment(*partition));
     let in_progress = known.and_then(|known| Some((known, known.reassignment.as_ref()?)));
     let Some((known, target)) = in_progress.filter(|(_, target)| is_current(target, *epoch)) else {
         let code = ErrorCode::NoReassignmentInProgress;
-        return Planned::refused(code, code.message());
+        return CommandPlan::refused(code, code.message());
     };
     let voters: BTreeMap<BrokerId, DirectoryId> = voters.iter().copied().collect();
     let registered = known.target_hosts().map(|id| image.broker(id).map(|broker| broker.directory));
     let Some(directories) = registered.collect::<Option<Vec<_>>>() else {
-        return Planned::refused(ErrorCode::InvalidRequest, "A broker of the target is not registered.");
+        return CommandPlan::refused(ErrorCode::InvalidRequest, "A broker of the target is not registered.");
     };
     if !is_reached(known, &directories, &voters) {
-        return Planned::refused(ErrorCode::InvalidRequest, "The voters are not the brokers of the target.");
+        return CommandPlan::refused(ErrorCode::InvalidRequest, "The voters are not the brokers of the target.");
     }
     let reached = TargetReached { id: *topic, partition: *partition, epoch: target.epoch, directories };
-    Planned::new(vec![Change::TargetDone(reached)], CommandResult::FinishedReassignment)
+    CommandPlan::new(vec![Change::TargetDone(reached)], CommandResult::FinishedReassignment)
 }
 
 /// Whether a completion report for `epoch` refers to the current `target`. An earlier target may have had the same

@@ -2,7 +2,7 @@
 
 use millrace_types::{ErrorCode, TopicId};
 
-use super::Planned;
+use super::CommandPlan;
 use super::create_topics::Draft;
 use crate::command::RestoreTopic;
 use crate::config::REMOTE_STORAGE_ENABLE;
@@ -15,7 +15,7 @@ use crate::topic_ids::TopicIds;
 /// The last generation whose leader epochs fit into 31 bits (rule R15).
 pub(super) const MAX_GENERATION: u32 = 2_047;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> Planned {
+pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> CommandPlan {
     let RestoreTopic { mut topic, path, generation, validate_only } = request;
     let (name, mut changes) = (topic.name.clone(), Vec::new());
     topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("true".to_owned())));
@@ -30,7 +30,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> 
         }
         Ok(created)
     });
-    Planned::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
+    CommandPlan::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
 }
 
 /// Returns the id of the folder's topic. A purge will delete all below `path`, so no other name may pass.

@@ -12,7 +12,7 @@ use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
 pub(super) use self::copies::{copy_acls, copy_quotas};
-use super::Planned;
+use super::CommandPlan;
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
@@ -23,15 +23,15 @@ use crate::topic_ids::TopicIds;
 /// The longest resource name, principal, host, or name of a quota entity, in bytes.
 const MAX_TEXT_LEN: usize = 1_024;
 
-pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> Planned {
+pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> CommandPlan {
     if !all_can_read(image) {
         let text = "Users, ACLs and quotas need a finalized upgrade. Upgrade all brokers, then run `millrace cluster \
                     finalize`.";
-        return Planned::refused(ErrorCode::UnsupportedVersion, text);
+        return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
     }
     if items(&command) > MAX_ITEMS {
         let text = format!("A request can have at most {MAX_ITEMS} items; split the request.");
-        return Planned::refused(ErrorCode::PolicyViolation, &text);
+        return CommandPlan::refused(ErrorCode::PolicyViolation, &text);
     }
     let security = image.security();
     let (changes, result) = match command {
@@ -41,10 +41,10 @@ pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> P
         SecurityCommand::AlterQuotas { entities, validate_only } => quotas::alter(security, entities, validate_only),
         SecurityCommand::CreateInitialUsers(initial) => match initial.check() {
             Ok(()) => users::create_initial(security, ids, initial),
-            Err(error) => return Planned::refused(error.code, &error.message),
+            Err(error) => return CommandPlan::refused(error.code, &error.message),
         },
     };
-    Planned::new(changes.into_iter().map(Change::Security).collect(), CommandResult::Security(result))
+    CommandPlan::new(changes.into_iter().map(Change::Security).collect(), CommandResult::Security(result))
 }
 
 /// The changes to log, and the result of the command.

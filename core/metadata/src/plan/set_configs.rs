@@ -3,7 +3,7 @@
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::edit::{Configs, changed};
-use super::{Planned, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
+use super::{CommandPlan, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
 use crate::config::{LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, broker_key, startup_key, topic_key, why_no_effect};
 use crate::entry::Change;
@@ -15,7 +15,7 @@ use crate::outcome::{CommandResult, ItemError};
 /// limit for strings in older response versions.
 const REASONS_MAX: usize = 8 << 10;
 
-pub(super) fn plan(image: &Image, request: SetConfigs) -> Planned {
+pub(super) fn plan(image: &Image, request: SetConfigs) -> CommandPlan {
     let twice = duplicates(request.resources.iter().map(|change| &change.resource));
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(request.resources.len());
@@ -32,7 +32,7 @@ pub(super) fn plan(image: &Image, request: SetConfigs) -> Planned {
     if request.validate_only {
         changes.clear();
     }
-    Planned::new(changes, CommandResult::SetConfigs(results))
+    CommandPlan::new(changes, CommandResult::SetConfigs(results))
 }
 
 /// The number of subscriptions and of configured groups, for checking their limits. Includes those that the current

@@ -3,12 +3,12 @@
 use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
-use super::Planned;
+use super::CommandPlan;
 use super::edit::{Configs, invalid};
 use super::restore_topic::MAX_GENERATION;
 use crate::config::{
-    AS_TOTAL, CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS,
-    REMOTE_LOG_COPY_DISABLE, REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, TopicKey, is_tiered,
+    CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE,
+    REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, is_tiered,
 };
 use crate::entry::Change;
 use crate::image::Image;
@@ -74,7 +74,7 @@ fn check_local_retention(
     let total = layers.of_topic(new, key).max(-1);
     let local = layers.of_topic(new, local_key);
     let reason = match local {
-        _ if local == AS_TOTAL || local == total => return Ok(()),
+        _ if local == SAME_AS_RETENTION || local == total => return Ok(()),
         -1 => format!("Value must not be -1 as {key} value is set as {total}."),
         _ if (0..local).contains(&total) => format!("Value must not be more than {key} property value: {total}"),
         _ if copies => return Ok(()),
@@ -95,7 +95,7 @@ pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
 /// Lets the topics that give tokens and ids begin in the generation of the cluster's restore. The lost cluster may have
 /// had them after its last restore point, and their numbers must not repeat (rule B21).
 #[mutation(RepeatNumbersOfLostTopic => planned)]
-pub(super) fn above_lost_cluster(image: &Image, mut planned: Planned) -> Planned {
+pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> CommandPlan {
     let generation = image.tiering().generation;
     if let Some(entry) = planned.entry.as_mut().filter(|_| generation > 0) {
         let numbered = entry.changes.iter().filter_map(|change| match change {
@@ -111,15 +111,18 @@ pub(super) fn above_lost_cluster(image: &Image, mut planned: Planned) -> Planned
     planned
 }
 
-pub(super) fn report(image: &Image, report: StoreReport) -> Planned {
+pub(super) fn report(image: &Image, report: StoreReport) -> CommandPlan {
     let tiering = image.tiering();
     let change = match report {
         StoreReport::Restored(_) if !image.membership().supports(Feature::RestorePoints) => {
             let text = "A restore needs a finalized upgrade: run `millrace cluster finalize`.";
-            return Planned::refused(ErrorCode::UnsupportedVersion, text);
+            return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
         }
         StoreReport::Restored(generation) if generation > MAX_GENERATION => {
-            return Planned::refused(ErrorCode::InvalidRequest, "The store has used up the generations of restores.");
+            return CommandPlan::refused(
+                ErrorCode::InvalidRequest,
+                "The store has used up the generations of restores.",
+            );
         }
         StoreReport::Restored(generation) => {
             Some(TieringChange::SetRestored(generation.max(tiering.generation).max(1), true))
@@ -136,5 +139,5 @@ pub(super) fn report(image: &Image, report: StoreReport) -> Planned {
         }
         _ => None,
     };
-    Planned::new(change.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
+    CommandPlan::new(change.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
 }

@@ -7,8 +7,8 @@ use crate::topic_ids::TopicIds;
 use crate::{apply, plan};
 use millrace_types::BrokerId;
 
-fn local() -> Local {
-    Local { broker: Some(BrokerId(1)), ..Local::default() }
+fn local() -> LocalState {
+    LocalState { broker: Some(BrokerId(1)), ..LocalState::default() }
 }
 
 /// The image and the journal of a cluster with a few topics and settings.

@@ -15,7 +15,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 impl World {
     /// A client sends a random command to a random broker.
     pub(crate) fn command(&mut self) {
-        let host = self.dice.index(self.hosts.len());
+        let host = self.rng.index(self.hosts.len());
         if self.hosts[host].log.is_some() {
             self.commit(host);
         }
@@ -23,12 +23,12 @@ impl World {
 
     pub(crate) fn commit(&mut self, host: usize) {
         let ticket = self.history.next_ticket();
-        let name = self.dice.pick(&NAMES).to_owned();
+        let name = self.rng.pick(&NAMES).to_owned();
         let mark = vec![("retention.ms".to_owned(), Some(ticket.to_string()))];
-        let command = if self.dice.per_mille(self.plan.acceptors) {
+        let command = if self.rng.per_mille(self.plan.acceptors) {
             self.set_acceptors()
         } else {
-            match self.dice.index(10) {
+            match self.rng.index(10) {
                 0..5 => create(&name, ticket),
                 5..8 => Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(name.clone())] }),
                 _ => {
@@ -55,10 +55,10 @@ impl World {
 
     /// Builds a command that makes a random set of brokers the acceptors.
     fn set_acceptors(&mut self) -> Command {
-        let wanted = self.dice.pick(&[1, 3, 3, 3, 5]).min(self.hosts.len());
+        let wanted = self.rng.pick(&[1, 3, 3, 3, 5]).min(self.hosts.len());
         let mut chosen: Vec<usize> = (0..self.hosts.len()).collect();
         while chosen.len() > wanted {
-            let out = self.dice.index(chosen.len());
+            let out = self.rng.index(chosen.len());
             chosen.remove(out);
         }
         let acceptor = |host: usize| Acceptor {
@@ -69,26 +69,26 @@ impl World {
     }
 
     pub(crate) fn fault(&mut self) {
-        let host = self.dice.index(self.hosts.len());
-        if self.dice.per_mille(self.plan.blocks) {
+        let host = self.rng.index(self.hosts.len());
+        if self.rng.per_mille(self.plan.blocks) {
             self.block_links(host);
         }
-        if self.dice.per_mille(self.plan.crashes) {
+        if self.rng.per_mille(self.plan.crashes) {
             self.crash(host);
         }
-        if self.dice.per_mille(self.plan.wipes) && self.may_wipe(host) {
+        if self.rng.per_mille(self.plan.wipes) && self.may_wipe(host) {
             self.wipe(host);
         }
     }
 
     /// Blocks links between a broker and some others, in one direction or in both.
     fn block_links(&mut self, host: usize) {
-        let both = self.dice.per_mille(500);
+        let both = self.rng.per_mille(500);
         for other in 0..self.hosts.len() {
-            if other == host || !self.dice.per_mille(500) {
+            if other == host || !self.rng.per_mille(500) {
                 continue;
             }
-            let heal = self.dice.between(1_000, 600_000);
+            let heal = self.rng.between(1_000, 600_000);
             let links = if both { vec![(host, other), (other, host)] } else { vec![(host, other)] };
             for link in links {
                 self.blocked.entry(link).or_insert(self.now);
@@ -102,11 +102,11 @@ impl World {
         if self.hosts[host].log.is_none() {
             return;
         }
-        let mut dice = self.dice.clone();
-        self.hosts[host].crash(&mut dice);
-        self.dice = dice;
+        let mut rng = self.rng.clone();
+        self.hosts[host].crash(&mut rng);
+        self.rng = rng;
         self.trace(|| format!("{} crashes", host + 1));
-        let after = self.dice.between(1_000, 300_000);
+        let after = self.rng.between(1_000, 300_000);
         self.start_later(host, after);
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_metadata::{Change, Command, CommandResult, Entry, Image, Local, TopicRecord, apply};
+use millrace_metadata::{Change, Command, CommandResult, Entry, Image, LocalState, TopicRecord, apply};
 use millrace_types::ErrorCode;
 
 use crate::world::Violated;
@@ -61,7 +61,7 @@ impl History {
                 Some((known, _)) => return violated("I14", format!("epoch {epoch} is {entry:?}, and was {known:?}")),
                 None => {
                     let mut image =
-                        self.chosen.last().map_or_else(|| Image::new(Local::default()), |one| one.1.clone());
+                        self.chosen.last().map_or_else(|| Image::new(LocalState::default()), |one| one.1.clone());
                     if image.epoch() + 1 != epoch {
                         return violated("I14", format!("epoch {epoch} was applied before the previous one"));
                     }
@@ -153,7 +153,7 @@ impl History {
         if epoch < asked.floor {
             return Err(format!("epoch {} was in an answer before the command", asked.floor));
         }
-        let blank = Image::new(Local::default());
+        let blank = Image::new(LocalState::default());
         let before = self.state(epoch - 1).unwrap_or(&blank);
         let changes = &self.chosen[epoch as usize - 1].0.changes;
         let there = |image: &Image| image.topic(&asked.name).is_some();

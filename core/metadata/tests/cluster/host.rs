@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::log::{Effect, Event, Log, LogOptions, Member, Members};
-use millrace_metadata::{Broker, BrokerRole, Endpoint, Entry, Image, Local, Proposer, Replay};
-use millrace_support::Dice;
+use millrace_metadata::{Broker, BrokerRole, Endpoint, Entry, Image, LocalState, Proposer, Replay};
+use millrace_support::SeededRng;
 use millrace_types::{BrokerId, DirectoryId, Instant};
 
 use crate::plan::Plan;
@@ -73,7 +73,7 @@ impl Host {
     pub(crate) fn start(&mut self, plan: &Plan) -> (Image, Vec<Entry>) {
         self.incarnation += 1;
         self.boot += 1;
-        let mut replay = Replay::new(Local { broker: Some(self.id), ..Local::default() });
+        let mut replay = Replay::new(LocalState { broker: Some(self.id), ..LocalState::default() });
         for record in &self.journal {
             replay.feed(record).expect("the journal replays");
         }
@@ -94,17 +94,17 @@ impl Host {
     }
 
     /// Crashes the process. A write in progress may reach the disk fully, in part or not at all.
-    pub(crate) fn crash(&mut self, dice: &mut Dice) {
+    pub(crate) fn crash(&mut self, rng: &mut SeededRng) {
         self.log = None;
         self.sessions.clear();
         self.boot += 1;
         let Some(writing) = self.writing.take() else { return };
         if writing.replaces {
-            if dice.per_mille(500) {
+            if rng.per_mille(500) {
                 self.finish(writing);
             }
         } else {
-            let kept = dice.index(writing.records.len() + 1);
+            let kept = rng.index(writing.records.len() + 1);
             self.journal.extend(writing.records.into_iter().take(kept));
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_metadata::log::Settings;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 /// The kinds of faults in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,9 +67,9 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
-        let mut dice = Dice::modular(seed);
+        let mut rng = SeededRng::modular(seed);
         let profile = profile.unwrap_or(Profile::ALL[(seed % Profile::ALL.len() as u64) as usize]);
-        let mut plan = Self::base(seed, profile, &mut dice);
+        let mut plan = Self::base(seed, profile, &mut rng);
         match profile {
             Profile::Calm => {
                 (plan.blocks, plan.crashes, plan.refusals, plan.loss) = (0, 0, 0, 0);
@@ -77,12 +77,12 @@ impl Plan {
             }
             Profile::Mixed => {}
             Profile::Duel => {
-                (plan.blocks, plan.crashes, plan.loss) = (300, 50, dice.pick(&[0, 50, 200]));
+                (plan.blocks, plan.crashes, plan.loss) = (300, 50, rng.pick(&[0, 50, 200]));
                 plan.commands_every = 5_000;
             }
             Profile::Crashes => {
                 (plan.blocks, plan.crashes) = (200, 700);
-                (plan.fault_every, plan.disk.1) = (40_000, dice.pick(&[5_000, 40_000]));
+                (plan.fault_every, plan.disk.1) = (40_000, rng.pick(&[5_000, 40_000]));
             }
             Profile::Wipe => (plan.blocks, plan.crashes, plan.wipes) = (200, 200, 400),
             Profile::Founding => {
@@ -106,41 +106,41 @@ impl Plan {
         plan
     }
 
-    fn base(seed: u64, profile: Profile, dice: &mut Dice) -> Self {
+    fn base(seed: u64, profile: Profile, rng: &mut SeededRng) -> Self {
         let ms = Duration::from_millis;
         let settings = Settings {
-            backoff_min: ms(dice.pick(&[1, 5])),
-            backoff_max: ms(dice.pick(&[100, 400])),
-            resend: ms(dice.pick(&[20, 100])),
-            status: ms(dice.pick(&[50, 300])),
-            commit_timeout: ms(dice.pick(&[2_500, 4_000])),
-            forward_timeout: ms(dice.pick(&[1_000, 2_000])),
-            fetch_timeout: ms(dice.pick(&[50, 200])),
+            backoff_min: ms(rng.pick(&[1, 5])),
+            backoff_max: ms(rng.pick(&[100, 400])),
+            resend: ms(rng.pick(&[20, 100])),
+            status: ms(rng.pick(&[50, 300])),
+            commit_timeout: ms(rng.pick(&[2_500, 4_000])),
+            forward_timeout: ms(rng.pick(&[1_000, 2_000])),
+            fetch_timeout: ms(rng.pick(&[50, 200])),
             register_retry: ms(100),
-            max_batch_commands: dice.pick(&[1, 2, 1000]),
-            message_bytes: dice.pick(&[8_000, 500_000]),
+            max_batch_commands: rng.pick(&[1, 2, 1000]),
+            message_bytes: rng.pick(&[8_000, 500_000]),
             max_batch_bytes: 2_000,
-            snapshot_entries: dice.pick(&[1, 5, 256]),
-            tail_entries: dice.pick(&[20, 64, 1024]),
+            snapshot_entries: rng.pick(&[1, 5, 256]),
+            tail_entries: rng.pick(&[20, 64, 1024]),
             ..Settings::default()
         };
         Self {
             seed,
             profile,
-            brokers: dice.pick(&[3, 3, 4, 5]),
+            brokers: rng.pick(&[3, 3, 4, 5]),
             settings,
             faults_until: 3_000_000,
-            delay: (100, dice.pick(&[1_000, 5_000, 30_000])),
-            disk: (100, dice.pick(&[500, 3_000, 20_000])),
-            session_timeout: dice.pick(&[50_000, 400_000]),
-            loss: dice.pick(&[0, 10, 50]),
-            duplicates: dice.pick(&[0, 10, 50]),
-            commands_every: dice.pick(&[5_000, 20_000, 60_000]),
+            delay: (100, rng.pick(&[1_000, 5_000, 30_000])),
+            disk: (100, rng.pick(&[500, 3_000, 20_000])),
+            session_timeout: rng.pick(&[50_000, 400_000]),
+            loss: rng.pick(&[0, 10, 50]),
+            duplicates: rng.pick(&[0, 10, 50]),
+            commands_every: rng.pick(&[5_000, 20_000, 60_000]),
             fault_every: 80_000,
             blocks: 400,
             crashes: 250,
             wipes: 0,
-            refusals: dice.pick(&[0, 0, 20]),
+            refusals: rng.pick(&[0, 0, 20]),
             acceptors: 0,
         }
     }

@@ -5,9 +5,9 @@ use millrace_metadata::membership::{Feature, MembershipCommand};
 use millrace_metadata::security::{Credential, QuotaChange, Rate, SecurityCommand, SecurityResult, UserChange};
 use millrace_metadata::{
     AlterReassignments, Broker, BrokerRole, Command, CommandResult, ConfigOperation, ConfigOperationKind,
-    ConfigResource, CreatePartitions, CreateTopics, DeleteTopics, Endpoint, Entry, FinishReassignment, Image, Local,
-    NewPartitions, NewTopic, ReassignPartition, Replay, ResourceChange, SetConfigs, TopicIds, TopicRef, apply,
-    entry_record, plan, snapshot_records,
+    ConfigResource, CreatePartitions, CreateTopics, DeleteTopics, Endpoint, Entry, FinishReassignment, Image,
+    LocalState, NewPartitions, NewTopic, ReassignPartition, Replay, ResourceChange, SetConfigs, TopicIds, TopicRef,
+    apply, entry_record, plan, snapshot_records,
 };
 use millrace_metadata::{CONSUMER_OFFSETS, Change};
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType};
@@ -154,8 +154,8 @@ fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-fn local() -> Local {
-    Local { broker: Some(BrokerId(1)), ..Local::default() }
+fn local() -> LocalState {
+    LocalState { broker: Some(BrokerId(1)), ..LocalState::default() }
 }
 
 /// Builds the command that completes one of the reassignments in progress. Returns `None` if none is in progress.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::Proposer;
 use millrace_metadata::log::{Effect, Event, Message};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::BrokerId;
 
 use crate::history::History;
@@ -39,7 +39,7 @@ const SESSION_TICK: u64 = 10_000;
 
 pub(crate) struct World {
     pub(crate) plan: Plan,
-    pub(crate) dice: Dice,
+    pub(crate) rng: SeededRng,
     pub(crate) now: u64,
     queue: BTreeMap<(u64, u64), What>,
     sequence: u64,
@@ -58,7 +58,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(plan: Plan) -> Self {
         let mut world = Self {
-            dice: Dice::modular(plan.seed ^ 0x5eed),
+            rng: SeededRng::modular(plan.seed ^ 0x5eed),
             hosts: (1..=plan.brokers as i32).map(Host::new).collect(),
             plan,
             now: 0,
@@ -74,7 +74,7 @@ impl World {
             wipes: 0,
         };
         for host in 0..world.hosts.len() {
-            let after = world.dice.between(0, 50_000);
+            let after = world.rng.between(0, 50_000);
             world.at(after, What::Start { host });
         }
         world.at(1, What::Sessions);
@@ -176,14 +176,14 @@ impl World {
             What::Command => {
                 if self.has_faults() {
                     self.command();
-                    let after = self.dice.between(1, self.plan.commands_every * 2);
+                    let after = self.rng.between(1, self.plan.commands_every * 2);
                     self.at(after, What::Command);
                 }
             }
             What::Fault => {
                 if self.has_faults() {
                     self.fault();
-                    let after = self.dice.between(1, self.plan.fault_every * 2);
+                    let after = self.rng.between(1, self.plan.fault_every * 2);
                     self.at(after, What::Fault);
                 }
             }
@@ -223,10 +223,10 @@ impl World {
                     |link| self.blocked.get(&link).is_some_and(|since| self.now - since >= self.plan.session_timeout);
                 let is_blocked = self.blocked.contains_key(&(host, other)) || self.blocked.contains_key(&(other, host));
                 let lost = known.is_some() && (peer != known || silent((host, other)) || silent((other, host)));
-                if lost && self.dice.per_mille(500) {
+                if lost && self.rng.per_mille(500) {
                     self.down(host, id);
                 } else if let (None, Some(peer), false) = (known, peer, is_blocked)
-                    && self.dice.per_mille(500)
+                    && self.rng.per_mille(500)
                 {
                     self.hosts[host].sessions.insert(id, peer);
                     self.trace(|| format!("{} has a session with {peer}", host + 1));
@@ -262,9 +262,9 @@ impl World {
     fn carry_out(&mut self, host: usize, effect: Effect) {
         match effect {
             Effect::Persist { token, .. } | Effect::Replace { token, .. } => {
-                let refused = self.has_faults() && self.dice.per_mille(self.plan.refusals);
+                let refused = self.has_faults() && self.rng.per_mille(self.plan.refusals);
                 self.hosts[host].write(effect);
-                let after = self.dice.between(self.plan.disk.0, self.plan.disk.1);
+                let after = self.rng.between(self.plan.disk.0, self.plan.disk.1);
                 let boot = self.hosts[host].boot;
                 self.at(after, What::Written { host, boot, token, refused });
             }
@@ -293,13 +293,13 @@ impl World {
     fn send(&mut self, from: usize, to: usize, message: &Message) {
         self.note(message);
         let faults = self.has_faults();
-        if self.blocked.contains_key(&(from, to)) || faults && self.dice.per_mille(self.plan.loss) {
+        if self.blocked.contains_key(&(from, to)) || faults && self.rng.per_mille(self.plan.loss) {
             return;
         }
-        let copies = if faults && self.dice.per_mille(self.plan.duplicates) { 2 } else { 1 };
+        let copies = if faults && self.rng.per_mille(self.plan.duplicates) { 2 } else { 1 };
         let bytes = message.encode();
         for _ in 0..copies {
-            let after = self.dice.between(self.plan.delay.0, self.plan.delay.1);
+            let after = self.rng.between(self.plan.delay.0, self.plan.delay.1);
             let process = self.hosts[from].process();
             self.at(after, What::Deliver { to, from: process, bytes: bytes.clone() });
         }

@@ -12,9 +12,9 @@ use crate::report::{Report, Reports};
 /// Every read after that moment covers the records written before it. So a later read can replace a failed one, and can
 /// lower a goal that the source has truncated. It never raises a goal, so steady writes cannot outrun the mirror.
 #[derive(Default)]
-pub(crate) struct Goals(BTreeMap<TopicId, Vec<Option<Offset>>>);
+pub(crate) struct TargetOffsets(BTreeMap<TopicId, Vec<Option<Offset>>>);
 
-impl Goals {
+impl TargetOffsets {
     /// Takes in one read of a topic's ends.
     pub(crate) fn lower(&mut self, topic: TopicId, ends: &[Option<Offset>]) {
         let goals = self.0.entry(topic).or_default();

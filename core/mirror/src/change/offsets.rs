@@ -1,13 +1,13 @@
 //! Hands the source's offsets to our coordinators (rule E10).
 
-use millrace_ask::{Failure, Patience, routed, together};
+use millrace_ask::{Failure, RetryBudget, routed, together};
 use millrace_cluster::calls::RoutedCall;
-use millrace_coordinator::{Import, Imported};
+use millrace_coordinator::{Import, ImportResult};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, ItemError};
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source::Group;
 use crate::timing::Timing;
 
@@ -26,7 +26,7 @@ const REFUSALS: [(ErrorCode, &str); 5] = [
 /// `image` is our metadata from before the offsets were read. `end` returns a partition's end here, which no import
 /// exceeds, or `None` to hold its offsets back.
 pub(crate) async fn import(
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     image: &Image,
     groups: &[Group],
@@ -47,20 +47,22 @@ pub(crate) async fn import(
     {
         return vec![Err(error.into())];
     }
-    let patience = Patience::new(here, timing.patience);
-    together(imports.map(|(group, import)| send(here, patience, group, import))).await
+    let retry_budget = RetryBudget::new(here, timing.retry_budget);
+    together(imports.map(|(group, import)| send(here, retry_budget, group, import))).await
 }
 
 pub(super) async fn send(
-    here: &dyn Here,
-    patience: Patience<'_>,
+    here: &dyn LocalCluster,
+    retry_budget: RetryBudget<'_>,
     group: &str,
     import: Import,
 ) -> Result<Option<String>> {
     let call = RoutedCall::Import { group: group.into(), body: import.encode() };
     let refusals = REFUSALS.map(|(code, _)| code);
     let failure =
-        match routed(&|call| here.call(call), patience, call, &refusals, |body| Imported::decode(&body).ok()).await {
+        match routed(&|call| here.call(call), retry_budget, call, &refusals, |body| ImportResult::decode(&body).ok())
+            .await
+        {
             Ok(imported) => return Ok((!imported.kept.is_empty()).then(|| group.to_owned())),
             Err(failure) => failure,
         };

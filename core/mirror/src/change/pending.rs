@@ -8,11 +8,11 @@ use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
 use millrace_types::{Now, Offset, TopicId, TopicPartition};
 
-use super::goals::{Goals, has_stopped};
+use super::goals::{TargetOffsets, has_stopped};
 use super::offsets::import;
 use super::scope::{mirrors, names};
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::report::{Report, Reports};
 use crate::source::{self, End, Group};
 use crate::timing::Timing;
@@ -25,22 +25,22 @@ pub(crate) struct Pending {
     /// Whether the read had no errors.
     pub(crate) is_complete: bool,
     /// The source's ends after the read, which the last stable offsets here have to reach.
-    goals: Goals,
+    goals: TargetOffsets,
     /// The transactions that each look since the read has found in the middle of their commit.
     committing: Option<BTreeSet<String>>,
     /// The source's ends after all commits of that time had their markers. Our ends may reach these instead, so a
     /// transaction that stays open holds nothing back for long.
-    later: Option<Goals>,
+    later: Option<TargetOffsets>,
 }
 
 impl Pending {
-    pub(crate) async fn read(source: &dyn Brokers, here: &dyn Here, errors: &mut Vec<Error>) -> Result<Self> {
+    pub(crate) async fn read(source: &dyn Brokers, here: &dyn LocalCluster, errors: &mut Vec<Error>) -> Result<Self> {
         let (image, read_at) = (here.image(), here.now());
         let cluster = source::cluster_without_topics(source).await?;
         let (groups, unread) = source::groups_in_use(source, &cluster, &names(&mirrors(&image))).await;
         let (groups, is_complete) = (groups.into(), unread.is_empty());
         errors.extend(unread);
-        Ok(Self { image, read_at, groups, is_complete, goals: Goals::default(), committing: None, later: None })
+        Ok(Self { image, read_at, groups, is_complete, goals: TargetOffsets::default(), committing: None, later: None })
     }
 
     /// Reads the source's ends, and returns them. It lists the partitions only now, since the source may have added one
@@ -48,7 +48,7 @@ impl Pending {
     pub(crate) async fn read_ends(
         &mut self,
         source: &dyn Brokers,
-        here: &dyn Here,
+        here: &dyn LocalCluster,
         timing: Timing,
         errors: &mut Vec<Error>,
     ) -> Result<Vec<(TopicId, Vec<Option<Offset>>)>> {
@@ -56,7 +56,7 @@ impl Pending {
         if self.later.is_none() && here.now().instant.since(self.read_at.instant) >= timing.markers {
             let mut committing = source::committing(source, &cluster).await?;
             committing.retain(|id| self.committing.as_ref().is_none_or(|earlier| earlier.contains(id)));
-            (self.later, self.committing) = (committing.is_empty().then(Goals::default), Some(committing));
+            (self.later, self.committing) = (committing.is_empty().then(TargetOffsets::default), Some(committing));
         }
         let ends = source::ends(source, &cluster, &names(&mirrors), End::High).await;
         let of_topic = |topic: &Arc<Topic>| {
@@ -91,7 +91,7 @@ impl Pending {
     /// Imports the offsets of the partitions that have their records. The results are those of [`import`].
     pub(crate) async fn import(
         &self,
-        here: &dyn Here,
+        here: &dyn LocalCluster,
         timing: Timing,
         reports: &Reports,
     ) -> Vec<Result<Option<String>>> {

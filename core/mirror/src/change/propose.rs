@@ -7,13 +7,13 @@ use millrace_metadata::{Command, CommandResult, Image, ItemError, Topic};
 use millrace_types::{ErrorCode, Timestamp};
 
 use crate::error::{Error, Result, some_of};
-use crate::host::Here;
+use crate::host::LocalCluster;
 
 /// The most topics, ACLs or quotas in one command, so that its entry stays below 1 MiB.
-pub(super) const BATCH: usize = 500;
+pub(super) const ITEMS_PER_COMMAND: usize = 500;
 
 /// Runs a command. [`Error::Refused`] names the refused items; the others have taken effect.
-pub(crate) async fn propose(here: &dyn Here, command: AdoptionCommand) -> Result<()> {
+pub(crate) async fn propose(here: &dyn LocalCluster, command: AdoptionCommand) -> Result<()> {
     match here.command(Command::Adoption(command)).await {
         CommandResult::Failed(error) => Err(error.into()),
         CommandResult::Adoption(refused) if !refused.is_empty() => {
@@ -24,7 +24,7 @@ pub(crate) async fn propose(here: &dyn Here, command: AdoptionCommand) -> Result
 }
 
 /// Returns metadata with all findings and promotions so far. A command without changes is a read barrier (rule M9).
-pub(crate) async fn fresh_image(here: &dyn Here) -> Result<Arc<Image>> {
+pub(crate) async fn fresh_image(here: &dyn LocalCluster) -> Result<Arc<Image>> {
     propose(here, AdoptionCommand::Level(Vec::new())).await.map(|()| here.image())
 }
 
@@ -32,7 +32,11 @@ pub(crate) async fn fresh_image(here: &dyn Here) -> Result<Arc<Image>> {
 ///
 /// Any entry does that. The least one that brokers of all releases know raises the time at which a mirror was level: to
 /// `level_at` if the caller knows such a time, and by at least a millisecond.
-pub(crate) async fn raise_epoch(here: &dyn Here, mirrors: &[Arc<Topic>], level_at: Option<Timestamp>) -> Result<()> {
+pub(crate) async fn raise_epoch(
+    here: &dyn LocalCluster,
+    mirrors: &[Arc<Topic>],
+    level_at: Option<Timestamp>,
+) -> Result<()> {
     let note = |topic: &Arc<Topic>| {
         Some((topic.id, topic.adopted.as_ref()?.level_at.saturating_add(1).max(level_at.unwrap_or(0))))
     };
@@ -43,7 +47,7 @@ pub(crate) async fn raise_epoch(here: &dyn Here, mirrors: &[Arc<Topic>], level_a
 ///
 /// The commands of an outdated reading succeed without effect. So `differing` then names the items that are still due.
 pub(super) async fn propose_all(
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     commands: Vec<AdoptionCommand>,
     differing: impl FnOnce() -> Vec<String>,
 ) -> Result<()> {

@@ -7,7 +7,7 @@ use millrace_metadata::adoption::{Link, Reading};
 use millrace_metadata::{Image, SCHEMAS, Topic, is_internal, is_reserved};
 
 use crate::error::{Error, Result, some_of};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source::Cluster;
 
 /// A link, and our metadata from before a read of the source.
@@ -18,18 +18,18 @@ pub(crate) struct Scope {
 }
 
 impl Scope {
-    pub(crate) fn new(here: &dyn Here, link: &Link) -> Result<Self> {
+    pub(crate) fn new(here: &dyn LocalCluster, link: &Link) -> Result<Self> {
         Self::at(here, here.image(), link)
     }
 
     /// The scope of the cluster's link.
-    pub(crate) fn of_link(here: &dyn Here) -> Result<Self> {
+    pub(crate) fn of_link(here: &dyn LocalCluster) -> Result<Self> {
         let image = here.image();
         let link = image.link().ok_or(Error::NoLink)?;
         Self::at(here, Arc::clone(&image), link)
     }
 
-    fn at(here: &dyn Here, image: Arc<Image>, link: &Link) -> Result<Self> {
+    fn at(here: &dyn LocalCluster, image: Arc<Image>, link: &Link) -> Result<Self> {
         let reading = Reading { cluster_id: link.cluster_id.clone(), epoch: image.epoch(), at: here.now().wall };
         Ok(Self { image, reading, pattern: compile(&link.pattern, &link.left_out())? })
     }

@@ -10,10 +10,10 @@ use millrace_metadata::{Image, Topic, is_internal};
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::quota::EntityName;
 
-use super::propose::{BATCH, fresh_image, propose_all};
+use super::propose::{ITEMS_PER_COMMAND, fresh_image, propose_all};
 use super::scope::Scope;
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source;
 
 /// An ACL of the fence around `topic` (rule E12).
@@ -63,7 +63,7 @@ pub(crate) fn followed_acls(scope: &Scope) -> impl Fn(&Acl) -> bool {
 }
 
 /// Adds the source's new ACLs, and removes the copies of those that it has deleted.
-pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn Here, before: &Scope) -> Result<()> {
+pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn LocalCluster, before: &Scope) -> Result<()> {
     let Some(theirs) = source::acls(source, Target::Any).await? else { return Ok(()) };
     let spell = |acl: Acl| Acl { host: canonical_host(&acl.host).into_owned(), ..acl };
     let mut theirs: BTreeSet<Acl> = theirs.into_iter().map(spell).collect();
@@ -81,7 +81,7 @@ pub(crate) async fn follow_acls(source: &dyn Brokers, here: &dyn Here, before: &
     changes.retain(|(acl, _)| !locks_out || acl.resource_type != ResourceType::Cluster);
     // The changes that grant access come last, so that no state between two commands allows too much.
     changes.sort_by_key(|(acl, is_added)| (acl.permission == Permission::Allow) == *is_added);
-    let commands = changes.chunks(BATCH).map(|batch| {
+    let commands = changes.chunks(ITEMS_PER_COMMAND).map(|batch| {
         let part = |is_added| batch.iter().filter(|one| one.1 == is_added).map(|one| one.0.clone()).collect();
         AdoptionCommand::Acls { reading: before.reading.clone(), add: part(true), remove: part(false) }
     });
@@ -117,7 +117,7 @@ pub(crate) fn has_acl<'a>(acls: impl Iterator<Item = &'a Acl>, kind: ResourceTyp
 }
 
 /// Sets the source's quotas, and removes the copies of those that it has deleted.
-pub(crate) async fn follow_quotas(source: &dyn Brokers, here: &dyn Here, scope: &Scope) -> Result<()> {
+pub(crate) async fn follow_quotas(source: &dyn Brokers, here: &dyn LocalCluster, scope: &Scope) -> Result<()> {
     let Some(mut quotas) = source::quotas(source).await? else { return Ok(()) };
     for quota in &mut quotas {
         if let Some(EntityName::Named(ip)) = &mut quota.entity.ip {
@@ -134,7 +134,8 @@ pub(crate) async fn follow_quotas(source: &dyn Brokers, here: &dyn Here, scope: 
     let ours = scope.image.security();
     let is_own = |quota: &Quota| ours.quotas_of(&quota.entity).is_some() && !ours.is_copied_quota(&quota.entity);
     let (own, quotas): (Vec<Quota>, Vec<Quota>) = quotas.into_iter().partition(is_own);
-    let commands = quotas.chunks(BATCH).map(|batch| AdoptionCommand::Quotas(scope.reading.clone(), batch.to_vec()));
+    let commands =
+        quotas.chunks(ITEMS_PER_COMMAND).map(|batch| AdoptionCommand::Quotas(scope.reading.clone(), batch.to_vec()));
     propose_all(here, commands.collect(), || {
         quotas.iter().filter(|quota| differs(&here.image(), quota)).map(quota_name).collect()
     })

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_ask::{Brokers, Failure, Patience, routed, together};
+use millrace_ask::{Brokers, Failure, RetryBudget, routed, together};
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{HeldImports, Import};
 use millrace_metadata::{CONSUMER_OFFSETS, Image, ItemError, Topic};
@@ -12,7 +12,7 @@ use millrace_types::{ErrorCode, TopicId, TopicPartition};
 use super::offsets::send;
 use super::propose::raise_epoch;
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source::{self, Group};
 use crate::timing::Timing;
 
@@ -20,7 +20,7 @@ use crate::timing::Timing;
 /// metadata from before it.
 pub(crate) async fn sweep(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     image: &Image,
     mirrors: &[Arc<Topic>],
@@ -34,8 +34,8 @@ pub(crate) async fn sweep(
         return errors;
     }
     sweep.spare_stopped(&mut missing, &mut errors).await;
-    let patience = Patience::new(here, timing.patience);
-    let results = together(missing.iter().map(|held| sweep.remove(held, patience))).await;
+    let retry_budget = RetryBudget::new(here, timing.retry_budget);
+    let results = together(missing.iter().map(|held| sweep.remove(held, retry_budget))).await;
     if results.contains(&Ok(true)) && here.image().epoch() == sweep.epoch {
         errors.extend(raise_epoch(here, mirrors, None).await.err());
     }
@@ -45,7 +45,7 @@ pub(crate) async fn sweep(
 
 struct Sweep<'a> {
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
     epoch: u64,
     topics: BTreeMap<TopicId, &'a Topic>,
@@ -62,16 +62,16 @@ impl Sweep<'_> {
             (!held.epochs.is_empty()).then_some(held)
         };
         let count = self.here.image().topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partition_count());
-        let patience = Patience::new(self.here, self.timing.patience);
-        let lists = together((0..count).map(|coordinator| self.list(coordinator, patience))).await;
+        let retry_budget = RetryBudget::new(self.here, self.timing.retry_budget);
+        let lists = together((0..count).map(|coordinator| self.list(coordinator, retry_budget))).await;
         let lists = lists.into_iter().filter_map(|list| list.map_err(|error| errors.push(error)).ok());
         lists.flatten().filter_map(lacking).collect()
     }
 
-    async fn list(&self, coordinator: i32, patience: Patience<'_>) -> Result<Vec<HeldImports>> {
+    async fn list(&self, coordinator: i32, retry_budget: RetryBudget<'_>) -> Result<Vec<HeldImports>> {
         let call = RoutedCall::ListImports { coordinator, epoch: self.epoch };
         let held =
-            routed(&|call| self.here.call(call), patience, call, &[], |body| HeldImports::decode(&body).ok()).await;
+            routed(&|call| self.here.call(call), retry_budget, call, &[], |body| HeldImports::decode(&body).ok()).await;
         let unlisted = |code| unfinished(code, &format!("a coordinator here does not list its imports: {code}"));
         held.map_err(Failure::into_cause).map_err(unlisted)
     }
@@ -99,8 +99,8 @@ impl Sweep<'_> {
     }
 
     /// Removes the imports whose absence the source confirms. Returns whether one of them needs a later epoch.
-    async fn remove(&self, held: &HeldImports, patience: Patience<'_>) -> Result<bool> {
-        if patience.is_over() {
+    async fn remove(&self, held: &HeldImports, retry_budget: RetryBudget<'_>) -> Result<bool> {
+        if retry_budget.is_over() {
             return Err(unfinished(ErrorCode::RequestTimedOut, "they are too many for one round"));
         }
         let topics: BTreeMap<_, _> = held.epochs.keys().filter_map(|at| self.topics.get_key_value(&at.topic)).collect();
@@ -111,7 +111,7 @@ impl Sweep<'_> {
         if gone.values().any(|epoch| *epoch < self.epoch) {
             let offsets = gone.keys().map(|at| (*at, (-1, Arc::default()))).collect();
             let removal = Import { epoch: self.epoch, is_share: held.is_share, offsets };
-            send(self.here, patience, &held.group, removal).await?;
+            send(self.here, retry_budget, &held.group, removal).await?;
         }
         Ok(gone.values().any(|epoch| *epoch == self.epoch))
     }

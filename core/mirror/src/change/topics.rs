@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use millrace_ask::Brokers;
 use millrace_metadata::adoption::{AdoptionCommand, MirrorTopic};
 use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
-use millrace_metadata::{Carrier, Image, Topic};
+use millrace_metadata::{Image, SettingsCopier, Topic};
 use millrace_mutation::mutation;
 use millrace_types::TopicPartition;
 use serde::{Deserialize, Serialize};
 
-use super::propose::{BATCH, propose_all};
+use super::propose::{ITEMS_PER_COMMAND, propose_all};
 use super::scope::Scope;
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source::{self, Cluster};
 use crate::timing::Timing;
 
@@ -38,7 +38,7 @@ pub struct LeftOut {
 
 /// The state that some mirrors should have.
 #[derive(Default)]
-pub(crate) struct Wanted {
+pub(crate) struct DesiredState {
     /// The topics whose settings could be read. Without them, a mirror could lack its compaction.
     pub(crate) topics: Vec<MirrorTopic>,
     pub(crate) left_out: Vec<LeftOut>,
@@ -52,11 +52,16 @@ pub(crate) struct Wanted {
 }
 
 /// Reads the settings of the source's topics `names`.
-pub(crate) async fn read(source: &dyn Brokers, image: &Image, cluster: &Cluster, names: &[&str]) -> Result<Wanted> {
-    let carrier = Carrier::new(image);
-    let (mut wanted, mut left_out) = (Wanted::default(), BTreeMap::<_, Vec<String>>::new());
+pub(crate) async fn read(
+    source: &dyn Brokers,
+    image: &Image,
+    cluster: &Cluster,
+    names: &[&str],
+) -> Result<DesiredState> {
+    let carrier = SettingsCopier::new(image);
+    let (mut wanted, mut left_out) = (DesiredState::default(), BTreeMap::<_, Vec<String>>::new());
     // Each request lets the thread do other work, and bounds the settings in memory.
-    for names in names.chunks(source::BATCH) {
+    for names in names.chunks(source::ITEMS_PER_REQUEST) {
         for (&name, config) in names.iter().zip(source::configs(source, cluster, names).await?) {
             let Some(topic) = cluster.topics.get(name) else { continue };
             let Ok(config) = config.map_err(|error| wanted.errors.push(error)) else { continue };
@@ -83,13 +88,13 @@ pub(crate) async fn read(source: &dyn Brokers, image: &Image, cluster: &Cluster,
         }
     }
     let row = |((key, value, reason), topics)| LeftOut { key, value, reason, topics };
-    Ok(Wanted { left_out: left_out.into_iter().map(row).collect(), ..wanted })
+    Ok(DesiredState { left_out: left_out.into_iter().map(row).collect(), ..wanted })
 }
 
 /// Creates, grows and configures the mirrors that differ from `topics`.
 pub(crate) async fn follow(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     scope: &Scope,
     topics: &[MirrorTopic],
@@ -103,7 +108,9 @@ pub(crate) async fn follow(
     for &topic in &before {
         partitions = partitions.saturating_add(topic.partitions);
         match batches.last_mut() {
-            Some(batch) if batch.len() < BATCH && partitions <= PARTITIONS_PER_COMMAND => batch.push(topic.clone()),
+            Some(batch) if batch.len() < ITEMS_PER_COMMAND && partitions <= PARTITIONS_PER_COMMAND => {
+                batch.push(topic.clone())
+            }
             _ => {
                 batches.push(vec![topic.clone()]);
                 partitions = topic.partitions;
@@ -127,7 +134,7 @@ enum Doubt {
 #[mutation(SettingsOfAnyTopic => Ok(BTreeMap::new()))]
 async fn doubted(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     mirrors: Vec<&Topic>,
 ) -> Result<BTreeMap<String, Doubt>> {
@@ -135,7 +142,7 @@ async fn doubted(
         return Ok(BTreeMap::new());
     }
     let (cluster, first) = (source::cluster(source).await?, here.reports().await);
-    let (deadline, mut reports) = (here.now().instant.after(timing.patience / 2), first.clone());
+    let (deadline, mut reports) = (here.now().instant.after(timing.retry_budget / 2), first.clone());
     loop {
         let doubt = |topic: &&Topic| {
             let mut all = (0..topic.partition_count()).map(|number| TopicPartition::new(topic.id, number));
@@ -164,6 +171,6 @@ async fn doubted(
 }
 
 fn due<'a>(image: &Image, topics: impl IntoIterator<Item = &'a MirrorTopic>) -> Vec<&'a MirrorTopic> {
-    let carrier = Carrier::new(image);
+    let carrier = SettingsCopier::new(image);
     topics.into_iter().filter(|topic| carrier.is_due(topic)).collect()
 }

@@ -16,13 +16,13 @@ use millrace_mutation::mutation;
 use millrace_types::{Timestamp, TopicId, TopicPartition};
 
 use super::findings::Findings;
-use crate::change::goals::{Goals, has_stopped};
+use crate::change::goals::{TargetOffsets, has_stopped};
 use crate::change::pending::Pending;
 use crate::change::propose;
 use crate::change::scope::mirrors;
 use crate::change::sweep::sweep;
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::report::Reports;
 use crate::source::Group;
 use crate::timing::Timing;
@@ -32,11 +32,11 @@ const TOPICS_PER_NOTE: usize = 10_000;
 
 pub(super) struct Importer<'a> {
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
     findings: &'a RefCell<Findings>,
     /// The ends of the topics that are in their first copy.
-    first: Goals,
+    first: TargetOffsets,
     /// No newer offsets are read while these wait.
     waiting: Option<Pending>,
     /// The groups of the last import that had no error, with the time of their read.
@@ -48,11 +48,20 @@ pub(super) struct Importer<'a> {
 impl<'a> Importer<'a> {
     pub(super) fn new(
         source: &'a dyn Brokers,
-        here: &'a dyn Here,
+        here: &'a dyn LocalCluster,
         timing: Timing,
         findings: &'a RefCell<Findings>,
     ) -> Self {
-        Self { source, here, timing, findings, first: Goals::default(), waiting: None, imported: None, noted: None }
+        Self {
+            source,
+            here,
+            timing,
+            findings,
+            first: TargetOffsets::default(),
+            waiting: None,
+            imported: None,
+            noted: None,
+        }
     }
 
     pub(super) async fn round(&mut self, errors: &mut Vec<Error>) -> Result<()> {

@@ -11,7 +11,7 @@ use super::stray::Watch;
 use crate::change::scope::Scope;
 use crate::change::{security, topics};
 use crate::error::{Error, Result, lines};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source;
 use crate::timing::Timing;
 
@@ -19,7 +19,7 @@ use crate::timing::Timing;
 /// when another broker becomes the executor.
 pub fn run<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
     publish: &'a dyn Fn(&Findings),
 ) -> LocalBoxFuture<'a, ()> {
@@ -41,7 +41,7 @@ pub fn run<'a>(
 }
 
 struct Rounds<'a> {
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
     publish: &'a dyn Fn(&Findings),
     findings: RefCell<Findings>,
@@ -75,7 +75,7 @@ impl Rounds<'_> {
 /// One round of rule E9. The ACLs come first, so that a new mirror has them from its start.
 async fn follow(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     findings: &RefCell<Findings>,
     errors: &mut Vec<Error>,

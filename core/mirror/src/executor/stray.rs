@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_ask::{Ask, Brokers, FetchLimits, Leader, Patience, Read};
+use millrace_ask::{Brokers, FetchLimits, Leader, LeaderClient, Read, RetryBudget};
 use millrace_metadata::adoption::AdoptionCommand;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, ItemError, Topic};
@@ -15,8 +15,8 @@ use super::findings::Stray;
 use crate::change::propose;
 use crate::change::scope::names;
 use crate::error::{Error, Result};
-use crate::follower::batches::{first, is_sources_own};
-use crate::host::Here;
+use crate::fetcher::batches::{first, is_sources_own};
+use crate::host::LocalCluster;
 use crate::source::{self, End};
 
 /// The most partitions in one note, so that its entry stays below 1 MiB.
@@ -37,7 +37,12 @@ impl Watch {
         found
     }
 
-    pub(crate) async fn round(&mut self, source: &dyn Brokers, here: &dyn Here, errors: &mut Vec<Error>) -> Result<()> {
+    pub(crate) async fn round(
+        &mut self,
+        source: &dyn Brokers,
+        here: &dyn LocalCluster,
+        errors: &mut Vec<Error>,
+    ) -> Result<()> {
         let image = here.image();
         let stays = |at: &TopicPartition| image.topic_by_id(at.topic).is_some_and(|topic| is_watched(&image, topic));
         self.cuts.retain(|at, _| stays(at));
@@ -97,7 +102,7 @@ impl Watch {
     }
 
     /// Writes the findings to the metadata. One that keeps growing gets an entry each time that it has doubled.
-    pub(crate) async fn note(&self, here: &dyn Here) -> Result<()> {
+    pub(crate) async fn note(&self, here: &dyn LocalCluster) -> Result<()> {
         let image = here.image();
         let due = self.found.iter().filter_map(|(at, (Stray { from, to, .. }, has_grown))| {
             let noted = image.topic_by_id(at.topic)?.adopted.as_ref()?.stray.get(&at.partition);
@@ -121,7 +126,7 @@ async fn pass(
     next: &mut Offset,
 ) -> Result<bool> {
     const MAX_BYTES: i32 = 64 << 10;
-    let ask = Ask { brokers: source, leaders: &|_, _| leader, patience: Patience::NONE };
+    let ask = LeaderClient { brokers: source, leaders: &|_, _| leader, retry_budget: RetryBudget::NONE };
     let (from, reads) = (*next, [Read { partition, offset: *next, last_epoch: -1, max_bytes: MAX_BYTES }]);
     let limits = FetchLimits { max_bytes: MAX_BYTES, wait: Duration::ZERO, is_committed: false };
     let mut rest = match ask.fetch(&topic.name, &reads, limits).await.answers.remove(0) {

@@ -8,8 +8,8 @@ use millrace_metadata::{Image, Topic};
 use millrace_types::{Offset, TopicPartition};
 
 use crate::error::{Error, Result};
-use crate::host::Here;
-use crate::readiness::{Condition, Tally, Unmet};
+use crate::host::LocalCluster;
+use crate::readiness::{CheckResults, Condition, FailedCondition};
 use crate::timing::Timing;
 
 /// The services that a job needs.
@@ -20,7 +20,7 @@ pub struct Job<'a> {
     /// This cluster's brokers.
     pub ours: &'a dyn Brokers,
     /// This cluster's metadata and time.
-    pub here: &'a dyn Here,
+    pub here: &'a dyn LocalCluster,
     /// Gets each step of the job.
     pub progress: &'a dyn Fn(Progress),
     /// The intervals of the checks.
@@ -45,7 +45,7 @@ pub enum Progress {
     /// A limit of the result.
     Warning(String),
     /// A condition does not hold. If it stops the job, the job's error names it too.
-    Unmet(Unmet),
+    Unmet(FailedCondition),
 }
 
 /// The kind of a job.
@@ -80,9 +80,9 @@ impl Kind {
 
 impl Job<'_> {
     /// Names the unmet conditions, and fails if one of them stops the job.
-    pub(super) fn conclude(&self, tally: &Tally<'_>) -> Result<()> {
-        tally.unmet().into_iter().for_each(|unmet| (self.progress)(Progress::Unmet(unmet)));
-        tally.conclude().map(drop)
+    pub(super) fn conclude(&self, checks: &CheckResults<'_>) -> Result<()> {
+        checks.unmet().into_iter().for_each(|unmet| (self.progress)(Progress::Unmet(unmet)));
+        checks.conclude().map(drop)
     }
 
     pub(super) fn warn(&self, subject: impl fmt::Display, text: &str) {

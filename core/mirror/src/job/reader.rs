@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
-use millrace_ask::{Ask, FetchLimits, Patience, Read};
+use millrace_ask::{FetchLimits, LeaderClient, Read, RetryBudget};
 use millrace_client::ClientError;
 use millrace_protocol::legacy::upgrade;
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
@@ -16,7 +16,7 @@ use millrace_types::{ErrorCode, Offset};
 use super::context::Partition;
 use super::side::Side;
 use crate::error::{Error, Result};
-use crate::follower::batches::first;
+use crate::fetcher::batches::first;
 use crate::source::{End, failed_read};
 
 const FETCH_BYTES: i32 = 1 << 20;
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
     async fn fetch(&self) -> Result<PartitionData> {
         let (name, at, is_open) = (&*self.partition.topic.name, self.unread.start, self.unread.end == OPEN_END);
         let leaders = &|_: &str, _| self.side.leader(self.partition);
-        let ask = Ask { brokers: self.side.brokers, leaders, patience: Patience::NONE };
+        let ask = LeaderClient { brokers: self.side.brokers, leaders, retry_budget: RetryBudget::NONE };
         let reads = [Read { partition: self.partition.number, offset: at, last_epoch: -1, max_bytes: FETCH_BYTES }];
         let wait = Duration::from_secs(if is_open { 0 } else { 2 });
         let limits = FetchLimits { max_bytes: FETCH_BYTES, wait, is_committed: self.is_stable };

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use millrace_ask::{Answer, Brokers, Failure, Leader, Patience};
+use millrace_ask::{Answer, Brokers, Failure, Leader, RetryBudget};
 use millrace_client::ClientError;
 use millrace_types::{Instant, Offset};
 
@@ -13,10 +13,10 @@ use crate::error::{Error, Result};
 use crate::source::{self, Cluster, End, Group};
 
 /// How long a request is repeated.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The shortest time between two reads of the metadata.
-const REFRESH: Duration = Duration::from_millis(250);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Side<'a> {
     pub(super) job: Job<'a>,
@@ -58,7 +58,7 @@ impl<'a> Side<'a> {
     /// Repeats an idempotent `attempt` with fresh metadata while its error may pass. The last error names the cluster.
     pub(super) async fn write<T>(&self, attempt: impl AsyncFn() -> Answer<T, Error>) -> Answer<T, Error> {
         let (here, mut has_failed) = (self.job.here, false);
-        let answer = Patience::new(here, PATIENCE).write(true, async || {
+        let answer = RetryBudget::new(here, TIMEOUT).write(true, async || {
             if std::mem::replace(&mut has_failed, true) {
                 self.refresh().await;
             }
@@ -79,7 +79,7 @@ impl<'a> Side<'a> {
 
     async fn refresh(&self) {
         let now = self.job.here.now().instant;
-        if now.since(self.refreshed_at.get()) >= REFRESH {
+        if now.since(self.refreshed_at.get()) >= REFRESH_INTERVAL {
             self.refreshed_at.set(now);
             if let Ok(cluster) = source::cluster(self.brokers).await {
                 self.cluster.replace(Rc::new(cluster));

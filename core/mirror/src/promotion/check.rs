@@ -8,26 +8,26 @@ use millrace_metadata::Topic;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use super::fence;
-use super::order::Order;
+use super::order::PromotionOrder;
 use crate::change::offsets::import;
 use crate::change::raise_epoch;
 use crate::change::scope::{Scope, mirrors, names};
 use crate::change::sweep::sweep;
 use crate::error::{Error, Result};
-use crate::host::Here;
-use crate::readiness::{Condition, Step, Tally, access, records, setup, within};
+use crate::host::LocalCluster;
+use crate::readiness::{CheckResults, Condition, Step, access, records, setup, within};
 use crate::source;
 use crate::timing::Timing;
 
 /// Checks the topics of `order`, and imports their offsets again. Returns the mirrors, and the unmet conditions.
 pub(super) async fn check<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
-    order: Order<'a>,
-) -> (Vec<Arc<Topic>>, Tally<'a>) {
-    let (start, limit, tally) =
-        (here.now().instant, timing.still + timing.patience, Tally::new(Step::Promote, order.waived));
+    order: PromotionOrder<'a>,
+) -> (Vec<Arc<Topic>>, CheckResults<'a>) {
+    let (start, limit, checks) =
+        (here.now().instant, timing.still + timing.retry_budget, CheckResults::new(Step::Promote, order.waived));
     let mut check = Check {
         source,
         here,
@@ -36,12 +36,12 @@ pub(super) async fn check<'a>(
         mirrors: Vec::new(),
         ends: BTreeMap::new(),
         still_since: start,
-        records: tally.fresh(),
-        others: tally.fresh(),
-        fence: tally,
+        records: checks.fresh(),
+        others: checks.fresh(),
+        fence: checks,
     };
     // Reads take seconds on a large source, which must not use up the time in which it has to stand still.
-    let reads = limit.max(timing.patience * 7 / 2);
+    let reads = limit.max(timing.retry_budget * 7 / 2);
     let outcome = async {
         within(here, reads, check.look_first()).await?;
         within(here, 2 * reads, check.run()).await
@@ -61,18 +61,18 @@ pub(super) async fn check<'a>(
 
 struct Check<'a> {
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
-    order: Order<'a>,
+    order: PromotionOrder<'a>,
     /// The mirrors of the last look at the records.
     mirrors: Vec<Arc<Topic>>,
     /// The source's high watermarks, each with the time at which it was last seen to move.
     ends: BTreeMap<TopicPartition, (Offset, Option<Instant>)>,
     /// All ends are known since this time, none has moved, and no transaction was open.
     still_since: Instant,
-    records: Tally<'a>,
-    others: Tally<'a>,
-    fence: Tally<'a>,
+    records: CheckResults<'a>,
+    others: CheckResults<'a>,
+    fence: CheckResults<'a>,
 }
 
 impl Check<'_> {
@@ -82,7 +82,7 @@ impl Check<'_> {
     }
 
     async fn run(&mut self) -> bool {
-        let limit = self.timing.still + self.timing.patience;
+        let limit = self.timing.still + self.timing.retry_budget;
         let deadline = self.here.now().instant.after(limit);
         if self.order.fence {
             // The writers are not stopped for a check that is known to fail.
@@ -127,23 +127,23 @@ impl Check<'_> {
 
     /// Whether the source has stood still for long enough, and we have all its records.
     async fn look_at_records(&mut self) -> bool {
-        let (asked_at, mirrors, mut tally) = (self.here.now().instant, self.selected(), self.records.fresh());
-        let positions = records::look(self.source, self.here, &mirrors, &mut tally).await;
+        let (asked_at, mirrors, mut checks) = (self.here.now().instant, self.selected(), self.records.fresh());
+        let positions = records::look(self.source, self.here, &mirrors, &mut checks).await;
         let (now, still) = (self.here.now().instant, self.timing.still);
-        for (at, position) in tally.ok(Condition::Source, positions).into_iter().flatten() {
+        for (at, position) in checks.ok(Condition::Source, positions).into_iter().flatten() {
             let moved_at = self.moved_at(at, position.high, now);
             let is_written =
                 moved_at.is_some_and(|moved| asked_at.since(moved) < still) || position.stable > position.high;
-            tally.add(Condition::Written, is_written.then(|| format!("{} at the source", position.name)));
-            let most = if tally.is_waived(Condition::Written) { Offset::MAX } else { position.high };
-            tally.add(Condition::Behind, position.lack(position.high..=most));
+            checks.add(Condition::Written, is_written.then(|| format!("{} at the source", position.name)));
+            let most = if checks.is_waived(Condition::Written) { Offset::MAX } else { position.high };
+            checks.add(Condition::Behind, position.lack(position.high..=most));
         }
         // The marker of an open transaction will move the end.
-        let resets = |condition| tally.has(condition) && !tally.is_waived(condition);
+        let resets = |condition| checks.has(condition) && !checks.is_waived(condition);
         if resets(Condition::OpenTransactions) || resets(Condition::Source) {
             self.still_since = now;
         }
-        (self.mirrors, self.records) = (mirrors, tally);
+        (self.mirrors, self.records) = (mirrors, checks);
         self.records.holds() && asked_at.since(self.still_since) >= still
     }
 
@@ -162,25 +162,25 @@ impl Check<'_> {
 
     /// Whether settings, ACLs, quotas, users and groups are ready. The last look also imports the offsets.
     async fn look_at_others(&mut self, is_last: bool) -> bool {
-        let mut tally = self.others.fresh();
-        let result = self.compare_others(is_last, &mut tally).await;
-        tally.ok(Condition::Source, result);
-        self.others = tally;
+        let mut checks = self.others.fresh();
+        let result = self.compare_others(is_last, &mut checks).await;
+        checks.ok(Condition::Source, result);
+        self.others = checks;
         self.others.holds()
     }
 
-    async fn compare_others(&self, is_last: bool, tally: &mut Tally<'_>) -> Result<()> {
+    async fn compare_others(&self, is_last: bool, checks: &mut CheckResults<'_>) -> Result<()> {
         let (source, here, names) = (self.source, self.here, names(&self.mirrors));
         if is_last {
             // Older offsets may still wait in the executor, and would replace the last import if they had its epoch.
             let level_at = (!self.records.has(Condition::Behind) && !self.records.has(Condition::Stopped))
                 .then(|| here.now().wall);
-            tally.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
+            checks.ok(Condition::Offsets, raise_epoch(here, &self.mirrors, level_at).await);
         }
         let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
-        setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, tally).await?;
+        setup::follow(source, here, self.timing, &scope, &cluster, self.order.topics, checks).await?;
         // The offsets in an open transaction end with it, and the promotion aborts it.
-        let (groups, unread) = if is_last && !tally.is_waived(Condition::OpenTransactions) {
+        let (groups, unread) = if is_last && !checks.is_waived(Condition::OpenTransactions) {
             source::groups(source, &cluster, &names).await
         } else {
             source::groups_in_use(source, &cluster, &names).await
@@ -189,15 +189,15 @@ impl Check<'_> {
         let is_open =
             |error: &Error| matches!(error, Error::Source(it) if it.code() == Some(ErrorCode::UnstableOffsetCommit));
         let (open, unread): (Vec<_>, Vec<_>) = unread.into_iter().partition(is_open);
-        tally.fail(Condition::OpenTransactions, open);
-        tally.fail(Condition::Offsets, unread);
-        access::look(source, &scope, &cluster, &names, &groups, tally).await;
+        checks.fail(Condition::OpenTransactions, open);
+        checks.fail(Condition::Offsets, unread);
+        access::look(source, &scope, &cluster, &names, &groups, checks).await;
         let readers =
-            tally.ok(Condition::Members, source::readers(source, &groups, &names).await).into_iter().flatten();
-        tally.add(Condition::Members, readers.map(|(group, topic)| format!("{group} reads {topic} at the source")));
-        if is_last && tally.holds() {
+            checks.ok(Condition::Members, source::readers(source, &groups, &names).await).into_iter().flatten();
+        checks.add(Condition::Members, readers.map(|(group, topic)| format!("{group} reads {topic} at the source")));
+        if is_last && checks.holds() {
             if is_complete {
-                tally.fail(
+                checks.fail(
                     Condition::Offsets,
                     sweep(source, here, self.timing, &scope.image, &self.mirrors, &groups).await,
                 );
@@ -205,8 +205,8 @@ impl Check<'_> {
             let reports = here.reports().await;
             let end = |at| Some(self.ends.get(&at)?.0.min(reports.get(&at).map_or(Offset::MAX, |report| report.end)));
             for result in import(here, self.timing, &scope.image, &groups, end).await {
-                let kept = tally.ok(Condition::Offsets, result).flatten();
-                tally.add(Condition::MovedGroups, kept);
+                let kept = checks.ok(Condition::Offsets, result).flatten();
+                checks.add(Condition::MovedGroups, kept);
             }
         }
         Ok(())

@@ -20,7 +20,7 @@ use millrace_types::acl::{Acl, ResourceType};
 use crate::change::propose;
 use crate::change::security::{fence_acl, fence_of, has_acl};
 use crate::error::{Error, Result, some_of};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::readiness::access::{against_fence, allows_everyone, hides_allow_everyone};
 use crate::source::{self, Config};
 use crate::timing::Timing;
@@ -35,18 +35,18 @@ pub(super) struct Claim(Option<(Vec<TopicId>, FenceOwner)>);
 impl Claim {
     /// Fails while another broker has one of the fences. The claim outlasts the longest check.
     #[mutation(LiftAnyFence => Ok(Self(None)))]
-    pub(super) async fn take(here: &dyn Here, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
+    pub(super) async fn take(here: &dyn LocalCluster, timing: Timing, topics: Vec<TopicId>) -> Result<Self> {
         let (image, now) = (here.image(), here.now().wall);
         let Some(broker) = image.local().broker.filter(|_| image.membership().supports(Feature::FenceClaims)) else {
             return Ok(Self(None));
         };
-        let time = timing.still + 15 * timing.patience;
+        let time = timing.still + 15 * timing.retry_budget;
         let owner = FenceOwner { broker, until: now.saturating_add(time.as_millis().try_into().unwrap_or(i64::MAX)) };
         propose(here, AdoptionCommand::Claim(topics.clone(), owner, now)).await?;
         Ok(Self(Some((topics, owner))))
     }
 
-    pub(super) async fn release(self, here: &dyn Here) {
+    pub(super) async fn release(self, here: &dyn LocalCluster) {
         if let Some((topics, owner)) = self.0
             && let Err(error) = propose(here, AdoptionCommand::Release(topics, owner)).await
         {
@@ -59,7 +59,7 @@ impl Claim {
 ///
 /// If the source allows everyone on a topic without ACLs, the denial would lock out the readers, so another ACL first
 /// allows the rest. On any other source that ACL would open the topic. So the fence needs proof of either.
-pub(super) async fn raise(source: &dyn Brokers, here: &dyn Here, topics: &[Arc<Topic>]) -> Result<()> {
+pub(super) async fn raise(source: &dyn Brokers, here: &dyn LocalCluster, topics: &[Arc<Topic>]) -> Result<()> {
     let (acls, cluster) = (source::acls(source, Target::Any).await?, source::cluster(source).await?);
     let config = match source::broker_config(source, &cluster).await {
         Err(Error::Forbidden(..)) => None,
@@ -87,7 +87,12 @@ pub(super) async fn raise(source: &dyn Brokers, here: &dyn Here, topics: &[Arc<T
 /// Whether everyone may use the topics `bare`, which have no ACL. The link's user sees them, so either that is so, or it
 /// is a super user. An ACL on a name without a topic tells the two apart, and harms no client.
 #[mutation(FenceWithoutProof => Ok(false))]
-async fn is_open(source: &dyn Brokers, here: &dyn Here, config: Option<&Config>, bare: &[&str]) -> Result<bool> {
+async fn is_open(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    config: Option<&Config>,
+    bare: &[&str],
+) -> Result<bool> {
     if let Some(is_open) = config.and_then(allows_everyone) {
         return Ok(is_open);
     }
@@ -122,7 +127,7 @@ pub(super) async fn confirm(source: &dyn Brokers, topics: &[Arc<Topic>]) -> Resu
     }
 }
 
-async fn add(source: &dyn Brokers, here: &dyn Here, topics: &[&str], kind: FenceAcl) -> Result<()> {
+async fn add(source: &dyn Brokers, here: &dyn LocalCluster, topics: &[&str], kind: FenceAcl) -> Result<()> {
     let image = here.image();
     let rows = topics.iter().filter_map(|name| {
         let topic = image.topic(name)?;
@@ -140,7 +145,7 @@ async fn add(source: &dyn Brokers, here: &dyn Here, topics: &[&str], kind: Fence
 /// Deletes the ACLs that a fence has added for `topics`, if there are any.
 pub(crate) async fn lift_fence(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     topics: &[TopicId],
 ) -> Result<()> {
@@ -177,7 +182,7 @@ pub(crate) async fn lift_fence(
 }
 
 /// Waits until every broker that answers has all of `acls`, or none of them.
-async fn spread(source: &dyn Brokers, here: &dyn Here, acls: &[Acl], exist: bool) -> Result<()> {
+async fn spread(source: &dyn Brokers, here: &dyn LocalCluster, acls: &[Acl], exist: bool) -> Result<()> {
     let brokers = source::cluster_without_topics(source).await?.brokers;
     for pauses in 0..PAUSES {
         here.sleep(PAUSE * (1 << pauses)).await;

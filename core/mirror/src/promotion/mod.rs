@@ -9,5 +9,5 @@ mod recopy;
 pub use self::end::end;
 pub(crate) use self::end::{fences_of_deleted, look_for_strays};
 pub(crate) use self::fence::lift_fence;
-pub use self::order::{Cut, Order, Promoted, force, promote};
+pub use self::order::{Cut, Promoted, PromotionOrder, force, promote};
 pub use self::recopy::{Dropped, Recopy, recopy};

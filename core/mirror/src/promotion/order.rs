@@ -15,8 +15,8 @@ use super::fence::{Claim, lift_fence, raise};
 use crate::change::propose;
 use crate::change::scope::returned;
 use crate::error::{Error, Result, some_of};
-use crate::host::Here;
-use crate::readiness::{Condition, Step, Tally, Unmet, records, within};
+use crate::host::LocalCluster;
+use crate::readiness::{CheckResults, Condition, FailedCondition, Step, records, within};
 use crate::report::Reports;
 use crate::timing::Timing;
 
@@ -29,12 +29,12 @@ pub struct Promoted {
     /// All partitions of the topics, also of those that were promoted earlier.
     pub partitions: Vec<Cut>,
     /// The conditions that were waived, skipped, or only noted.
-    pub unmet: Vec<Unmet>,
+    pub unmet: Vec<FailedCondition>,
 }
 
 /// The operator's wish for a checked promotion.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Order<'a> {
+pub struct PromotionOrder<'a> {
     /// The topics; `None` for all mirrors.
     pub topics: Option<&'a [String]>,
     /// Whether ACLs first stop the writers at the source.
@@ -63,9 +63,9 @@ pub struct Cut {
 /// A failed check lifts the fence, also that of an earlier promotion whose broker has stopped midway.
 pub fn promote<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
-    order: Order<'a>,
+    order: PromotionOrder<'a>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
         let image = here.image();
@@ -95,15 +95,15 @@ pub fn promote<'a>(
 /// Fences topics that are promoted already, if that is ordered, and names their stray writes.
 async fn revisit(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
-    order: Order<'_>,
+    order: PromotionOrder<'_>,
     topics: &[Arc<Topic>],
-) -> Result<Vec<Unmet>> {
-    let (mut fence, mut strays) = (Tally::new(Step::Promote, order.waived), Tally::new(Step::Force, &[]));
+) -> Result<Vec<FailedCondition>> {
+    let (mut fence, mut strays) = (CheckResults::new(Step::Promote, order.waived), CheckResults::new(Step::Force, &[]));
     if order.fence && !topics.is_empty() {
         let claim = Claim::take(here, timing, topics.iter().map(|topic| topic.id).collect()).await?;
-        let raised = within(here, 4 * timing.patience, raise(source, here, topics)).await;
+        let raised = within(here, 4 * timing.retry_budget, raise(source, here, topics)).await;
         claim.release(here).await;
         fence.ok(Condition::Fence, raised.and_then(|raised| raised));
     }
@@ -114,20 +114,20 @@ async fn revisit(
 
 async fn check_and_order(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
-    order: Order<'_>,
-) -> Result<Vec<Unmet>> {
-    let (checked, tally) = check(source, here, timing, order).await;
-    let mut conditions = match tally.conclude() {
+    order: PromotionOrder<'_>,
+) -> Result<Vec<FailedCondition>> {
+    let (checked, checks) = check(source, here, timing, order).await;
+    let mut conditions = match checks.conclude() {
         Ok(mut unmet) if !checked.is_empty() => {
-            let is_blind = tally.has(Condition::Source);
+            let is_blind = checks.has(Condition::Source);
             unmet.extend(old_offsets(here, &here.image(), if is_blind { &checked } else { &[] }).unmet());
             // The end of the link trusts the source less for a forced topic, so a stop forces only its own topic.
             let image = here.image();
             let has_stopped = |topic: &Arc<Topic>| {
                 let adopted = image.topic_by_id(topic.id).and_then(|topic| topic.adopted.as_ref());
-                tally.has(Condition::Stopped) && adopted.is_some_and(|adopted| !adopted.stopped.is_empty())
+                checks.has(Condition::Stopped) && adopted.is_some_and(|adopted| !adopted.stopped.is_empty())
             };
             let (forced, whole): (Vec<_>, Vec<_>) =
                 checked.into_iter().partition(|topic| is_blind || has_stopped(topic));
@@ -156,37 +156,37 @@ async fn check_and_order(
 
 /// Promotes `topics`, or all mirrors, without asking the source (rule E14).
 pub fn force<'a>(
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
     topics: Option<&'a [String]>,
 ) -> LocalBoxFuture<'a, Result<Promoted>> {
     Box::pin(async move {
-        let (image, reports, mut tally) = (here.image(), here.reports().await, Tally::new(Step::Force, &[]));
+        let (image, reports, mut checks) = (here.image(), here.reports().await, CheckResults::new(Step::Force, &[]));
         let mut mirrors = select(&image, topics)?;
         mirrors.retain(|topic| topic.is_mirror());
         submit(here, &mirrors, Promotion::Forced).await?;
         let partitions = cuts(here, timing, topics).await?;
-        records::known(&mirrors, &reports, &mut tally);
+        records::known(&mirrors, &reports, &mut checks);
         // The copy may have passed further gaps before its cut.
-        tally.forget(Condition::Gaps);
-        records::known(&select(&here.image(), topics)?, &Reports::new(), &mut tally);
-        tally.merge(old_offsets(here, &image, &mirrors));
-        Ok(Promoted { partitions, unmet: tally.unmet() })
+        checks.forget(Condition::Gaps);
+        records::known(&select(&here.image(), topics)?, &Reports::new(), &mut checks);
+        checks.merge(old_offsets(here, &image, &mirrors));
+        Ok(Promoted { partitions, unmet: checks.unmet() })
     })
 }
 
 /// Names the offsets that groups may lack if `mirrors` are promoted without a last import.
-fn old_offsets(here: &dyn Here, image: &Image, mirrors: &[Arc<Topic>]) -> Tally<'static> {
-    let mut tally = Tally::new(Step::Force, &[]);
+fn old_offsets(here: &dyn LocalCluster, image: &Image, mirrors: &[Arc<Topic>]) -> CheckResults<'static> {
+    let mut checks = CheckResults::new(Step::Force, &[]);
     let age = image.imported_offsets_at().map(|at| here.now().wall.saturating_sub(at).max(0) / 1_000 + 1);
     let older = age.map_or_else(
         || "all groups may lack them".to_owned(),
         |age| format!("the commits of the last {age} s may be missing"),
     );
-    tally.add(Condition::Offsets, (!mirrors.is_empty()).then_some(older));
+    checks.add(Condition::Offsets, (!mirrors.is_empty()).then_some(older));
     let young = mirrors.iter().filter(|topic| topic.adopted.as_ref().is_some_and(|adopted| !adopted.is_copied));
-    tally.add(Condition::Offsets, young.map(|topic| format!("{} was in its first copy", topic.name)));
-    tally
+    checks.add(Condition::Offsets, young.map(|topic| format!("{} was in its first copy", topic.name)));
+    checks
 }
 
 /// The adopted topics `names`, or all of them.
@@ -205,17 +205,17 @@ fn select(image: &Image, names: Option<&[String]>) -> Result<Vec<Arc<Topic>>> {
     if topics.is_empty() { Err(Error::Invalid("there is no mirror to promote".to_owned())) } else { Ok(topics) }
 }
 
-async fn submit(here: &dyn Here, topics: &[Arc<Topic>], kind: Promotion) -> Result<()> {
+async fn submit(here: &dyn LocalCluster, topics: &[Arc<Topic>], kind: Promotion) -> Result<()> {
     if topics.is_empty() {
         return Ok(());
     }
     propose(here, AdoptionCommand::Promote(topics.iter().map(|topic| topic.id).collect(), kind)).await
 }
 
-async fn cuts(here: &dyn Here, timing: Timing, names: Option<&[String]>) -> Result<Vec<Cut>> {
+async fn cuts(here: &dyn LocalCluster, timing: Timing, names: Option<&[String]>) -> Result<Vec<Cut>> {
     let topics = select(&here.image(), names)?;
     let (deadline, mut reports) =
-        (here.now().instant.after(timing.still.max(2 * timing.patience) + timing.patience), Reports::new());
+        (here.now().instant.after(timing.still.max(2 * timing.retry_budget) + timing.retry_budget), Reports::new());
     loop {
         // Only the leader that has made a cut knows the aborted transactions, so the first report counts.
         for (at, report) in here.reports().await.into_iter().filter(|(_, report)| report.cut.is_some()) {

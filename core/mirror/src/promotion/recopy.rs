@@ -10,7 +10,7 @@ use millrace_types::{Offset, TopicPartition};
 use crate::change::scope::Scope;
 use crate::change::{propose, topics};
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source::{self, Cluster, End};
 
 /// The result of [`recopy`].
@@ -37,7 +37,7 @@ pub struct Dropped {
 /// mirror. `ours` are the brokers of this cluster.
 pub fn recopy<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     topic: &'a str,
     ours: &'a dyn Brokers,
     confirmed: bool,
@@ -66,7 +66,7 @@ pub fn recopy<'a>(
 
 async fn dropped(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     ours: &dyn Brokers,
     theirs: &Cluster,
     topic: &Topic,
@@ -100,7 +100,7 @@ async fn dropped(
 /// if the topics share only their name.
 async fn forks(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     theirs: &Cluster,
     own: &Cluster,
     topic: &Topic,

@@ -12,10 +12,10 @@ use millrace_metadata::config::{
 use millrace_metadata::security::{Authorizer, super_users};
 use millrace_types::acl::{ANY_USER, Acl, Permission, ResourceType};
 
+use super::checks::CheckResults;
 use super::condition::Condition;
 use super::limits;
 use super::setup::of_cluster;
-use super::tally::Tally;
 use crate::change::scope::Scope;
 use crate::change::security::{fence_of, followed_acls, has_acl, missing_users};
 use crate::source::{self, Cluster, Config, Group};
@@ -37,26 +37,26 @@ pub(crate) async fn look(
     cluster: &Cluster,
     topics: &[&str],
     groups: &[Group],
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) -> Access {
     let image = &*scope.image;
-    let config = tally.ok(Condition::Limits, source::broker_config(source, cluster).await);
-    let acls = of_cluster(tally, Condition::Source, source::acls(source, Target::Any).await);
-    let missing_users = of_cluster(tally, Condition::Source, missing_users(source, image).await).unwrap_or_default();
-    tally.add(Condition::Logins, missing_users.iter().cloned());
-    tally.add(Condition::Limits, config.iter().flat_map(|config| limits::differences(config, image)));
-    tally.add(Condition::Mechanisms, config.iter().flat_map(mechanisms));
+    let config = checks.ok(Condition::Limits, source::broker_config(source, cluster).await);
+    let acls = of_cluster(checks, Condition::Source, source::acls(source, Target::Any).await);
+    let missing_users = of_cluster(checks, Condition::Source, missing_users(source, image).await).unwrap_or_default();
+    checks.add(Condition::Logins, missing_users.iter().cloned());
+    checks.add(Condition::Limits, config.iter().flat_map(|config| limits::differences(config, image)));
+    checks.add(Condition::Mechanisms, config.iter().flat_map(mechanisms));
 
     let fences: BTreeSet<Acl> = image.unsorted_topics().flat_map(|topic| fence_of(topic)).collect();
     let theirs = || acls.iter().flatten().flatten().filter(|acl| !fences.contains(acl));
     let follows = followed_acls(scope);
     let allowed = theirs().filter(|acl| acl.permission == Permission::Allow && follows(acl));
     let is_enforced = Authorizer::of(&image.local().config).is_enabled();
-    for name in strangers(image, allowed).filter(|name| !missing_users.contains(name)) {
+    for name in outsiders(image, allowed).filter(|name| !missing_users.contains(name)) {
         // A certificate or a token can have any name, so nothing proves that this one cannot log in.
         let is_sure = is_enforced && !name.contains('=') && !has_outside_logins(image);
         let condition = if is_sure { Condition::Logins } else { Condition::Mechanisms };
-        tally.add(condition, [format!("{name} has ACLs at the source, and no password here")]);
+        checks.add(condition, [format!("{name} has ACLs at the source, and no password here")]);
     }
 
     let is_open = match &acls {
@@ -68,12 +68,12 @@ pub(crate) async fn look(
     if is_open && is_enforced && !image.local().config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND) {
         let both = || theirs().chain(image.security().acls().iter());
         let (of_topic, of_group) = (has_acl(both(), ResourceType::Topic), has_acl(both(), ResourceType::Group));
-        tally.add(
+        checks.add(
             Condition::OpenAccess,
             topics.iter().filter(|name| !of_topic(name)).map(|name| format!("topic {name}")),
         );
         let groups = groups.iter().filter(|group| !group.offsets.is_empty() && !of_group(&group.id));
-        tally.add(Condition::OpenAccess, groups.map(|group| format!("group {}", group.id)));
+        checks.add(Condition::OpenAccess, groups.map(|group| format!("group {}", group.id)));
     }
     Access { config, acls, missing_users }
 }
@@ -106,7 +106,7 @@ pub(crate) fn against_fence(config: Option<&Config>, has_authorizer: bool) -> Op
 }
 
 /// The users that `acls` name, and that are unknown here.
-fn strangers<'a>(image: &Image, acls: impl Iterator<Item = &'a Acl>) -> impl Iterator<Item = String> {
+fn outsiders<'a>(image: &Image, acls: impl Iterator<Item = &'a Acl>) -> impl Iterator<Item = String> {
     let mut names: BTreeSet<&str> = acls.map(|acl| acl.principal.as_str()).collect();
     names.retain(|name| ![ANY_USER, "User:ANONYMOUS"].contains(name));
     super_users(&image.local().config).iter().for_each(|name| _ = names.remove(name.as_str()));

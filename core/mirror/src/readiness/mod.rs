@@ -3,7 +3,7 @@
 //! | file | content |
 //! | --- | --- |
 //! | `condition.rs` | the conditions, their remedies, and the steps that each one stops |
-//! | `tally.rs` | the conditions that one check has found unmet |
+//! | `checks.rs` | the conditions that one check has found unmet |
 //! | `records.rs` | the records of both clusters |
 //! | `setup.rs` | topics, settings, ACLs and quotas |
 //! | `access.rs`, `limits.rs` | the logins, permissions and broker settings on which clients rely |
@@ -11,17 +11,17 @@
 //! | `wait.rs` | the check before a group moves |
 
 pub(crate) mod access;
+mod checks;
 mod condition;
 mod limits;
 pub(crate) mod records;
 pub(crate) mod setup;
 pub(crate) mod space;
-mod tally;
 mod wait;
 
+pub(crate) use self::checks::CheckResults;
+pub use self::checks::{Effect, FailedCondition};
 pub use self::condition::Condition;
 pub(crate) use self::condition::Step;
-pub(crate) use self::tally::Tally;
-pub use self::tally::{Effect, Unmet};
 pub use self::wait::level;
 pub(crate) use self::wait::within;

@@ -9,11 +9,11 @@ use millrace_ask::Brokers;
 use millrace_metadata::Topic;
 use millrace_types::{Instant, LeaderEpoch, Offset, TopicPartition};
 
+use super::checks::CheckResults;
 use super::condition::Condition;
-use super::tally::Tally;
 use crate::change::scope::names;
 use crate::error::Result;
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::report::{Report, Reports};
 use crate::source::{self, End};
 use crate::timing::Timing;
@@ -37,16 +37,16 @@ pub(crate) fn span(offsets: &Range<Offset>) -> String {
 }
 
 /// Adds the stops, gaps and pauses of `topics`, for which the source is not needed.
-pub(crate) fn known(topics: &[Arc<Topic>], reports: &Reports, tally: &mut Tally<'_>) {
+pub(crate) fn known(topics: &[Arc<Topic>], reports: &Reports, checks: &mut CheckResults<'_>) {
     for (topic, adopted) in topics.iter().filter_map(|topic| Some((topic, topic.adopted.as_ref()?))) {
         for number in 0..topic.partition_count() {
             let (name, report) = (&topic.name, reports.get(&TopicPartition::new(topic.id, number)));
             let gaps = adopted.gaps.get(&number).into_iter().flatten();
-            tally.add(Condition::Gaps, gaps.map(|gap| format!("{name}-{number} lacks {}", span(gap))));
+            checks.add(Condition::Gaps, gaps.map(|gap| format!("{name}-{number} lacks {}", span(gap))));
             let stop = adopted.stopped.get(&number).copied().or_else(|| report?.stop).filter(|_| topic.is_mirror());
-            tally.add(Condition::Stopped, stop.map(|stop| format!("{name}-{number} ({stop})")));
+            checks.add(Condition::Stopped, stop.map(|stop| format!("{name}-{number} ({stop})")));
             let pause = report.filter(|report| report.is_paused).and_then(|report| report.error.as_ref());
-            tally.add(Condition::Space, pause.map(|cause| format!("{name}-{number} ({cause})")));
+            checks.add(Condition::Space, pause.map(|cause| format!("{name}-{number} ({cause})")));
         }
     }
 }
@@ -54,9 +54,9 @@ pub(crate) fn known(topics: &[Arc<Topic>], reports: &Reports, tally: &mut Tally<
 /// Reads the ends of `mirrors` on both sides, and adds all conditions that need no more than that.
 pub(crate) async fn look(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     mirrors: &[Arc<Topic>],
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) -> Result<Positions> {
     let (cluster, names) = (source::cluster(source).await?, names(mirrors));
     // In this order, a write between the two reads does not look like an open transaction.
@@ -65,14 +65,14 @@ pub(crate) async fn look(
     // A gap is noted before the copy passes it, so these metadata are read last.
     let image = here.image();
     let now: Vec<Arc<Topic>> = mirrors.iter().filter_map(|topic| image.topic_by_id(topic.id).cloned()).collect();
-    known(&now, &reports, tally);
+    known(&now, &reports, checks);
     let mut positions = Positions::new();
     for topic in &now {
         let (name, leaders) = (&topic.name, cluster.origin_of(topic).map_or(&[][..], |theirs| &theirs.leaders));
         match (leaders.len(), topic.partitions.len()) {
-            (0, _) => tally.add(Condition::Stopped, [format!("{name} (the source has deleted it, or hides it)")]),
+            (0, _) => checks.add(Condition::Stopped, [format!("{name} (the source has deleted it, or hides it)")]),
             (theirs, ours) if theirs == ours => {}
-            (theirs, ours) => tally.add(Condition::Behind, [format!("{name} has {ours} of {theirs} partitions")]),
+            (theirs, ours) => checks.add(Condition::Behind, [format!("{name} has {ours} of {theirs} partitions")]),
         }
         for (number, leader) in (0..topic.partition_count()).zip(leaders) {
             let at = TopicPartition::new(topic.id, number);
@@ -81,10 +81,10 @@ pub(crate) async fn look(
                 continue;
             }
             let ends = high.of(name, number).and_then(|high| Ok((high, stable.of(name, number)?)));
-            let Some((high, stable)) = tally.ok(Condition::Source, ends) else { continue };
+            let Some((high, stable)) = checks.ok(Condition::Source, ends) else { continue };
             let (name, is_compacted) = (format!("{name}-{number}"), topic.settings.compact);
             let open = (stable < high).then(|| format!("{name} from offset {stable}, at the source"));
-            tally.add(Condition::OpenTransactions, open);
+            checks.add(Condition::OpenTransactions, open);
             positions.insert(at, Position { name, high, stable, epoch: leader.epoch, is_compacted, report });
         }
     }
@@ -109,15 +109,15 @@ impl Position {
 /// by then. An open transaction counts only in a compacted topic, where it hides the last values.
 pub(crate) async fn catch_up(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     deadline: Instant,
     mirrors: &[Arc<Topic>],
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) {
-    let (mut first, soon) = (Positions::new(), here.now().instant.after(timing.patience / 2));
+    let (mut first, soon) = (Positions::new(), here.now().instant.after(timing.retry_budget / 2));
     loop {
-        let mut found = tally.fresh();
+        let mut found = checks.fresh();
         let positions = look(source, here, mirrors, &mut found).await;
         found.forget(Condition::OpenTransactions);
         for (at, now) in found.ok(Condition::Source, positions).into_iter().flatten() {
@@ -138,7 +138,7 @@ pub(crate) async fn catch_up(
         let limit = if is_hopeless && found.has(Condition::Behind) { soon.min(deadline) } else { deadline };
         let is_settled = !found.has(Condition::Behind) && (found.holds() || found.needs_operator());
         if is_settled || here.now().instant >= limit {
-            return tally.merge(found);
+            return checks.merge(found);
         }
         here.sleep(timing.round / 16).await;
     }

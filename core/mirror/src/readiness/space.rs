@@ -7,11 +7,11 @@ use millrace_cluster::size;
 use millrace_metadata::Image;
 use millrace_metadata::config::DEFAULT_REPLICATION_FACTOR;
 
+use super::checks::CheckResults;
 use super::condition::Condition;
-use super::tally::Tally;
-use crate::change::topics::Wanted;
+use crate::change::topics::DesiredState;
 use crate::error::Result;
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source::{self, Cluster, End};
 
 /// Returns the bytes of one replica of each topic whose size is known.
@@ -40,11 +40,11 @@ pub(crate) async fn sizes(source: &dyn Brokers, cluster: &Cluster, tiered: &[Str
 
 /// Adds the brokers on which an even share of the topics that are still to copy does not fit.
 pub(crate) async fn look(
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     image: &Image,
-    wanted: &Wanted,
+    wanted: &DesiredState,
     sizes: &BTreeMap<String, u64>,
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) {
     let (brokers, mut needed) = (image.data_brokers().count().max(1) as u64, 0_u64);
     let own = image.replication_factor(DEFAULT_REPLICATION_FACTOR);
@@ -58,7 +58,7 @@ pub(crate) async fn look(
             Some(bytes) => {
                 needed = needed.saturating_add(bytes.saturating_mul(brokers.min(replicas.unsigned_abs().into())))
             }
-            None => tally.add(Condition::Space, [format!("the size of {} is unknown", topic.name)]),
+            None => checks.add(Condition::Space, [format!("the size of {} is unknown", topic.name)]),
         }
     }
     let (share, rooms) = (needed / brokers, here.rooms().await);
@@ -69,6 +69,6 @@ pub(crate) async fn look(
             size(share),
             room.map_or_else(|| "not answered".into(), |room| size(*room))
         );
-        tally.add(Condition::Space, room.is_none_or(|room| *room < share).then_some(case));
+        checks.add(Condition::Space, room.is_none_or(|room| *room < share).then_some(case));
     }
 }

@@ -10,58 +10,63 @@ use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
+use super::checks::{CheckResults, FailedCondition};
 use super::condition::{Condition, Step};
-use super::tally::{Tally, Unmet};
 use super::{records, setup};
 use crate::change::pending::Pending;
 use crate::change::scope::{Scope, mirrors};
 use crate::change::sweep::sweep;
 use crate::change::{fresh_image, propose, raise_epoch};
 use crate::error::{Error, Result};
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::source;
 use crate::timing::Timing;
 
 /// Reads the source afresh, waits for its records, and imports the offsets. The step holds if no result blocks.
 pub fn level<'a>(
     source: &'a dyn Brokers,
-    here: &'a dyn Here,
+    here: &'a dyn LocalCluster,
     timing: Timing,
     waived: &'a [Condition],
-) -> LocalBoxFuture<'a, Result<Vec<Unmet>>> {
+) -> LocalBoxFuture<'a, Result<Vec<FailedCondition>>> {
     Box::pin(async move {
         fresh_image(here).await?.link().ok_or(Error::NoLink)?;
-        let (mut tally, limit) = (Tally::new(Step::Wait, waived), 4 * (timing.markers + timing.patience));
-        let result = within(here, limit, look(source, here, timing, &mut tally)).await;
-        tally.ok(Condition::Source, result.and_then(|result| result));
-        Ok(tally.unmet())
+        let (mut checks, limit) = (CheckResults::new(Step::Wait, waived), 4 * (timing.markers + timing.retry_budget));
+        let result = within(here, limit, look(source, here, timing, &mut checks)).await;
+        checks.ok(Condition::Source, result.and_then(|result| result));
+        Ok(checks.unmet())
     })
 }
 
 /// Ends `work` with an error if it takes longer than `limit`.
-pub(crate) async fn within<T>(here: &dyn Here, limit: Duration, work: impl Future<Output = T>) -> Result<T> {
+pub(crate) async fn within<T>(here: &dyn LocalCluster, limit: Duration, work: impl Future<Output = T>) -> Result<T> {
     match select(pin!(work), here.sleep(limit)).await {
         Either::Left((result, _)) => Ok(result),
         Either::Right(_) => Err(Error::too_slow(limit)),
     }
 }
 
-async fn look(source: &dyn Brokers, here: &dyn Here, timing: Timing, tally: &mut Tally<'_>) -> Result<()> {
+async fn look(
+    source: &dyn Brokers,
+    here: &dyn LocalCluster,
+    timing: Timing,
+    checks: &mut CheckResults<'_>,
+) -> Result<()> {
     let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
-    setup::follow(source, here, timing, &scope, &cluster, None, tally).await?;
-    tally.forget(Condition::Formats);
+    setup::follow(source, here, timing, &scope, &cluster, None, checks).await?;
+    checks.forget(Condition::Formats);
     let image = here.image();
     let unfed = image.topics().filter(|topic| topic.is_mirror() && !image.feeds(topic));
-    tally.add(Condition::Stopped, unfed.map(|topic| format!("{} (it has another source)", topic.name)));
-    let mut records = tally.fresh();
-    let deadline = here.now().instant.after(timing.patience);
+    checks.add(Condition::Stopped, unfed.map(|topic| format!("{} (it has another source)", topic.name)));
+    let mut records = checks.fresh();
+    let deadline = here.now().instant.after(timing.retry_budget);
     records::catch_up(source, here, timing, deadline, &mirrors(&image), &mut records).await;
     records.forget(Condition::OpenTransactions);
-    tally.merge(records);
-    if tally.holds() && !mirrors(&image).is_empty() {
-        let deadline = here.now().instant.after(timing.markers + timing.patience);
-        let result = import(source, here, timing, deadline, tally).await;
-        tally.ok(Condition::Offsets, result);
+    checks.merge(records);
+    if checks.holds() && !mirrors(&image).is_empty() {
+        let deadline = here.now().instant.after(timing.markers + timing.retry_budget);
+        let result = import(source, here, timing, deadline, checks).await;
+        checks.ok(Condition::Offsets, result);
     }
     Ok(())
 }
@@ -69,10 +74,10 @@ async fn look(source: &dyn Brokers, here: &dyn Here, timing: Timing, tally: &mut
 #[mutation(WaitWithoutImport => Ok(()))]
 async fn import(
     source: &dyn Brokers,
-    here: &dyn Here,
+    here: &dyn LocalCluster,
     timing: Timing,
     deadline: Instant,
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) -> Result<()> {
     // Older offsets may still wait in the executor, and would replace these if they had their epoch.
     raise_epoch(here, &mirrors(&here.image()), None).await?;
@@ -87,8 +92,8 @@ async fn import(
         match holder {
             None => break reports,
             Some((topic, number)) if here.now().instant >= deadline => {
-                tally.add(Condition::Offsets, [format!("they wait for the records of {topic}-{number}")]);
-                tally.fail(Condition::Offsets, errors.into_iter().chain(unread));
+                checks.add(Condition::Offsets, [format!("they wait for the records of {topic}-{number}")]);
+                checks.fail(Condition::Offsets, errors.into_iter().chain(unread));
                 return Ok(());
             }
             Some(_) => here.sleep(timing.round / 16).await,
@@ -100,13 +105,13 @@ async fn import(
             Some(format!("{}-{}", pending.image.topic_by_id(at.topic)?.name, at.partition))
         };
         let open = open.filter_map(|report| Some(format!("{} from offset {}", name(report.partition)?, report.stable)));
-        tally.add(Condition::OpenTransactions, open);
+        checks.add(Condition::OpenTransactions, open);
     }
     if pending.is_complete {
         errors.extend(sweep(source, here, timing, &pending.image, &mirrors, &pending.groups).await);
     }
     for result in pending.import(here, timing, &reports).await {
-        tally.add(Condition::MovedGroups, result.map_err(|error| errors.push(error)).ok().flatten());
+        checks.add(Condition::MovedGroups, result.map_err(|error| errors.push(error)).ok().flatten());
     }
     if let Some(link) = pending
         .image
@@ -115,6 +120,6 @@ async fn import(
     {
         propose(here, AdoptionCommand::OffsetsAt(link.cluster_id.clone(), pending.read_at.wall)).await?;
     }
-    tally.fail(Condition::Offsets, errors);
+    checks.fail(Condition::Offsets, errors);
     Ok(())
 }

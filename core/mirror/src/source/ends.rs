@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use millrace_ask::{Answer, Ask, Brokers, EARLIEST, LATEST, Patience, Place};
+use millrace_ask::{Answer, Brokers, EARLIEST, LATEST, LeaderClient, PartitionName, RetryBudget};
 use millrace_client::ClientError;
 use millrace_types::acl::Operation;
 use millrace_types::{LeaderEpoch, Offset};
@@ -38,7 +38,7 @@ impl Ends {
         self.0.get(topic).and_then(|ends| ends.get(&partition)).cloned().unwrap_or_else(no_leader)
     }
 
-    fn new(places: &[Place<'_>], answers: impl Iterator<Item = Answer<Offset>>) -> Self {
+    fn new(places: &[PartitionName<'_>], answers: impl Iterator<Item = Answer<Offset>>) -> Self {
         let mut ends = Self::default();
         for (&(topic, partition), answer) in places.iter().zip(answers).filter(|(_, answer)| !matches!(answer, Ok(..0)))
         {
@@ -52,7 +52,7 @@ impl Ends {
 /// Reads one offset of each partition of `topics`, which must be distinct.
 pub async fn ends(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str], end: End) -> Ends {
     let leaders = &|topic: &str, partition| cluster.topics.get(topic)?.leader(partition);
-    let (ask, places) = (Ask { brokers, leaders, patience: Patience::NONE }, places(cluster, topics));
+    let (ask, places) = (LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }, places(cluster, topics));
     let timestamp = match end {
         End::Start => EARLIEST,
         End::LocalStart => EARLIEST_LOCAL,
@@ -65,11 +65,11 @@ pub async fn ends(brokers: &dyn Brokers, cluster: &Cluster, topics: &[&str], end
 /// Reads the offset at which `epoch` ends in each partition of `topic`.
 pub async fn epoch_ends(brokers: &dyn Brokers, cluster: &Cluster, topic: &str, epoch: LeaderEpoch) -> Ends {
     let leaders = &|topic: &str, partition| cluster.topics.get(topic)?.leader(partition);
-    let (ask, places) = (Ask { brokers, leaders, patience: Patience::NONE }, places(cluster, &[topic]));
+    let (ask, places) = (LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }, places(cluster, &[topic]));
     Ends::new(&places, ask.epoch_ends(topic, places.len(), epoch).await.into_iter())
 }
 
-fn places<'a>(cluster: &Cluster, topics: &[&'a str]) -> Vec<Place<'a>> {
+fn places<'a>(cluster: &Cluster, topics: &[&'a str]) -> Vec<PartitionName<'a>> {
     let count = |name: &str| cluster.topics.get(name).map_or(0, |topic| topic.leaders.len());
     topics.iter().flat_map(|&name| (0..).take(count(name)).map(move |partition| (name, partition))).collect()
 }

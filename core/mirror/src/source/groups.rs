@@ -17,7 +17,7 @@ use millrace_metadata::{CONSUMER_OFFSETS, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset};
 
-use super::request::{BATCH, ask, check};
+use super::request::{ITEMS_PER_REQUEST, ask, check};
 use super::topics::{Cluster, Leader, known_to};
 use crate::error::{Error, Result};
 
@@ -167,11 +167,11 @@ impl Reader<'_> {
         });
         let (shares, mut groups): (Vec<Group>, Vec<Group>) = groups.partition(|group| group.is_share);
         let mut read = BTreeMap::new();
-        for batch in groups.chunks(BATCH) {
+        for batch in groups.chunks(ITEMS_PER_REQUEST) {
             read.extend(self.committed(coordinator, batch).await?);
         }
         let mut errors = Vec::new();
-        for batch in shares.chunks(BATCH) {
+        for batch in shares.chunks(ITEMS_PER_REQUEST) {
             match self.starts(coordinator, batch).await {
                 Ok(starts) => read.extend(starts),
                 Err(error) => read.extend(batch.iter().map(|group| (group.id.clone(), Err(error.clone())))),

@@ -12,7 +12,7 @@ use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::groups::Group;
-use super::request::{BATCH, ask, check, optional};
+use super::request::{ITEMS_PER_REQUEST, ask, check, optional};
 use crate::error::Result;
 
 /// The topics that the members of each group read. Only groups that show members have an entry.
@@ -27,7 +27,7 @@ pub async fn readers(brokers: &dyn Brokers, groups: &[Group], topics: &[&str]) -
     let active: Vec<&Group> = groups.iter().filter(|group| group.has_members != Some(false)).collect();
     let mut known = Subscriptions::new();
     let alike = active.chunk_by(|one, next| (one.coordinator, one.is_share) == (next.coordinator, next.is_share));
-    for batch in alike.flat_map(|groups| groups.chunks(BATCH)) {
+    for batch in alike.flat_map(|groups| groups.chunks(ITEMS_PER_REQUEST)) {
         let ids: Vec<GroupId> = batch.iter().map(|group| text(&group.id).into()).collect();
         if batch[0].is_share {
             share(brokers, batch[0].coordinator, ids, &mut known).await?;

@@ -14,7 +14,7 @@ pub use self::ends::{End, Ends, ends, epoch_ends};
 pub(crate) use self::groups::confirmed_offsets;
 pub use self::groups::{Committed, Group, groups, groups_in_use};
 pub use self::members::readers;
-pub(crate) use self::request::{BATCH, ask, check, explain, failed_read};
+pub(crate) use self::request::{ITEMS_PER_REQUEST, ask, check, explain, failed_read};
 pub use self::security::{acls, create_acls, delete_acls, quotas, users};
 pub use self::topics::{
     Cluster, Leader, SourceTopic, cluster, cluster_with_operations, cluster_without_topics, may_describe, sizes,

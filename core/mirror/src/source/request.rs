@@ -8,7 +8,7 @@ use millrace_types::acl::Operation;
 use crate::error::{Error, Result};
 
 /// The most groups or configurations in one request.
-pub(crate) const BATCH: usize = 200;
+pub(crate) const ITEMS_PER_REQUEST: usize = 200;
 
 /// Sends a request of the API `$api`, and waits for its response.
 macro_rules! ask {

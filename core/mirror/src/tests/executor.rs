@@ -6,7 +6,7 @@ use millrace_protocol::{BatchBuilder, Codec};
 
 use super::world::World;
 use crate::executor::Stray;
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::plan::{check_addresses, plan, start};
 use crate::promotion::force;

@@ -10,16 +10,20 @@ use millrace_types::TopicPartition;
 use super::kafka::Cluster;
 use super::world::World;
 use crate::change::propose;
-use crate::host::Here;
-use crate::promotion::{Dropped, Order, force, promote, recopy};
+use crate::host::LocalCluster;
+use crate::promotion::{Dropped, PromotionOrder, force, promote, recopy};
 use crate::timing::Timing;
 
 /// Promotes `t`. Returns the whole seconds that it took, and the error or the cut.
 async fn timed(world: &World, fence: bool) -> (i64, String) {
     let start = world.now().wall;
-    let result =
-        promote(&world.kafka, world, Timing::default(), Order { topics: Some(&["t".to_owned()]), fence, waived: &[] })
-            .await;
+    let result = promote(
+        &world.kafka,
+        world,
+        Timing::default(),
+        PromotionOrder { topics: Some(&["t".to_owned()]), fence, waived: &[] },
+    )
+    .await;
     let text = result.map_or_else(|error| error.to_string(), |promoted| promoted.partitions[0].cut.to_string());
     ((world.now().wall - start) / 1000, text)
 }
@@ -115,7 +119,8 @@ fn a_name_that_exists_here_fails_the_promotion_of_all_topics() {
     drop(world.command(Command::CreateTopics(CreateTopics { topics, validate_only: false })));
     world.copied.borrow_mut().remove("out");
     world.run(async {
-        let error = promote(&world.kafka, &world, Timing::default(), Order::default()).await.unwrap_err().to_string();
+        let error =
+            promote(&world.kafka, &world, Timing::default(), PromotionOrder::default()).await.unwrap_err().to_string();
         assert!(error.contains("names exist here: out."), "{error}");
         assert_eq!(timed(&world, false).await.1, "10");
     });

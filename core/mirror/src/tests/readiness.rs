@@ -15,25 +15,25 @@ use crate::change::propose;
 use crate::change::security::{fence_acl, would_lock_out};
 use crate::error::Result;
 use crate::executor::Findings;
-use crate::host::Here;
+use crate::host::LocalCluster;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::plan::{Selection, plan, start};
-use crate::promotion::{Order, Promoted, end, force, promote};
-use crate::readiness::{Condition, Effect, Unmet, level};
+use crate::promotion::{Promoted, PromotionOrder, end, force, promote};
+use crate::readiness::{Condition, Effect, FailedCondition, level};
 use crate::timing::Timing;
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 async fn promote_all(world: &World, fence: bool, waived: &[Condition]) -> Result<Promoted> {
-    promote(&world.kafka, world, Timing::default(), Order { topics: None, fence, waived }).await
+    promote(&world.kafka, world, Timing::default(), PromotionOrder { topics: None, fence, waived }).await
 }
 
-async fn wait(world: &World) -> Vec<Unmet> {
+async fn wait(world: &World) -> Vec<FailedCondition> {
     level(&world.kafka, world, Timing::default(), &[]).await.unwrap()
 }
 
 #[track_caller]
-fn assert_names(unmet: &[Unmet], condition: Condition, effect: Effect, case: &str) {
+fn assert_names(unmet: &[FailedCondition], condition: Condition, effect: Effect, case: &str) {
     let found =
         unmet.iter().any(|one| (one.condition, one.effect) == (condition, effect) && one.details.contains(case));
     assert!(found, "no {condition:?} with {case:?} in {unmet:?}");

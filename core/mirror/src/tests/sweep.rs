@@ -6,8 +6,8 @@ use millrace_types::{ErrorCode, TopicPartition};
 
 use super::world::World;
 use crate::change::propose;
-use crate::host::Here;
-use crate::promotion::{Order, force, promote};
+use crate::host::LocalCluster;
+use crate::promotion::{PromotionOrder, force, promote};
 use crate::timing::Timing;
 
 /// An earlier executor has imported the offset in the present epoch, and now the source shows none.
@@ -72,8 +72,14 @@ fn a_stopped_or_promoted_topic_keeps_its_offsets() {
 #[test]
 fn a_checked_promotion_removes_a_deleted_offset_or_refuses() {
     let (world, topics) = (World::new(), ["t".to_owned()]);
-    let check =
-        || promote(&world.kafka, &world, Timing::default(), Order { topics: Some(&topics), ..Order::default() });
+    let check = || {
+        promote(
+            &world.kafka,
+            &world,
+            Timing::default(),
+            PromotionOrder { topics: Some(&topics), ..PromotionOrder::default() },
+        )
+    };
     world.run(async {
         // The executor reads no offsets while it waits for these records.
         world.ends("out", 20, 10);

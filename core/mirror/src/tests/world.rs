@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use millrace_ask::Clock;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
-use millrace_coordinator::{HeldImports, Import, Imported};
+use millrace_coordinator::{HeldImports, Import, ImportResult};
 use millrace_metadata::adoption::Adopted;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{Command, CommandResult, Image, TopicIds, apply, plan};
@@ -18,8 +18,8 @@ use millrace_types::{BrokerId, Now, Offset, TopicPartition};
 
 use super::kafka::Cluster;
 use crate::executor::{Findings, run};
-use crate::follower::tests::mirrored_with;
-use crate::host::Here;
+use crate::fetcher::tests::mirrored_with;
+use crate::host::LocalCluster;
 use crate::report::{Report, Reports, newest};
 use crate::timing::Timing;
 
@@ -52,7 +52,7 @@ impl World {
             kafka,
             copied: RefCell::new([("t", (10, 10)), ("out", (10, 10))].into()),
             imported: Cell::default(),
-            import_answer: RefCell::new(RoutedAnswer::Data(Imported::default().encode())),
+            import_answer: RefCell::new(RoutedAnswer::Data(ImportResult::default().encode())),
             findings: RefCell::default(),
             is_unconfirmed: Cell::default(),
             image: RefCell::new(mirrored_with("delete", BrokerConfig::new(config.iter().copied()).unwrap()).image()),
@@ -107,7 +107,7 @@ impl Clock for World {
     }
 }
 
-impl Here for World {
+impl LocalCluster for World {
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
     }

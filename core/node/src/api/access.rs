@@ -68,9 +68,9 @@ pub(crate) struct Checks {
 
 /// A client's permissions in one metadata image. A handler keeps them to filter the answers of other cores, so that the
 /// whole request is decided by the same ACLs.
-pub(super) struct Rights(Option<(Arc<Settings>, Arc<Image>, Viewer)>);
+pub(super) struct Permissions(Option<(Arc<Settings>, Arc<Image>, Viewer)>);
 
-impl Rights {
+impl Permissions {
     /// Whether the operation is allowed. Nothing is written to the audit log.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.0.as_ref().is_none_or(|(settings, image, Viewer { principal, host })| {
@@ -154,8 +154,8 @@ impl Context<'_> {
     }
 
     /// Returns the client's permissions, for use after the handler has returned.
-    pub(super) fn rights(&self) -> Rights {
-        Rights(self.viewer().map(|viewer| (Arc::clone(&self.shared.settings), self.image(), viewer)))
+    pub(super) fn rights(&self) -> Permissions {
+        Permissions(self.viewer().map(|viewer| (Arc::clone(&self.shared.settings), self.image(), viewer)))
     }
 
     /// Returns the identity that determines what the client sees, or `None` if it may do everything.
@@ -196,7 +196,7 @@ impl Context<'_> {
     /// the response cache, where nothing can be audited.
     pub(super) fn audit_refusals<'r>(&mut self, operation: Operation, resources: impl Iterator<Item = Resource<'r>>) {
         if self.settings.authorizer.is_enabled() {
-            resources.take(super::answer::LARGE).for_each(|resource| _ = self.may(operation, resource));
+            resources.take(super::answer::LARGE_RESPONSE_ITEMS).for_each(|resource| _ = self.may(operation, resource));
         }
     }
 

@@ -18,7 +18,7 @@ use millrace_types::{ErrorCode, Producer, TransactionFlow};
 
 use super::access::Resource;
 use super::groups::{distinct, text};
-use super::transaction_call::{self, Addressed, Answered};
+use super::transaction_call::{self, Answered, RoutedRequest};
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
 
@@ -97,7 +97,7 @@ fn find(image: &Image, name: &str, partition: i32) -> Result<NamedPartition, Err
 }
 
 /// Builds the request for one transaction. Either all of its partitions are added, or none.
-fn address(image: &Image, transaction: &AddPartitionsToTxnTransaction, connection: Option<u64>) -> Addressed {
+fn address(image: &Image, transaction: &AddPartitionsToTxnTransaction, connection: Option<u64>) -> RoutedRequest {
     let named = transaction.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |number| (topic, *number)));
     let partitions: Result<Vec<_>, _> = named.map(|(topic, number)| find(image, &topic.name, number)).collect();
     let add = AddPartitions {

@@ -6,7 +6,7 @@ use kafka_protocol::messages::{AlterConfigsRequest, AlterConfigsResponse, ApiKey
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{Command, CommandResult, ConfigOperation, ItemError, Outcome, ResourceChange, SetConfigs};
 
-use super::config_resource::{Named, check_alter, merge, parse, sign_letters};
+use super::config_resource::{NamedResource, check_alter, merge, parse, sign_dead_letters};
 use super::{Api, Context, Step, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -22,7 +22,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut slots = Vec::with_capacity(request.resources.len());
     let mut resources = Vec::new();
     for resource in request.resources {
-        let named = Named { kind: resource.resource_type, name: resource.resource_name };
+        let named = NamedResource { kind: resource.resource_type, name: resource.resource_name };
         let parsed = parse(named.kind, &named.name);
         let done = match parsed.and_then(|parsed| check_alter(cx, named.kind, &named.name).map(|()| parsed)) {
             Err(error) => Some(Err(error)),
@@ -32,7 +32,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                     .iter()
                     .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
                     .collect();
-                resources.push(sign_letters(
+                resources.push(sign_dead_letters(
                     cx,
                     ResourceChange { resource: parsed, operation: ConfigOperation::Replace(values) },
                 ));
@@ -49,8 +49,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     Ok(metadata_call::send(cx, command, TIMEOUT_MS, Box::new(finish)))
 }
 
-fn response(outcomes: Vec<(Named, Outcome<()>)>) -> AlterConfigsResponse {
-    let one = |(named, outcome): (Named, Outcome<()>)| {
+fn response(outcomes: Vec<(NamedResource, Outcome<()>)>) -> AlterConfigsResponse {
+    let one = |(named, outcome): (NamedResource, Outcome<()>)| {
         let response =
             AlterConfigsResourceResponse::default().with_resource_type(named.kind).with_resource_name(named.name);
         match outcome {

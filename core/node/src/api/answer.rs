@@ -8,12 +8,12 @@ use kafka_protocol::messages::ApiKey;
 
 use super::{Checks, Context, Outbox, Resume, Step};
 use crate::connection_state::{ConnectionState, Origin};
-use crate::responses::{Asked, Question};
+use crate::responses::{ArrivalTime, CacheKey};
 use crate::wire::{self, Frame, Response, WireError};
 
 /// A response with at least this many partitions, or items of similar size, is built on a worker thread. A smaller
 /// response takes at most a millisecond to build.
-pub(super) const LARGE: usize = 1_000;
+pub(super) const LARGE_RESPONSE_ITEMS: usize = 1_000;
 
 /// The broker state that a response depends on, which determines how long the response can be reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,8 +72,8 @@ impl fmt::Debug for BuildJob {
 }
 
 impl Context<'_> {
-    /// Builds a response with `make`. `size` is its estimated number of items. Below [`LARGE`] items, the response is
-    /// built at once; otherwise the result is a job for a worker thread.
+    /// Builds a response with `make`. `size` is its estimated number of items. Below [`LARGE_RESPONSE_ITEMS`] items,
+    /// the response is built at once; otherwise the result is a job for a worker thread.
     ///
     /// Large responses are cached, and `source` determines how long a cached response stays valid. The cache key is the
     /// API, the version, the listener, the bytes that `request` returns and, while ACLs are on, the client's identity.
@@ -86,7 +86,7 @@ impl Context<'_> {
         make: impl FnOnce(&Context<'_>) -> R + Send + 'static,
     ) -> Result<Answered, WireError> {
         let version = self.version;
-        if size < LARGE {
+        if size < LARGE_RESPONSE_ITEMS {
             return wire::encode_body(&make(self), version).map(Answered::Ready);
         }
         let question = self.question(api, request());
@@ -109,20 +109,20 @@ impl Context<'_> {
         let question = self.question(api, Bytes::new());
         self.build(self.shared.responses.ask(self.directory.generation()), Source::Directory, move || {
             let (request, make) = prepare();
-            (Question { request, ..question }, make)
+            (CacheKey { request, ..question }, make)
         })
     }
 
-    fn question(&self, api: ApiKey, request: Bytes) -> Question {
+    fn question(&self, api: ApiKey, request: Bytes) -> CacheKey {
         let listener = self.connection.origin.listener.clone();
-        Question { api: api as i16, version: self.version, listener, viewer: self.viewer(), request }
+        CacheKey { api: api as i16, version: self.version, listener, viewer: self.viewer(), request }
     }
 
     fn build<R: Response, M: FnOnce(&Context<'_>) -> R>(
         &self,
-        asked: Asked,
+        asked: ArrivalTime,
         source: Source,
-        prepare: impl FnOnce() -> (Question, M) + Send + 'static,
+        prepare: impl FnOnce() -> (CacheKey, M) + Send + 'static,
     ) -> Answered {
         // The principal of a SASL login is not in the connection's own origin.
         let origin = Origin { principal: self.connection.principal.clone(), ..self.connection.origin.clone() };

@@ -50,7 +50,7 @@ fn named_parts(entity: &QuotaEntity) -> impl Iterator<Item = (&'static str, Opti
 }
 
 /// The condition of a filter on one entity type.
-enum Wanted {
+enum EntityFilter {
     /// The entity has this type, with any name or as the default.
     Present,
     Exactly(EntityName),
@@ -66,8 +66,8 @@ fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let is_selected = move |quota: &&Quota| {
         filter.iter().zip(parts(&quota.entity)).all(|(wanted, name)| match wanted {
             None => name.is_none() || !is_strict,
-            Some(Wanted::Present) => name.is_some(),
-            Some(Wanted::Exactly(wanted)) => name == Some(wanted),
+            Some(EntityFilter::Present) => name.is_some(),
+            Some(EntityFilter::Exactly(wanted)) => name == Some(wanted),
         })
     };
     let size = cx.directory.image().security().quota_count();
@@ -79,7 +79,7 @@ fn describe(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 }
 
 /// Returns the condition on each of the [`TYPES`].
-fn read_filter(components: &[ComponentData]) -> Outcome<[Option<Wanted>; 3]> {
+fn read_filter(components: &[ComponentData]) -> Outcome<[Option<EntityFilter>; 3]> {
     let mut filter = [None, None, None];
     for component in components {
         let kind = component.entity_type.as_str();
@@ -88,10 +88,12 @@ fn read_filter(components: &[ComponentData]) -> Outcome<[Option<Wanted>; 3]> {
             return Err(ItemError::new(code, format!("Unsupported entity type {kind:.MAX_QUOTED$}")));
         };
         let wanted = match (component.match_type, component._match.as_deref()) {
-            (EXACT, Some(ip)) if kind == "ip" => Wanted::Exactly(EntityName::Named(canonical_host(ip).into_owned())),
-            (EXACT, Some(name)) => Wanted::Exactly(EntityName::Named(name.to_owned())),
-            (DEFAULT, None) => Wanted::Exactly(EntityName::Default),
-            (SPECIFIED, None) => Wanted::Present,
+            (EXACT, Some(ip)) if kind == "ip" => {
+                EntityFilter::Exactly(EntityName::Named(canonical_host(ip).into_owned()))
+            }
+            (EXACT, Some(name)) => EntityFilter::Exactly(EntityName::Named(name.to_owned())),
+            (DEFAULT, None) => EntityFilter::Exactly(EntityName::Default),
+            (SPECIFIED, None) => EntityFilter::Present,
             (EXACT | DEFAULT | SPECIFIED, _) => {
                 return Err(invalid("An exact match needs a name, and no other has one"));
             }

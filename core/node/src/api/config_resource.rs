@@ -1,7 +1,7 @@
 //! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{LETTER_KEYS, LETTER_USER};
+use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_USER};
 use millrace_metadata::{
     CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
 };
@@ -59,24 +59,24 @@ pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome
 
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.
-pub(super) fn sign_letters(cx: &Context<'_>, mut change: ResourceChange) -> ResourceChange {
+pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> ResourceChange {
     let keys: Vec<&String> = match &change.operation {
         ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
         ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
     };
-    let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == LETTER_USER.name);
-    let is_of_letters =
-        matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(LETTER_KEYS));
-    if is_of_letters && !names_user {
+    let names_user = cx.viewer().is_none() && keys.iter().any(|key| *key == DEAD_LETTER_USER.name);
+    let is_of_dead_letters =
+        matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(DEAD_LETTER_KEYS));
+    if is_of_dead_letters && !names_user {
         let user = Some(format!("{}@{}", cx.connection.principal, cx.connection.origin.client_host));
         match &mut change.operation {
             ConfigOperation::Replace(values) => {
-                values.retain(|(key, _)| key != LETTER_USER.name);
-                values.push((LETTER_USER.name.to_owned(), user));
+                values.retain(|(key, _)| key != DEAD_LETTER_USER.name);
+                values.push((DEAD_LETTER_USER.name.to_owned(), user));
             }
             ConfigOperation::Incremental(operations) => {
-                operations.retain(|(key, ..)| key != LETTER_USER.name);
-                operations.push((LETTER_USER.name.to_owned(), ConfigOperationKind::Set, user));
+                operations.retain(|(key, ..)| key != DEAD_LETTER_USER.name);
+                operations.push((DEAD_LETTER_USER.name.to_owned(), ConfigOperationKind::Set, user));
             }
         }
     }
@@ -90,7 +90,7 @@ pub(super) fn invalid(message: String) -> ItemError {
 
 /// A resource as named in the request.
 #[derive(Debug, Clone)]
-pub(super) struct Named {
+pub(super) struct NamedResource {
     /// The resource type code.
     pub(super) kind: i8,
     /// The resource name.
@@ -101,7 +101,10 @@ pub(super) struct Named {
 ///
 /// `slots` has one entry per resource. `Some` is an outcome that the handler already knew, such as a parse error.
 /// `None` marks a resource that was sent in the `SetConfigs` command; its outcome is taken from `result`.
-pub(super) fn merge(slots: Vec<(Named, Option<Outcome<()>>)>, result: CommandResult) -> Vec<(Named, Outcome<()>)> {
+pub(super) fn merge(
+    slots: Vec<(NamedResource, Option<Outcome<()>>)>,
+    result: CommandResult,
+) -> Vec<(NamedResource, Outcome<()>)> {
     let (mut outcomes, error) = match result {
         CommandResult::SetConfigs(outcomes) => (outcomes.into_iter(), None),
         other => (Vec::new().into_iter(), Some(error_of(other))),

@@ -7,7 +7,7 @@ use millrace_coordinator::{
     AssignedTopic, DescribedConsumer, DescribedConsumerGroup, GroupRequest, GroupResponse, Refusal,
 };
 
-use super::access::Rights;
+use super::access::Permissions;
 use super::describe_groups::{Plan, hidden_topic};
 use super::groups::{self, string};
 use super::{Api, Context, Step};
@@ -40,7 +40,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     })
 }
 
-fn visible(group: DescribedConsumerGroup, rights: &Rights) -> Result<DescribedConsumerGroup, Refusal> {
+fn visible(group: DescribedConsumerGroup, rights: &Permissions) -> Result<DescribedConsumerGroup, Refusal> {
     let mut topics = group.members.iter().flat_map(|member| member.assignment.iter().chain(&member.target));
     if topics.all(|topic| rights.sees_topic(&topic.name)) { Ok(group) } else { Err(hidden_topic()) }
 }

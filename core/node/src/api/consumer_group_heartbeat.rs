@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kafka_protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ApiKey, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use millrace_coordinator::{ConsumerBeat, ConsumerHeartbeat, GroupRequest, GroupResponse, Refusal};
+use millrace_coordinator::{ConsumerHeartbeat, ConsumerHeartbeatResult, GroupRequest, GroupResponse, Refusal};
 use millrace_metadata::membership::Feature;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
@@ -70,7 +70,7 @@ fn refused(refusal: Refusal) -> ConsumerGroupHeartbeatResponse {
         .with_error_message(refusal.message.as_deref().map(string))
 }
 
-fn accepted(beat: ConsumerBeat) -> ConsumerGroupHeartbeatResponse {
+fn accepted(beat: ConsumerHeartbeatResult) -> ConsumerGroupHeartbeatResponse {
     let topic =
         |(id, partitions): (TopicId, _)| TopicPartitions::default().with_topic_id(id.0).with_partitions(partitions);
     let assignment =

@@ -10,7 +10,7 @@ use millrace_metadata::{Command, CommandResult, CreateTopics, CreatedTopic, Imag
 use millrace_types::acl::Operation;
 use millrace_types::{BrokerId, ErrorCode};
 
-use super::access::{Resource, Rights};
+use super::access::{Permissions, Resource};
 use super::metadata_call::{self, error_of};
 use super::refused_topics::RefusedTopics;
 use super::{Api, Context, Step};
@@ -70,7 +70,7 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
 
 fn result_of(
     image: &Image,
-    rights: &Rights,
+    rights: &Permissions,
     version: i16,
     name: String,
     outcome: Outcome<CreatedTopic>,
@@ -97,7 +97,7 @@ fn result_of(
 
 fn configs(image: &Image, created: &CreatedTopic) -> Vec<CreatableTopicConfigs> {
     let rows = describe_topic(&created.overrides, &image.layers());
-    let config = |row: millrace_metadata::config::Described| {
+    let config = |row: millrace_metadata::config::DescribedKey| {
         CreatableTopicConfigs::default()
             .with_name(StrBytes::from_static_str(row.key.name))
             .with_value(row.value.map(StrBytes::from_string))

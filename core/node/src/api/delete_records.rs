@@ -23,7 +23,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DeleteRecordsRequest = wire::decode(body, cx.version)?;
     let image = cx.image();
     let deadline = deadline::after_ms(cx.now, request.timeout_ms);
-    let mut waiting = Deleting { response: DeleteRecordsResponse::default(), slots: Vec::new(), first: 0, left: 0 };
+    let mut waiting =
+        PendingDelete { response: DeleteRecordsResponse::default(), slots: Vec::new(), first: 0, left: 0 };
     for (at, topic) in request.topics.into_iter().enumerate() {
         let mut results = Vec::with_capacity(topic.partitions.len());
         for (index, wanted) in topic.partitions.iter().enumerate() {
@@ -83,7 +84,7 @@ fn result(partition: i32, error: ErrorCode) -> DeleteRecordsPartitionResult {
 }
 
 /// A request that waits for the answers of its partitions.
-struct Deleting {
+struct PendingDelete {
     response: DeleteRecordsResponse,
     /// Where each answer goes in `response`. Entry `n` is the topic index and partition index for the call with the
     /// token `first + n`.
@@ -92,7 +93,7 @@ struct Deleting {
     left: usize,
 }
 
-impl Deleting {
+impl PendingDelete {
     fn expect(&mut self, token: u64, slot: (usize, usize)) {
         if self.slots.is_empty() {
             self.first = token;
@@ -109,7 +110,7 @@ impl Deleting {
     }
 }
 
-impl Waiting for Deleting {
+impl Waiting for PendingDelete {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         let Some(result) = self.slot(token) else {
             return Ok(Resume::Wait);

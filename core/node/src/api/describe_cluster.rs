@@ -91,13 +91,13 @@ fn run(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.out
         .commands
         .push((token, ServiceCall::Command(ClientCommand { principal, host, body: Bytes::copy_from_slice(&body) })));
-    Ok(Step::Wait(Box::new(Running)))
+    Ok(Step::Wait(Box::new(PendingDescribe)))
 }
 
 /// A request that waits for the result of its command.
-struct Running;
+struct PendingDescribe;
 
-impl Waiting for Running {
+impl Waiting for PendingDescribe {
     fn resume(&mut self, cx: &mut Context<'_>, _token: u64, answer: Answer) -> Result<Resume, WireError> {
         let response = match answer.routed() {
             RoutedAnswer::Data(result) => {

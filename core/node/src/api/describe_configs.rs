@@ -10,7 +10,7 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{ApiKey, DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::config::{
-    ADVERTISED_LISTENERS, Described, Key, Kind, describe_broker, describe_client_metrics, describe_cluster_default,
+    ADVERTISED_LISTENERS, DescribedKey, Key, Kind, describe_broker, describe_client_metrics, describe_cluster_default,
     describe_group, describe_topic,
 };
 use millrace_metadata::{ConfigResource, Endpoint, Image, ItemError, check_topic_name};
@@ -28,7 +28,7 @@ pub(super) const API: Api = Api { key: ApiKey::DescribeConfigs, min: 1, advertis
 
 /// The optional details that the client wants for each config key.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct DescribeOptions {
     version: i16,
     synonyms: bool,
     documentation: bool,
@@ -36,15 +36,15 @@ struct Wanted {
 
 /// The approximate number of config keys per resource, used to estimate the size of a response.
 ///
-/// A worker thread builds the response if it has at least `LARGE` items. One config key takes about as much space as
-/// one partition, so each key counts as one item.
-const KEYS: usize = 32;
+/// A worker thread builds the response if it has at least `LARGE_RESPONSE_ITEMS` items. One config key takes about as
+/// much space as one partition, so each key counts as one item.
+const KEYS_PER_RESOURCE: usize = 32;
 
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: DescribeConfigsRequest = wire::decode(body.clone(), cx.version)?;
     let resources = request.resources.iter().filter_map(|one| protector(one.resource_type, &one.resource_name));
     cx.audit_refusals(Operation::DescribeConfigs, resources);
-    let size = request.resources.len().saturating_mul(KEYS);
+    let size = request.resources.len().saturating_mul(KEYS_PER_RESOURCE);
     let has_loggers = request.resources.iter().any(|resource| resource.resource_type == BROKER_LOGGER);
     let source = if has_loggers { Source::Moment } else { Source::Directory };
     let answered =
@@ -53,7 +53,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 }
 
 fn describe_all(cx: &Context<'_>, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
-    let wanted = Wanted {
+    let wanted = DescribeOptions {
         version: cx.version,
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
@@ -74,7 +74,7 @@ fn describe(
     cx: &Context<'_>,
     image: &Image,
     resource: &DescribeConfigsResource,
-    wanted: Wanted,
+    wanted: DescribeOptions,
 ) -> DescribeConfigsResult {
     let result = DescribeConfigsResult::default()
         .with_resource_type(resource.resource_type)
@@ -105,7 +105,7 @@ fn describe(
     result.with_error_message(None).with_configs(configs)
 }
 
-fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Vec<Described>, ItemError> {
+fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Vec<DescribedKey>, ItemError> {
     match resource {
         ConfigResource::Topic(name) => {
             check_topic_name(name).map_err(|text| ItemError::new(ErrorCode::InvalidTopicException, text))?;
@@ -139,7 +139,7 @@ fn rows(image: &Image, broker: BrokerId, resource: &ConfigResource) -> Result<Ve
 
 /// Describes this broker's configuration. If `advertised.listeners` is not set, its value is filled in from the
 /// endpoints that the broker registered.
-fn own(image: &Image, broker: BrokerId) -> Vec<Described> {
+fn own(image: &Image, broker: BrokerId) -> Vec<DescribedKey> {
     let mut rows = describe_broker(&image.layers());
     let advertised = rows.iter_mut().find(|row| row.key.name == ADVERTISED_LISTENERS.name);
     if let Some(row) = advertised.filter(|row| row.value.as_deref().is_none_or(str::is_empty)) {
@@ -160,7 +160,7 @@ fn url(endpoint: &Endpoint) -> String {
     if host.contains(':') { format!("{listener}://[{host}]:{port}") } else { format!("{listener}://{host}:{port}") }
 }
 
-fn config(row: Described, wanted: Wanted) -> DescribeConfigsResourceResult {
+fn config(row: DescribedKey, wanted: DescribeOptions) -> DescribeConfigsResourceResult {
     let synonyms = if wanted.synonyms { row.synonyms } else { Vec::new() };
     let synonyms = synonyms
         .into_iter()

@@ -10,7 +10,7 @@ use millrace_coordinator::{GroupRequest, GroupResponse, GroupState, GroupType, R
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::access::Rights;
+use super::access::Permissions;
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step, authorized};
 use crate::wire::{self, WireError};
@@ -108,7 +108,7 @@ fn is_classic(group: &millrace_coordinator::DescribedGroup) -> bool {
 /// Whether the broker has assigned a topic to a member that the client may not describe. `ConsumerGroupDescribe` and
 /// `ShareGroupDescribe` refuse such a group, so this API must not reveal it either. As in Kafka, the assignments of a
 /// classic group are not checked, since only its members know their format.
-fn has_hidden_topic(group: &millrace_coordinator::DescribedGroup, rights: &Rights) -> bool {
+fn has_hidden_topic(group: &millrace_coordinator::DescribedGroup, rights: &Permissions) -> bool {
     let mut topics = group.members.iter().flat_map(|member| member.assigned_topics());
     group.group_type != GroupType::Classic && topics.any(|topic| !rights.sees_topic(&topic))
 }

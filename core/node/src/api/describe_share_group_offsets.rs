@@ -16,7 +16,7 @@ use millrace_coordinator::{GroupRequest, ShareOffset, ShareRequest, ShareTopic, 
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
-use super::access::{Resource, Rights};
+use super::access::{Permissions, Resource};
 use super::groups::{self, string};
 use super::share::offsets::{self, Offsets, explain};
 use super::{Api, Context, Step, gather};
@@ -98,7 +98,7 @@ fn high_watermark(answer: Answer) -> Option<Offset> {
 
 /// Removes the offsets of the topics that the client may not describe. If the request names its topics, such a topic
 /// gets an error. Otherwise it is left out.
-fn visible(mut topics: Vec<ShareTopic>, rights: &Rights, is_named: bool) -> Vec<ShareTopic> {
+fn visible(mut topics: Vec<ShareTopic>, rights: &Permissions, is_named: bool) -> Vec<ShareTopic> {
     topics.retain_mut(|topic| {
         if rights.sees_topic(&topic.name) {
             return true;

@@ -7,7 +7,7 @@ use millrace_coordinator::transaction::{TransactionRequest, TransactionResponse}
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::access::Rights;
+use super::access::Permissions;
 use super::groups::{distinct, string, text};
 use super::transaction_call::{self, Answered};
 use super::{Api, Context, Step};
@@ -29,7 +29,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     })
 }
 
-fn state(answer: Answered, rights: &Rights) -> TransactionState {
+fn state(answer: Answered, rights: &Permissions) -> TransactionState {
     let Ok(TransactionResponse::Described(described)) = answer else {
         return TransactionState::default()
             .with_error_code(answer.err().unwrap_or(ErrorCode::UnknownServerError).code());

@@ -18,7 +18,7 @@ use millrace_metadata::{Image, Topic};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
-use self::waiting::Electing;
+use self::waiting::PendingElections;
 use super::access::Resource;
 use super::{Api, Context, Step, lookup};
 use crate::call::Call;
@@ -58,7 +58,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         _ => Err(ErrorCode::InvalidRequest),
     };
     let election = cx.require(Operation::Alter, Resource::Cluster).and(election);
-    let mut electing = Electing::new(deadline);
+    let mut electing = PendingElections::new(deadline);
     match request.topic_partitions {
         None => {
             if let Ok(election) = election {
@@ -82,7 +82,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 }
 
 /// Handles a request for all partitions. As in Kafka, partitions that need no election are left out of the response.
-fn all(cx: &mut Context<'_>, image: &Image, election: Election, electing: &mut Electing) {
+fn all(cx: &mut Context<'_>, image: &Image, election: Election, electing: &mut PendingElections) {
     for topic in image.topics() {
         electing.topic(TopicName(StrBytes::from_string(topic.name.to_string())));
         for number in 0..topic.partition_count() {
@@ -100,7 +100,7 @@ fn named(
     election: Result<Election, ErrorCode>,
     name: TopicName,
     numbers: BTreeSet<i32>,
-    electing: &mut Electing,
+    electing: &mut PendingElections,
 ) {
     let topic = lookup::topic_by_name(image, &name);
     electing.topic(name.clone());

@@ -1,5 +1,5 @@
 //! Delays requests that look up partition leaders until the elections in progress have ended, so that the response can
-//! name the new leaders ([`millrace_cluster::leaders::Leaderless`]).
+//! name the new leaders ([`millrace_cluster::leaders::LeaderlessPartitions`]).
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::wire::WireError;
 
 /// Responses are sent in request order, so a request that waits for an election holds up later responses. Once a later
 /// response is ready, the wait ends within this time: twice a usual election.
-const HELD_UP: Duration = Duration::from_millis(50);
+const MAX_HEAD_OF_LINE_WAIT: Duration = Duration::from_millis(50);
 
 /// Whether the frame is a request that looks up partition leaders. Such a request should be answered from the newest
 /// possible state.
@@ -25,14 +25,14 @@ pub fn asks_for_leaders(frame: &[u8]) -> bool {
 }
 
 /// The partitions whose leaders a request needs.
-pub(super) struct Question {
+pub(super) struct NeededLeaders {
     pub(super) asked: LeaderQuery,
     /// Whether the request is read-only. If so, later requests on the connection can start while this request waits.
     pub(super) changes_nothing: bool,
 }
 
 /// Decodes a request body to find the partitions whose leaders the request needs.
-type Read = fn(&Context<'_>, Bytes) -> Result<Question, WireError>;
+type Read = fn(&Context<'_>, Bytes) -> Result<NeededLeaders, WireError>;
 /// Handles the request.
 type Handle = fn(&mut Context<'_>, Bytes) -> Result<Step, WireError>;
 
@@ -42,9 +42,9 @@ pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handl
     if !cx.directory.leaderless().is_any(cx.now.instant) {
         return handle(cx, body);
     }
-    let Question { asked, changes_nothing } = read(cx, body.clone())?;
+    let NeededLeaders { asked, changes_nothing } = read(cx, body.clone())?;
     match Wait::begin(cx, asked) {
-        Some(wait) => Ok(Step::Wait(Box::new(Held { wait, body, handle, changes_nothing }))),
+        Some(wait) => Ok(Step::Wait(Box::new(HeldRequest { wait, body, handle, changes_nothing }))),
         None => handle(cx, body),
     }
 }
@@ -96,19 +96,19 @@ impl Wait {
 
     /// Shortens the wait, because a later request's response is ready and cannot be sent until this request finishes.
     pub(super) fn hurry(&mut self, now: Instant) {
-        self.limit = self.limit.min(now.after(HELD_UP));
+        self.limit = self.limit.min(now.after(MAX_HEAD_OF_LINE_WAIT));
     }
 }
 
 /// A request that is held back until the elections of its partitions end or the wait times out.
-struct Held {
+struct HeldRequest {
     wait: Wait,
     body: Bytes,
     handle: Handle,
     changes_nothing: bool,
 }
 
-impl Held {
+impl HeldRequest {
     fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.wait.goes_on(cx) {
             return Ok(Resume::Wait);
@@ -117,7 +117,7 @@ impl Held {
     }
 }
 
-impl Waiting for Held {
+impl Waiting for HeldRequest {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Result<Resume, WireError> {
         if self.wait.is_for(token) { self.go_on(cx) } else { Ok(Resume::Wait) }
     }

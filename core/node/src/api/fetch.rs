@@ -20,9 +20,9 @@ use kafka_protocol::messages::{ApiKey, FetchRequest};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use self::open::{Opened, Target};
+use self::open::{OpenedFetch, Target};
 use self::read::Outcome;
-use self::waiting::Fetching;
+use self::waiting::PendingFetch;
 use super::access::Resource;
 use super::{Api, Context, Resume, Step};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
@@ -58,7 +58,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         Ok(opened) => opened,
         Err(error) => return Ok(Step::Reply(respond::refusal(cx, error)?)),
     };
-    let mut fetching = Box::new(Fetching::new(cx, &request, opened));
+    let mut fetching = Box::new(PendingFetch::new(cx, &request, opened));
     match fetching.begin(cx)? {
         Resume::Wait => Ok(Step::Wait(fetching)),
         Resume::Become(waiting) => Ok(Step::Wait(waiting)),

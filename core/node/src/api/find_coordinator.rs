@@ -14,7 +14,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::access::Resource;
-use super::elections::{self, Question};
+use super::elections::{self, NeededLeaders};
 use super::groups::string;
 use super::{Api, Context, Step, metadata_call, transaction_call};
 use crate::wire::{self, Frame, WireError};
@@ -51,13 +51,13 @@ fn place(topic: &Topic, key: &str) -> Option<TopicPartition> {
 }
 
 /// Returns the partitions whose leaders coordinate the requested keys.
-fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
+fn question(cx: &Context<'_>, body: Bytes) -> Result<NeededLeaders, WireError> {
     let request: FindCoordinatorRequest = wire::decode(body, cx.version)?;
     let image = cx.image();
     let topic = topic_of(&image, request.key_type);
     let asked =
         LeaderQuery::Partitions(keys(cx.version, request).iter().filter_map(|key| place(topic?, key)).collect());
-    Ok(Question { asked, changes_nothing: topic.is_some() })
+    Ok(NeededLeaders { asked, changes_nothing: topic.is_some() })
 }
 
 fn keys(version: i16, request: FindCoordinatorRequest) -> Vec<StrBytes> {
@@ -124,13 +124,13 @@ fn no_transactions(version: i16) -> ErrorCode {
 }
 
 /// The broker id, host and port of a coordinator, or the reason why there is none.
-type Found = Result<(i32, StrBytes, i32), (ErrorCode, String)>;
+type CoordinatorResult = Result<(i32, StrBytes, i32), (ErrorCode, String)>;
 
 fn find_all(cx: &Context<'_>, image: &Image, key_type: i8, keys: Vec<Key>) -> Result<Frame, WireError> {
     answer_all(cx.version, keys, |key| find(cx, image, key_type, key))
 }
 
-fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> Found {
+fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> CoordinatorResult {
     let unavailable = |why: &str| (ErrorCode::CoordinatorNotAvailable, why.to_owned());
     let found = topic_of(image, key_type).and_then(|topic| Some((topic, place(topic, key)?)));
     let (topic, partition) = found.ok_or_else(|| unavailable("the coordinators' internal topic does not exist"))?;
@@ -149,7 +149,7 @@ fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> Found {
     Ok((leader.0, string(&endpoint.host), i32::from(endpoint.port)))
 }
 
-fn answer_all(version: i16, keys: Vec<Key>, find: impl Fn(&str) -> Found) -> Result<Frame, WireError> {
+fn answer_all(version: i16, keys: Vec<Key>, find: impl Fn(&str) -> CoordinatorResult) -> Result<Frame, WireError> {
     let coordinator = |(key, allowed): Key| {
         let found = allowed.map_err(|error| (error, error.message().to_owned())).and_then(|()| find(&key));
         let (error, message) = match &found {

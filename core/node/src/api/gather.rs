@@ -29,10 +29,10 @@ where
         return next(cx, Vec::new());
     }
     let (left, answers) = (tokens.len(), tokens.iter().map(|_| None).collect());
-    Ok(Step::Wait(Box::new(Gathering { tokens, answers, left, deadline, next: Some(next) })))
+    Ok(Step::Wait(Box::new(PendingGather { tokens, answers, left, deadline, next: Some(next) })))
 }
 
-struct Gathering<F> {
+struct PendingGather<F> {
     /// Tokens of the calls, ascending.
     tokens: Vec<u64>,
     answers: Vec<Option<Answer>>,
@@ -41,7 +41,7 @@ struct Gathering<F> {
     next: Option<F>,
 }
 
-impl<F> Waiting for Gathering<F>
+impl<F> Waiting for PendingGather<F>
 where
     F: FnOnce(&mut Context<'_>, Vec<Answer>) -> Result<Step, WireError> + Send + 'static,
 {

@@ -10,7 +10,7 @@ use millrace_metadata::{
 };
 
 use super::alter_configs::TIMEOUT_MS;
-use super::config_resource::{BROKER_LOGGER, Named, check_alter, invalid, merge, parse, sign_letters};
+use super::config_resource::{BROKER_LOGGER, NamedResource, check_alter, invalid, merge, parse, sign_dead_letters};
 use super::{Api, Context, Step, broker_loggers, metadata_call};
 use crate::wire::{self, WireError};
 
@@ -31,12 +31,12 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             match change(&resource) {
                 Err(error) => Some(Err(error)),
                 Ok(change) => {
-                    resources.push(sign_letters(cx, change));
+                    resources.push(sign_dead_letters(cx, change));
                     None
                 }
             }
         };
-        slots.push((Named { kind: resource.resource_type, name: resource.resource_name }, done));
+        slots.push((NamedResource { kind: resource.resource_type, name: resource.resource_name }, done));
     }
     if resources.is_empty() {
         return cx.reply(&response(merge(slots, CommandResult::SetConfigs(Vec::new()))));
@@ -62,8 +62,8 @@ fn change(resource: &AlterConfigsResource) -> Result<ResourceChange, ItemError> 
     Ok(ResourceChange { resource: parsed, operation: ConfigOperation::Incremental(operations) })
 }
 
-fn response(outcomes: Vec<(Named, Outcome<()>)>) -> IncrementalAlterConfigsResponse {
-    let one = |(named, outcome): (Named, Outcome<()>)| {
+fn response(outcomes: Vec<(NamedResource, Outcome<()>)>) -> IncrementalAlterConfigsResponse {
+    let one = |(named, outcome): (NamedResource, Outcome<()>)| {
         let response =
             AlterConfigsResourceResponse::default().with_resource_type(named.kind).with_resource_name(named.name);
         match outcome {

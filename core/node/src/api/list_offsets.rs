@@ -22,11 +22,11 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::access::Resource;
-use super::answer::{LARGE, Source};
+use super::answer::{LARGE_RESPONSE_ITEMS, Source};
 use super::{Api, Context, Resume, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
-use crate::remote::Unread;
+use crate::remote::RemoteReadError;
 use crate::wire::{self, Frame, WireError};
 
 /// The API `ListOffsets`.
@@ -79,44 +79,46 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     // A request for only earliest and latest offsets reads no records. So if it is large, a worker thread can build its
     // response. The response cache cannot detect that a log has grown. With `Source::Moment`, a cached response is
     // therefore reused only for requests that arrived before the broker began to build it.
-    if size >= LARGE && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL)) {
+    if size >= LARGE_RESPONSE_ITEMS
+        && partitions().all(|wanted| matches!(wanted.timestamp, LATEST | EARLIEST | EARLIEST_LOCAL))
+    {
         cx.version = cx.version.min(CODEC_MAX);
         let answered = cx.answer(
             API.key,
             size,
             Source::Moment,
             || Bytes::copy_from_slice(&body),
-            move |cx| Listing::new(request).ends(cx),
+            move |cx| PendingListOffsets::new(request).ends(cx),
         )?;
         return Ok(answered.into());
     }
-    let mut listing = Listing::new(request);
+    let mut listing = PendingListOffsets::new(request);
     listing.begin(cx);
     if listing.is_done() { Ok(Step::Reply(listing.reply(cx)?)) } else { Ok(Step::Wait(Box::new(listing))) }
 }
 
 /// The position of a partition entry: `(i, j)` means `topics[i].partitions[j]`, in both request and response.
-type Place = (usize, usize);
+type ResponseIndex = (usize, usize);
 
 /// A request in progress.
 ///
 /// Invariants: `response` lists the same partitions as `request`, in the same order. If `warming` is empty, `cold` is
 /// empty too.
-struct Listing {
+struct PendingListOffsets {
     request: ListOffsetsRequest,
     response: ListOffsetsResponse,
     /// The page-cache reads in progress, by token. Each value is the partition's place in the request, and the number
     /// of reads started for that partition.
-    warming: BTreeMap<u64, (Place, u32)>,
+    warming: BTreeMap<u64, (ResponseIndex, u32)>,
     /// Partitions queued for a page-cache read.
-    cold: VecDeque<Place>,
+    cold: VecDeque<ResponseIndex>,
     /// The searches that wait for the store. After a failure, each has the time at which it ends with an error.
-    remote: BTreeMap<Place, (Search, Option<Instant>)>,
+    remote: BTreeMap<ResponseIndex, (Search, Option<Instant>)>,
     /// The end of the wait for the store (KIP-1075).
     timeout: Instant,
 }
 
-impl Listing {
+impl PendingListOffsets {
     fn new(request: ListOffsetsRequest) -> Self {
         let topics = request.topics.iter().map(|topic| {
             let partitions = vec![ListOffsetsPartitionResponse::default(); topic.partitions.len()];
@@ -138,28 +140,28 @@ impl Listing {
         let timeout_ms = Some(self.request.timeout_ms).filter(|ms| *ms > 0).unwrap_or(DEFAULT_TIMEOUT_MS);
         self.timeout = deadline::after_ms(cx.now, timeout_ms);
         let image = cx.image();
-        for place in self.refuse(cx) {
-            self.look(cx, &image, place, 0);
+        for response_index in self.refuse(cx) {
+            self.look(cx, &image, response_index, 0);
         }
     }
 
     /// Builds the response to a request that asks only for earliest and latest offsets.
     fn ends(mut self, cx: &Context<'_>) -> ListOffsetsResponse {
         let image = cx.image();
-        for place in self.refuse(cx) {
-            let answer = self.find(cx, &image, place).map(|found| match found {
+        for response_index in self.refuse(cx) {
+            let answer = self.find(cx, &image, response_index).map(|found| match found {
                 Ok(Lookup::Known(found)) => Ok(found),
                 Ok(Lookup::Search { .. }) => Err(ErrorCode::OffsetNotAvailable),
                 Err(error) => Err(error),
             });
-            answer.into_iter().for_each(|answer| self.put(cx.version, place, answer));
+            answer.into_iter().for_each(|answer| self.put(cx.version, response_index, answer));
         }
         self.response
     }
 
     /// Refuses the partitions that the client may not describe, and those that the request lists more than once.
     /// Returns the positions of the remaining partitions.
-    fn refuse(&mut self, cx: &Context<'_>) -> Vec<Place> {
+    fn refuse(&mut self, cx: &Context<'_>) -> Vec<ResponseIndex> {
         let twice = named_twice(&self.request);
         let (mut refused, mut valid) = (Vec::new(), Vec::new());
         for (index, topic) in self.request.topics.iter().enumerate() {
@@ -174,48 +176,54 @@ impl Listing {
                 }
             }
         }
-        for (place, error) in refused {
-            self.put(cx.version, place, Err(error));
+        for (response_index, error) in refused {
+            self.put(cx.version, response_index, Err(error));
         }
         valid
     }
 
-    /// Looks up the requested offset for the partition at `place`; `None` if `place` is out of bounds.
-    fn find(&self, cx: &Context<'_>, image: &Image, place: Place) -> Option<Result<Lookup, ErrorCode>> {
+    /// Looks up the requested offset for the partition at `response_index`; `None` if `response_index` is out of
+    /// bounds.
+    fn find(
+        &self,
+        cx: &Context<'_>,
+        image: &Image,
+        response_index: ResponseIndex,
+    ) -> Option<Result<Lookup, ErrorCode>> {
         let committed_only = self.request.isolation_level == READ_COMMITTED;
-        let topic = self.request.topics.get(place.0)?;
-        Some(find(cx, image, &topic.name, topic.partitions.get(place.1)?, committed_only))
+        let topic = self.request.topics.get(response_index.0)?;
+        Some(find(cx, image, &topic.name, topic.partitions.get(response_index.1)?, committed_only))
     }
 
     /// Looks up the offset of one partition. `rounds` counts the page-cache reads already done for it.
-    fn look(&mut self, cx: &mut Context<'_>, image: &Image, place: Place, rounds: u32) {
-        let Some(found) = self.find(cx, image, place) else { return };
-        let waited = self.remote.remove(&place);
+    fn look(&mut self, cx: &mut Context<'_>, image: &Image, response_index: ResponseIndex, rounds: u32) {
+        let Some(found) = self.find(cx, image, response_index) else { return };
+        let waited = self.remote.remove(&response_index);
         let (view, since, end) = match found {
             Ok(Lookup::Search { view, since, end }) => (view, since, end),
-            Ok(Lookup::Known(found)) => return self.put(cx.version, place, Ok(found)),
-            Err(error) => return self.put(cx.version, place, Err(error)),
+            Ok(Lookup::Known(found)) => return self.put(cx.version, response_index, Ok(found)),
+            Err(error) => return self.put(cx.version, response_index, Err(error)),
         };
         let ((mut search, fails_at), now) = (waited.unwrap_or_else(|| (Search::new(since), None)), cx.now.instant);
         let answer = match cx.tiers(&view).search(&mut search, end.min(view.readable_end())) {
             Ok(ByTime::Cold(_)) if rounds >= MAX_WARM_ROUNDS => Err(ErrorCode::OffsetNotAvailable),
-            Ok(ByTime::Cold(job)) => return self.warm(cx, place, rounds, job),
+            Ok(ByTime::Cold(job)) => return self.warm(cx, response_index, rounds, job),
             // No readable record matches, but corruption hides a part of the log. The matching record may be there.
             Ok(ByTime::Found(None)) if view.hides(end) => Err(ErrorCode::KafkaStorageError),
             Ok(ByTime::Found(found)) => Ok(found),
-            Err(Unread::Failed(error)) => Err(error.error_code()),
-            Err(Unread::Remote { has_failed }) => {
+            Err(RemoteReadError::Failed(error)) => Err(error.error_code()),
+            Err(RemoteReadError::Remote { has_failed }) => {
                 match fails_at.or_else(|| has_failed.then(|| now.after(FAILURE_PAUSE))) {
                     Some(at) if now >= at.min(self.timeout) => Err(ErrorCode::KafkaStorageError),
                     None if now >= self.timeout => Err(ErrorCode::RequestTimedOut),
                     fails_at => {
-                        self.remote.insert(place, (search, fails_at));
+                        self.remote.insert(response_index, (search, fails_at));
                         return;
                     }
                 }
             }
         };
-        self.put(cx.version, place, answer);
+        self.put(cx.version, response_index, answer);
     }
 
     fn is_done(&self) -> bool {
@@ -223,23 +231,24 @@ impl Listing {
     }
 
     /// Starts a page-cache read for a partition, or queues the partition if too many reads are pending.
-    fn warm(&mut self, cx: &mut Context<'_>, place: Place, rounds: u32, job: WarmJob) {
+    fn warm(&mut self, cx: &mut Context<'_>, response_index: ResponseIndex, rounds: u32, job: WarmJob) {
         if self.warming.len() < MAX_COLD {
-            self.warming.insert(cx.warm(job), (place, rounds + 1));
+            self.warming.insert(cx.warm(job), (response_index, rounds + 1));
         } else {
-            self.cold.push_back(place);
+            self.cold.push_back(response_index);
         }
     }
 
     /// Stores the answer of a partition in the response.
-    fn put(&mut self, version: i16, place: Place, answer: Result<Found, ErrorCode>) {
-        let topic = self.request.topics.get(place.0);
-        let Some(index) = topic.and_then(|topic| topic.partitions.get(place.1)).map(|wanted| wanted.partition_index)
+    fn put(&mut self, version: i16, response_index: ResponseIndex, answer: Result<FoundOffset, ErrorCode>) {
+        let topic = self.request.topics.get(response_index.0);
+        let Some(index) =
+            topic.and_then(|topic| topic.partitions.get(response_index.1)).map(|wanted| wanted.partition_index)
         else {
             return;
         };
-        let topic = self.response.topics.get_mut(place.0);
-        if let Some(slot) = topic.and_then(|topic| topic.partitions.get_mut(place.1)) {
+        let topic = self.response.topics.get_mut(response_index.0);
+        if let Some(slot) = topic.and_then(|topic| topic.partitions.get_mut(response_index.1)) {
             *slot = partition_response(version, index, answer);
         }
     }
@@ -249,28 +258,28 @@ impl Listing {
     }
 }
 
-impl Waiting for Listing {
+impl Waiting for PendingListOffsets {
     fn resume(&mut self, _: &mut Context<'_>, _: u64, _: Answer) -> Result<Resume, WireError> {
         debug_assert!(false, "the request makes no calls");
         Ok(Resume::Wait)
     }
 
     fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Result<Resume, WireError> {
-        let Some((place, rounds)) = self.warming.remove(&token) else { return Ok(Resume::Wait) };
+        let Some((response_index, rounds)) = self.warming.remove(&token) else { return Ok(Resume::Wait) };
         let image = cx.image();
-        self.look(cx, &image, place, rounds);
+        self.look(cx, &image, response_index, rounds);
         while self.warming.len() < MAX_COLD
-            && let Some(place) = self.cold.pop_front()
+            && let Some(response_index) = self.cold.pop_front()
         {
-            self.look(cx, &image, place, 0);
+            self.look(cx, &image, response_index, 0);
         }
         if self.is_done() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
     }
 
     fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         let image = cx.image();
-        for place in self.remote.keys().copied().collect::<Vec<_>>() {
-            self.look(cx, &image, place, 0);
+        for response_index in self.remote.keys().copied().collect::<Vec<_>>() {
+            self.look(cx, &image, response_index, 0);
         }
         if self.is_done() { self.reply(cx).map(Resume::Reply) } else { Ok(Resume::Wait) }
     }
@@ -300,11 +309,11 @@ fn named_twice(request: &ListOffsetsRequest) -> BTreeSet<(&str, i32)> {
 }
 
 /// The timestamp, the offset and the leader epoch of a record; `None` when no record matches the timestamp.
-type Found = Option<(Timestamp, Offset, LeaderEpoch)>;
+type FoundOffset = Option<(Timestamp, Offset, LeaderEpoch)>;
 
 /// The answer for one partition, or the search that finds it.
 enum Lookup {
-    Known(Found),
+    Known(FoundOffset),
     Search { view: Arc<PartitionView>, since: Option<Timestamp>, end: Offset },
 }
 
@@ -351,7 +360,11 @@ fn find(
     }
 }
 
-fn partition_response(version: i16, partition: i32, answer: Result<Found, ErrorCode>) -> ListOffsetsPartitionResponse {
+fn partition_response(
+    version: i16,
+    partition: i32,
+    answer: Result<FoundOffset, ErrorCode>,
+) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse::default().with_partition_index(partition);
     match answer {
         Ok(Some((timestamp, offset, epoch))) => {

@@ -11,7 +11,7 @@ use millrace_coordinator::transaction::{TransactionFilter, TransactionRequest, T
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::access::{Resource, Rights};
+use super::access::{Permissions, Resource};
 use super::groups::{distinct, string};
 use super::transaction_call::{self, Answered};
 use super::{Api, Context, Step};
@@ -51,7 +51,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 
 /// Merges the lists of all coordinators. Fails if one of them has failed, because the client could not tell an
 /// incomplete list from a complete one.
-fn merge(answers: Vec<Answered>, pattern: Option<&Pattern>, rights: &Rights) -> Result<Vec<Listed>, ErrorCode> {
+fn merge(answers: Vec<Answered>, pattern: Option<&Pattern>, rights: &Permissions) -> Result<Vec<Listed>, ErrorCode> {
     let mut all = Vec::new();
     for answer in answers {
         match answer {

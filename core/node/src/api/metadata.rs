@@ -14,11 +14,11 @@ use millrace_metadata::Topic;
 use millrace_types::TopicId;
 use millrace_types::acl::Operation;
 
-use self::auto_create::Creating;
+use self::auto_create::PendingCreation;
 use self::response::{Item, Options};
 use super::access::Resource;
-use super::answer::LARGE;
-use super::elections::{self, Question};
+use super::answer::LARGE_RESPONSE_ITEMS;
+use super::elections::{self, NeededLeaders};
 use super::groups::distinct;
 use super::{Api, Context, Step};
 use crate::wire::{self, WireError};
@@ -34,10 +34,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
 }
 
 /// The partitions whose leaders the response contains.
-fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
+fn question(cx: &Context<'_>, body: Bytes) -> Result<NeededLeaders, WireError> {
     let request: MetadataRequest = wire::decode(body, cx.version)?;
     let topics = request.topics.filter(|topics| cx.version > 0 || !topics.is_empty());
-    let Some(topics) = topics else { return Ok(Question { asked: LeaderQuery::All, changes_nothing: true }) };
+    let Some(topics) = topics else { return Ok(NeededLeaders { asked: LeaderQuery::All, changes_nothing: true }) };
     let image = cx.image();
     let find = |topic: &MetadataRequestTopic| match &topic.name {
         Some(name) => image.topic(name),
@@ -49,7 +49,7 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<Question, WireError> {
     // If the request names a missing topic, it may auto-create that topic. So the request is read-only only when all of
     // its topics exist.
     let changes_nothing = found.len() == topics.len();
-    Ok(Question { asked: LeaderQuery::Topics(found), changes_nothing })
+    Ok(NeededLeaders { asked: LeaderQuery::Topics(found), changes_nothing })
 }
 
 fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
@@ -75,7 +75,10 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     if by_id {
         let image = cx.image();
-        let known = topics.iter().take(LARGE).filter_map(|topic| image.topic_by_public_id(TopicId(topic.topic_id)));
+        let known = topics
+            .iter()
+            .take(LARGE_RESPONSE_ITEMS)
+            .filter_map(|topic| image.topic_by_public_id(TopicId(topic.topic_id)));
         cx.audit_refusals(Operation::Describe, known.map(|topic| Resource::Topic(&topic.name)));
         let items = distinct_if_few(topics.iter().map(|topic| topic.topic_id).collect());
         let items = items.into_iter().map(|id| Item::Id(TopicId(id))).collect();
@@ -85,14 +88,14 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     cx.audit_refusals(Operation::Describe, names.iter().map(|name| Resource::Topic(name)));
     let may_create = cx.image().defaults().auto_create_topics && request.allow_auto_topic_creation;
     if may_create {
-        return Creating::begin(cx, names, options);
+        return PendingCreation::begin(cx, names, options);
     }
     response::answer(cx, Some(names.into_iter().map(Item::Name).collect()), options).map(Step::from)
 }
 
 /// Deduplicates `values` if the list is short. [`response::answer`] deduplicates long lists on a worker thread.
 fn distinct_if_few<T: Ord + Clone>(values: Vec<T>) -> Vec<T> {
-    if values.len() < LARGE { distinct(values) } else { values }
+    if values.len() < LARGE_RESPONSE_ITEMS { distinct(values) } else { values }
 }
 
 /// Returns the `INVALID_REQUEST` entry for `topic`, used when the whole request is rejected.

@@ -27,7 +27,7 @@ pub(super) fn then(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, 
     let is_audited = matches!(command, Command::Security(_));
     let token = cx.call(Call::Metadata(command));
     let deadline = deadline::after_ms(cx.now, timeout_ms);
-    Step::Wait(Box::new(Commanding { token, deadline, charges, is_audited, finish: Some(finish) }))
+    Step::Wait(Box::new(PendingCommand { token, deadline, charges, is_audited, finish: Some(finish) }))
 }
 
 /// Extracts the metadata command's result from `answer`. Any other kind of answer becomes a failure.
@@ -69,7 +69,7 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
     }
 }
 
-struct Commanding {
+struct PendingCommand {
     token: u64,
     deadline: Instant,
     charges: Option<Charges>,
@@ -78,7 +78,7 @@ struct Commanding {
     finish: Option<Continue>,
 }
 
-impl Commanding {
+impl PendingCommand {
     fn finish(&mut self, cx: &mut Context<'_>, mut result: CommandResult) -> Result<Resume, WireError> {
         if let Some(charges) = self.charges.take() {
             charges.settle(cx, &mut result);
@@ -90,7 +90,7 @@ impl Commanding {
     }
 }
 
-impl Waiting for Commanding {
+impl Waiting for PendingCommand {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         if token != self.token {
             return Ok(Resume::Wait);

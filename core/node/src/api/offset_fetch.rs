@@ -16,7 +16,7 @@ use millrace_metadata::Image;
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
-use super::access::{Resource, Rights};
+use super::access::{Permissions, Resource};
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step, lookup};
 use crate::wire::{self, Frame, WireError};
@@ -152,7 +152,7 @@ type Fetched = Result<Vec<FetchedTopic>, ErrorCode>;
 
 /// Removes the offsets of the topics that the client may not describe from a coordinator's answer.
 struct Filter {
-    rights: Rights,
+    rights: Permissions,
     /// Whether the request names its topics. Such a topic gets an error, and any other is left out.
     is_named: bool,
 }

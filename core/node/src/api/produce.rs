@@ -15,7 +15,7 @@ mod waiting;
 use bytes::Bytes;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
-use millrace_coordinator::DelayRoom;
+use millrace_coordinator::DelayCapacity;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
 use millrace_metadata::{Image, Topic, kinds};
 use millrace_protocol::{BatchHeader, BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
@@ -24,9 +24,9 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, Offset, TopicPartition};
 
 use self::append::Append;
-use self::respond::Verdict;
+use self::respond::PartitionResult;
 use self::verify::Verifier;
-use self::waiting::Producing;
+use self::waiting::PendingProduce;
 use super::access::Resource;
 use super::{Api, Context, Step, adopted, lookup};
 use crate::deadline;
@@ -67,7 +67,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     let image = cx.image();
     let verifier = Verifier::new(request.transactional_id.as_ref().map(|id| id.as_str()));
-    let mut producing = Producing::new(acks == Ok(Acks::None), verifier);
+    let mut producing = PendingProduce::new(acks == Ok(Acks::None), verifier);
     let id = request.transactional_id.as_ref();
     let may_use_id = id.map_or(Ok(()), |id| cx.require(Operation::Write, Resource::TransactionalId(id)));
     for topic in request.topic_data {
@@ -86,9 +86,9 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                 Ok(Target { acks: acks?, deadline, topic: writable(cx, &image, topic)?, is_of_registry })
             });
             let number = data.index;
-            match target.map_err(Verdict::refused).and_then(|target| accept(cx, target, data)) {
+            match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
                 Ok((append, check)) => producing.take(cx, append, check),
-                Err(verdict) => producing.record_verdict(cx.version, number, verdict),
+                Err(result) => producing.record_result(cx.version, number, result),
             }
         }
     }
@@ -113,32 +113,36 @@ fn writable<'a>(cx: &Context<'_>, image: &Image, topic: &'a Topic) -> Result<&'a
 
 /// Checks that a partition can accept a write. Returns the append's parameters and the job that validates
 /// its records, or the error to report.
-fn accept(cx: &Context<'_>, target: Target<'_>, data: PartitionProduceData) -> Result<(Append, CheckJob), Verdict> {
+fn accept(
+    cx: &Context<'_>,
+    target: Target<'_>,
+    data: PartitionProduceData,
+) -> Result<(Append, CheckJob), PartitionResult> {
     let (number, records) = (data.index, data.records);
     if data.unknown_tagged_fields.contains_key(&conditional::TAG) && target.topic.settings.conditional_bytes.is_none() {
-        return Err(Verdict::declined(conditional::Refusal::NotEnabled));
+        return Err(PartitionResult::declined(conditional::Refusal::NotEnabled));
     }
     let view = lookup::hosted(cx.directory, target.topic, number);
     let partition = TopicPartition::new(target.topic.id, number);
-    let view = view.map_err(|error| Verdict::refused(error).at(partition))?;
+    let view = view.map_err(|error| PartitionResult::refused(error).at(partition))?;
     // Check leadership and the number of in-sync replicas early. Both may change before the append, so the replica
     // checks them again.
     let leads = view.leader_epoch().is_some();
     // Only a leader is sure to know the cut, and the refusal is final.
     let is_read_only = adopted::is_read_only(target.topic, &view);
     if !leads && (view.leader().is_some() || is_read_only) {
-        return Err(Verdict::refused(ErrorCode::NotLeaderOrFollower).at(partition));
+        return Err(PartitionResult::refused(ErrorCode::NotLeaderOrFollower).at(partition));
     }
     if is_read_only {
         let refusal = cx.image().mirror_refusal(target.topic);
-        return Err(Verdict::explained(refusal.code, refusal.message));
+        return Err(PartitionResult::explained(refusal.code, refusal.message));
     }
     if target.acks == Acks::All && leads && view.in_sync() < min_in_sync(target.topic, number) {
-        return Err(Verdict::refused(ErrorCode::NotEnoughReplicas));
+        return Err(PartitionResult::refused(ErrorCode::NotEnoughReplicas));
     }
     let records = records.unwrap_or_default();
     if target.topic.settings.is_scheduled {
-        check_delay_room(cx, partition, &records)?;
+        check_delay_capacity(cx, partition, &records)?;
     }
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let check = CheckJob::new(records, limits(target.topic, cx.version), cx.now.wall);
@@ -146,19 +150,19 @@ fn accept(cx: &Context<'_>, target: Target<'_>, data: PartitionProduceData) -> R
 }
 
 /// Refuses the jobs for which a share group has no memory.
-fn check_delay_room(cx: &Context<'_>, partition: TopicPartition, batch: &[u8]) -> Result<(), Verdict> {
+fn check_delay_capacity(cx: &Context<'_>, partition: TopicPartition, batch: &[u8]) -> Result<(), PartitionResult> {
     let is_delayed =
         || BatchHeader::parse(batch).is_ok_and(|it| it.max_timestamp > cx.now.wall.saturating_add(SOON_MS));
     let refused = match cx.shared.delays.room_in(partition, cx.now.instant) {
-        DelayRoom::Full => "records",
-        DelayRoom::Scarce if is_delayed() => "delayed records",
-        DelayRoom::Scarce | DelayRoom::Ample => return Ok(()),
+        DelayCapacity::Full => "records",
+        DelayCapacity::Scarce if is_delayed() => "delayed records",
+        DelayCapacity::Scarce | DelayCapacity::Ample => return Ok(()),
     };
     let text = format!(
         "The partition takes no more {refused}: the coordinator of a share group has no memory for its delayed jobs. \
          Wait until some are due, or raise memory.budget.bytes. The refusal also ends 30 s after the group's last fetch."
     );
-    Err(Verdict::explained(ErrorCode::PolicyViolation, text))
+    Err(PartitionResult::explained(ErrorCode::PolicyViolation, text))
 }
 
 /// Returns the base offset that a batch names, and the batch with the base offset 0 that its validation demands.

@@ -8,7 +8,7 @@ use millrace_coordinator::{
     ShareResponse,
 };
 
-use super::access::Rights;
+use super::access::Permissions;
 use super::describe_groups::{Plan, hidden_topic};
 use super::groups::{self, string};
 use super::share::offsets::explain;
@@ -40,7 +40,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     })
 }
 
-fn visible(group: DescribedShareGroup, rights: &Rights) -> Result<DescribedShareGroup, Refusal> {
+fn visible(group: DescribedShareGroup, rights: &Permissions) -> Result<DescribedShareGroup, Refusal> {
     let mut topics = group.members.iter().flat_map(|member| &member.assignment);
     if topics.all(|topic| rights.sees_topic(&topic.name)) { Ok(group) } else { Err(hidden_topic()) }
 }

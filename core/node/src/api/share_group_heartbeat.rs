@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use kafka_protocol::messages::{ApiKey, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use millrace_coordinator::{
-    ConsumerBeat, GroupRequest, GroupResponse, Refusal, ShareHeartbeat, ShareRequest, ShareResponse,
+    ConsumerHeartbeatResult, GroupRequest, GroupResponse, Refusal, ShareHeartbeat, ShareRequest, ShareResponse,
 };
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId};
@@ -49,7 +49,7 @@ fn refused(refusal: Refusal) -> ShareGroupHeartbeatResponse {
     ShareGroupHeartbeatResponse::default().with_error_code(code).with_error_message(message)
 }
 
-fn accepted(beat: ConsumerBeat) -> ShareGroupHeartbeatResponse {
+fn accepted(beat: ConsumerHeartbeatResult) -> ShareGroupHeartbeatResponse {
     let topic =
         |(id, partitions): (TopicId, _)| TopicPartitions::default().with_topic_id(id.0).with_partitions(partitions);
     let assignment =

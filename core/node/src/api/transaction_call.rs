@@ -19,7 +19,7 @@ pub(super) const SUPERSEDED: &str = "its producer has continued the transaction 
 pub(super) type Answered = Result<TransactionResponse, ErrorCode>;
 
 /// A request with the coordinator's partition of `__transaction_state`, or the error code if it cannot be sent.
-pub(super) type Addressed = Result<(i32, TransactionRequest), ErrorCode>;
+pub(super) type RoutedRequest = Result<(i32, TransactionRequest), ErrorCode>;
 
 /// Returns `__transaction_state`, if coordinators may use it.
 ///
@@ -36,7 +36,7 @@ pub(super) fn address_for(
     operation: Operation,
     id: &str,
     request: TransactionRequest,
-) -> Addressed {
+) -> RoutedRequest {
     cx.require(operation, Resource::TransactionalId(id))?;
     address(&cx.image(), id, request)
 }
@@ -45,7 +45,7 @@ pub(super) fn address_for(
 ///
 /// Fails with `NOT_COORDINATOR` if `__transaction_state` does not exist. The client then sends `FindCoordinator`, which
 /// creates the topic.
-pub(super) fn address(image: &Image, id: &str, request: TransactionRequest) -> Addressed {
+pub(super) fn address(image: &Image, id: &str, request: TransactionRequest) -> RoutedRequest {
     if !image.membership().supports(Feature::Transactions) {
         return Err(ErrorCode::UnsupportedVersion);
     }
@@ -54,7 +54,7 @@ pub(super) fn address(image: &Image, id: &str, request: TransactionRequest) -> A
 }
 
 /// Sends one request. `finish` gets the API version and the answer, and builds the response.
-pub(super) fn ask<F>(cx: &mut Context<'_>, request: Addressed, finish: F) -> Result<Step, WireError>
+pub(super) fn ask<F>(cx: &mut Context<'_>, request: RoutedRequest, finish: F) -> Result<Step, WireError>
 where
     F: FnOnce(i16, Answered) -> Result<Frame, WireError> + Send + 'static,
 {
@@ -64,7 +64,7 @@ where
 }
 
 /// Sends the requests. `finish` gets the API version and one answer for each request, and builds the response.
-pub(super) fn ask_all<F>(cx: &mut Context<'_>, requests: Vec<Addressed>, finish: F) -> Result<Step, WireError>
+pub(super) fn ask_all<F>(cx: &mut Context<'_>, requests: Vec<RoutedRequest>, finish: F) -> Result<Step, WireError>
 where
     F: FnOnce(i16, Vec<Answered>) -> Result<Frame, WireError> + Send + 'static,
 {

@@ -49,7 +49,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let topics =
         topics.map(|topic| split(allowed.and_then(|()| cx.topic_for(Operation::Read, &image, &topic.name)), topic));
     let (results, topics): (Vec<_>, Vec<_>) = topics.unzip();
-    let mut committing = Committing {
+    let mut committing = PendingCommit {
         response: TxnOffsetCommitResponse::default().with_topics(results),
         transactional_id: groups::text(&request.transactional_id),
         producer: Producer { id: request.producer_id.0, epoch: request.producer_epoch },
@@ -112,7 +112,7 @@ fn split(
 }
 
 /// A request that waits for one of the two coordinators.
-struct Committing {
+struct PendingCommit {
     /// The response so far. The partitions without an error are those of `commit`, in the same order.
     response: TxnOffsetCommitResponse,
     transactional_id: Arc<str>,
@@ -132,7 +132,7 @@ enum Stage {
     Pausing(Instant),
 }
 
-impl Committing {
+impl PendingCommit {
     /// Asks the transaction's coordinator.
     fn verify(&mut self, cx: &mut Context<'_>) -> Result<(), ErrorCode> {
         let image = cx.image();
@@ -191,7 +191,7 @@ const fn unverified(error: ErrorCode) -> ErrorCode {
     }
 }
 
-impl Waiting for Committing {
+impl Waiting for PendingCommit {
     fn resume(&mut self, cx: &mut Context<'_>, answered: u64, answer: Answer) -> Result<Resume, WireError> {
         match self.stage {
             Stage::Verifying { token, partition, verified } if token == answered => match answer.routed() {

@@ -19,7 +19,7 @@ use kafka_protocol::messages::ApiKey;
 use millrace_replica::{ConnectionId, Core, PartitionAnswer, PartitionOp};
 use millrace_types::{Instant, Now};
 
-use super::gate::{Gate, Turn};
+use super::gate::{Gate, GateContext};
 use super::request::{Request, State};
 use super::{ConnectionEffect, ConnectionEvent, ConnectionLoad};
 use crate::api::{self, Api, Context, Outbox, Resume, Step, Waiting};
@@ -62,7 +62,7 @@ impl std::fmt::Debug for Connection {
 }
 
 /// The reason to close the connection.
-type Closing = &'static str;
+type CloseReason = &'static str;
 
 impl Connection {
     /// A connection without requests.
@@ -92,8 +92,8 @@ impl Connection {
     /// step.
     #[must_use]
     pub fn wants_frames(&self) -> bool {
-        let has_room = self.requests.len() < self.max_in_flight() && self.bytes < MAX_BYTES_IN_FLIGHT;
-        has_room && !self.closed && !self.is_muted() && !self.gate.is_busy()
+        let has_capacity = self.requests.len() < self.max_in_flight() && self.bytes < MAX_BYTES_IN_FLIGHT;
+        has_capacity && !self.closed && !self.is_muted() && !self.gate.is_busy()
     }
 
     /// Whether no request is in flight: an idle connection may be closed without harm.
@@ -142,7 +142,7 @@ impl Connection {
         ConnectionLoad::of(&self.requests)
     }
 
-    fn arrived(&mut self, frame: Bytes) -> Result<(), Closing> {
+    fn arrived(&mut self, frame: Bytes) -> Result<(), CloseReason> {
         let Some(mut frame) = self.gate.pass(frame) else { return Ok(()) };
         let size = frame.len();
         let header = RequestHeader::decode(&mut frame).map_err(|_| "the request header is malformed")?;
@@ -156,7 +156,7 @@ impl Connection {
     }
 
     /// Logs a request that is not served. The protocol has no answer for it, so the client sees only a closed connection.
-    fn refuse(&self, header: &RequestHeader, known: Option<&Api>) -> Closing {
+    fn refuse(&self, header: &RequestHeader, known: Option<&Api>) -> CloseReason {
         let Ok(api) = ApiKey::try_from(header.api_key) else { return "the API key is not served" };
         let served = known.map_or_else(|| "none".to_owned(), |api| format!("{} to {}", api.min, api.max));
         let reason = format!("{api:?} version {} is not served; the broker's versions: {served}", header.api_version);
@@ -166,15 +166,15 @@ impl Connection {
     }
 
     /// Sends finished responses and starts held requests until no more progress is possible.
-    fn proceed(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
+    fn proceed(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         loop {
             self.send_done(now, out);
             let Some(next) = self.next_to_begin() else {
                 self.hurry_first(now);
-                let turn = Turn { now, state: &mut self.state, out };
+                let turn = GateContext { now, state: &mut self.state, out };
                 return if self.requests.is_empty() { self.gate.proceed(turn) } else { Ok(()) };
             };
-            if !self.gate.admits(next == 0, Turn { now, state: &mut self.state, out })? {
+            if !self.gate.admits(next == 0, GateContext { now, state: &mut self.state, out })? {
                 return Ok(());
             }
             self.begin(now, next, out)?;
@@ -211,12 +211,12 @@ impl Connection {
         }
     }
 
-    fn begin(&mut self, now: Now, at: usize, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
+    fn begin(&mut self, now: Now, at: usize, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Held(body) = &mut request.state else { return Ok(()) };
         let body = std::mem::take(body);
         let handle = request.api.handle;
-        // Before a login no quota applies, so strangers cannot use up the rates of others.
+        // Before a login no quota applies, so unauthenticated clients cannot use up the rates of others.
         if self.gate.is_authenticated() {
             let ConnectionState { throttle, principal, .. } = &mut self.state;
             throttle.begin(&self.shared.quotas, now.instant, principal, &request.header, request.size);
@@ -245,7 +245,7 @@ impl Connection {
         number: u64,
         out: &mut Vec<ConnectionEffect>,
         go_on: impl FnOnce(&mut dyn Waiting, &mut Context<'_>) -> Result<Resume, WireError>,
-    ) -> Result<(), Closing> {
+    ) -> Result<(), CloseReason> {
         let Some(at) = number.checked_sub(self.front).and_then(|at| usize::try_from(at).ok()) else { return Ok(()) };
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Waiting(waiting) = &mut request.state else { return Ok(()) };
@@ -307,7 +307,7 @@ impl Connection {
         token: u64,
         answer: Answer,
         out: &mut Vec<ConnectionEffect>,
-    ) -> Result<(), Closing> {
+    ) -> Result<(), CloseReason> {
         let advanced = matches!(answer, Answer::Partition(PartitionAnswer::Advanced));
         if let Some(partition) = self.state.watches.fire(token, advanced) {
             // Deliver the fired watch to the waiting fetch, if any. Only fetches use watches, and at most one fetch
@@ -322,7 +322,7 @@ impl Connection {
     }
 
     /// Stores the response that was built for a request.
-    fn built(&mut self, token: u64, body: Result<Frame, WireError>) -> Result<(), Closing> {
+    fn built(&mut self, token: u64, body: Result<Frame, WireError>) -> Result<(), CloseReason> {
         let number = self.tokens.remove(&token).and_then(|number| number.checked_sub(self.front));
         let at = number.and_then(|at| usize::try_from(at).ok());
         let Some(request) = at.and_then(|at| self.requests.get_mut(at)) else { return Ok(()) };
@@ -331,13 +331,13 @@ impl Connection {
         Ok(())
     }
 
-    fn downloaded(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
+    fn downloaded(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         self.outbox.downloads.retry = None;
         let mut numbers = self.front..self.begun();
         numbers.try_for_each(|number| self.resume(now, number, out, |waiting, cx| waiting.downloaded(cx)))
     }
 
-    fn expired(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), Closing> {
+    fn expired(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         self.timer = Instant::NEVER;
         self.state.throttle.wake(&self.shared.quotas, now.instant);
         if self.outbox.downloads.retry.is_some_and(|retry| retry <= now.instant) {
@@ -408,8 +408,8 @@ impl Core for Connection {
             },
             ConnectionEvent::Downloaded => self.downloaded(now, out),
             ConnectionEvent::Built { token, body } => self.built(token, body),
-            ConnectionEvent::Verified(verdict) => {
-                self.gate.verified(verdict);
+            ConnectionEvent::Verified(decision) => {
+                self.gate.verified(decision);
                 Ok(())
             }
             ConnectionEvent::Worked(time) => return self.state.throttle.worked(now.instant, time),
@@ -458,7 +458,7 @@ fn context<'a>(
     }
 }
 
-fn respond(request: &Request, body: Frame) -> Result<Frame, Closing> {
+fn respond(request: &Request, body: Frame) -> Result<Frame, CloseReason> {
     let header = &request.header;
     wire::respond(request.api.key, header.api_version, header.correlation_id, body)
         .map_err(|error| refused(header, &error))
@@ -466,7 +466,7 @@ fn respond(request: &Request, body: Frame) -> Result<Frame, Closing> {
 
 /// Logs a decode or encode error, and returns the reason for closing the connection. The connection cannot just skip
 /// the response: clients expect one response per request, in order.
-fn refused(header: &RequestHeader, error: &WireError) -> Closing {
+fn refused(header: &RequestHeader, error: &WireError) -> CloseReason {
     tracing::debug!(key = header.api_key, version = header.api_version, client = header.client_id, %error, "cannot decode a request or encode its response");
     match error {
         WireError::Encode { .. } => "the response cannot be written",

@@ -12,7 +12,7 @@ use crate::api::BuildJob;
 use crate::audit::AuditEvent;
 use crate::call::{Answer, Call};
 use crate::command::ServiceCall;
-use crate::login::{LoginJob, LoginResult, Verdict};
+use crate::login::{LoginDecision, LoginJob, LoginResult};
 use crate::wire::{Frame, WireError};
 
 /// An input of a connection.
@@ -50,7 +50,7 @@ pub enum ConnectionEvent {
         body: Result<Frame, WireError>,
     },
     /// A worker thread has checked the password or the token of a login.
-    Verified(Verdict),
+    Verified(LoginDecision),
     /// A thread has spent this time on the connection. It counts against the client's `request_percentage`, and causes
     /// no effect.
     Worked(Duration),

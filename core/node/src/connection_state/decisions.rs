@@ -22,7 +22,7 @@ pub(crate) struct Viewer {
 
 /// The decisions about the resources of one name. Each pair of resource type and operation has one bit.
 #[derive(Debug, Default)]
-struct Known {
+struct CachedDecisions {
     decided: u128,
     allowed: u128,
 }
@@ -31,7 +31,7 @@ struct Known {
 #[derive(Debug, Default)]
 pub(crate) struct Decisions {
     basis: Option<(u64, Principal)>,
-    by_name: HashMap<Box<str>, Known>,
+    by_name: HashMap<Box<str>, CachedDecisions>,
     bytes: usize,
 }
 
@@ -64,7 +64,7 @@ impl Decisions {
         let (allowed, bytes) = (decide(), self.bytes + ENTRY_BYTES + name.len());
         if bytes <= MAX_BYTES {
             self.bytes = bytes;
-            self.by_name.insert(name.into(), Known { decided: bit, allowed: if allowed { bit } else { 0 } });
+            self.by_name.insert(name.into(), CachedDecisions { decided: bit, allowed: if allowed { bit } else { 0 } });
         }
         allowed
     }

@@ -13,7 +13,7 @@ use millrace_types::{Instant, ProducerId, TopicPartition};
 
 /// How long an unacknowledged batch is remembered. The time is limited because the client may repeat the batch on
 /// another connection.
-const HOLDS_FOR: Duration = Duration::from_secs(5);
+const BATCH_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of batches that one connection remembers.
 const MAX_BATCHES: usize = 10_000;
 
@@ -42,7 +42,7 @@ impl FirstBatches {
         if self.0.len() >= MAX_BATCHES {
             self.0.pop_first();
         }
-        self.0.insert((partition, batch.producer), (batch, now.after(HOLDS_FOR)));
+        self.0.insert((partition, batch.producer), (batch, now.after(BATCH_TTL)));
     }
 
     /// Forgets `batch`, because its partition has acknowledged it.

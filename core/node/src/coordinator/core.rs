@@ -7,10 +7,10 @@ use std::time::Duration;
 use millrace_replica::{Acks, Core, PartitionAnswer, PartitionOp, PartitionView, ReplyTo};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
 
-use super::early::Early;
+use super::early::EarlyRequests;
 use super::event::{CoordinatorEffect, CoordinatorEvent, Effects};
 use super::load::{Load, Progress};
-use super::serve::{self, Serve};
+use super::serve::{self, LoadedShard};
 use super::shard::Shard;
 use super::transactional;
 use crate::call::{Answer, Call};
@@ -48,7 +48,7 @@ pub struct Coordinator<S: Shard> {
     /// Whether this broker has led the partition at any time since the coordinator was created.
     has_led: bool,
     phase: Phase<S>,
-    early: Early<S::Request>,
+    early: EarlyRequests<S::Request>,
     /// Whether all brokers answer probes (rule C4).
     pub(crate) may_probe: bool,
     /// The reads that wait until a majority has confirmed the leader, by token. The replica limits their number.
@@ -67,9 +67,9 @@ enum Phase<S: Shard> {
     /// The broker leads in this epoch and is reading the log.
     Loading(LeaderEpoch, Box<Load<S>>),
     /// The broker leads in this epoch and has read the log.
-    Serving(LeaderEpoch, Box<Serve<S>>),
+    Serving(LeaderEpoch, Box<LoadedShard<S>>),
     /// The coordinator accepts no requests, and waits for the append in progress.
-    Stopping(Box<Serve<S>>),
+    Stopping(Box<LoadedShard<S>>),
     /// Nothing is in progress.
     Stopped,
 }
@@ -90,7 +90,7 @@ impl<S: Shard> Coordinator<S> {
             seed,
             has_led: false,
             phase: Phase::Stopped,
-            early: Early::new(),
+            early: EarlyRequests::new(),
             may_probe: false,
             unconfirmed: BTreeMap::new(),
             next_token: 0,
@@ -182,7 +182,7 @@ impl<S: Shard> Coordinator<S> {
     }
 
     /// Answers the waiting requests with an error, and reads the log again.
-    fn load_again(&mut self, now: Now, mut serve: Serve<S>, error: ErrorCode, out: &mut Effects<S>) {
+    fn load_again(&mut self, now: Now, mut serve: LoadedShard<S>, error: ErrorCode, out: &mut Effects<S>) {
         self.begin_load(now);
         if let Phase::Loading(_, load) = &mut self.phase {
             serve.forgotten().for_each(|topics| load.forget(topics));

@@ -15,13 +15,13 @@ const MAX_REQUESTS: usize = 10_000;
 /// faster than making the client back off and retry. A load can also be slow or stuck, so the wait is limited: all
 /// queued requests are refused at one common deadline.
 #[derive(Debug)]
-pub(super) struct Early<R> {
+pub(super) struct EarlyRequests<R> {
     requests: VecDeque<(ReplyTo, R)>,
     /// The deadline for all queued requests, set when the first one arrives.
     until: Option<Instant>,
 }
 
-impl<R> Early<R> {
+impl<R> EarlyRequests<R> {
     pub(super) const fn new() -> Self {
         Self { requests: VecDeque::new(), until: None }
     }
@@ -47,7 +47,7 @@ impl<R> Early<R> {
         if self.deadline() <= now { std::mem::take(&mut self.requests) } else { VecDeque::new() }
     }
 
-    /// Returns the moment from which [`Early::expire`] returns requests.
+    /// Returns the moment from which [`EarlyRequests::expire`] returns requests.
     pub(super) fn deadline(&self) -> Instant {
         self.until.filter(|_| !self.requests.is_empty()).unwrap_or(Instant::NEVER)
     }

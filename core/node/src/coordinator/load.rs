@@ -21,7 +21,7 @@ use millrace_storage::ReadError;
 use millrace_types::{Instant, Now, Offset};
 
 use super::event::{CoordinatorEffect, Effects};
-use super::serve::Serve;
+use super::serve::LoadedShard;
 use super::shard::Shard;
 use crate::call::Call;
 
@@ -99,8 +99,8 @@ impl<S: Shard> Load<S> {
     }
 
     /// Ends the load, and returns the state for serving requests.
-    pub(super) fn into_serve(self, now: Now, out: &mut Effects<S>) -> Serve<S> {
-        let mut serve = Serve::new(self.shard, self.bytes, self.end);
+    pub(super) fn into_serve(self, now: Now, out: &mut Effects<S>) -> LoadedShard<S> {
+        let mut serve = LoadedShard::new(self.shard, self.bytes, self.end);
         let mut outcome = Outcome::default();
         serve.shard.loaded(now, &mut outcome);
         serve.take(outcome, out);

@@ -52,7 +52,7 @@ const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 /// The loaded state of one partition (`shard`), with the waiting requests and queued records.
 #[derive(Debug)]
-pub(super) struct Serve<S: Shard> {
+pub(super) struct LoadedShard<S: Shard> {
     pub(super) shard: S,
     /// Requests that `shard` has not answered yet, by their token.
     waiting: BTreeMap<u64, ReplyTo>,
@@ -83,7 +83,7 @@ pub(super) struct Serve<S: Shard> {
     held_calls: VecDeque<(u64, u64, Call)>,
 }
 
-impl<S: Shard> Serve<S> {
+impl<S: Shard> LoadedShard<S> {
     /// Starts serving the loaded state in `shard`. `log_bytes` is the size of the replayed log, and `log_end` its end
     /// offset.
     pub(super) fn new(shard: S, log_bytes: u64, log_end: Offset) -> Self {
@@ -234,7 +234,7 @@ impl<S: Shard> Serve<S> {
     /// Returns the next write of a transaction, if all earlier records outside transactions are committed. Its answer
     /// will carry `token`.
     pub(super) fn next_transactional(&mut self, token: u64) -> Option<TransactionalWrite> {
-        if self.appending.is_some() || !self.is_transactional_due() || !self.writes.has_room() {
+        if self.appending.is_some() || !self.is_transactional_due() || !self.writes.has_capacity() {
             return None;
         }
         let (_, write) = self.transactional.pop_front()?;

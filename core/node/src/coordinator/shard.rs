@@ -5,7 +5,7 @@ use std::fmt::{Debug, Display};
 use std::ops::Range;
 use std::sync::Arc;
 
-use millrace_coordinator::{CheckpointCursor, Outcome, Written};
+use millrace_coordinator::{CheckpointCursor, Outcome, WriteResult};
 use millrace_protocol::Record;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, ProducerId, TransactionOutcome};
 
@@ -82,7 +82,7 @@ pub trait Shard: Debug + Sized {
     fn on_committed(&mut self, _records: Range<u64>, _base_offset: Offset) {}
 
     /// Reports the result of the oldest transactional write that had none.
-    fn on_written(&mut self, _written: Written, _out: &mut Outcome<Self::Response>) {}
+    fn on_written(&mut self, _written: WriteResult, _out: &mut Outcome<Self::Response>) {}
 
     /// Returns the next call that the shard makes to another core, with the token for [`Shard::on_answer`].
     fn next_call(&mut self) -> Option<(u64, Call)> {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use millrace_coordinator::{TransactionalWrite, Written};
+use millrace_coordinator::{TransactionalWrite, WriteResult};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_replica::{Acks, PartitionAnswer, PartitionOp};
 use millrace_storage::AppendError;
@@ -20,7 +20,7 @@ const MAX_IN_FLIGHT: usize = 128;
 #[derive(Debug, Default)]
 pub(super) struct Writes {
     /// The tokens of the calls, oldest first, each with its result once that has arrived.
-    sent: VecDeque<(u64, Option<Result<Written, ErrorCode>>)>,
+    sent: VecDeque<(u64, Option<Result<WriteResult, ErrorCode>>)>,
 }
 
 impl Writes {
@@ -29,7 +29,7 @@ impl Writes {
     }
 
     /// Whether another write may be sent. None may follow a failed one, because the shard is about to be dropped.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.sent.len() < MAX_IN_FLIGHT && !self.sent.iter().any(|(_, result)| matches!(result, Some(Err(_))))
     }
 
@@ -42,7 +42,7 @@ impl Writes {
     }
 
     /// Stores the result of a write. An error means that the end of the log is unknown.
-    pub(super) fn set_result(&mut self, token: u64, result: Result<Written, ErrorCode>) {
+    pub(super) fn set_result(&mut self, token: u64, result: Result<WriteResult, ErrorCode>) {
         if let Some((_, slot)) = self.sent.iter_mut().find(|(sent, _)| *sent == token) {
             *slot = Some(result);
         }
@@ -52,7 +52,7 @@ impl Writes {
     ///
     /// An error is returned only when every write has a result. The coordinator then loads its log again, and no batch
     /// may be appended during the load.
-    pub(super) fn pop_result(&mut self) -> Option<Result<Written, ErrorCode>> {
+    pub(super) fn pop_result(&mut self) -> Option<Result<WriteResult, ErrorCode>> {
         let result = self.sent.front()?.1?;
         if result.is_err() && self.sent.iter().any(|(_, result)| result.is_none()) {
             return None;
@@ -82,20 +82,20 @@ pub(super) fn operation(write: TransactionalWrite, now: Now, deadline: Instant) 
 ///
 /// A refusal by the rules of transactions is no such failure. Otherwise one fenced producer could make the coordinator
 /// load its log again and again.
-pub(super) fn result(answer: &Answer) -> Option<Written> {
+pub(super) fn result(answer: &Answer) -> Option<WriteResult> {
     let Answer::Partition(answer) = answer else { return None };
     match answer {
         PartitionAnswer::Produced { .. } | PartitionAnswer::MarkerCommitted { offset: Some(_) } => {
-            Some(Written::Committed)
+            Some(WriteResult::Committed)
         }
-        PartitionAnswer::MarkerCommitted { offset: None } => Some(Written::Repeated),
+        PartitionAnswer::MarkerCommitted { offset: None } => Some(WriteResult::Repeated),
         PartitionAnswer::Refused { error, .. } => match error {
             AppendError::Unverified(_) | AppendError::TooManyTransactions(_) => {
-                Some(Written::Refused(ErrorCode::ConcurrentTransactions))
+                Some(WriteResult::Refused(ErrorCode::ConcurrentTransactions))
             }
             AppendError::InvalidProducerEpoch { .. }
             | AppendError::EarlierTransactionOpen(_)
-            | AppendError::CoordinatorFenced { .. } => Some(Written::Refused(error.error_code())),
+            | AppendError::CoordinatorFenced { .. } => Some(WriteResult::Refused(error.error_code())),
             _ => None,
         },
         _ => None,

@@ -13,7 +13,7 @@ use crate::connection_state::Viewer;
 
 /// The eviction threshold of KIP-227. A session that has been unused for this long can be evicted by any new session. A
 /// session that was created this long ago can be evicted by a larger new session.
-const EVICTION: Duration = Duration::from_secs(120);
+const EVICTION_AGE: Duration = Duration::from_secs(120);
 
 /// The maximum number of partitions of a session; a fetch of more partitions is served without a session.
 const MAX_PARTITIONS: usize = 100_000;
@@ -158,14 +158,14 @@ impl Cache {
 
     /// Chooses a session to evict for a new session with `partitions` partitions.
     ///
-    /// Picks the least recently used session if it has been unused for longer than `EVICTION`. Otherwise picks the
-    /// smallest of the sessions that are older than `EVICTION`, provided that it is smaller than the new session.
+    /// Picks the least recently used session if it has been unused for longer than `EVICTION_AGE`. Otherwise picks the
+    /// smallest of the sessions that are older than `EVICTION_AGE`, provided that it is smaller than the new session.
     fn victim(&self, now: Instant, partitions: usize) -> Option<i32> {
         let (id, oldest) = self.entries.iter().min_by_key(|(_, entry)| entry.used)?;
-        if now.since(oldest.used) > EVICTION {
+        if now.since(oldest.used) > EVICTION_AGE {
             return Some(*id);
         }
-        let mature = self.entries.iter().filter(|(_, entry)| now.since(entry.created) > EVICTION);
+        let mature = self.entries.iter().filter(|(_, entry)| now.since(entry.created) > EVICTION_AGE);
         let (id, smallest) = mature.min_by_key(|(_, entry)| entry.partitions)?;
         (smallest.partitions < partitions).then_some(*id)
     }

@@ -6,7 +6,7 @@ mod session;
 
 pub use cache::FetchSessions;
 pub(crate) use cache::SharedSession;
-pub(crate) use session::{FetchSession, PartitionKey, Sent, SlotId, TopicKey, Wanted};
+pub(crate) use session::{FetchPosition, FetchSession, PartitionKey, SentOffsets, SlotId, TopicKey};
 
 /// Session id of a fetch outside any session.
 pub(crate) const NO_SESSION: i32 = 0;

@@ -27,7 +27,7 @@ pub(crate) struct PartitionKey {
 
 /// A client's fetch position and limits for a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchPosition {
     pub(crate) offset: Offset,
     pub(crate) max_bytes: usize,
     /// The leader epoch that the client knows, `-1` when the request has none.
@@ -38,7 +38,7 @@ pub(crate) struct Wanted {
 
 /// The offsets of a partition that the client last received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sent {
+pub(crate) struct SentOffsets {
     pub(crate) high_watermark: Offset,
     pub(crate) log_start: Offset,
 }
@@ -50,8 +50,8 @@ pub(crate) type SlotId = u64;
 #[derive(Debug)]
 struct Slot {
     key: PartitionKey,
-    wanted: Wanted,
-    sent: Option<Sent>,
+    wanted: FetchPosition,
+    sent: Option<SentOffsets>,
     /// The slot's position in the read order: its key in `FetchSession::pending`. `None` unless the slot is pending.
     turn: Option<u64>,
     /// The topic id and partition that `key` referred to when the slot was last read. `key` itself may hold only a
@@ -155,7 +155,7 @@ impl FetchSession {
     }
 
     /// Adds a partition, or changes its position and limits.
-    pub(crate) fn want(&mut self, key: PartitionKey, wanted: Wanted) {
+    pub(crate) fn want(&mut self, key: PartitionKey, wanted: FetchPosition) {
         if let Some(&slot) = self.by_key.get(&key) {
             if let Some(known) = self.slots.get_mut(&slot) {
                 known.wanted = wanted;
@@ -200,18 +200,18 @@ impl FetchSession {
     }
 
     /// Returns the partitions that the next fetch must read, in the order to read them.
-    pub(crate) fn pending(&self) -> Vec<(SlotId, PartitionKey, Wanted)> {
+    pub(crate) fn pending(&self) -> Vec<(SlotId, PartitionKey, FetchPosition)> {
         self.pending.values().filter_map(|slot| self.get(*slot)).collect()
     }
 
     /// Returns the key of a slot, with the client's position and limits.
-    pub(crate) fn get(&self, slot: SlotId) -> Option<(SlotId, PartitionKey, Wanted)> {
+    pub(crate) fn get(&self, slot: SlotId) -> Option<(SlotId, PartitionKey, FetchPosition)> {
         self.slots.get(&slot).map(|known| (slot, known.key.clone(), known.wanted))
     }
 
     /// Remembers the high watermark and log start offset that this response sends for `slot`. Returns true if they
     /// differ from those sent last, or if none were sent yet.
-    pub(crate) fn tell(&mut self, slot: SlotId, sent: Sent) -> bool {
+    pub(crate) fn tell(&mut self, slot: SlotId, sent: SentOffsets) -> bool {
         self.slots.get_mut(&slot).is_some_and(|known| known.sent.replace(sent) != Some(sent))
     }
 
@@ -247,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    const WANTED: Wanted = Wanted { offset: 0, max_bytes: 1024, leader_epoch: -1, last_epoch: -1 };
+    const WANTED: FetchPosition = FetchPosition { offset: 0, max_bytes: 1024, leader_epoch: -1, last_epoch: -1 };
 
     fn key(partition: i32) -> PartitionKey {
         PartitionKey { topic: TopicKey::Name(Arc::from("t")), partition }
@@ -278,7 +278,7 @@ mod tests {
         }
         assert!(pending(&session).is_empty());
         assert_eq!(session.fired(&tp(2)), Some(2));
-        session.want(key(0), Wanted { offset: 5, ..WANTED });
+        session.want(key(0), FetchPosition { offset: 5, ..WANTED });
         assert_eq!(pending(&session), [2, 0]);
         assert_eq!(session.fired(&tp(7)), None);
     }
@@ -315,9 +315,9 @@ mod tests {
     #[test]
     fn the_client_receives_unchanged_offsets_once() {
         let mut session = session(1);
-        let sent = Sent { high_watermark: 4, log_start: 0 };
+        let sent = SentOffsets { high_watermark: 4, log_start: 0 };
         assert!(session.tell(0, sent));
         assert!(!session.tell(0, sent));
-        assert!(session.tell(0, Sent { high_watermark: 5, log_start: 0 }));
+        assert!(session.tell(0, SentOffsets { high_watermark: 5, log_start: 0 }));
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::{
-    CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, GroupKey,
-    LETTER_TOPIC, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
+    CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, DEAD_LETTER_TOPIC,
+    GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
     SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
     SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS,
 };
@@ -95,7 +95,7 @@ impl Catalog for ImageCatalog {
             backoff: millis(SHARE_RETRY_BACKOFF_MS).unwrap_or(defaults.backoff),
             max_backoff: millis(SHARE_RETRY_BACKOFF_MAX_MS).unwrap_or(defaults.max_backoff),
             is_ordered: overrides.get(SHARE_ORDERING.name).is_some_and(|value| value == "key"),
-            has_letters: overrides.get(LETTER_TOPIC.name).is_some_and(|name| !name.is_empty()),
+            has_dead_letters: overrides.get(DEAD_LETTER_TOPIC.name).is_some_and(|name| !name.is_empty()),
         }
     }
 }

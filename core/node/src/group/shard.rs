@@ -7,8 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
-    Catalog, CheckpointCursor, DelayRoom, FetchOffsets, GroupConfig, GroupRequest, GroupResponse, GroupShard, Outcome,
-    Written,
+    Catalog, CheckpointCursor, DelayCapacity, FetchOffsets, GroupConfig, GroupRequest, GroupResponse, GroupShard,
+    Outcome, WriteResult,
 };
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
@@ -57,8 +57,8 @@ impl GroupCoordinator {
     }
 
     /// Tells the groups how much memory the broker has left for delayed jobs.
-    pub(crate) fn set_delay_room(&mut self, room: DelayRoom) {
-        self.config_and_shard().1.into_iter().for_each(|shard| shard.set_delay_room(room));
+    pub(crate) fn set_delay_capacity(&mut self, room: DelayCapacity) {
+        self.config_and_shard().1.into_iter().for_each(|shard| shard.set_delay_capacity(room));
     }
 }
 
@@ -109,7 +109,7 @@ impl Shard for GroupShard {
         Self::replay_marker(self, producer, outcome);
     }
 
-    fn on_written(&mut self, written: Written, out: &mut Outcome) {
+    fn on_written(&mut self, written: WriteResult, out: &mut Outcome) {
         Self::on_written(self, written, out);
     }
 
@@ -138,8 +138,8 @@ impl Shard for GroupShard {
     }
 
     fn next_call(&mut self) -> Option<(u64, Call)> {
-        let (token, partition, call) = self.next_letter_call()?;
-        Some((token, Call::Routed(RoutedCall::Letters(partition, call.encode()))))
+        let (token, partition, call) = self.next_dead_letter_call()?;
+        Some((token, Call::Routed(RoutedCall::DeadLetters(partition, call.encode()))))
     }
 
     fn on_answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Outcome) {
@@ -149,7 +149,7 @@ impl Shard for GroupShard {
             RoutedAnswer::TopicDeleted => Err(ErrorCode::UnknownTopicOrPartition),
             RoutedAnswer::Failed(error) => Err(error),
         };
-        self.on_letter_answer(now, token, answer, out);
+        self.on_dead_letter_answer(now, token, answer, out);
     }
 
     fn checkpoint_bytes(&self) -> Option<usize> {

@@ -13,7 +13,7 @@ const TIMEOUT_MS: u64 = 4_000;
 const NOT_FOUND: RoutedAnswer = RoutedAnswer::Failed(ErrorCode::TransactionalIdNotFound);
 
 /// A broker with one partition, in which a transaction is open.
-struct Scene {
+struct Fixture {
     world: World,
     partition: TopicPartition,
     core: HangingTransactions,
@@ -22,7 +22,7 @@ struct Scene {
     aborted: usize,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let mut world = World::new(1);
         world.finalize();
@@ -30,9 +30,9 @@ impl Scene {
         let partition = TopicPartition::new(world.topic("t", 1, &[]), 0);
         let directory = Arc::clone(&world.shared.directory);
         let core = HangingTransactions::new(world.now.instant, directory, Duration::from_millis(TIMEOUT_MS));
-        let mut scene = Self { world, partition, core, asked: 0, aborted: 0 };
-        scene.produce(0);
-        scene
+        let mut fixture = Self { world, partition, core, asked: 0, aborted: 0 };
+        fixture.produce(0);
+        fixture
     }
 
     fn produce(&mut self, sequence: i32) {
@@ -89,36 +89,36 @@ impl Scene {
 
 #[test]
 fn a_transaction_is_aborted_once_every_coordinator_has_disowned_it() {
-    let mut scene = Scene::new();
-    assert!(scene.await_questions() > TIMEOUT_MS);
+    let mut fixture = Fixture::new();
+    assert!(fixture.await_questions() > TIMEOUT_MS);
     for first in [RoutedAnswer::Done, ErrorCode::CoordinatorNotAvailable.into()] {
-        scene.answer(first.clone());
-        assert!(scene.is_open(), "after {first:?}");
-        scene.await_questions();
+        fixture.answer(first.clone());
+        assert!(fixture.is_open(), "after {first:?}");
+        fixture.await_questions();
     }
-    scene.answer(NOT_FOUND);
-    assert!(!scene.is_open() && scene.aborted == 1);
-    assert_eq!(scene.world.view(scene.partition).log.aborted_transactions(0..1).len(), 1);
+    fixture.answer(NOT_FOUND);
+    assert!(!fixture.is_open() && fixture.aborted == 1);
+    assert_eq!(fixture.world.view(fixture.partition).log.aborted_transactions(0..1).len(), 1);
 }
 
 #[test]
 fn a_transaction_whose_producer_writes_during_the_inquiry_is_not_aborted() {
-    let mut scene = Scene::new();
-    scene.await_questions();
-    scene.produce(1);
-    scene.answer(NOT_FOUND);
-    assert!(scene.is_open() && scene.aborted == 0);
+    let mut fixture = Fixture::new();
+    fixture.await_questions();
+    fixture.produce(1);
+    fixture.answer(NOT_FOUND);
+    assert!(fixture.is_open() && fixture.aborted == 0);
 }
 
 #[test]
 fn the_transaction_of_a_mirror_is_left_alone() {
-    let mut scene = Scene::new();
-    scene.world.adopt(scene.partition.topic);
+    let mut fixture = Fixture::new();
+    fixture.world.adopt(fixture.partition.topic);
     for _ in 0..3 {
-        scene.world.advance(TIMEOUT_MS);
-        scene.step(HangingEvent::Timer);
+        fixture.world.advance(TIMEOUT_MS);
+        fixture.step(HangingEvent::Timer);
     }
-    assert!(scene.asked == 0 && scene.is_open());
+    assert!(fixture.asked == 0 && fixture.is_open());
 }
 
 #[test]

@@ -82,7 +82,9 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Some(PointCall::Anchor(want)) => Call::Partition(partition, PartitionOp::Anchor(want)),
             None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
-        RoutedCall::Letters(partition, body) => return super::letters::serve(now, from, partition, &body, host),
+        RoutedCall::DeadLetters(partition, body) => {
+            return super::dead_letters::serve(now, from, partition, &body, host);
+        }
         RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
             Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
         }
@@ -118,7 +120,7 @@ impl HostedCalls {
         for effect in effects {
             match effect {
                 CallsEffect::Send { to, message } => {
-                    host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }));
+                    host.send(Message::Sessions(SessionsEvent::SendToSubsystem { to, message }));
                 }
                 CallsEffect::Deliver { token, destination, call } => deliver(now, from(token), destination, call, host),
                 CallsEffect::RefreshMetadata { token } => {

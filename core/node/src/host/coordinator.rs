@@ -82,7 +82,7 @@ impl HostedCoordinator {
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
         if let Kind::Group(core, _) = &mut self.kind {
             core.set_image(host.context().front.directory.image());
-            core.set_delay_room(host.context().front.delays.room());
+            core.set_delay_capacity(host.context().front.delays.room());
         }
         let stopped = match &mut self.kind {
             Kind::Group(core, effects) => event

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::{Contact, Directory, Gossiped, GossipedLoad, Liveness};
+use millrace_cluster::{Contact, Directory, GossipState, GossipedLoad, Liveness};
 use millrace_metadata::Image;
 use millrace_metadata::gossip::{
     Digest, Gossip, GossipEffect, GossipEvent, GossipStatus, Location, Process, Report, State,
@@ -19,7 +19,7 @@ use super::{Address, Host};
 
 /// How often the broker measures its stored bytes and write rate. Gossip decides whether they have changed enough to
 /// tell the other brokers.
-const MEASURE: Duration = Duration::from_secs(2);
+const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// An event that a host delivers to gossip.
 #[derive(Debug, Clone)]
@@ -138,7 +138,7 @@ impl HostedGossip {
 
 impl Running {
     fn measure(&mut self, now: Instant, host: &impl Host) -> GossipEvent {
-        self.next_measure = now.after(MEASURE);
+        self.next_measure = now.after(MEASURE_INTERVAL);
         let (directory, me) = (&host.context().front.directory, host.context().me);
         let (stored_bytes, bytes_per_second) = self.meter.load(now, || directory.log_sizes());
         let own = directory.contacts().get(me.key.broker);
@@ -171,7 +171,7 @@ fn learn(report: Report, directory: &Directory) {
     }
 }
 
-fn gossiped(status: GossipStatus) -> Gossiped {
+fn gossiped(status: GossipStatus) -> GossipState {
     let liveness = match status.state {
         State::Alive => Liveness::Alive,
         State::Suspect => Liveness::Suspect,
@@ -182,5 +182,5 @@ fn gossiped(status: GossipStatus) -> Gossiped {
         stored_bytes,
         bytes_per_second,
     };
-    Gossiped { liveness, load: status.digest.map(load) }
+    GossipState { liveness, load: status.digest.map(load) }
 }

@@ -7,7 +7,7 @@ use millrace_cluster::Directory;
 use millrace_metadata::Command;
 use millrace_metadata::config::REMOTE_SWEEP_INTERVAL_MS;
 use millrace_metadata::tiering::{StoreReport, cluster_folder};
-use millrace_tier::keeper::{Duty, Effect, Keeper, Scene};
+use millrace_tier::keeper::{CallPurpose, Effect, KeeperContext, StoreKeeper};
 use millrace_tier::{Call, Outcome};
 use millrace_types::{Instant, Now};
 
@@ -18,7 +18,7 @@ use crate::tiers::needs_store;
 #[derive(Debug, Default)]
 pub(super) struct HostedKeeper {
     /// `None` until the broker first needs the store.
-    core: Option<Keeper>,
+    core: Option<StoreKeeper>,
     deadline: Option<Instant>,
 }
 
@@ -36,7 +36,7 @@ impl HostedKeeper {
     }
 
     /// Passes the current metadata to the keeper, with the outcome of a call if one has ended.
-    pub(super) fn step(&mut self, now: Now, ended: Option<(Duty, Outcome)>, host: &mut impl Host) {
+    pub(super) fn step(&mut self, now: Now, ended: Option<(CallPurpose, Outcome)>, host: &mut impl Host) {
         let directory = Arc::clone(&host.context().front.directory);
         let image = directory.image();
         let (is_needed, tiering) = (needs_store(&image), image.tiering());
@@ -46,15 +46,15 @@ impl HostedKeeper {
         }
         let core = self.core.get_or_insert_with(|| {
             let grace = image.local().config.get(REMOTE_SWEEP_INTERVAL_MS).unsigned_abs();
-            Keeper::new(cluster_folder(image.cluster_id()), host.seed(), Duration::from_millis(grace))
+            StoreKeeper::new(cluster_folder(image.cluster_id()), host.seed(), Duration::from_millis(grace))
         });
         let (is_executor, health) = (is_executor(&directory), directory.store());
-        let scene = Scene { now, store_id: tiering.store_id, purges: &tiering.purges, is_executor, health };
+        let context = KeeperContext { now, store_id: tiering.store_id, purges: &tiering.purges, is_executor, health };
         let mut effects = Vec::new();
         if let Some((duty, outcome)) = ended {
-            core.done(scene, duty, outcome, &mut effects);
+            core.done(context, duty, outcome, &mut effects);
         }
-        self.deadline = is_needed.then(|| core.advance(scene, &mut effects));
+        self.deadline = is_needed.then(|| core.advance(context, &mut effects));
         effects.into_iter().for_each(|effect| carry_out(now, effect, host));
     }
 }

@@ -1,7 +1,7 @@
 //! The events that a replica or a witness (a voter without a log) receives when its partition's assignment changes.
 
 use millrace_raft::ReplicaKey;
-use millrace_replica::{Part, ReplicaEvent};
+use millrace_replica::{ReplicaEvent, ReplicaKind};
 use millrace_types::TopicPartition;
 
 use crate::front_state::FrontState;
@@ -51,7 +51,7 @@ fn hint(node: &FrontState, partition: TopicPartition) -> Option<ReplicaEvent> {
 ///
 /// `is` is the role in which it has started: replica or witness.
 #[must_use]
-pub(super) fn retire_unless(node: &FrontState, partition: TopicPartition, is: Part) -> Vec<ReplicaEvent> {
+pub(super) fn retire_unless(node: &FrontState, partition: TopicPartition, is: ReplicaKind) -> Vec<ReplicaEvent> {
     if part(&node.directory.image(), partition, node.settings.broker_id) == Some(is) {
         return Vec::new();
     }

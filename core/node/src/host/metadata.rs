@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_cluster::calls::RoutedAnswer;
-use millrace_cluster::sessions::{Plane, PlaneMessage, SessionsEvent};
+use millrace_cluster::sessions::{SessionsEvent, Subsystem, SubsystemMessage};
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_metadata::membership::Feature;
 use millrace_raft::Voter;
-use millrace_replica::{Core, Part, Replica, ReplicaEvent, Witness};
+use millrace_replica::{Core, Replica, ReplicaEvent, ReplicaKind, Witness};
 use millrace_storage::Recovery;
 use millrace_tier::Outcome;
-use millrace_tier::keeper::Duty;
+use millrace_tier::keeper::CallPurpose;
 use millrace_types::{Instant, Now, TopicPartition};
 
 use super::hanging::HostedHanging;
@@ -25,7 +25,7 @@ use super::opened_log::{OpenedLog, configure};
 use super::remembered::MaybeForgotten;
 use super::seeding::{SeedEvent, Seeding, first_configuration};
 use super::{
-    Address, Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, Remembered, SupervisorEvent,
+    Address, Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, StoredHardState, SupervisorEvent,
     membership,
 };
 use crate::call::Answer;
@@ -43,7 +43,7 @@ pub enum MetadataInput {
     /// An answer for the search for hanging transactions, which runs beside the core.
     Hanging(RoutedAnswer),
     /// The outcome of a call by the keeper of the remote core.
-    Keeper(Duty, Outcome),
+    Keeper(CallPurpose, Outcome),
     /// The end of a step towards the first log of a restored replica.
     Seed(Box<SeedEvent>),
 }
@@ -54,7 +54,7 @@ pub struct HostedMetadata {
     core: MetadataCore,
     /// The hard state (vote, epochs) of partitions that are not running. It was read at startup, or kept when a replica
     /// was removed from this broker.
-    remembered: BTreeMap<TopicPartition, Remembered>,
+    remembered: BTreeMap<TopicPartition, StoredHardState>,
     maybe_forgotten: MaybeForgotten,
     /// The logs requested since the last `end_turn`. The next `end_turn` opens them together.
     to_open: Vec<LogToOpen>,
@@ -82,7 +82,7 @@ impl HostedMetadata {
     /// Wraps `core`. `remembered` is each partition's state from the write-ahead log. The first event that the host
     /// delivers must be [`MetadataEvent::Start`].
     #[must_use]
-    pub fn new(core: MetadataCore, remembered: BTreeMap<TopicPartition, Remembered>) -> Self {
+    pub fn new(core: MetadataCore, remembered: BTreeMap<TopicPartition, StoredHardState>) -> Self {
         let (opening, deleted) = (BTreeSet::new(), BTreeSet::new());
         Self {
             core,
@@ -149,7 +149,7 @@ impl HostedMetadata {
             MetadataEvent::Timer => self.timer_fired(now, host),
             MetadataEvent::Persisted { .. } => self.writing = self.writing.saturating_sub(1),
             MetadataEvent::ReplicaRetired { partition, hard_state } => {
-                self.remembered.insert(*partition, Remembered::of_retired(hard_state));
+                self.remembered.insert(*partition, StoredHardState::of_retired(hard_state));
             }
             _ => {}
         }
@@ -192,8 +192,8 @@ impl HostedMetadata {
                 self.to_write.push(JournalWrite { token, records, snapshot, needs_snapshot: true });
             }
             MetadataEffect::SendPeer { to, bytes } => {
-                let message = PlaneMessage { plane: Plane::Metadata, body: bytes };
-                host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }));
+                let message = SubsystemMessage { subsystem: Subsystem::Metadata, body: bytes };
+                host.send(Message::Sessions(SessionsEvent::SendToSubsystem { to, message }));
             }
             MetadataEffect::Expect(partitions) => front.directory.expect_leaders(now.instant, partitions),
             MetadataEffect::Publish(image) => {
@@ -276,7 +276,8 @@ impl HostedMetadata {
     fn start_replica(&self, opened: OpenedLog, host: &mut impl Host) {
         let (partition, context) = (opened.partition, host.context());
         let front = Arc::clone(&context.front);
-        let Some(mut parts) = opened.into_parts(&front, context.me, context.timing, Arc::clone(&context.room)) else {
+        let Some(mut parts) = opened.into_parts(&front, context.me, context.timing, Arc::clone(&context.send_budget))
+        else {
             return host.replica_start_ended();
         };
         log_recovery(partition, &parts.recovery);
@@ -284,7 +285,7 @@ impl HostedMetadata {
         let hosted = HostedPartition::replica(Replica::new(parts), &front.directory.image());
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(hosted))));
         self.send_events(partition, membership::retarget(&front, partition), host);
-        self.send_events(partition, membership::retire_unless(&front, partition, Part::Replica), host);
+        self.send_events(partition, membership::retire_unless(&front, partition, ReplicaKind::Replica), host);
     }
 
     fn start_witness(&mut self, partition: TopicPartition, voters: Vec<Voter>, host: &mut impl Host) {
@@ -297,7 +298,11 @@ impl HostedMetadata {
         let first = first_configuration(self.core.image(), partition, voters);
         let core = Witness::new(partition, context.me, &hard_state, first, timeout);
         host.send(Message::Supervisor(partition, SupervisorEvent::Start(Box::new(HostedPartition::witness(core)))));
-        self.send_events(partition, membership::retire_unless(&host.context().front, partition, Part::Witness), host);
+        self.send_events(
+            partition,
+            membership::retire_unless(&host.context().front, partition, ReplicaKind::Witness),
+            host,
+        );
     }
 }
 

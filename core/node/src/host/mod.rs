@@ -8,7 +8,7 @@
 //! | `calls.rs` | sends each call to its receiver, which may run on another broker |
 //! | `hanging.rs` | the search for transactions that no coordinator will end |
 //! | `keeper.rs` | the check of the remote store, and the purges in it |
-//! | `letters.rs` | composes and appends dead letters |
+//! | `dead_letters.rs` | composes and appends dead letters |
 //! | `message.rs` | an event with its receiver; the answer to a call that cannot be delivered |
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
@@ -23,11 +23,11 @@ mod announcer;
 mod calls;
 mod connection;
 mod coordinator;
+mod dead_letters;
 mod gossip;
 mod hanging;
 mod journal;
 mod keeper;
-mod letters;
 mod load_meter;
 mod membership;
 mod message;
@@ -54,7 +54,7 @@ pub use message::{Address, Message, Undeliverable};
 pub use metadata::{HostedMetadata, MetadataInput};
 pub use opened_log::{LogToOpen, OpenResult};
 pub use partition::HostedPartition;
-pub use remembered::Remembered;
+pub use remembered::StoredHardState;
 pub use seeding::SeedEvent;
 pub use sessions::HostedSessions;
 pub use supervisor::{Stage, Supervisor, SupervisorEvent};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_raft::{ReplicaInstance, Settings, Voter};
-use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, Room, log_config};
+use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, SendBudget, log_config};
 use millrace_storage::{Disk, Log, LogConfig, LogError, Recovery, partition_dir};
 use millrace_types::{Now, TopicPartition};
 
-use super::Remembered;
+use super::StoredHardState;
 use super::seeding::first_configuration;
 use crate::front_state::FrontState;
 
@@ -18,14 +18,14 @@ pub struct LogToOpen {
     pub(super) partition: TopicPartition,
     pub(super) config: LogConfig,
     pub(super) voters: Vec<Voter>,
-    pub(super) remembered: Remembered,
+    pub(super) remembered: StoredHardState,
 }
 
 impl LogToOpen {
     /// Opens and recovers the log. It blocks on the disk.
     #[must_use]
     pub fn open(self, disk: &Arc<dyn Disk>, now: Now) -> OpenResult {
-        let Self { partition, config, voters, remembered: Remembered { known, hard_state } } = self;
+        let Self { partition, config, voters, remembered: StoredHardState { known, hard_state } } = self;
         let opened = Log::open(disk, &partition_dir(partition), partition, config, &known, now);
         let result = opened.map(|(log, recovery)| OpenedLog { partition, log, recovery, hard_state, voters });
         OpenResult { partition, result }
@@ -66,7 +66,7 @@ impl OpenedLog {
         node: &FrontState,
         me: ReplicaInstance,
         timing: Settings,
-        room: Arc<Room>,
+        send_budget: Arc<SendBudget>,
     ) -> Option<ReplicaParts> {
         let Self { partition, mut log, recovery, hard_state, voters } = self;
         let image = node.directory.image();
@@ -85,7 +85,7 @@ impl OpenedLog {
             fetch_max_bytes: node.settings.replica_fetch_max_bytes,
             check_interval: node.settings.retention_check_interval,
             timing: Settings { session_timeout: node.settings.peer_session_timeout, watermark_delay, ..timing },
-            room,
+            send_budget,
             space: Arc::clone(node.directory.space()),
             store: Arc::clone(node.directory.store()),
             key_memory: Arc::clone(&node.key_memory),

@@ -40,7 +40,7 @@ impl HostedOperations {
         for effect in effects {
             match effect {
                 OperationsEffect::Send { to, message } => {
-                    host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }));
+                    host.send(Message::Sessions(SessionsEvent::SendToSubsystem { to, message }));
                 }
                 OperationsEffect::Propose(command) => {
                     host.send(MetadataEvent::Propose(Command::Membership(command)).into());

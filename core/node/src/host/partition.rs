@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_metadata::{Image, is_internal};
 use millrace_raft::{Raft, RoleKind};
-use millrace_replica::{Core, HardState, Part, PartitionView, Replica, ReplicaEffect, ReplicaEvent, Witness};
+use millrace_replica::{Core, HardState, PartitionView, Replica, ReplicaEffect, ReplicaEvent, ReplicaKind, Witness};
 use millrace_tier::Call;
 use millrace_types::{ErrorCode, Instant, Now, TopicPartition};
 
@@ -147,7 +147,7 @@ impl HostedPartition {
                     tracing::error!(%partition, %to, "dropping a replica's message to another broker: this broker runs standalone");
                 }
                 ReplicaEffect::Send { to, message, records, catch_up } => {
-                    host.context().room.leave(to.broker, records.len());
+                    host.context().send_budget.leave(to.broker, records.len());
                     host.send(Message::Sessions(SessionsEvent::Send { partition, to, message, records, catch_up }));
                 }
                 ReplicaEffect::TargetReached { epoch, voters } => {
@@ -192,9 +192,9 @@ impl HostedPartition {
         let (part, is_retired, is_flushed) = match &self.member {
             Member::Replica(core, _) => {
                 host.context().front.directory.withdraw(&self.partition);
-                (Part::Replica, core.is_retired(), core.is_flushed())
+                (ReplicaKind::Replica, core.is_retired(), core.is_flushed())
             }
-            Member::Witness(core) => (Part::Witness, core.is_retired(), true),
+            Member::Witness(core) => (ReplicaKind::Witness, core.is_retired(), true),
         };
         host.context().front.directory.observed().set_violation(self.partition, None);
         if self.awaits_first_leader() {

@@ -6,34 +6,34 @@ use millrace_metadata::Image;
 use millrace_mutation::mutation;
 use millrace_raft::ReplicaInstance;
 use millrace_replica::HardState;
-use millrace_storage::{Known, wal};
+use millrace_storage::{RecoveryInput, wal};
 use millrace_types::{TopicPartition, restoration_of};
 
 use crate::metadata_core::parts;
 
 /// The state of a replica or a witness (a voter without a log) in the write-ahead log.
 #[derive(Debug, Clone)]
-pub struct Remembered {
+pub struct StoredHardState {
     /// The stored state of the replica's log, from which recovery starts.
-    pub known: Known,
+    pub known: RecoveryInput,
     /// The replica's hard state: vote, epochs and membership.
     pub hard_state: HardState,
 }
 
-impl Default for Remembered {
+impl Default for StoredHardState {
     /// The state of a replica with no entry in the write-ahead log. Such a replica has never acknowledged a record, so
     /// it cannot have lost one, and `clean` is true.
     fn default() -> Self {
-        Self { known: Known { clean: true, ..Known::default() }, hard_state: HardState::default() }
+        Self { known: RecoveryInput { clean: true, ..RecoveryInput::default() }, hard_state: HardState::default() }
     }
 }
 
-impl Remembered {
+impl StoredHardState {
     /// Converts a partition's state as read from the write-ahead log at startup. `clean` means that no written record
-    /// was lost; see [`Known::from_state`].
+    /// was lost; see [`RecoveryInput::from_state`].
     #[must_use]
     pub fn of(state: &wal::HardState, clean: bool) -> Self {
-        Self { known: Known::from_state(state, clean), hard_state: HardState::from(state) }
+        Self { known: RecoveryInput::from_state(state, clean), hard_state: HardState::from(state) }
     }
 
     /// Returns the state for a replica or witness that was removed from this broker and is now assigned to it again. It
@@ -68,7 +68,7 @@ impl MaybeForgotten {
 
     /// Returns the state from which a replica or witness starts. It is recovering if it may have forgotten its log.
     #[mutation(TrustForgottenPartition => stored.unwrap_or_default())]
-    pub(super) fn doubt(&self, partition: TopicPartition, stored: Option<Remembered>) -> Remembered {
+    pub(super) fn doubt(&self, partition: TopicPartition, stored: Option<StoredHardState>) -> StoredHardState {
         let mut remembered = stored.unwrap_or_default();
         let is_doubted = self.is_restored && self.is_older(partition);
         remembered.hard_state.recovering |= is_doubted && remembered.hard_state.epochs.is_empty();

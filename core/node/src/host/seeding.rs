@@ -14,7 +14,7 @@ use millrace_tier::restore::{Next, RestoreError, Seed};
 use millrace_tier::{Backoff, Call, Lane, Outcome};
 use millrace_types::{Instant, Now, TopicPartition, generation_above, restore_epoch};
 
-use super::{Host, LogToOpen, Message, MetadataInput, Remembered, WalWrite};
+use super::{Host, LogToOpen, Message, MetadataInput, StoredHardState, WalWrite};
 
 /// The most seeds with a call or a job under way. Each holds one download.
 const MAX_ACTIVE: usize = 8;
@@ -84,8 +84,8 @@ impl Seeding {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        let has_room = self.logs.len() - self.waiting.len() < MAX_ACTIVE;
-        self.waiting.keys().next().filter(|_| has_room).map_or(Instant::NEVER, |(at, _)| *at)
+        let has_capacity = self.logs.len() - self.waiting.len() < MAX_ACTIVE;
+        self.waiting.keys().next().filter(|_| has_capacity).map_or(Instant::NEVER, |(at, _)| *at)
     }
 
     /// Starts the seeds that are due.
@@ -138,7 +138,7 @@ impl Seeding {
             Ended::Write(records) => {
                 let (mut log, mut state) = (self.logs.remove(&partition)?.0, wal::HardState::default());
                 records.iter().for_each(|record| state.apply(record));
-                log.remembered = Remembered::of(&state, true);
+                log.remembered = StoredHardState::of(&state, true);
                 return Some(log);
             }
         }

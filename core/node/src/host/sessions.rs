@@ -6,7 +6,9 @@
 use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::{Leaders, LeadersEffect, LeadersEvent};
 use millrace_cluster::operations::OperationsEvent;
-use millrace_cluster::sessions::{Plane, PlaneMessage, Sessions, SessionsEffect, SessionsEvent, Start, replica_event};
+use millrace_cluster::sessions::{
+    Sessions, SessionsEffect, SessionsEvent, StartId, Subsystem, SubsystemMessage, replica_event,
+};
 use millrace_metadata::Proposer;
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{Core, ReplicaEvent};
@@ -59,10 +61,10 @@ impl HostedSessions {
     pub fn step(&mut self, now: Now, event: SessionsEvent, host: &mut impl Host) {
         match &event {
             SessionsEvent::Send { to, records, .. } => {
-                host.context().room.arrive(to.broker, records.len());
+                host.context().send_budget.arrive(to.broker, records.len());
                 self.has_queued = true;
             }
-            SessionsEvent::SendPlane { .. } => self.has_queued = true,
+            SessionsEvent::SendToSubsystem { .. } => self.has_queued = true,
             SessionsEvent::BrokersChanged => self.gossip.follow(now.instant, host),
             SessionsEvent::Leader(partition) => self.step_leaders(now, LeadersEvent::View(*partition), host),
             SessionsEvent::Unhosted(partition) => self.step_leaders(now, LeadersEvent::Unhosted(*partition), host),
@@ -102,7 +104,7 @@ impl HostedSessions {
         for effect in effects {
             match effect {
                 LeadersEffect::Send { to, message } => {
-                    host.send(Message::Sessions(SessionsEvent::SendPlane { to, message }))
+                    host.send(Message::Sessions(SessionsEvent::SendToSubsystem { to, message }))
                 }
                 LeadersEffect::Hint { partition, leader, epoch } => {
                     host.send(Message::Replica(partition, ReplicaEvent::Hint { leader, epoch }));
@@ -139,7 +141,7 @@ impl HostedSessions {
             self.step(now, SessionsEvent::TurnEnded, host);
         }
         for (broker, status) in self.sessions.status() {
-            host.context().room.set_queued(broker, status.queued_bytes);
+            host.context().send_budget.set_queued(broker, status.queued_bytes);
         }
     }
 
@@ -147,16 +149,16 @@ impl HostedSessions {
         match effect {
             SessionsEffect::Socket(effect) => host.peer_socket(effect),
             SessionsEffect::Remember { token, seen } => {
-                let Start { incarnation, nonce } = seen.start;
+                let StartId { incarnation, nonce } = seen.start;
                 let seen = SeenStart { broker: seen.broker, directory: seen.directory, incarnation, nonce };
                 host.write_wal(WalWrite::seen_start(token, seen));
             }
-            SessionsEffect::Reported { broker, start: Start { incarnation, nonce } } => {
+            SessionsEffect::Reported { broker, start: StartId { incarnation, nonce } } => {
                 host.write_wal(WalWrite::reported_start(ReportedStart { broker, incarnation, nonce }));
             }
-            SessionsEffect::Beat(beats) => host.write_wal(WalWrite::beats(&beats)),
-            SessionsEffect::Notify { partitions, news } => {
-                partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, news.into())));
+            SessionsEffect::WalHeartbeat(wal_heartbeats) => host.write_wal(WalWrite::wal_heartbeats(&wal_heartbeats)),
+            SessionsEffect::Notify { partitions, notices } => {
+                partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, notices.into())));
             }
             SessionsEffect::Deliver { from, messages } => {
                 for message in messages {
@@ -164,22 +166,31 @@ impl HostedSessions {
                     host.send(Message::Replica(partition, event));
                 }
             }
-            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Metadata, body } } => {
+            SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem: Subsystem::Metadata, body } } => {
                 host.send(MetadataEvent::PeerMessage { from: proposer(from), bytes: body }.into());
             }
-            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Leaders, body } } => {
-                self.step_leaders(now, LeadersEvent::Plane { from, body }, host);
+            SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem: Subsystem::Leaders, body } } => {
+                self.step_leaders(now, LeadersEvent::Subsystem { from, body }, host);
             }
-            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Operations, body } } => {
-                self.operations.step(now, OperationsEvent::Plane { from: from.key.broker, body }, host);
+            SessionsEffect::Subsystem {
+                from,
+                message: SubsystemMessage { subsystem: Subsystem::Operations, body },
+            } => {
+                self.operations.step(now, OperationsEvent::Subsystem { from: from.key.broker, body }, host);
             }
-            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Calls, body } } => {
-                self.calls.step(now, CallsEvent::Plane { from: from.key.broker, body }, host);
+            SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem: Subsystem::Calls, body } } => {
+                self.calls.step(now, CallsEvent::Subsystem { from: from.key.broker, body }, host);
             }
-            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::Beats, body } } => {
-                self.sessions.hear_beat(from, body);
+            SessionsEffect::Subsystem {
+                from,
+                message: SubsystemMessage { subsystem: Subsystem::WalHeartbeats, body },
+            } => {
+                self.sessions.hear_wal_heartbeat(from, body);
             }
-            SessionsEffect::Plane { from, message: PlaneMessage { plane: Plane::BrokerCalls, body } } => {
+            SessionsEffect::Subsystem {
+                from,
+                message: SubsystemMessage { subsystem: Subsystem::BrokerCalls, body },
+            } => {
                 host.broker_call_arrived(from.key.broker, body);
             }
             SessionsEffect::CallsLost(broker) => host.broker_calls_lost(broker),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_replica::{HardState, Part, PartitionView, ReplicaEvent};
+use millrace_replica::{HardState, PartitionView, ReplicaEvent, ReplicaKind};
 use millrace_types::TopicPartition;
 
 use super::wal_write::FULL_DISK_PAUSE;
@@ -25,7 +25,7 @@ pub enum SupervisorEvent {
     Stopped {
         /// Set if the replica or witness has retired, that is, left the partition's Raft group. Holds which of the two
         /// it was, and the hard state to keep after its data is removed.
-        retired: Option<(Part, Box<HardState>)>,
+        retired: Option<(ReplicaKind, Box<HardState>)>,
         /// Whether all records of the replica's log are durable.
         is_flushed: bool,
     },
@@ -197,7 +197,12 @@ impl Supervisor {
 
     /// Starts removing the state and files of a partition that is not running, and stops its coordinator, if any.
     /// `retired` holds the hard state to keep for a retired replica or witness; it is `None` if the topic was deleted.
-    fn remove(&mut self, partition: TopicPartition, retired: Option<(Part, Box<HardState>)>, host: &mut impl Host) {
+    fn remove(
+        &mut self,
+        partition: TopicPartition,
+        retired: Option<(ReplicaKind, Box<HardState>)>,
+        host: &mut impl Host,
+    ) {
         for id in [CoordinatorId::Group(partition.partition), CoordinatorId::Transaction(partition.partition)] {
             let Some(coordinator) = self.coordinators.get_mut(&id) else { continue };
             coordinator.next.take_if(|next| next.partition == partition);

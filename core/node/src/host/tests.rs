@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use millrace_metadata::CONSUMER_OFFSETS;
 use millrace_raft::{ReplicaInstance, ReplicaKey, Settings, Voter, VoterRole};
-use millrace_replica::{Leadership, Part, PartitionView, ReplicaEvent};
+use millrace_replica::{Leadership, PartitionView, ReplicaEvent, ReplicaKind};
 use millrace_storage::{Disk, FaultPlan, Log, LogConfig, SimDisk, partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use uuid::Uuid;
@@ -81,7 +81,7 @@ fn a_violation_is_published_until_its_witness_is_removed() {
         hosted.step(at_ms(0), event, &mut host);
     }
     // The leader of epoch 1 sends the start of epoch 2.
-    let markers = vec![millrace_raft::EpochStart { epoch: 2, start: 0, nonce: 0 }];
+    let epoch_markers = vec![millrace_raft::EpochStart { epoch: 2, start: 0, nonce: 0 }];
     let response = millrace_raft::FetchResponse {
         epoch: 1,
         leader: Some(leader.key),
@@ -96,7 +96,7 @@ fn a_violation_is_published_until_its_witness_is_removed() {
         keeps_tombstones: false,
         tiered: None,
         stream: 0,
-        body: millrace_raft::FetchBody::Records { upto: 0, markers, spans: Vec::new() },
+        body: millrace_raft::FetchBody::Records { upto: 0, epoch_markers, spans: Vec::new() },
     };
     let message = millrace_raft::Message::FetchResponse(response);
     let envelope = Box::new(millrace_raft::Envelope { from: leader, to: me.key, message });
@@ -111,7 +111,10 @@ fn a_violation_is_published_until_its_witness_is_removed() {
 fn only_a_replica_that_the_metadata_do_not_name_is_retired() {
     let (world, id) = world("t");
     let events = |partition, part| retire_unless(&world.shared, TopicPartition::new(id, partition), part).len();
-    assert_eq!((events(0, Part::Replica), events(0, Part::Witness), events(1, Part::Replica)), (0, 1, 1));
+    assert_eq!(
+        (events(0, ReplicaKind::Replica), events(0, ReplicaKind::Witness), events(1, ReplicaKind::Replica)),
+        (0, 1, 1)
+    );
 }
 
 #[test]
@@ -132,14 +135,15 @@ fn a_replica_gets_the_settings_at_the_time_its_log_is_open() {
         TopicPartition::new(world.topic("t", 1, &[("flush.messages", "7"), ("min.insync.replicas", "2")]), 0);
     let open = |partition| {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1, FaultPlan::default()));
-        let Remembered { known, hard_state } = Remembered::default();
+        let StoredHardState { known, hard_state } = StoredHardState::default();
         let opened = Log::open(&disk, &partition_dir(partition), partition, LogConfig::default(), &known, at_ms(0));
         let (log, recovery) = opened.expect("the log opens");
         OpenedLog { partition, log, recovery, hard_state, voters: Vec::new() }
     };
     let me = ReplicaInstance { key: ReplicaKey { broker: BROKER, directory: DIRECTORY }, incarnation: 5 };
     let timing = Settings { lag_max: Duration::from_secs(9), session_timeout: Duration::ZERO, ..Settings::default() };
-    let parts = |partition| open(partition).into_parts(&world.shared, me, timing, Arc::clone(&world.storage.room));
+    let parts =
+        |partition| open(partition).into_parts(&world.shared, me, timing, Arc::clone(&world.storage.send_budget));
     let made = parts(partition).expect("its topic is there");
     assert_eq!((made.log.config().flush_messages, made.replication.min_in_sync), (7, 2));
     let session_timeout = world.shared.settings.peer_session_timeout;

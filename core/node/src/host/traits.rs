@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
-use millrace_replica::{ConnectionId, ForceRefusal, Forced, InvariantViolation, Part, Room};
+use millrace_replica::{ConnectionId, ForceRefusal, ForceResult, InvariantViolation, ReplicaKind, SendBudget};
 use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, SharedJournal, StorageJob};
 use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
@@ -41,7 +41,7 @@ pub struct Context {
     /// The shared journal of the data directory.
     pub journal: SharedJournal,
     /// Tracks how many bytes are queued for sending to other brokers.
-    pub room: Arc<Room>,
+    pub send_budget: Arc<SendBudget>,
     /// The Raft timeouts.
     pub timing: Settings,
     /// Whether the cluster has other brokers.
@@ -124,8 +124,8 @@ pub enum Pool {
     Checks,
     /// Builds large responses.
     Responses,
-    /// Checks passwords and tokens. Strangers can fill this pool, so it may refuse a job. The host then delivers
-    /// [`Verdict::Undecided`](crate::login::Verdict::Undecided) in place of the job's result.
+    /// Checks passwords and tokens. Unauthenticated clients can fill this pool, so it may refuse a job. The host then
+    /// delivers [`Verdict::Undecided`](crate::login::LoginDecision::Undecided) in place of the job's result.
     Logins,
 }
 
@@ -178,7 +178,7 @@ pub trait Observer {
 
     /// The removal of a partition from this broker begins. If the partition was moved away, `retired` is the role that
     /// this broker had: replica or witness. It is `None` if the topic was deleted.
-    fn removing(&mut self, _partition: TopicPartition, _retired: Option<Part>) {}
+    fn removing(&mut self, _partition: TopicPartition, _retired: Option<ReplicaKind>) {}
 
     /// The session with `broker` has started or ended. `process` identifies the peer's process, or is `None` if the
     /// session has ended.
@@ -197,5 +197,5 @@ pub trait Observer {
     fn hanging_transaction_aborted(&mut self) {}
 
     /// A replica has answered an operator's request to give up lost voters by force. `token` identifies the request.
-    fn forced(&mut self, _token: u64, _result: Result<Forced, ForceRefusal>) {}
+    fn forced(&mut self, _token: u64, _result: Result<ForceResult, ForceRefusal>) {}
 }

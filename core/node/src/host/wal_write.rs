@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_cluster::sessions::{PeerEvent, SessionsEvent};
 use millrace_raft::ReplicaInstance;
 use millrace_replica::{HardState, ReplicaEvent};
-use millrace_storage::wal::{Beat, Record, ReportedStart, SeenStart};
+use millrace_storage::wal::{Record, ReportedStart, SeenStart, WalHeartbeat};
 use millrace_storage::{DiskError, PartitionRemoval, StorageJob, sync_removals};
 use millrace_types::{BrokerId, Offset, TopicPartition};
 
@@ -32,7 +32,7 @@ enum Purpose {
     Replica { partition: TopicPartition, token: u64 },
     SeenStart { broker: BrokerId, token: u64 },
     ReportedStart,
-    Beats,
+    WalHeartbeats,
     Seed(TopicPartition),
     Removal { partition: TopicPartition, retired: Option<Box<HardState>> },
 }
@@ -60,12 +60,16 @@ impl WalWrite {
         Self { records: vec![Record::Reported(reported)], purpose: Purpose::ReportedStart }
     }
 
-    /// Creates a write of this process's next beat, and of the last beats of its peers.
-    pub(super) fn beats(beats: &[(ReplicaInstance, u32)]) -> Self {
+    /// Creates a write of this process's next WAL heartbeat, and of the last WAL heartbeats of its peers.
+    pub(super) fn wal_heartbeats(wal_heartbeats: &[(ReplicaInstance, u32)]) -> Self {
         let record = |&(process, count): &(ReplicaInstance, u32)| {
-            Record::Beat(Beat { directory: process.key.directory, incarnation: process.incarnation, count })
+            Record::WalHeartbeat(WalHeartbeat {
+                directory: process.key.directory,
+                incarnation: process.incarnation,
+                count,
+            })
         };
-        Self { records: beats.iter().map(record).collect(), purpose: Purpose::Beats }
+        Self { records: wal_heartbeats.iter().map(record).collect(), purpose: Purpose::WalHeartbeats }
     }
 
     /// Creates a write that drops a partition's hard state. If the replica was moved away rather than deleted,
@@ -107,8 +111,8 @@ impl WalWrite {
                 tracing::error!(%partition, %error, "cannot restore a replica: the write-ahead log fails; retrying");
                 host.retry_after(FULL_DISK_PAUSE, self);
             }
-            (Purpose::Beats, result) => {
-                host.send(Message::Sessions(SessionsEvent::BeatWritten { is_durable: result.is_ok() }));
+            (Purpose::WalHeartbeats, result) => {
+                host.send(Message::Sessions(SessionsEvent::WalHeartbeatWritten { is_durable: result.is_ok() }));
             }
             (Purpose::ReportedStart, Ok(())) => {}
             (Purpose::ReportedStart, Err(error)) => {

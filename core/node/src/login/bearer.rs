@@ -9,9 +9,9 @@ use millrace_mutation::mutation;
 use millrace_types::{Secret, Timestamp};
 
 use super::credentials::may_log_in;
+use super::decision::{Evidence, Identity, LoginDecision, LoginJob, Refusal};
 use super::gs2;
 use super::settings::TokenRules;
-use super::verdict::{Evidence, Identity, LoginJob, Refusal, Verdict};
 
 /// The answer to every token that is refused. The client acknowledges it with one byte, and then gets the error code.
 pub(super) const INVALID_TOKEN: &[u8] = br#"{"status":"invalid_token"}"#;
@@ -66,11 +66,14 @@ impl TokenCheck {
         let token: Secret = token_of(opening.rest).ok_or(malformed)?.into();
         let authorization = opening.authorization;
         Ok(LoginJob::new(move || match self.verifier.verify(&self.listener, token.expose()) {
-            Ok(claims) => {
-                self.judge(&claims, &authorization).map(Box::new).map_or_else(Verdict::Refused, Verdict::Accepted)
+            Ok(claims) => self
+                .judge(&claims, &authorization)
+                .map(Box::new)
+                .map_or_else(LoginDecision::Refused, LoginDecision::Accepted),
+            Err(TokenError::Invalid(reason)) => LoginDecision::Refused(Refusal::new(reason)),
+            Err(TokenError::KeyUnavailable) => {
+                LoginDecision::Undecided("the key of the token has not been fetched yet")
             }
-            Err(TokenError::Invalid(reason)) => Verdict::Refused(Refusal::new(reason)),
-            Err(TokenError::KeyUnavailable) => Verdict::Undecided("the key of the token has not been fetched yet"),
         }))
     }
 

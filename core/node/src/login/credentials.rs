@@ -9,10 +9,10 @@ use millrace_mutation::mutation;
 use millrace_protocol::scram;
 use millrace_types::{Principal, ScramMechanism};
 
-use super::verdict::{Evidence, Identity};
+use super::decision::{Evidence, Identity};
 
 /// A decoy imitates one of the first this many credentials. The bound keeps a login cheap in a cluster of many users.
-const MODELS: usize = 64;
+const DECOY_MODELS: usize = 64;
 
 /// The length of a decoy's salt in a cluster without users.
 const SALT_LEN: usize = 32;
@@ -87,8 +87,8 @@ impl Candidate {
     }
 }
 
-/// Makes up a credential. A stranger sees its salt and its iterations, so these imitate those of a real user. They are
-/// the same at each attempt and on each broker.
+/// Makes up a credential. An unauthenticated client sees its salt and its iterations, so these imitate those of a real
+/// user. They are the same at each attempt and on each broker.
 fn decoy(security: &Security, user: &str, mechanism: ScramMechanism) -> Credential {
     let seed = decoy_seed(security, user, mechanism);
     let model = model(security, mechanism, &seed);
@@ -102,7 +102,7 @@ fn decoy(security: &Security, user: &str, mechanism: ScramMechanism) -> Credenti
     Credential { salt, iterations, stored_key: key(), server_key: key() }
 }
 
-/// Returns bytes that depend on the name, and that a stranger cannot compute.
+/// Returns bytes that depend on the name, and that an unauthenticated client cannot compute.
 #[mutation(OneDecoyForAll => security.decoy_secret().to_vec())]
 fn decoy_seed(security: &Security, user: &str, mechanism: ScramMechanism) -> Vec<u8> {
     scram::hmac(ScramMechanism::Sha256, security.decoy_secret(), format!("{mechanism} {user}").as_bytes())
@@ -114,6 +114,6 @@ fn model<'a>(security: &'a Security, mechanism: ScramMechanism, seed: &[u8]) -> 
     // FNV-1a, which gives the same ranks in every release.
     let mix = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let rank = |name: &str| name.as_bytes().iter().chain(seed).fold(0xcbf2_9ce4_8422_2325, mix);
-    let models = security.credentials().take(MODELS);
+    let models = security.credentials().take(DECOY_MODELS);
     models.max_by_key(|user| (user.mechanism == mechanism, rank(&user.name))).map(|user| &user.credential)
 }

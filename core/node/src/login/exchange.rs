@@ -7,13 +7,13 @@ use millrace_types::{SaslMechanism, Timestamp};
 
 use super::bearer::{INVALID_TOKEN, TokenCheck, TokenVerifier};
 use super::credentials::{is_ready, why_not_ready};
+use super::decision::{Identity, LoginDecision, LoginJob, Refusal};
 use super::plain;
 use super::scram::{self, Challenge};
 use super::settings::LoginSettings;
-use super::verdict::{Identity, LoginJob, Refusal, Verdict};
 
 /// The largest message of PLAIN and SCRAM. The broker keeps parts of a message until the login ends, so this bounds the
-/// memory that a stranger holds.
+/// memory that an unauthenticated client holds.
 const MAX_PASSWORD_MESSAGE: usize = 8 << 10;
 
 /// The largest message of OAUTHBEARER. A token that lists many groups can have tens of kilobytes.
@@ -48,7 +48,7 @@ pub(crate) enum Progress {
 }
 
 /// The state of the broker and of the connection that a login reads.
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct LoginContext<'a> {
     pub(crate) now: Timestamp,
     pub(crate) image: &'a Image,
     pub(crate) settings: &'a LoginSettings,
@@ -62,7 +62,7 @@ pub(crate) struct Surroundings<'a> {
 
 impl Exchange {
     /// Handles the client's next token.
-    pub(crate) fn take(self, mechanism: SaslMechanism, token: &[u8], around: &Surroundings<'_>) -> Progress {
+    pub(crate) fn take(self, mechanism: SaslMechanism, token: &[u8], around: &LoginContext<'_>) -> Progress {
         let limit = if mechanism == SaslMechanism::OAuthBearer { MAX_BEARER_MESSAGE } else { MAX_PASSWORD_MESSAGE };
         let progress = match self {
             Self::Acknowledgement => Ok(Progress::Acknowledged),
@@ -77,7 +77,7 @@ impl Exchange {
     }
 }
 
-fn first(mechanism: SaslMechanism, token: &[u8], around: &Surroundings<'_>) -> Result<Progress, Refusal> {
+fn first(mechanism: SaslMechanism, token: &[u8], around: &LoginContext<'_>) -> Result<Progress, Refusal> {
     if let Some(hash) = mechanism.scram() {
         let nonce = scram::nonce(around.random, around.logins);
         let (challenge, answer) = Challenge::begin(hash, around.image.security(), token, &nonce)?;
@@ -98,12 +98,14 @@ fn first(mechanism: SaslMechanism, token: &[u8], around: &Surroundings<'_>) -> R
 
 impl Progress {
     /// Returns the step that follows the result of a [`LoginJob`].
-    pub(crate) fn after(mechanism: SaslMechanism, verdict: Verdict) -> Self {
-        match verdict {
-            Verdict::Accepted(identity) => Self::Accepted(identity, Vec::new()),
-            Verdict::Refused(why) if mechanism == SaslMechanism::OAuthBearer => Self::Explained(why, INVALID_TOKEN),
-            Verdict::Refused(why) => Self::Refused(why),
-            Verdict::Undecided(why) => Self::Undecided(why),
+    pub(crate) fn after(mechanism: SaslMechanism, decision: LoginDecision) -> Self {
+        match decision {
+            LoginDecision::Accepted(identity) => Self::Accepted(identity, Vec::new()),
+            LoginDecision::Refused(why) if mechanism == SaslMechanism::OAuthBearer => {
+                Self::Explained(why, INVALID_TOKEN)
+            }
+            LoginDecision::Refused(why) => Self::Refused(why),
+            LoginDecision::Undecided(why) => Self::Undecided(why),
         }
     }
 }

@@ -6,7 +6,7 @@ use millrace_mutation::mutation;
 pub(super) const OTHER_AUTHORIZATION: &str = "the authorization id is not the user";
 
 /// The first message of a client, split after its header.
-pub(super) struct Opening<'a> {
+pub(super) struct ClientFirstMessage<'a> {
     /// The header with both of its commas, such as `n,,`.
     pub(super) header: &'a str,
     /// The user as whom the client wants to act; empty for itself.
@@ -19,14 +19,14 @@ pub(super) struct Opening<'a> {
 ///
 /// The flag `y` is accepted. It means that the client could bind the channel but has seen no such mechanism on offer,
 /// which is true of this broker.
-pub(super) fn open(message: &[u8]) -> Option<Opening<'_>> {
+pub(super) fn open(message: &[u8]) -> Option<ClientFirstMessage<'_>> {
     let text = std::str::from_utf8(message).ok()?;
     let (authorization, rest) = text.strip_prefix(['n', 'y'])?.strip_prefix(',')?.split_once(',')?;
     let authorization = match authorization {
         "" | "a=" => String::new(),
         named => unescape(named.strip_prefix("a=")?)?,
     };
-    Some(Opening { header: text.strip_suffix(rest)?, authorization, rest })
+    Some(ClientFirstMessage { header: text.strip_suffix(rest)?, authorization, rest })
 }
 
 /// Decodes a name, in which `=2C` stands for a comma and `=3D` for an equals sign. Returns `None` for any other `=`.

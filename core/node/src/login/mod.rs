@@ -5,18 +5,18 @@
 
 mod bearer;
 mod credentials;
+mod decision;
 mod exchange;
 mod gs2;
 mod plain;
 mod scram;
 mod session;
 mod settings;
-mod verdict;
 
 pub use bearer::{Claims, TokenError, TokenVerifier, user_of_token};
 pub use credentials::{derive_credential, is_ready, why_not_ready};
-pub(crate) use exchange::{Exchange, Progress, Surroundings};
+pub use decision::{Identity, LoginDecision, LoginJob, LoginResult, Refusal};
+pub(crate) use exchange::{Exchange, LoginContext, Progress};
 pub use plain::PasswordCheck;
 pub(crate) use session::Session;
 pub use settings::{LoginSettings, Logins, TokenRules};
-pub use verdict::{Identity, LoginJob, LoginResult, Refusal, Verdict};

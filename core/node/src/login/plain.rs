@@ -5,8 +5,8 @@ use millrace_protocol::scram::{self, Keys};
 use millrace_types::{ScramMechanism, Secret};
 
 use super::credentials::Candidate;
+use super::decision::{LoginDecision, LoginJob, Refusal};
 use super::gs2;
-use super::verdict::{LoginJob, Refusal, Verdict};
 
 /// The check of a password that a client has sent in clear. The password of either of the user's credentials is
 /// accepted.
@@ -34,10 +34,10 @@ impl PasswordCheck {
     /// Returns whether the password is right. This takes milliseconds, so it belongs on a worker thread.
     #[must_use]
     pub fn run(self) -> bool {
-        matches!(self.verdict(), Verdict::Accepted(_))
+        matches!(self.decision(), LoginDecision::Accepted(_))
     }
 
-    fn verdict(self) -> Verdict {
+    fn decision(self) -> LoginDecision {
         let Self { user, password, candidates } = self;
         let reason = candidates[0].reason();
         let fits = |Candidate { mechanism, credential, is_real }: &Candidate| {
@@ -47,8 +47,8 @@ impl PasswordCheck {
             scram::are_equal(keys.stored_key.expose(), credential.stored_key.expose()) && *is_real
         };
         match candidates.into_iter().find(fits) {
-            Some(candidate) => Verdict::Accepted(Box::new(candidate.into_identity(user))),
-            None => Verdict::Refused(Refusal::of(&user, reason)),
+            Some(candidate) => LoginDecision::Accepted(Box::new(candidate.into_identity(user))),
+            None => LoginDecision::Refused(Refusal::of(&user, reason)),
         }
     }
 }
@@ -69,5 +69,5 @@ pub(super) fn begin(image: &Image, message: &[u8]) -> Result<LoginJob, Refusal> 
         return Err(Refusal::of(user, gs2::OTHER_AUTHORIZATION));
     }
     let check = PasswordCheck::new(image, user, password.into());
-    Ok(LoginJob::new(move || check.verdict()))
+    Ok(LoginJob::new(move || check.decision()))
 }

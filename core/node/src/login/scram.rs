@@ -17,8 +17,8 @@ use millrace_protocol::scram;
 use millrace_types::ScramMechanism;
 
 use super::credentials::Candidate;
+use super::decision::{Identity, Refusal};
 use super::gs2;
-use super::verdict::{Identity, Refusal};
 
 const MALFORMED: &str = "the SCRAM message is malformed, or requires channel binding";
 
@@ -101,8 +101,8 @@ impl Challenge {
     }
 }
 
-/// Every name gets a challenge. If unknown users failed one round earlier, strangers could tell which users exist
-/// (security S7).
+/// Every name gets a challenge. If unknown users failed one round earlier, unauthenticated clients could tell which
+/// users exist (security S7).
 #[mutation(RefuseUnknownUserEarly => _candidate.is_real)]
 fn gets_challenge(_candidate: &Candidate) -> bool {
     true

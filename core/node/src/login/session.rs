@@ -6,7 +6,7 @@ use millrace_cluster::Directory;
 use millrace_mutation::mutation;
 use millrace_types::{Instant, Now, Principal, SaslMechanism};
 
-use super::verdict::{Evidence, Identity};
+use super::decision::{Evidence, Identity};
 
 /// The longest lifetime that a client is told. Java's client converts a lifetime to nanoseconds, and that overflows
 /// for a token that is valid for centuries.

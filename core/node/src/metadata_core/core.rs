@@ -12,18 +12,18 @@ use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::log::{Effect, Event, Log, LogOptions, Members, Message, Settings};
 use millrace_metadata::security::InitialUsers;
 use millrace_metadata::{
-    Broker, Command, CommandResult, Entry, FinishReassignment, Image, Local, Proposer, Replay, ReplayError,
+    Broker, Command, CommandResult, Entry, FinishReassignment, Image, LocalState, Proposer, Replay, ReplayError,
 };
 use millrace_mutation::mutation;
-use millrace_replica::{Core, Part, ReplyTo};
+use millrace_replica::{Core, ReplicaKind, ReplyTo};
 use millrace_storage::DiskError;
 use millrace_types::{BrokerId, Instant, Now, TopicId, TopicPartition};
 
 use super::event::{MetadataEffect, MetadataEvent};
-use super::initial_users::Proposing;
-use super::leaders::Awaited;
-use super::retiring::Retiring;
-use super::spread::Spread;
+use super::initial_users::PendingUsers;
+use super::leaders::AwaitingLeaders;
+use super::retiring::RetiringReplicas;
+use super::spread::AwaitingPropagation;
 use super::{news, replicas};
 
 /// The maximum number of commands that wait to be decided; further ones are answered `REQUEST_TIMED_OUT`, which clients
@@ -65,16 +65,16 @@ pub struct MetadataCore {
     registered: bool,
     /// Whether the core has published its first image and started this broker's replicas.
     serving: bool,
-    spread: Spread,
-    awaited: Awaited,
+    spread: AwaitingPropagation,
+    awaited: AwaitingLeaders,
     /// Newly created local replicas that have no leader yet. When the core holds back the answer to the command that
     /// created a partition, it moves the partition from here to `awaited`.
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
-    retiring: Retiring,
+    retiring: RetiringReplicas,
     /// The partition of each pending `FinishReassignment` command, by the command's ticket.
     finishing: BTreeMap<u64, TopicPartition>,
-    initial_users: Proposing,
+    initial_users: PendingUsers,
     /// The time of the latest `Timer` effect.
     timer: Instant,
 }
@@ -86,7 +86,8 @@ impl MetadataCore {
     /// When the journal cannot be replayed; the broker must not start then.
     pub fn new(options: MetadataOptions, records: &[Bytes]) -> Result<Self, ReplayError> {
         let MetadataOptions { cluster_id, broker, members, config, log, seed } = options;
-        let mut replay = Replay::new(Local { broker: Some(broker.id), config, release_level: broker.feature_level });
+        let mut replay =
+            Replay::new(LocalState { broker: Some(broker.id), config, release_level: broker.feature_level });
         for record in records {
             replay.feed(record)?;
         }
@@ -103,12 +104,12 @@ impl MetadataCore {
             next_ticket: 0,
             registered: false,
             serving: false,
-            spread: Spread::default(),
-            awaited: Awaited::default(),
+            spread: AwaitingPropagation::default(),
+            awaited: AwaitingLeaders::default(),
             fresh: BTreeSet::new(),
-            retiring: Retiring::default(),
+            retiring: RetiringReplicas::default(),
             finishing: BTreeMap::new(),
-            initial_users: Proposing::default(),
+            initial_users: PendingUsers::default(),
             timer: Instant::NEVER,
         })
     }
@@ -116,15 +117,15 @@ impl MetadataCore {
     /// Adds replicas and witnesses that have state in the write-ahead log, but that the metadata no longer assigns to
     /// this broker. They run until they have left their Raft groups.
     #[must_use]
-    pub fn with_left_behind(mut self, left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
-        self.retiring = Retiring::left_behind(left);
+    pub fn with_left_behind(mut self, left: impl IntoIterator<Item = (TopicPartition, ReplicaKind)>) -> Self {
+        self.retiring = RetiringReplicas::left_behind(left);
         self
     }
 
     /// Adds the users that the core creates if the cluster has none.
     #[must_use]
     pub fn with_initial_users(mut self, users: Option<InitialUsers>) -> Self {
-        self.initial_users = Proposing::new(users);
+        self.initial_users = PendingUsers::new(users);
         self
     }
 
@@ -154,7 +155,7 @@ impl MetadataCore {
 
     /// The reason why the metadata log has stopped, if it has.
     #[must_use]
-    pub const fn halted(&self) -> Option<&millrace_metadata::log::Halt> {
+    pub const fn halted(&self) -> Option<&millrace_metadata::log::HaltReason> {
         self.log.halted()
     }
 

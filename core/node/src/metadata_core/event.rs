@@ -111,7 +111,8 @@ pub enum MetadataEffect {
         bytes: Bytes,
     },
     /// Mark these new partitions as electing a leader, so that requests for them wait instead of failing
-    /// ([`millrace_cluster::leaders::Leaderless::begin`]). Emitted before the image that contains them is published.
+    /// ([`millrace_cluster::leaders::LeaderlessPartitions::begin`]). Emitted before the image that contains them is
+    /// published.
     Expect(Vec<TopicPartition>),
     /// Publish a newer metadata image in the `Directory` that connections read, and update the dynamic settings with
     /// [`crate::Settings::refresh`].

@@ -15,7 +15,7 @@ const RETRY: Duration = Duration::from_secs(1);
 
 /// The users that this broker still has to propose.
 #[derive(Debug, Default)]
-pub(super) struct Proposing {
+pub(super) struct PendingUsers {
     /// `None` without a file, and once the cluster has had a user.
     users: Option<InitialUsers>,
     /// The ticket of the command that waits for its result.
@@ -25,7 +25,7 @@ pub(super) struct Proposing {
     has_logged_failure: bool,
 }
 
-impl Proposing {
+impl PendingUsers {
     pub(super) fn new(users: Option<InitialUsers>) -> Self {
         Self { users, ..Self::default() }
     }
@@ -69,7 +69,7 @@ impl Proposing {
         }
     }
 
-    /// The time at which [`Proposing::due`] must be called again, even if nothing else happens.
+    /// The time at which [`PendingUsers::due`] must be called again, even if nothing else happens.
     pub(super) fn deadline(&self) -> Instant {
         self.retry_at.unwrap_or(Instant::NEVER)
     }

@@ -16,7 +16,7 @@ use super::event::MetadataEffect;
 ///
 /// Invariant: `answers[n].missing` equals the number of entries in `partitions` whose value is `n`.
 #[derive(Debug, Default)]
-pub(super) struct Awaited {
+pub(super) struct AwaitingLeaders {
     /// Maps each partition without a leader to the key in `answers` of the answer that waits for it.
     partitions: BTreeMap<TopicPartition, u64>,
     answers: BTreeMap<u64, Waiting>,
@@ -32,7 +32,7 @@ struct Waiting {
     missing: usize,
 }
 
-impl Awaited {
+impl AwaitingLeaders {
     /// Keeps an answer until every one of `partitions` has a leader.
     pub(super) fn hold(&mut self, now: Now, to: ReplyTo, result: CommandResult, partitions: Vec<TopicPartition>) {
         let number = self.next;
@@ -67,7 +67,7 @@ impl Awaited {
         }
     }
 
-    /// Returns the moment at which [`Awaited::expire`] is due.
+    /// Returns the moment at which [`AwaitingLeaders::expire`] is due.
     pub(super) fn deadline(&self) -> Instant {
         self.deadlines.front().map_or(Instant::NEVER, |(deadline, _)| *deadline)
     }

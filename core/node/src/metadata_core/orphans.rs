@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
-use millrace_replica::{HardState, Part};
+use millrace_replica::{HardState, ReplicaKind};
 use millrace_storage::wal;
 use millrace_types::TopicPartition;
 
@@ -30,7 +30,7 @@ pub struct Orphans {
     /// directory of an earlier replica. That happens if a crash came before the directory's removal was durable.
     former: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
-    left: Vec<(TopicPartition, Part)>,
+    left: Vec<(TopicPartition, ReplicaKind)>,
 }
 
 impl Orphans {
@@ -75,12 +75,12 @@ impl Orphans {
         let named = part(image, partition, me.broker);
         let is_here = hard_state.part(me, has_directory, named);
         // A replica that has retired and is assigned again keeps that state until it has a leader.
-        let has_returned = hard_state.is_retired(me) && named == Some(Part::Replica);
-        if has_directory && (is_here == Some(Part::Witness) || has_returned) {
+        let has_returned = hard_state.is_retired(me) && named == Some(ReplicaKind::Replica);
+        if has_directory && (is_here == Some(ReplicaKind::Witness) || has_returned) {
             self.former.push(partition);
         }
         // A leader must check such a log before it is removed (rule R23). Retirement erases the epochs.
-        let has_log = is_here == Some(Part::Replica) && has_directory && !hard_state.epochs.is_empty();
+        let has_log = is_here == Some(ReplicaKind::Replica) && has_directory && !hard_state.epochs.is_empty();
         match is_here {
             None => {}
             Some(is_here) if Some(is_here) == named => {}
@@ -92,7 +92,7 @@ impl Orphans {
     /// Returns the replicas and witnesses that are no longer assigned to this broker but may still be Raft members.
     /// They must run until they can retire ([`super::MetadataCore::with_left_behind`]).
     #[must_use]
-    pub fn left_behind(&self) -> Vec<(TopicPartition, Part)> {
+    pub fn left_behind(&self) -> Vec<(TopicPartition, ReplicaKind)> {
         self.left.clone()
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use millrace_metadata::{Assignment, Broker, Change, Entry, Image, TargetReached, Topic, TopicTargets};
 use millrace_mutation::mutation;
 use millrace_raft::{ReplicaKey, Voter, VoterRole};
-use millrace_replica::{Part, TargetVoters, log_config};
+use millrace_replica::{ReplicaKind, TargetVoters, log_config};
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use super::event::MetadataEffect;
@@ -21,10 +21,10 @@ pub(super) fn create_all(image: &Image, broker: BrokerId, out: &mut Vec<Metadata
 }
 
 /// Lists the replicas and witnesses of `broker`.
-pub(crate) fn parts(image: &Image, broker: BrokerId) -> impl Iterator<Item = (TopicPartition, Part)> {
+pub(crate) fn parts(image: &Image, broker: BrokerId) -> impl Iterator<Item = (TopicPartition, ReplicaKind)> {
     image.topics().flat_map(move |topic| {
-        let replicas = topic.partitions_on(broker).map(|partition| (partition, Part::Replica));
-        replicas.chain(topic.witnessed_on(broker).map(|partition| (partition, Part::Witness)))
+        let replicas = topic.partitions_on(broker).map(|partition| (partition, ReplicaKind::Replica));
+        replicas.chain(topic.witnessed_on(broker).map(|partition| (partition, ReplicaKind::Witness)))
     })
 }
 
@@ -265,21 +265,21 @@ fn assignment(image: &Image, partition: TopicPartition) -> Option<&Assignment> {
 
 /// Returns the role of `broker` in `partition` according to `image`: replica, witness, or `None` for neither.
 #[must_use]
-pub fn part(image: &Image, partition: TopicPartition, broker: BrokerId) -> Option<Part> {
+pub fn part(image: &Image, partition: TopicPartition, broker: BrokerId) -> Option<ReplicaKind> {
     let assignment = assignment(image, partition)?;
     if assignment.has_replica(broker) {
-        Some(Part::Replica)
+        Some(ReplicaKind::Replica)
     } else {
-        assignment.has_witness(broker).then_some(Part::Witness)
+        assignment.has_witness(broker).then_some(ReplicaKind::Witness)
     }
 }
 
 /// Starts one replica or witness.
-pub(super) fn create_one(image: &Image, partition: TopicPartition, part: Part, out: &mut Vec<MetadataEffect>) {
+pub(super) fn create_one(image: &Image, partition: TopicPartition, part: ReplicaKind, out: &mut Vec<MetadataEffect>) {
     let Some(topic) = image.topic_by_id(partition.topic) else { return };
     let partitions = std::iter::once(partition);
     match part {
-        Part::Replica => create(topic, partitions, image, out),
-        Part::Witness => witness(topic, partitions, image, out),
+        ReplicaKind::Replica => create(topic, partitions, image, out),
+        ReplicaKind::Witness => witness(topic, partitions, image, out),
     }
 }

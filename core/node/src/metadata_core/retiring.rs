@@ -14,37 +14,37 @@ use std::time::Duration;
 
 use millrace_metadata::Image;
 use millrace_mutation::mutation;
-use millrace_replica::Part;
+use millrace_replica::ReplicaKind;
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
 use super::event::MetadataEffect;
 use super::replicas;
 
 /// The interval at which the request to retire is repeated.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Tracks the local replicas and witnesses that were told to retire and have not done so yet.
 #[derive(Debug)]
-pub(super) struct Retiring {
-    parts: BTreeMap<TopicPartition, Part>,
+pub(super) struct RetiringReplicas {
+    parts: BTreeMap<TopicPartition, ReplicaKind>,
     /// When to repeat the requests to retire; `Instant::NEVER` while no replica is retiring.
     again: Instant,
 }
 
-impl Default for Retiring {
+impl Default for RetiringReplicas {
     fn default() -> Self {
         Self { parts: BTreeMap::new(), again: Instant::NEVER }
     }
 }
 
-impl Retiring {
+impl RetiringReplicas {
     /// Starts tracking the unassigned replicas and witnesses that were found on disk at startup.
-    pub(super) fn left_behind(left: impl IntoIterator<Item = (TopicPartition, Part)>) -> Self {
+    pub(super) fn left_behind(left: impl IntoIterator<Item = (TopicPartition, ReplicaKind)>) -> Self {
         Self { parts: left.into_iter().collect(), ..Self::default() }
     }
 
     /// Adds replicas and witnesses that retire unless the metadata still assign them when the broker begins to serve.
-    pub(super) fn add(&mut self, parts: impl Iterator<Item = (TopicPartition, Part)>) {
+    pub(super) fn add(&mut self, parts: impl Iterator<Item = (TopicPartition, ReplicaKind)>) {
         for (partition, part) in parts {
             self.parts.entry(partition).or_insert(part);
         }
@@ -57,10 +57,10 @@ impl Retiring {
         if self.parts.is_empty() {
             self.again = Instant::NEVER;
         } else if self.again == Instant::NEVER {
-            self.again = now.after(AGAIN);
+            self.again = now.after(RETRY_INTERVAL);
         } else if self.again <= now {
-            self.again = now.after(AGAIN);
-            let goes = |(partition, part): &(&TopicPartition, &Part)| {
+            self.again = now.after(RETRY_INTERVAL);
+            let goes = |(partition, part): &(&TopicPartition, &ReplicaKind)| {
                 replicas::part(image, **partition, broker) != Some(**part)
             };
             let going = self.parts.iter().filter(goes).map(|(partition, _)| *partition);
@@ -100,26 +100,26 @@ impl Retiring {
         for change in changes {
             match &change {
                 MetadataEffect::CreateReplica { partition, config, .. } => match self.parts.get(partition) {
-                    Some(Part::Replica) => {
+                    Some(ReplicaKind::Replica) => {
                         let (partition, config) = (*partition, config.clone());
                         out.push(MetadataEffect::RetireReplica { partition, retire: false });
                         out.push(MetadataEffect::ConfigureReplica { partition, config });
                         out.push(MetadataEffect::RetargetReplica { partition });
                         continue;
                     }
-                    Some(Part::Witness) => continue,
+                    Some(ReplicaKind::Witness) => continue,
                     None => {}
                 },
                 MetadataEffect::CreateWitness { partition, .. } => match self.parts.get(partition) {
-                    Some(Part::Witness) => {
+                    Some(ReplicaKind::Witness) => {
                         out.push(MetadataEffect::RetireReplica { partition: *partition, retire: false });
                         continue;
                     }
-                    Some(Part::Replica) => continue,
+                    Some(ReplicaKind::Replica) => continue,
                     None => {}
                 },
                 MetadataEffect::RetireReplica { partition, retire: true } => {
-                    let part = replicas::part(before, *partition, broker).unwrap_or(Part::Replica);
+                    let part = replicas::part(before, *partition, broker).unwrap_or(ReplicaKind::Replica);
                     self.parts.entry(*partition).or_insert(part);
                 }
                 MetadataEffect::DeleteReplica { partition } => self.done(*partition),

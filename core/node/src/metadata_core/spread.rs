@@ -14,11 +14,11 @@ use super::SPREAD_WAIT;
 /// Command results held back until the other brokers have applied their entries. They are in arrival order, which is
 /// also deadline order.
 #[derive(Debug, Default)]
-pub(super) struct Spread {
+pub(super) struct AwaitingPropagation {
     waiting: VecDeque<(Instant, u64, ReplyTo, CommandResult)>,
 }
 
-impl Spread {
+impl AwaitingPropagation {
     /// Holds an answer until all reachable brokers have applied metadata epoch `epoch`, or until the wait times out.
     pub(super) fn hold(&mut self, now: Now, epoch: u64, to: ReplyTo, result: CommandResult) {
         self.waiting.push_back((now.instant.after(SPREAD_WAIT), epoch, to, result));

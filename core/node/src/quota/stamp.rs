@@ -7,7 +7,7 @@ use kafka_protocol::protocol::Decodable;
 use crate::wire::{self, Frame, Response};
 
 /// The place of `throttle_time_ms` in the body of a response.
-enum Place {
+enum FieldPosition {
     /// The field begins at this byte.
     At(usize),
     /// The field is the last one.
@@ -17,7 +17,7 @@ enum Place {
 }
 
 /// Returns `None` if this version of the response does not have the field.
-fn place(key: ApiKey, version: i16) -> Option<Place> {
+fn place(key: ApiKey, version: i16) -> Option<FieldPosition> {
     let first_version = match key {
         ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | ApiKey::WriteTxnMarkers | ApiKey::DescribeQuorum => {
             return None;
@@ -31,15 +31,15 @@ fn place(key: ApiKey, version: i16) -> Option<Place> {
         _ => 0,
     };
     (version >= first_version).then_some(match (key, version) {
-        (ApiKey::Produce, ..=8) | (ApiKey::ApiVersions, ..=2) => Place::Last,
-        (ApiKey::Produce, _) => Place::Inside(|body, version, millis| {
+        (ApiKey::Produce, ..=8) | (ApiKey::ApiVersions, ..=2) => FieldPosition::Last,
+        (ApiKey::Produce, _) => FieldPosition::Inside(|body, version, millis| {
             recode(body, version, |response: ProduceResponse| response.with_throttle_time_ms(millis))
         }),
-        (ApiKey::ApiVersions, _) => Place::Inside(|body, version, millis| {
+        (ApiKey::ApiVersions, _) => FieldPosition::Inside(|body, version, millis| {
             recode(body, version, |response: ApiVersionsResponse| response.with_throttle_time_ms(millis))
         }),
-        (ApiKey::OffsetDelete, _) => Place::At(2),
-        _ => Place::At(0),
+        (ApiKey::OffsetDelete, _) => FieldPosition::At(2),
+        _ => FieldPosition::At(0),
     })
 }
 
@@ -51,9 +51,9 @@ pub(super) fn stamp(key: ApiKey, version: i16, response: &mut Frame, millis: i32
     let (Some(place), Some(head)) = (place(key, version), response.chunks().first()) else { return };
     let field = || Bytes::copy_from_slice(&millis.to_be_bytes());
     let (at, bytes) = match place {
-        Place::At(at) => (head.len() + at, field()),
-        Place::Last => (response.len().saturating_sub(4), field()),
-        Place::Inside(recode) => match recode(response.to_bytes().slice(head.len()..), version, millis) {
+        FieldPosition::At(at) => (head.len() + at, field()),
+        FieldPosition::Last => (response.len().saturating_sub(4), field()),
+        FieldPosition::Inside(recode) => match recode(response.to_bytes().slice(head.len()..), version, millis) {
             Some(body) => (head.len(), body.to_bytes()),
             None => return,
         },

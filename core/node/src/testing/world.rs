@@ -11,7 +11,8 @@ use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::transaction::TransactionRequest;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{
-    Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, Local, NewTopic, TopicIds, apply, plan,
+    Broker, BrokerRole, Change, Command, CreateTopics, Endpoint, Entry, Image, LocalState, NewTopic, TopicIds, apply,
+    plan,
 };
 use millrace_protocol::CheckJob;
 use millrace_replica::testing::{Done, Storage, Work};
@@ -118,7 +119,7 @@ impl World {
         let config = [("node.id", "1")].iter().chain(config);
         let config = BrokerConfig::new(config.map(|(key, value)| (*key, *value))).expect("valid configuration");
         let settings = Settings::new(&config, 1, "/data".to_owned());
-        let mut image = Image::new(Local { broker: Some(BROKER), config, ..Local::default() });
+        let mut image = Image::new(LocalState { broker: Some(BROKER), config, ..LocalState::default() });
         let genesis = Change::Genesis { cluster_id: "test-cluster".to_owned(), acceptors: Vec::new(), level: 0 };
         apply(&mut image, &Entry::new(vec![genesis])).expect("the first entry");
         let endpoint = Endpoint { listener: LISTENER.to_owned(), host: "broker.test".to_owned(), port: 9092 };

@@ -58,24 +58,24 @@ pub(crate) fn decode_offset_fetch(body: &Bytes) -> Result<OffsetFetchRequest, Wi
 /// Returns the request and its topic ids in their order. `walk` must pass over the fields up to the last topic.
 fn decode_without_ids<T: Request>(
     body: &Bytes,
-    walk: impl FnOnce(&mut Cutter<'_>) -> Option<()>,
+    walk: impl FnOnce(&mut FieldCopier<'_>) -> Option<()>,
 ) -> Result<(T, Vec<Uuid>), WireError> {
     let (api, version) = (T::KEY, OFFSET_TOPIC_IDS_FROM);
     lengths::check_request(api, version, body).map_err(|error| WireError::of_lengths(api, version, error))?;
-    let mut cutter = Cutter { rest: body, copied: BytesMut::with_capacity(body.len()), ids: Vec::new() };
+    let mut cutter = FieldCopier { rest: body, copied: BytesMut::with_capacity(body.len()), ids: Vec::new() };
     walk(&mut cutter).ok_or_else(|| WireError::Truncated { api, version, field: "topics".to_owned() })?;
     cutter.copied.put_slice(cutter.rest);
     Ok((decode(cutter.copied.freeze(), version - 1)?, cutter.ids))
 }
 
 /// Copies a request field by field. Each method returns `None` if the request ends too soon.
-struct Cutter<'a> {
+struct FieldCopier<'a> {
     rest: &'a [u8],
     copied: BytesMut,
     ids: Vec<Uuid>,
 }
 
-impl Cutter<'_> {
+impl FieldCopier<'_> {
     fn copy(&mut self, bytes: usize) -> Option<()> {
         self.copied.put_slice(self.rest.split_off(..bytes)?);
         Some(())

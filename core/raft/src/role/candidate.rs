@@ -35,7 +35,7 @@ impl Candidate {
     }
 
     pub(crate) fn is_over(&self, now: Instant, state: &State) -> bool {
-        self.until <= now || state.is_unfit()
+        self.until <= now || state.is_ineligible()
     }
 
     pub(crate) const fn deadline(&self) -> Instant {

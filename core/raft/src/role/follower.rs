@@ -193,7 +193,7 @@ impl Follower {
         }
     }
 
-    /// Whether this replica voted in the unanimous election of `epoch` and durably holds that epoch's start marker.
+    /// Whether this replica voted in the unanimous election of `epoch` and durably holds that epoch's marker.
     ///
     /// Such an election is an unclean recovery: it accepts the loss of all records that the winner lacks. So this
     /// replica has nothing left to recover (rule R13).
@@ -228,7 +228,7 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         nonce: state.log.epochs().latest_nonce(),
         acknowledged: state.acknowledged(),
         recovering: state.is_recovering(),
-        unfit: state.is_unfit(),
+        ineligible: state.is_ineligible(),
         high_watermark: state.log.high_watermark(),
         log_start: state.log.start(),
         copying: state.copying.since(state.epoch(), end),

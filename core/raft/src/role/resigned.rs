@@ -17,12 +17,12 @@ impl Resigned {
     }
 
     pub(crate) fn is_over(&self, now: Instant, state: &State) -> bool {
-        self.until <= now && !state.is_unfit()
+        self.until <= now && !state.is_ineligible()
     }
 
-    /// Returns the end of the pause after resigning, or `NEVER` while the replica is unfit to lead. No timer is needed
-    /// then, because the host delivers an event when the replica is fit again.
+    /// Returns the end of the pause after resigning, or `NEVER` while the replica is ineligible to lead. No timer is
+    /// needed then, because the host delivers an event when the replica is fit again.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
-        if state.is_unfit() { Instant::NEVER } else { self.until }
+        if state.is_ineligible() { Instant::NEVER } else { self.until }
     }
 }

@@ -13,7 +13,7 @@ use crate::settings::UncleanRecovery;
 impl State {
     /// Whether the replica may start an election. Among other things it must reach a majority, or it could not win.
     pub(crate) fn may_campaign(&self) -> bool {
-        let can_lead = self.takes_part() && !self.is_unfit && !self.is_busy();
+        let can_lead = self.takes_part() && !self.is_ineligible && !self.is_busy();
         let may_have_lost = self.is_recovering() && !self.may_give_up_records();
         can_lead && !may_have_lost && self.is_data_voter() && self.has_epochs_left() && self.reaches_majority()
     }
@@ -44,8 +44,8 @@ impl State {
     /// missing voters (rule R13).
     #[mutation(GiveUpAtOnce => matches!(self.settings.unclean_recovery, UncleanRecovery::After(_)))]
     pub(crate) fn has_stopped_waiting_for_all(&self, now: Instant) -> bool {
-        let UncleanRecovery::After(patience) = self.settings.unclean_recovery else { return false };
-        self.election.was_leaderless_for(patience, now)
+        let UncleanRecovery::After(timeout) = self.settings.unclean_recovery else { return false };
+        self.election.was_leaderless_for(timeout, now)
     }
 
     /// Whether the partition is new as far as this replica knows: it has seen no election and no forced configuration.

@@ -7,7 +7,7 @@ use crate::compacted::{Compacted, Prefix};
 
 /// The state of a replica that concerns compaction.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Copying {
+pub(crate) struct CompactionState {
     /// How far the local log is compacted, as the host has reported it.
     own: Compacted,
     /// Whether the host knows or suspects that records of the local log are corrupt.
@@ -16,11 +16,12 @@ pub(crate) struct Copying {
     /// It is not durable.
     source: Option<(LeaderEpoch, Compacted)>,
     prefix: Option<Prefix>,
-    /// Whether this replica removes no tombstone or marker, because a member is copying the log. The leader decides it.
+    /// Whether this replica removes no tombstone or transaction marker, because a member is copying the log. The leader
+    /// decides it.
     keeps_tombstones: bool,
 }
 
-impl Copying {
+impl CompactionState {
     pub(crate) const fn own(&self) -> Compacted {
         self.own
     }
@@ -75,7 +76,7 @@ impl Copying {
 }
 
 /// Whether a copy that began in the epoch `began_in` may continue in `epoch`. Another leader has removed other
-/// tombstones and markers, so its records do not fit to the part that is already copied.
+/// tombstones and transaction markers, so its records do not fit to the part that is already copied.
 #[mutation(CopyAcrossLeaders => true)]
 fn is_same_leader(began_in: LeaderEpoch, epoch: LeaderEpoch) -> bool {
     began_in == epoch

@@ -75,7 +75,7 @@ impl ElectionState {
         base.saturating_mul(1 << self.lost_elections().min(LOST_ELECTIONS_MAX)).min(base.max(TIMEOUT_MAX))
     }
 
-    #[mutation(NoPatience => 0)]
+    #[mutation(NoTimeout => 0)]
     fn lost_elections(&self) -> u32 {
         let lost = self.epoch.saturating_sub(self.led.saturating_add(1));
         u32::try_from(lost).unwrap_or(0)
@@ -100,8 +100,8 @@ impl ElectionState {
         self.leaderless_since = None;
     }
 
-    /// Whether the partition has been without a leader for at least `patience`.
-    pub(crate) fn was_leaderless_for(&self, patience: Duration, now: Instant) -> bool {
-        self.leaderless_since.is_some_and(|since| since.after(patience) <= now)
+    /// Whether the partition has been without a leader for at least `timeout`.
+    pub(crate) fn was_leaderless_for(&self, timeout: Duration, now: Instant) -> bool {
+        self.leaderless_since.is_some_and(|since| since.after(timeout) <= now)
     }
 }

@@ -9,15 +9,15 @@ use crate::position::EpochStart;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Entry {
-    marker: EpochStart,
+    epoch_marker: EpochStart,
     /// Whether the epoch's start offset survives a crash: it is in the write-ahead log, or can be read from the epoch's
     /// records in the log.
     durable: bool,
 }
 
 impl Entry {
-    /// Whether the replica may acknowledge this epoch: only once its start marker is durable (rule R4).
-    #[mutation(CountMarkerBeforeWrite => true)]
+    /// Whether the replica may acknowledge this epoch: only once its epoch marker is durable (rule R4).
+    #[mutation(CountEpochMarkerBeforeWrite => true)]
     fn counts(&self) -> bool {
         self.durable
     }
@@ -32,71 +32,72 @@ pub(crate) struct EpochCache {
 impl EpochCache {
     /// Creates the cache from the epochs restored at startup, all of which are durable.
     pub(crate) fn restored(epochs: &[EpochStart]) -> Self {
-        Self { entries: epochs.iter().map(|&marker| Entry { marker, durable: true }).collect() }
+        Self { entries: epochs.iter().map(|&epoch_marker| Entry { epoch_marker, durable: true }).collect() }
     }
 
     /// Returns the latest epoch, or 0 if the cache is empty.
     pub(crate) fn latest(&self) -> LeaderEpoch {
-        self.entries.last().map_or(0, |entry| entry.marker.epoch)
+        self.entries.last().map_or(0, |entry| entry.epoch_marker.epoch)
     }
 
     pub(crate) fn starts(&self) -> impl DoubleEndedIterator<Item = EpochStart> + '_ {
-        self.entries.iter().map(|entry| entry.marker)
+        self.entries.iter().map(|entry| entry.epoch_marker)
     }
 
-    /// Adds an epoch whose marker is not durable yet. Returns `false` and does nothing if the cache already has this
-    /// epoch or a later one.
-    pub(crate) fn push(&mut self, marker: EpochStart) -> bool {
-        if marker.epoch <= self.latest() {
+    /// Adds an epoch whose marker is not durable yet. Returns `false` and does nothing if the cache already has
+    /// this epoch or a later one.
+    pub(crate) fn push(&mut self, epoch_marker: EpochStart) -> bool {
+        if epoch_marker.epoch <= self.latest() {
             return false;
         }
-        self.entries.push(Entry { marker, durable: false });
+        self.entries.push(Entry { epoch_marker, durable: false });
         true
     }
 
     /// Marks the epochs up to `epoch` as durable.
     pub(crate) fn mark_durable(&mut self, epoch: LeaderEpoch) {
-        for entry in self.entries.iter_mut().filter(|entry| entry.marker.epoch <= epoch) {
+        for entry in self.entries.iter_mut().filter(|entry| entry.epoch_marker.epoch <= epoch) {
             entry.durable = true;
         }
     }
 
     /// Returns the last epoch that the replica may acknowledge, or 0 if there is none. That epoch begins at or below
-    /// `durable_end`, and its start marker and all earlier markers are durable.
+    /// `durable_end`, and its epoch marker and all earlier epoch markers are durable.
     pub(crate) fn durable_epoch(&self, durable_end: Offset) -> LeaderEpoch {
-        let counts = |entry: &&Entry| entry.marker.start <= durable_end && entry.counts();
-        self.entries.iter().take_while(counts).last().map_or(0, |entry| entry.marker.epoch)
+        let counts = |entry: &&Entry| entry.epoch_marker.start <= durable_end && entry.counts();
+        self.entries.iter().take_while(counts).last().map_or(0, |entry| entry.epoch_marker.epoch)
     }
 
     /// The greatest epoch not above `epoch`.
     pub(crate) fn floor(&self, epoch: LeaderEpoch) -> Option<LeaderEpoch> {
-        let after = self.entries.partition_point(|entry| entry.marker.epoch <= epoch);
-        Some(self.entries.get(after.checked_sub(1)?)?.marker.epoch)
+        let after = self.entries.partition_point(|entry| entry.epoch_marker.epoch <= epoch);
+        Some(self.entries.get(after.checked_sub(1)?)?.epoch_marker.epoch)
     }
 
     /// The offset at which `epoch` ends: the start of the next epoch, or the log's end.
     pub(crate) fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Offset {
-        let after = self.entries.partition_point(|entry| entry.marker.epoch <= epoch);
-        self.entries.get(after).map_or(log_end, |next| next.marker.start)
+        let after = self.entries.partition_point(|entry| entry.epoch_marker.epoch <= epoch);
+        self.entries.get(after).map_or(log_end, |next| next.epoch_marker.start)
     }
 
     fn entry(&self, epoch: LeaderEpoch) -> Option<&Entry> {
-        self.entries.get(self.entries.binary_search_by_key(&epoch, |entry| entry.marker.epoch).ok()?)
+        self.entries.get(self.entries.binary_search_by_key(&epoch, |entry| entry.epoch_marker.epoch).ok()?)
     }
 
     pub(crate) fn start_of(&self, epoch: LeaderEpoch) -> Option<Offset> {
-        self.entry(epoch).map(|entry| entry.marker.start)
+        self.entry(epoch).map(|entry| entry.epoch_marker.start)
     }
 
     /// The nonce of the latest epoch, or 0 if it is unknown.
     pub(crate) fn latest_nonce(&self) -> u32 {
-        self.entries.last().map_or(0, |entry| entry.marker.nonce)
+        self.entries.last().map_or(0, |entry| entry.epoch_marker.nonce)
     }
 
     /// Whether another log's `epoch` with `nonce` is known to differ from this log's epoch of that number (rule R24).
     #[mutation(IgnoreEpochNonce => false)]
     pub(crate) fn is_twin(&self, epoch: LeaderEpoch, nonce: u32) -> bool {
-        nonce != 0 && self.entry(epoch).is_some_and(|own| own.marker.nonce != 0 && own.marker.nonce != nonce)
+        nonce != 0
+            && self.entry(epoch).is_some_and(|own| own.epoch_marker.nonce != 0 && own.epoch_marker.nonce != nonce)
     }
 
     /// The newest epoch that begins below `offset`.
@@ -107,18 +108,18 @@ impl EpochCache {
     /// Drops epochs above `epoch` and those that begin above `to` (rules R7, R8).
     #[mutation(TruncationKeepsEpochs)]
     pub(crate) fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) {
-        self.entries.retain(|entry| entry.marker.epoch <= epoch && entry.marker.start <= to);
+        self.entries.retain(|entry| entry.epoch_marker.epoch <= epoch && entry.epoch_marker.start <= to);
     }
 
     /// Replaces all epochs with `below`, the epoch of the last deleted record. Called when the log is reset.
     pub(crate) fn reset(&mut self, below: Option<EpochStart>) {
-        self.entries = below.map(|marker| Entry { marker, durable: false }).into_iter().collect();
+        self.entries = below.map(|epoch_marker| Entry { epoch_marker, durable: false }).into_iter().collect();
     }
 
     /// Drops the epochs that begin below the new log start offset `start`, except the newest of them. Keeping it
     /// preserves the epoch of the last deleted record.
     pub(crate) fn raise_start(&mut self, start: Offset) {
-        let below = self.entries.partition_point(|entry| entry.marker.start < start);
+        let below = self.entries.partition_point(|entry| entry.epoch_marker.start < start);
         self.entries.drain(..below.saturating_sub(1));
     }
 

@@ -39,8 +39,8 @@ impl State {
         self.recovery.is_recovering()
     }
 
-    pub(crate) const fn is_unfit(&self) -> bool {
-        self.is_unfit
+    pub(crate) const fn is_ineligible(&self) -> bool {
+        self.is_ineligible
     }
 
     pub(crate) const fn violation(&self) -> Option<InvariantViolation> {
@@ -59,9 +59,9 @@ impl State {
         }
     }
 
-    /// Whether this replica may lead: no write or flush has failed, and the host has not marked it as unfit.
+    /// Whether this replica may lead: no write or flush has failed, and the host has not marked it as ineligible.
     pub(crate) const fn may_lead(&self) -> bool {
-        !self.is_unfit && !self.is_poisoned
+        !self.is_ineligible && !self.is_poisoned
     }
 
     /// Whether the replica takes part in the consensus: its startup records are durable, and no write has failed since.

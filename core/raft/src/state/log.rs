@@ -118,8 +118,8 @@ impl Log {
     }
 
     /// Marks a skip to the tail as pending. The log stays as it is until the host has made the skip durable.
-    pub(crate) fn begin_skip(&mut self, markers: Vec<EpochStart>) {
-        self.pending = Some(Pending::Skip(markers));
+    pub(crate) fn begin_skip(&mut self, epoch_markers: Vec<EpochStart>) {
+        self.pending = Some(Pending::Skip(epoch_markers));
     }
 
     /// Ends an append or a skip that has failed. Returns whether one was pending.
@@ -141,9 +141,9 @@ impl Log {
         Position { epoch: self.epochs.latest(), offset: self.end }
     }
 
-    /// The log position that elections compare. It includes an epoch that has a start marker but no records yet (rule
+    /// The log position that elections compare. It includes an epoch that has an epoch marker but no records yet (rule
     /// R2).
-    #[mutation(VoteWithoutMarkers => Position {
+    #[mutation(VoteWithoutEpochMarkers => Position {
         epoch: self.epochs.newest_below(self.end).map_or(0, |known| known.epoch),
         offset: self.end,
     })]
@@ -181,11 +181,11 @@ impl Log {
         self.volatile.may_be_set()
     }
 
-    /// Begins `epoch` at the end of the log. Returns its marker, which is not durable yet.
+    /// Begins `epoch` at the end of the log. Returns its epoch marker, which is not durable yet.
     pub(crate) fn begin_epoch(&mut self, epoch: LeaderEpoch, nonce: u32) -> EpochStart {
-        let marker = EpochStart { epoch, start: self.end, nonce };
-        self.epochs.push(marker);
-        marker
+        let epoch_marker = EpochStart { epoch, start: self.end, nonce };
+        self.epochs.push(epoch_marker);
+        epoch_marker
     }
 
     pub(crate) fn epochs_durable(&mut self, upto: LeaderEpoch) {
@@ -219,20 +219,24 @@ impl Log {
         self.durable_start = self.durable_start.max(start);
     }
 
-    /// Advances the log end offset to `end`, and adds the leader's epoch `markers`. Returns the markers that are new
-    /// and begin within the log.
-    pub(crate) fn extend(&mut self, end: Offset, markers: &[EpochStart]) -> Vec<EpochStart> {
+    /// Advances the log end offset to `end`, and adds the leader's `epoch_markers`. Returns the epoch markers
+    /// that are new and begin within the log.
+    pub(crate) fn extend(&mut self, end: Offset, epoch_markers: &[EpochStart]) -> Vec<EpochStart> {
         self.end = end.max(self.end);
-        markers.iter().copied().filter(|marker| marker.start <= end && self.epochs.push(*marker)).collect()
+        epoch_markers
+            .iter()
+            .copied()
+            .filter(|epoch_marker| epoch_marker.start <= end && self.epochs.push(*epoch_marker))
+            .collect()
     }
 
     /// Returns the log end offset after appending `spans`. Stops at the first span that is not contiguous, or whose
-    /// epoch disagrees with the leader's `markers`.
-    pub(crate) fn end_with(&self, markers: &[EpochStart], spans: &[Span]) -> Offset {
+    /// epoch disagrees with the leader's `epoch_markers`.
+    pub(crate) fn end_with(&self, epoch_markers: &[EpochStart], spans: &[Span]) -> Offset {
         let latest = self.epochs.latest();
         let epoch_at = |offset| {
-            let marker = markers.iter().rev().find(|marker| marker.start <= offset);
-            marker.map_or(latest, |marker| marker.epoch.max(latest))
+            let epoch_marker = epoch_markers.iter().rev().find(|epoch_marker| epoch_marker.start <= offset);
+            epoch_marker.map_or(latest, |epoch_marker| epoch_marker.epoch.max(latest))
         };
         let mut end = self.end;
         for span in spans {
@@ -317,7 +321,7 @@ impl Log {
         let missing_there =
             self.epochs.starts().find(|own| is_twin(own) || (own.epoch > below.epoch && own.start < start));
         let missing_here = Some(below).filter(|below| self.epochs.start_of(below.epoch).is_none());
-        missing_there.into_iter().chain(missing_here).map(|marker| marker.start).min()
+        missing_there.into_iter().chain(missing_here).map(|epoch_marker| epoch_marker.start).min()
     }
 
     pub(crate) const fn diverged_at(&self) -> Option<Offset> {
@@ -361,8 +365,8 @@ impl Log {
         match self.pending.take() {
             Some(Pending::Truncate) => self.truncate(end, self.epochs.latest()),
             Some(Pending::Reset { below }) => self.epochs.mark_durable(below.map_or(0, |known| known.epoch)),
-            Some(Pending::Skip(markers)) => {
-                if let Some(last) = self.extend(end, &markers).last() {
+            Some(Pending::Skip(epoch_markers)) => {
+                if let Some(last) = self.extend(end, &epoch_markers).last() {
                     self.epochs.mark_durable(last.epoch);
                 }
                 (self.flushed, self.high_watermark) = (end, end);

@@ -27,7 +27,7 @@ use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::settings::Settings;
 use crate::violation::InvariantViolation;
-use copying::Copying;
+use copying::CompactionState;
 use election::ElectionState;
 use members::Members;
 use recovery::Recovery;
@@ -47,13 +47,13 @@ pub(crate) struct State {
     /// Whether a write or flush has failed, or an invariant is violated.
     is_poisoned: bool,
     violation: Option<InvariantViolation>,
-    /// Whether the host has marked this replica as unfit to lead, for example because its disk hangs or is full.
-    is_unfit: bool,
+    /// Whether the host has marked this replica as ineligible to lead, for example because its disk hangs or is full.
+    is_ineligible: bool,
     /// The number of the last stream that this process has asked for.
     streams: u32,
     pub(crate) election: ElectionState,
     pub(crate) log: Log,
-    pub(crate) copying: Copying,
+    pub(crate) copying: CompactionState,
     pub(crate) members: Members,
     pub(crate) recovery: Recovery,
     pub(crate) sessions: Sessions,
@@ -74,11 +74,11 @@ impl State {
             is_started: false,
             is_poisoned: false,
             violation: None,
-            is_unfit: false,
+            is_ineligible: false,
             streams: 0,
             election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
             log,
-            copying: Copying::default(),
+            copying: CompactionState::default(),
             members: Members::new(found.configuration),
             recovery: Recovery::new(found.recovering),
             sessions: Sessions::default(),
@@ -117,8 +117,8 @@ impl State {
         self.violation.is_none()
     }
 
-    pub(crate) const fn set_unfit(&mut self, is_unfit: bool) {
-        self.is_unfit = is_unfit;
+    pub(crate) const fn set_ineligible(&mut self, is_ineligible: bool) {
+        self.is_ineligible = is_ineligible;
     }
 
     pub(crate) const fn configure(&mut self, settings: Settings) {

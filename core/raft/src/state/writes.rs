@@ -19,7 +19,7 @@ pub(crate) enum Continuation {
     /// Count the candidate's own vote in this epoch, and request the other votes.
     SelfVote(LeaderEpoch),
     /// Mark the epoch markers up to this epoch as durable.
-    Markers(LeaderEpoch),
+    EpochMarkers(LeaderEpoch),
     /// Put this configuration into effect.
     Configure(Configuration),
     /// Ask the host to truncate or reset the log.

@@ -160,7 +160,7 @@ fn all_replicas_keep_tombstones_until_a_copy_is_complete() {
 }
 
 fn no_tombstone_stays_for_ever_for_a_member_that_is_stuck() {
-    let patience = Settings::default().copy_patience;
+    let timeout = Settings::default().copy_timeout;
     for (fetches, is_reachable) in [(0, false), (3, false), (3, true)] {
         let mut pair = Pair::behind();
         pair.ends(fetches);
@@ -168,11 +168,11 @@ fn no_tombstone_stays_for_ever_for_a_member_that_is_stuck() {
             step(&mut pair.leader, Event::SessionDown { broker: BrokerId(2), last_frame: NOW });
         }
         let mut now = NOW;
-        while pair.leader.removal_limit() == 0 && now <= NOW.after(patience) {
+        while pair.leader.removal_limit() == 0 && now <= NOW.after(timeout) {
             now = pair.leader.deadline();
             pair.leader.step(now, Event::Timer, &mut Vec::new());
         }
-        assert_eq!((now, pair.leader.removal_limit()), (NOW.after(patience), Offset::MAX));
+        assert_eq!((now, pair.leader.removal_limit()), (NOW.after(timeout), Offset::MAX));
     }
 }
 
@@ -214,7 +214,7 @@ fn a_truncation_below_the_compared_offset_empties_the_log() {
 }
 
 #[test]
-fn a_compacted_log_that_may_lose_a_committed_marker_is_emptied() {
+fn a_compacted_log_that_may_lose_a_committed_epoch_marker_is_emptied() {
     let none = Compacted::default();
     for (compared, left) in [(0, 55), (20, 0)] {
         // A fetch tells the follower that its records are committed. Without one, only the epoch tells.

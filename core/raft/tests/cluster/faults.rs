@@ -17,9 +17,9 @@ impl World {
         if self.now >= self.plan.faults_until {
             return;
         }
-        let pause = self.dice.between(1_000, self.plan.fault_every * 2);
+        let pause = self.rng.between(1_000, self.plan.fault_every * 2);
         self.at(self.now + pause, Planned::Fault);
-        let at = self.dice.index(self.hosts.len());
+        let at = self.rng.index(self.hosts.len());
         let plan = self.plan.clone();
         let faults: [(u64, Fault); 10] = [
             (plan.blocks, Self::block_links),
@@ -34,7 +34,7 @@ impl World {
             (20, Self::hint),
         ];
         for (chance, fault) in faults {
-            if self.dice.per_mille(chance) {
+            if self.rng.per_mille(chance) {
                 fault(self, at);
             }
         }
@@ -42,10 +42,10 @@ impl World {
 
     fn block_links(&mut self, at: usize) {
         let others: Vec<usize> = (0..self.hosts.len()).filter(|other| *other != at).collect();
-        let all = self.dice.per_mille(400);
-        let (inwards, outwards) = self.dice.pick(&[(true, true), (true, true), (true, false), (false, true)]);
-        let chosen = self.dice.pick(&others);
-        let until = self.now + self.dice.between(5_000, 600_000);
+        let all = self.rng.per_mille(400);
+        let (inwards, outwards) = self.rng.pick(&[(true, true), (true, true), (true, false), (false, true)]);
+        let chosen = self.rng.pick(&others);
+        let until = self.now + self.rng.between(5_000, 600_000);
         for other in others.into_iter().filter(|other| all || *other == chosen) {
             for (from, to) in [(other, at), (at, other)] {
                 if (to == at && inwards) || (from == at && outwards) {
@@ -71,32 +71,32 @@ impl World {
         if self.hosts[at].raft.is_none() {
             return;
         }
-        let power = self.dice.per_mille(self.plan.power);
-        let writes_kept = self.dice.index(self.hosts[at].writes.len() + 1);
+        let power = self.rng.per_mille(self.plan.power);
+        let writes_kept = self.rng.index(self.hosts[at].writes.len() + 1);
         let (flushed, end) = (self.hosts[at].disk.flushed, self.hosts[at].log.end());
         let page_cache = self.plan.settings.flush == millrace_raft::FlushMode::PageCache;
         let loses = power && (!page_cache || self.may_lose(at));
-        let kept = if loses { self.dice.between(flushed as u64, end as u64) as Offset } else { end };
+        let kept = if loses { self.rng.between(flushed as u64, end as u64) as Offset } else { end };
         if page_cache && kept < end {
             self.lossy = Some(at);
         }
         self.note(format!("{} crashes{}", at + 1, if power { ", its machine too" } else { "" }));
         self.crash(at, power, kept, writes_kept);
-        let corrupts = power && !page_cache && self.may_lose(at) && self.dice.per_mille(self.plan.corruption);
+        let corrupts = power && !page_cache && self.may_lose(at) && self.rng.per_mille(self.plan.corruption);
         if corrupts && self.hosts[at].store.flushed > self.hosts[at].log.start {
             let host = &mut self.hosts[at];
-            let to = self.dice.between(host.log.start as u64, host.store.flushed as u64 - 1) as Offset;
+            let to = self.rng.between(host.log.start as u64, host.store.flushed as u64 - 1) as Offset;
             host.log.truncate(to);
             self.lossy = Some(at);
             self.note(format!("{} has rotted from {to} on", at + 1));
         }
-        if self.dice.per_mille(500) {
+        if self.rng.per_mille(500) {
             self.reset_connections(at);
         }
         for other in &mut self.contacts[at] {
             other.up = None;
         }
-        let back = self.now + self.dice.between(1_000, 400_000);
+        let back = self.now + self.rng.between(1_000, 400_000);
         self.at(back, Planned::Restart { at });
     }
 
@@ -106,27 +106,27 @@ impl World {
         for at in 0..self.hosts.len() {
             let (flushed, end) = (self.hosts[at].disk.flushed, self.hosts[at].log.end());
             let loses = at == chosen && self.may_lose(at) && self.hosts[at].raft.is_some();
-            let kept = if loses { self.dice.between(flushed as u64, end as u64) as Offset } else { end };
+            let kept = if loses { self.rng.between(flushed as u64, end as u64) as Offset } else { end };
             if kept < end {
                 self.lossy = Some(at);
             }
-            let writes_kept = self.dice.index(self.hosts[at].writes.len() + 1);
+            let writes_kept = self.rng.index(self.hosts[at].writes.len() + 1);
             self.crash(at, true, kept, writes_kept);
             for other in &mut self.contacts[at] {
                 other.up = None;
             }
-            let back = self.now + self.dice.between(1_000, 100_000);
+            let back = self.now + self.rng.between(1_000, 100_000);
             self.at(back, Planned::Restart { at });
         }
         self.note("all machines lose power".to_owned());
     }
 
     fn pause(&mut self, at: usize) {
-        self.hosts[at].paused_until = self.now + self.dice.between(10_000, 500_000);
+        self.hosts[at].paused_until = self.now + self.rng.between(10_000, 500_000);
     }
 
     fn transfer(&mut self, _at: usize) {
-        let to = self.dice.index(self.plan.voters);
+        let to = self.rng.index(self.plan.voters);
         if let Some(leader) = self.leaders().pop() {
             self.step(leader, Event::Transfer { to: self.hosts[to].key });
         }
@@ -137,7 +137,7 @@ impl World {
         let key = self.hosts[at].key;
         let configuration = self.hosts[leader].raft.as_ref().expect("it leads").configuration().clone();
         let change = if configuration.learners.contains(&key) {
-            if self.dice.per_mille(800) {
+            if self.rng.per_mille(800) {
                 Change::AddVoter(Voter { key, role: VoterRole::Data })
             } else {
                 Change::RemoveLearner(key)
@@ -162,7 +162,7 @@ impl World {
         let Some(leader) = self.leaders().pop() else { return };
         let raft = self.hosts[leader].raft.as_ref().expect("it leads");
         let Some(latest) = raft.latest() else { return };
-        let start = self.dice.between(raft.status().log_start as u64, latest as u64) as Offset;
+        let start = self.rng.between(raft.status().log_start as u64, latest as u64) as Offset;
         self.raise_start(leader, start);
         self.step(leader, Event::LogStart { start });
     }
@@ -186,15 +186,15 @@ impl World {
         (host.log, host.disk, host.store, host.unclean) =
             (Records::default(), Disk::default(), Store::default(), false);
         self.reset_connections(at);
-        let back = self.now + self.dice.between(1_000, 200_000);
+        let back = self.now + self.rng.between(1_000, 200_000);
         self.at(back, Planned::Restart { at });
     }
 
     fn stall(&mut self, at: usize) {
         if self.hosts[at].raft.is_some() {
             self.hosts[at].stalled = true;
-            self.step(at, Event::Unfit(true));
-            let until = self.now + self.dice.between(10_000, 300_000);
+            self.step(at, Event::Ineligible(true));
+            let until = self.now + self.rng.between(10_000, 300_000);
             self.at(until, Planned::Unstall { at });
         }
     }
@@ -204,7 +204,7 @@ impl World {
     fn hint(&mut self, at: usize) {
         let known: Vec<_> = self.ghost.leaders.iter().map(|(epoch, leader)| (*epoch, *leader)).collect();
         if !known.is_empty() {
-            let (epoch, leader) = self.dice.pick(&known);
+            let (epoch, leader) = self.rng.pick(&known);
             self.step(at, Event::Hint { leader, epoch });
         }
     }
@@ -217,7 +217,7 @@ impl World {
         for at in 0..self.hosts.len() {
             self.hosts[at].paused_until = 0;
             self.boot(at);
-            self.step(at, Event::Unfit(false));
+            self.step(at, Event::Ineligible(false));
         }
     }
 

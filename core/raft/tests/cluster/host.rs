@@ -84,7 +84,7 @@ impl Host {
 impl World {
     /// Starts the broker process of host `at`.
     pub(crate) fn boot(&mut self, at: usize) {
-        let seed = self.dice.number();
+        let seed = self.rng.number();
         let settings = self.plan.settings;
         let host = &mut self.hosts[at];
         if host.raft.is_some() {
@@ -169,7 +169,7 @@ impl World {
             Effect::Serve { to, mut response } => {
                 let FetchBody::Records { upto, .. } = response.body else { return };
                 let from = response.position.offset;
-                let most = if self.plan.produce_every == u64::MAX { 100 } else { self.dice.between(1, 20) as Offset };
+                let most = if self.plan.produce_every == u64::MAX { 100 } else { self.rng.between(1, 20) as Offset };
                 let end = upto.min(from + most).min(self.hosts[at].log.end());
                 response.limit(end);
                 let records = self.hosts[at].log.range(from, end);
@@ -180,7 +180,7 @@ impl World {
                 }
             }
             Effect::Append { from, upto } => {
-                let refused = !self.healed && self.dice.per_mille(self.plan.refusals);
+                let refused = !self.healed && self.rng.per_mille(self.plan.refusals);
                 if refused {
                     let incarnation = self.hosts[at].incarnation;
                     self.at(self.now + 200_000, Planned::Refetch { at, incarnation });
@@ -226,7 +226,7 @@ impl World {
 
     /// Returns the time at which a write issued now becomes durable, which is after all earlier writes.
     fn next_write(&mut self, at: usize) -> u64 {
-        let delay = self.dice.between(self.plan.write.0, self.plan.write.1);
+        let delay = self.rng.between(self.plan.write.0, self.plan.write.1);
         let host = &mut self.hosts[at];
         host.writes_free_at = host.writes_free_at.max(self.now + delay);
         host.writes_free_at
@@ -257,7 +257,7 @@ impl World {
     }
 
     fn begin_truncation(&mut self, at: usize, to: Offset) {
-        let delay = self.dice.between(self.plan.flush.0, self.plan.flush.1);
+        let delay = self.rng.between(self.plan.flush.0, self.plan.flush.1);
         let host = &mut self.hosts[at];
         // Cancel the flush in progress, since its offset must not be reported after the truncation.
         (host.flush, host.truncations) = (None, host.truncations + 1);
@@ -305,9 +305,9 @@ impl World {
             return;
         }
         let durable = self.plan.settings.flush == millrace_raft::FlushMode::Durable;
-        let delay = self.dice.between(self.plan.flush.0, self.plan.flush.1);
+        let delay = self.rng.between(self.plan.flush.0, self.plan.flush.1);
         let scripted = self.plan.produce_every == u64::MAX;
-        let rarely = if scripted { 250_000 } else { self.dice.between(20_000, 300_000) };
+        let rarely = if scripted { 250_000 } else { self.rng.between(20_000, 300_000) };
         let delay = if durable { delay } else { delay + rarely };
         let host = &mut self.hosts[at];
         let upto = host.log.end();

@@ -22,10 +22,10 @@ impl World {
     pub(crate) fn send(&mut self, from: usize, to: ReplicaKey, message: Message, payload: Vec<LogRecord>) {
         let host = &self.hosts[from];
         let envelope = Envelope { from: ReplicaInstance { key: host.key, incarnation: host.incarnation }, to, message };
-        let times = 1 + u64::from(!self.healed && self.dice.per_mille(self.plan.duplicates));
+        let times = 1 + u64::from(!self.healed && self.rng.per_mille(self.plan.duplicates));
         for _ in 0..times {
-            let delay = self.dice.between(self.plan.delay.0, self.plan.delay.1);
-            let lost = !self.healed && self.dice.per_mille(self.plan.loss);
+            let delay = self.rng.between(self.plan.delay.0, self.plan.delay.1);
+            let lost = !self.healed && self.rng.per_mille(self.plan.loss);
             if !lost {
                 let deliver = Planned::Deliver { envelope: Box::new(envelope.clone()), payload: payload.clone() };
                 let mut when = self.now + delay;
@@ -59,11 +59,11 @@ impl World {
             self.send(to, envelope.from.key, Message::FetchResponse(refusal), Vec::new());
         }
         if let Message::FetchResponse(response) = &mut envelope.message
-            && let FetchBody::Records { markers, spans: seen, .. } = &mut response.body
+            && let FetchBody::Records { epoch_markers, spans: seen, .. } = &mut response.body
         {
             let host = &mut self.hosts[to];
             let mut known = payload.len();
-            if self.broken != Some(Mutation::AppendBeforeMarkers) {
+            if self.broken != Some(Mutation::AppendBeforeEpochMarkers) {
                 if !payload.is_empty() && host.epochs_are_pending() {
                     host.refetch_after_write = true;
                     return;
@@ -71,7 +71,10 @@ impl World {
                 // If the response contains an epoch that is new to the follower, deliver only the records before that
                 // epoch. The start of an epoch must be durable before its records are appended (rule R8).
                 let latest = host.raft.iter().flat_map(Raft::epochs).last().map_or(0, |known| known.epoch);
-                let new = markers.iter().find(|marker| marker.epoch > latest).map_or(Offset::MAX, |new| new.start);
+                let new = epoch_markers
+                    .iter()
+                    .find(|epoch_marker| epoch_marker.epoch > latest)
+                    .map_or(Offset::MAX, |new| new.start);
                 known = known.min(usize::try_from(new - response.position.offset).unwrap_or(0));
             }
             *seen = spans(response.position.offset, &payload[..known]);

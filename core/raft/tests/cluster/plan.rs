@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_raft::{AckPolicy, FlushMode, Settings, UncleanRecovery};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 /// The kind of faults that a run focuses on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,27 +96,27 @@ pub(crate) struct Plan {
 impl Plan {
     /// Derives the options of a run from `seed`. If `profile` is `None`, the seed chooses the profile too.
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
-        let mut dice = Dice::modular(seed);
+        let mut rng = SeededRng::modular(seed);
         let profile = profile.unwrap_or(Profile::ALL[(seed % Profile::ALL.len() as u64) as usize]);
-        let mut plan = Self::base(seed, profile, &mut dice);
+        let mut plan = Self::base(seed, profile, &mut rng);
         match profile {
             Profile::Calm => plan.calm(),
             Profile::Mixed => {
-                plan.voters = dice.pick(&[3, 3, 4, 5]);
+                plan.voters = rng.pick(&[3, 3, 4, 5]);
                 plan.witness = plan.voters == 4;
-                plan.settings.flush = dice.pick(&[FlushMode::Durable, FlushMode::Durable, FlushMode::PageCache]);
+                plan.settings.flush = rng.pick(&[FlushMode::Durable, FlushMode::Durable, FlushMode::PageCache]);
                 (plan.transfers, plan.retention, plan.stalls, plan.refusals) = (60, 60, 30, 20);
             }
             Profile::Storm => {
-                (plan.blocks, plan.crashes, plan.power, plan.loss) = (800, 60, 500, dice.between(0, 200));
+                (plan.blocks, plan.crashes, plan.power, plan.loss) = (800, 60, 500, rng.between(0, 200));
                 plan.fault_every = 60_000;
                 plan.produce_every = 40_000;
             }
             Profile::Crashes => {
                 (plan.blocks, plan.crashes, plan.power) = (300, 600, 800);
                 plan.fault_every = 60_000;
-                plan.write = (100, dice.pick(&[2_000, 30_000]));
-                plan.flush = (100, dice.pick(&[2_000, 60_000]));
+                plan.write = (100, rng.pick(&[2_000, 30_000]));
+                plan.flush = (100, rng.pick(&[2_000, 60_000]));
             }
             Profile::PageCache => {
                 plan.settings.flush = FlushMode::PageCache;
@@ -136,8 +136,8 @@ impl Plan {
             Profile::Retention => (plan.retention, plan.blocks, plan.crashes) = (400, 300, 200),
             Profile::Figure8 => {
                 (plan.blocks, plan.crashes, plan.power, plan.corruption) = (700, 500, 500, 0);
-                (plan.fault_every, plan.produce_every) = (40_000, dice.pick(&[30_000, 150_000]));
-                (plan.write, plan.flush) = ((100, dice.pick(&[3_000, 20_000])), (100, dice.pick(&[3_000, 40_000])));
+                (plan.fault_every, plan.produce_every) = (40_000, rng.pick(&[30_000, 150_000]));
+                (plan.write, plan.flush) = ((100, rng.pick(&[3_000, 20_000])), (100, rng.pick(&[3_000, 40_000])));
                 plan.faults_until = 12_000_000;
             }
             Profile::Churn => {
@@ -180,38 +180,38 @@ impl Plan {
         }
     }
 
-    fn base(seed: u64, profile: Profile, dice: &mut Dice) -> Self {
+    fn base(seed: u64, profile: Profile, rng: &mut SeededRng) -> Self {
         let settings = Settings {
-            ack_policy: dice.pick(&[AckPolicy::InSync, AckPolicy::Quorum]),
-            min_in_sync: dice.pick(&[1, 2, 2, 3]),
+            ack_policy: rng.pick(&[AckPolicy::InSync, AckPolicy::Quorum]),
+            min_in_sync: rng.pick(&[1, 2, 2, 3]),
             flush: FlushMode::Durable,
             unclean_recovery: UncleanRecovery::Unanimous,
-            session_timeout: Duration::from_millis(dice.pick(&[100, 200])),
-            election_timeout: Duration::from_millis(dice.pick(&[60, 150])),
-            rank_delay: Duration::from_millis(dice.pick(&[0, 5, 20])),
-            jitter: Duration::from_millis(dice.pick(&[1, 20])),
-            provisional: Duration::from_millis(dice.pick(&[30, 200])),
-            lag_max: Duration::from_millis(dice.pick(&[100, 1000])),
-            transfer_timeout: Duration::from_millis(dice.pick(&[50, 300])),
-            stream_window: dice.pick(&[0, 1, 3_000, 8 << 20, 8 << 20]),
+            session_timeout: Duration::from_millis(rng.pick(&[100, 200])),
+            election_timeout: Duration::from_millis(rng.pick(&[60, 150])),
+            rank_delay: Duration::from_millis(rng.pick(&[0, 5, 20])),
+            jitter: Duration::from_millis(rng.pick(&[1, 20])),
+            provisional: Duration::from_millis(rng.pick(&[30, 200])),
+            lag_max: Duration::from_millis(rng.pick(&[100, 1000])),
+            transfer_timeout: Duration::from_millis(rng.pick(&[50, 300])),
+            stream_window: rng.pick(&[0, 1, 3_000, 8 << 20, 8 << 20]),
             ..Settings::default()
         };
         Self {
             seed,
-            is_ordered: dice.chance(50),
+            is_ordered: rng.chance(50),
             profile,
             voters: 3,
             spares: 0,
             witness: false,
             settings,
             faults_until: 2_500_000,
-            delay: (100, dice.pick(&[1_000, 5_000, 20_000])),
-            write: (100, dice.pick(&[500, 3_000, 10_000])),
-            flush: (100, dice.pick(&[500, 3_000, 20_000])),
-            loss: dice.pick(&[0, 10, 50]),
-            duplicates: dice.pick(&[0, 10, 50]),
+            delay: (100, rng.pick(&[1_000, 5_000, 20_000])),
+            write: (100, rng.pick(&[500, 3_000, 10_000])),
+            flush: (100, rng.pick(&[500, 3_000, 20_000])),
+            loss: rng.pick(&[0, 10, 50]),
+            duplicates: rng.pick(&[0, 10, 50]),
             fault_every: 80_000,
-            produce_every: dice.pick(&[10_000, 30_000]),
+            produce_every: rng.pick(&[10_000, 30_000]),
             blocks: 300,
             crashes: 200,
             power: 500,
@@ -221,7 +221,7 @@ impl Plan {
             changes: 0,
             retention: 0,
             wipes: 0,
-            corruption: dice.pick(&[0, 100]),
+            corruption: rng.pick(&[0, 100]),
             stalls: 0,
             refusals: 0,
         }

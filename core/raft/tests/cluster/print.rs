@@ -39,7 +39,7 @@ fn record(record: &Record) -> String {
     match record {
         Record::Vote { epoch, voted_for: Some(voted_for) } => format!("epoch {epoch} vote for {voted_for}"),
         Record::Vote { epoch, voted_for: None } => format!("epoch {epoch} no vote"),
-        Record::Epoch(marker) => format!("marker {marker}"),
+        Record::Epoch(epoch_marker) => format!("marker {epoch_marker}"),
         Record::Truncated { to, epoch } => format!("truncation to {to} epoch {epoch}"),
         Record::Reset { start, .. } => format!("reset to {start}"),
         Record::Configuration(configuration) => format!("configuration {}", self::configuration(configuration)),
@@ -102,10 +102,11 @@ fn answer(response: &FetchResponse) -> String {
         FetchBody::Tail { tail, .. } => format!("tail at {}", tail.offset),
         FetchBody::Diverging { epoch, end } => format!("diverging, epoch {epoch} ends at {end}"),
         FetchBody::Reset { start, .. } => format!("reset to {start}"),
-        FetchBody::Records { upto, markers, .. } => {
+        FetchBody::Records { upto, epoch_markers, .. } => {
             let from = response.position.offset;
-            let markers = if markers.is_empty() { String::new() } else { format!(" epochs [{}]", list(markers)) };
-            format!("records {from}..{upto}{markers} high watermark {}", response.high_watermark)
+            let epoch_markers =
+                if epoch_markers.is_empty() { String::new() } else { format!(" epochs [{}]", list(epoch_markers)) };
+            format!("records {from}..{upto}{epoch_markers} high watermark {}", response.high_watermark)
         }
     }
 }

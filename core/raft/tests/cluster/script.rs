@@ -59,8 +59,8 @@ impl Stage {
                 Some(("spare", count)) => plan.spares = number(count),
                 Some(("lag", millis)) => plan.settings.lag_max = Duration::from_millis(number(millis) as u64),
                 Some(("after", millis)) => {
-                    let patience = Duration::from_millis(number(millis) as u64);
-                    plan.settings.unclean_recovery = UncleanRecovery::After(patience);
+                    let timeout = Duration::from_millis(number(millis) as u64);
+                    plan.settings.unclean_recovery = UncleanRecovery::After(timeout);
                 }
                 None if *word == "witness" => plan.witness = true,
                 None if *word == "quorum" => plan.settings.ack_policy = AckPolicy::Quorum,
@@ -158,8 +158,8 @@ impl Stage {
         }
         let event = match name {
             "transfer" => Event::Transfer { to: world.hosts[broker(words[1])].key },
-            "unfit" => Event::Unfit(true),
-            "fit" => Event::Unfit(false),
+            "ineligible" => Event::Ineligible(true),
+            "eligible" => Event::Ineligible(false),
             "poison" => Event::Poisoned,
             "resign" => Event::Resign,
             "hint" => Event::Hint { leader: world.hosts[broker(words[1])].key, epoch: number(words[2]) as i32 },

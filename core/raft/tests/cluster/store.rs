@@ -91,9 +91,9 @@ impl Store {
     pub(crate) fn apply(&mut self, record: &Record, at_start: bool) {
         match record {
             Record::Vote { epoch, voted_for } => (self.epoch, self.voted_for) = (*epoch, *voted_for),
-            Record::Epoch(marker) => {
-                self.epochs.retain(|epoch, start| *epoch < marker.epoch && *start <= marker.start);
-                self.epochs.insert(marker.epoch, marker.start);
+            Record::Epoch(epoch_marker) => {
+                self.epochs.retain(|epoch, start| *epoch < epoch_marker.epoch && *start <= epoch_marker.start);
+                self.epochs.insert(epoch_marker.epoch, epoch_marker.start);
             }
             Record::Truncated { to, epoch } => {
                 self.epochs.retain(|known, start| known <= epoch && *start <= *to);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_raft::mutation::Mutation;
 use millrace_raft::{Configuration, ConfigurationId, Envelope, Event, ReplicaKey, Voter, VoterRole};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::Offset;
 
 use crate::host::Host;
@@ -69,7 +69,7 @@ pub(crate) enum Planned {
 }
 
 /// Raft messages, each with the log records that travel alongside it.
-pub(crate) type Parcels = Vec<(Envelope, Vec<LogRecord>)>;
+pub(crate) type Envelopes = Vec<(Envelope, Vec<LogRecord>)>;
 
 /// A violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub(crate) struct Violated {
 /// A cluster under faults.
 pub(crate) struct World {
     pub(crate) plan: Plan,
-    pub(crate) dice: Dice,
+    pub(crate) rng: SeededRng,
     pub(crate) now: u64,
     queue: BTreeMap<(u64, u64), Planned>,
     sequence: u64,
@@ -89,7 +89,7 @@ pub(crate) struct World {
     pub(crate) contacts: Vec<Vec<Contact>>,
     pub(crate) blocked: BTreeSet<(usize, usize)>,
     /// The messages that a script is holding back, by link `(sender, receiver)`.
-    pub(crate) kept: BTreeMap<(usize, usize), Parcels>,
+    pub(crate) kept: BTreeMap<(usize, usize), Envelopes>,
     pub(crate) ghost: Ghost,
     pub(crate) violation: Option<Violated>,
     pub(crate) trace: Vec<String>,
@@ -123,7 +123,7 @@ impl World {
             host.store.configuration = configuration.clone();
         }
         Self {
-            dice: Dice::modular(plan.seed ^ 0x5eed),
+            rng: SeededRng::modular(plan.seed ^ 0x5eed),
             plan,
             now: 0,
             queue: BTreeMap::new(),
@@ -235,7 +235,7 @@ impl World {
             }
             Planned::Unstall { at } => {
                 self.hosts[at].stalled = false;
-                self.step(at, Event::Unfit(false));
+                self.step(at, Event::Ineligible(false));
             }
         }
     }
@@ -243,7 +243,7 @@ impl World {
     fn tick(&mut self) {
         self.at(self.now + 20_000, Planned::Tick);
         self.update_sessions();
-        if self.plan.produce_every != u64::MAX && self.dice.per_mille(300) {
+        if self.plan.produce_every != u64::MAX && self.rng.per_mille(300) {
             self.refetch();
         }
         if self.healed {
@@ -252,11 +252,11 @@ impl World {
     }
 
     fn produce_somewhere(&mut self) {
-        let pause = self.dice.between(1_000, self.plan.produce_every * 2);
+        let pause = self.rng.between(1_000, self.plan.produce_every * 2);
         self.at(self.now + pause, Planned::Produce);
         let leaders = self.leaders();
         if !leaders.is_empty() {
-            let (at, count) = (self.dice.pick(&leaders), self.dice.between(1, 3));
+            let (at, count) = (self.rng.pick(&leaders), self.rng.between(1, 3));
             if self.hosts[at].paused_until <= self.now && !self.hosts[at].stalled {
                 self.produce(at, count);
             }

@@ -12,7 +12,7 @@ use millrace_types::{Instant, LeaderEpoch, Offset};
 use super::check::check;
 use super::index::Index;
 use super::load::{Load, Loaded};
-use super::memory::{Counted, KeyMemory};
+use super::memory::{KeyMemory, MemoryGuard};
 
 /// The time between two loads of a follower that has caught up.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(50);
@@ -50,17 +50,17 @@ enum Loading {
     Obsolete,
 }
 
-/// The keys of a replica. Invariant: without `trouble`, `index` shows exactly the records in `start..next`.
+/// The keys of a replica. Invariant: without `problem`, `index` shows exactly the records in `start..next`.
 #[derive(Debug)]
 pub(crate) struct Keys {
     config: ConditionalConfig,
     index: Index,
-    counted: Counted,
+    counted: MemoryGuard,
     start: Offset,
     next: Offset,
     removed: (Offset, u64),
     loading: Loading,
-    trouble: Option<Refusal>,
+    problem: Option<Refusal>,
     led: Option<LeaderEpoch>,
     has_deleted: bool,
 }
@@ -70,12 +70,12 @@ impl Keys {
         Self {
             config,
             index: Index::new(config.keeps_values),
-            counted: Counted::new(memory),
+            counted: MemoryGuard::new(memory),
             start: 0,
             next: 0,
             removed: (0, 0),
             loading: Loading::Idle,
-            trouble: None,
+            problem: None,
             led: None,
             has_deleted: false,
         }
@@ -100,7 +100,7 @@ impl Keys {
             self.index.forget_below(start);
             (self.start, self.next, self.has_deleted) = (start, self.next.max(start), true);
             // The keys or the corruption may have gone with the records.
-            self.trouble = self.trouble.filter(|_| freeing.is_some());
+            self.problem = self.problem.filter(|_| freeing.is_some());
         }
         self.index.leases.restored_at = source.restored_at;
         if std::mem::replace(&mut self.led, source.led) != source.led && source.led.is_some() {
@@ -111,7 +111,7 @@ impl Keys {
     }
 
     fn is_kept(&self) -> bool {
-        self.config.max_bytes > 0 && !matches!(self.trouble, Some(Refusal::TooManyKeys(_)))
+        self.config.max_bytes > 0 && !matches!(self.problem, Some(Refusal::TooManyKeys(_)))
     }
 
     /// A follower may learn later than its leader that retention has made room, so it allows a quarter more.
@@ -129,9 +129,9 @@ impl Keys {
         removed != self.removed && self.next < removed.0
     }
 
-    fn begin_again(&mut self, trouble: Option<Refusal>) -> Option<StorageJob> {
+    fn begin_again(&mut self, problem: Option<Refusal>) -> Option<StorageJob> {
         let index = std::mem::replace(&mut self.index, Index::new(self.config.keeps_values));
-        (self.start, self.next, self.trouble) = (0, 0, trouble);
+        (self.start, self.next, self.problem) = (0, 0, problem);
         if let Loading::Running(_) = self.loading {
             self.loading = Loading::Obsolete;
         }
@@ -156,7 +156,7 @@ impl Keys {
         for (offsets, batch) in &loaded.batches {
             self.apply(batch, offsets, now);
         }
-        self.trouble = loaded.unreadable_at().filter(|at| *at >= self.next).map(Refusal::Unreadable);
+        self.problem = loaded.unreadable_at().filter(|at| *at >= self.next).map(Refusal::Unreadable);
         if loaded.rest.start == self.next {
             self.loading = Loading::Paused { until: now.after(RETRY_PAUSE), has_failed: true };
         } else if loaded.rest.is_empty() {
@@ -193,18 +193,18 @@ impl Keys {
     /// Whether requests must wait until the index has reached `end`.
     #[mutation(CheckBeforeLoaded => false)]
     pub(crate) fn is_behind(&self, end: Offset) -> bool {
-        self.config.max_bytes > 0 && self.trouble.is_none() && self.next < end
+        self.config.max_bytes > 0 && self.problem.is_none() && self.next < end
     }
 
     /// Checks `batch` for an append at the offset `end`.
     pub(crate) fn check(&self, batch: &KeyedBatch, end: Offset) -> Result<(), Refusal> {
         let max_bytes = self.config.max_bytes;
-        self.trouble.map_or_else(|| check(batch, end, &self.index, max_bytes, self.counted.most(max_bytes)), Err)
+        self.problem.map_or_else(|| check(batch, end, &self.index, max_bytes, self.counted.most(max_bytes)), Err)
     }
 
     pub(crate) fn read(&self, query: &Query, now: Instant) -> Result<Page, Refusal> {
-        match self.trouble {
-            Some(trouble) => Err(trouble),
+        match self.problem {
+            Some(problem) => Err(problem),
             None if self.config.max_bytes == 0 => Err(Refusal::NoKeys),
             None if !self.config.keeps_values => Err(Refusal::NotCompacted),
             None => {
@@ -220,7 +220,7 @@ impl Keys {
 
     /// Whether the keys are those of a store, and can be read and watched.
     pub(crate) fn is_readable(&self) -> bool {
-        self.config.keeps_values && self.config.max_bytes > 0 && self.trouble.is_none()
+        self.config.keeps_values && self.config.max_bytes > 0 && self.problem.is_none()
     }
 
     /// The first key from `from` on whose last record is below `start`.
@@ -240,6 +240,6 @@ impl Keys {
 
     /// The size of the index. One that was dropped for its size counts as full, so that an alert goes on.
     pub(crate) const fn bytes(&self) -> u64 {
-        if let Some(Refusal::TooManyKeys(limit)) = self.trouble { limit } else { self.index.bytes() }
+        if let Some(Refusal::TooManyKeys(limit)) = self.problem { limit } else { self.index.bytes() }
     }
 }

@@ -28,12 +28,12 @@ impl KeyMemory {
 
 /// One index's part of the [`KeyMemory`], until it is dropped.
 #[derive(Debug)]
-pub(super) struct Counted {
+pub(super) struct MemoryGuard {
     all: Arc<KeyMemory>,
     bytes: u64,
 }
 
-impl Counted {
+impl MemoryGuard {
     pub(super) const fn new(all: Arc<KeyMemory>) -> Self {
         Self { all, bytes: 0 }
     }
@@ -52,7 +52,7 @@ impl Counted {
     }
 }
 
-impl Drop for Counted {
+impl Drop for MemoryGuard {
     fn drop(&mut self) {
         self.set(0);
     }
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn indexes_share_one_bound_unless_their_limit_is_raised() {
         let all = Arc::new(KeyMemory::new(100));
-        let [mut first, mut second] = [(); 2].map(|()| Counted::new(Arc::clone(&all)));
+        let [mut first, mut second] = [(); 2].map(|()| MemoryGuard::new(Arc::clone(&all)));
         first.set(90);
         first.set(70);
         second.set(10);

@@ -4,7 +4,7 @@
 //! Idle --due--> Queued --its turn--> Working <--> Paused
 //!                                       |  ^
 //!                                       v  |
-//!                                     Approving (the WAL records of an exchange are being written)
+//!                                     Approving (the WAL records of a swap are being written)
 //! ```
 
 use std::time::Duration;
@@ -19,11 +19,11 @@ use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
 
 /// A queued log looks for its turn after this time for each log that is ahead of it.
-const POLL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The state of a log's compaction.
 #[derive(Debug)]
-pub(super) enum Compacting {
+pub(super) enum CompactionState {
     /// No pass is due. The next check is at the given time.
     Idle(Instant),
     /// The log waits for its turn, and looks again at the given time.
@@ -32,11 +32,11 @@ pub(super) enum Compacting {
     Working(Instant),
     /// The next step is due at the given time.
     Paused(Box<Pass>, Instant),
-    /// The next step exchanges files, once its WAL records are durable.
+    /// The next step swaps files, once its WAL records are durable.
     Approving(Box<Pass>),
 }
 
-impl Default for Compacting {
+impl Default for CompactionState {
     fn default() -> Self {
         Self::Idle(Instant::default())
     }
@@ -45,33 +45,33 @@ impl Default for Compacting {
 impl LogWriter {
     /// Whether a pass of compaction has begun and is not over.
     pub(crate) const fn is_compacting(&self) -> bool {
-        !matches!(self.compacting, Compacting::Idle(_) | Compacting::Queued(..))
+        !matches!(self.compacting, CompactionState::Idle(_) | CompactionState::Queued(..))
     }
 
     /// The time at which [`LogWriter::compact`] has something to do.
     pub(crate) fn compaction_deadline(&self) -> Instant {
         match &self.compacting {
-            Compacting::Idle(at) if self.log.awaits_compaction() => *at,
-            Compacting::Queued(_, at) | Compacting::Paused(_, at) => *at,
-            Compacting::Idle(_) | Compacting::Working(_) | Compacting::Approving(_) => Instant::NEVER,
+            CompactionState::Idle(at) if self.log.awaits_compaction() => *at,
+            CompactionState::Queued(_, at) | CompactionState::Paused(_, at) => *at,
+            CompactionState::Idle(_) | CompactionState::Working(_) | CompactionState::Approving(_) => Instant::NEVER,
         }
     }
 
     /// Does the part of compaction that is due. Tombstones and transaction markers at or above `removal_limit` stay.
     pub(crate) fn compact(&mut self, now: Now, removal_limit: Offset, out: &mut Vec<ReplicaEffect>) {
         self.compacting = match std::mem::take(&mut self.compacting) {
-            Compacting::Idle(_) => {
+            CompactionState::Idle(_) => {
                 if self.log.roll_for_compaction(now) {
                     self.allocate_ahead(out);
                 }
                 if self.log.is_compaction_due(now, removal_limit) {
-                    self.take_turn(self.log.upkeep().cleaner().enqueue(), now, removal_limit, out)
+                    self.take_turn(self.log.integrity().cleaner().enqueue(), now, removal_limit, out)
                 } else {
                     self.idle(now)
                 }
             }
-            Compacting::Queued(ticket, _) => self.take_turn(ticket, now, removal_limit, out),
-            Compacting::Paused(pass, _) => run_step(pass, now, out),
+            CompactionState::Queued(ticket, _) => self.take_turn(ticket, now, removal_limit, out),
+            CompactionState::Paused(pass, _) => run_step(pass, now, out),
             waiting => waiting,
         };
     }
@@ -79,13 +79,13 @@ impl LogWriter {
     /// Gives up the pass or the place in the queue, so that other logs can have their turn. A step that is running
     /// cannot be stopped, so call this again when it has ended.
     pub(crate) fn suspend_compaction(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        if matches!(self.compacting, Compacting::Idle(at) if at > now.instant || !self.log.awaits_compaction()) {
+        if matches!(self.compacting, CompactionState::Idle(at) if at > now.instant || !self.log.awaits_compaction()) {
             return;
         }
         self.compacting = match std::mem::take(&mut self.compacting) {
-            Compacting::Paused(pass, _) | Compacting::Approving(pass) => self.abandon(pass, now, out),
-            Compacting::Idle(_) | Compacting::Queued(..) => self.idle(now),
-            working @ Compacting::Working(_) => working,
+            CompactionState::Paused(pass, _) | CompactionState::Approving(pass) => self.abandon(pass, now, out),
+            CompactionState::Idle(_) | CompactionState::Queued(..) => self.idle(now),
+            working @ CompactionState::Working(_) => working,
         };
     }
 
@@ -97,14 +97,14 @@ impl LogWriter {
         removal_limit: Offset,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Offset> {
-        let Compacting::Working(since) = self.compacting else { return None };
-        self.log.exchange_ended();
+        let CompactionState::Working(since) = self.compacting else { return None };
+        self.log.swap_ended();
         match result {
-            PassResult::Paused(pass, pause) => self.compacting = Compacting::Paused(pass, since.after(pause)),
+            PassResult::Paused(pass, pause) => self.compacting = CompactionState::Paused(pass, since.after(pause)),
             PassResult::Staged(pass) => {
-                self.compacting = match self.log.approve_exchange(&pass, removal_limit) {
+                self.compacting = match self.log.approve_swap(&pass, removal_limit) {
                     Some(records) => {
-                        self.write(records, Purpose::Exchange, out);
+                        self.write(records, Purpose::Swap, out);
                         await_approval(pass)
                     }
                     None => self.abandon(pass, now, out),
@@ -113,7 +113,7 @@ impl LogWriter {
             PassResult::Ended(end) => {
                 let record = self.log.end_pass(&end);
                 let goes_on = record.is_some() && self.log.has_more_to_compact();
-                self.compacting = if goes_on { Compacting::Idle(now.instant) } else { self.idle(now) };
+                self.compacting = if goes_on { CompactionState::Idle(now.instant) } else { self.idle(now) };
                 if let Some(record) = record {
                     self.write(vec![record], Purpose::PassEnded, out);
                 }
@@ -123,44 +123,52 @@ impl LogWriter {
         None
     }
 
-    /// Called when the WAL records of an exchange are durable. The pass goes on unless a later such write is pending.
-    pub(super) fn exchange_approved(&mut self) {
+    /// Called when the WAL records of a swap are durable. The pass goes on unless a later such write is pending.
+    pub(super) fn swap_approved(&mut self) {
         self.compacting = match std::mem::take(&mut self.compacting) {
-            Compacting::Approving(pass) if !self.is_writing_exchange() => Compacting::Paused(pass, Instant::default()),
+            CompactionState::Approving(pass) if !self.is_writing_swap() => {
+                CompactionState::Paused(pass, Instant::default())
+            }
             other => other,
         };
     }
 
-    fn take_turn(&self, ticket: Ticket, now: Now, removal_limit: Offset, out: &mut Vec<ReplicaEffect>) -> Compacting {
+    fn take_turn(
+        &self,
+        ticket: Ticket,
+        now: Now,
+        removal_limit: Offset,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> CompactionState {
         match u32::try_from(ticket.ahead()).unwrap_or(u32::MAX) {
             0 => match self.log.begin_pass(ticket, now, removal_limit) {
                 Some(pass) => run_step(pass, now, out),
                 None => self.idle(now),
             },
-            ahead => Compacting::Queued(ticket, now.instant.after(POLL.saturating_mul(ahead))),
+            ahead => CompactionState::Queued(ticket, now.instant.after(POLL_INTERVAL.saturating_mul(ahead))),
         }
     }
 
-    fn abandon(&mut self, pass: Box<Pass>, now: Now, out: &mut Vec<ReplicaEffect>) -> Compacting {
-        self.log.exchange_ended();
+    fn abandon(&mut self, pass: Box<Pass>, now: Now, out: &mut Vec<ReplicaEffect>) -> CompactionState {
+        self.log.swap_ended();
         out.push(ReplicaEffect::DetachedJob(StorageJob::background("abandon compaction", move || pass.abandon())));
         self.idle(now)
     }
 
-    fn idle(&self, now: Now) -> Compacting {
+    fn idle(&self, now: Now) -> CompactionState {
         let backoff = self.log.config().compaction.map_or(Duration::ZERO, |config| config.backoff);
-        Compacting::Idle(now.instant.after(backoff))
+        CompactionState::Idle(now.instant.after(backoff))
     }
 }
 
-fn run_step(pass: Box<Pass>, now: Now, out: &mut Vec<ReplicaEffect>) -> Compacting {
+fn run_step(pass: Box<Pass>, now: Now, out: &mut Vec<ReplicaEffect>) -> CompactionState {
     out.push(ReplicaEffect::Job(DiskJob::compact(pass, now.wall)));
-    Compacting::Working(now.instant)
+    CompactionState::Working(now.instant)
 }
 
-/// Makes the exchange wait for its WAL records. Otherwise a crash could leave a log that lacks tombstones without any
+/// Makes the swap wait for its WAL records. Otherwise a crash could leave a log that lacks tombstones without any
 /// record of that, and other replicas would not be told (compaction K8).
-#[mutation(ExchangeBeforeItsRecord => Compacting::Paused(pass, Instant::default()))]
-fn await_approval(pass: Box<Pass>) -> Compacting {
-    Compacting::Approving(pass)
+#[mutation(SwapBeforeItsRecord => CompactionState::Paused(pass, Instant::default()))]
+fn await_approval(pass: Box<Pass>) -> CompactionState {
+    CompactionState::Approving(pass)
 }

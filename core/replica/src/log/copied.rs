@@ -94,7 +94,7 @@ impl LogWriter {
         self.log.begin_rebuild(offsets, own_from, now)
     }
 
-    /// Notes that a repair may have exchanged segments, so earlier reads of this log no longer fit to later ones.
+    /// Notes that a repair may have swapped segments, so earlier reads of this log no longer fit to later ones.
     pub(crate) const fn count_replacement(&mut self) {
         self.log.count_replacement();
     }

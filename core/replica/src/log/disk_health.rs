@@ -13,21 +13,21 @@ use millrace_types::{Instant, Now};
 use super::LogWriter;
 
 /// How long a flush or write may be under way before the disk counts as hanging.
-pub(crate) const STALL: Duration = Duration::from_secs(3);
+pub(crate) const STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// The disk counts as full once appends have been failing for lack of space for this long.
 ///
 /// The disk counts as having space again when the last failure is this long ago and an append has succeeded since.
-const FULL: Duration = Duration::from_secs(2);
+const DISK_FULL_THRESHOLD: Duration = Duration::from_secs(2);
 /// The initial backoff before a follower refetches after a failed append. It doubles with each consecutive failure.
-const REFETCH: Duration = Duration::from_millis(200);
+const REFETCH_BACKOFF: Duration = Duration::from_millis(200);
 /// The maximum backoff before a follower refetches after a failed append.
 const REFETCH_MAX: Duration = Duration::from_secs(5);
 
 /// The state of the replica's disk.
 #[derive(Debug, Default)]
 pub(super) struct DiskHealth {
-    flush: Awaited,
-    write: Awaited,
+    flush: PendingIo,
+    write: PendingIo,
     hangs: bool,
     no_space: Option<NoSpace>,
     /// The follower's most recent backoff after a failed append.
@@ -36,7 +36,7 @@ pub(super) struct DiskHealth {
 
 /// The sequence number and start time of the pending flush or write, if any.
 #[derive(Debug, Default)]
-struct Awaited(Option<(u64, Instant)>);
+struct PendingIo(Option<(u64, Instant)>);
 
 /// Appends that were refused for lack of space.
 #[derive(Debug, Clone, Copy)]
@@ -47,11 +47,12 @@ struct NoSpace {
     last: Instant,
     /// Whether an append has succeeded since the latest refusal.
     took: bool,
-    /// Whether the refusals have gone on for at least the duration [`FULL`], so that the disk counts as full.
+    /// Whether the refusals have gone on for at least the duration [`DISK_FULL_THRESHOLD`], so that the disk counts as
+    /// full.
     lasts: bool,
 }
 
-impl Awaited {
+impl PendingIo {
     /// Records the sequence number of the pending flush or write, or `None` if there is none. A changed number means
     /// that the disk has made progress, and restarts the timeout.
     fn note(&mut self, now: Instant, number: Option<u64>) {
@@ -61,7 +62,7 @@ impl Awaited {
     }
 
     fn overdue_at(&self) -> Instant {
-        self.0.map_or(Instant::NEVER, |(_, since)| since.after(STALL))
+        self.0.map_or(Instant::NEVER, |(_, since)| since.after(STALL_THRESHOLD))
     }
 }
 
@@ -80,14 +81,14 @@ impl DiskHealth {
         let is_first = self.no_space.is_none();
         let no_space = self.no_space.get_or_insert(NoSpace { since: now, last: now, took: false, lasts: false });
         (no_space.last, no_space.took) = (now, false);
-        no_space.lasts |= no_space.since.after(FULL) <= now;
+        no_space.lasts |= no_space.since.after(DISK_FULL_THRESHOLD) <= now;
         is_first
     }
 
     /// Returns the backoff before a follower refetches after a failed append. It grows with each call.
-    #[mutation(NoPause => REFETCH)]
+    #[mutation(NoPause => REFETCH_BACKOFF)]
     pub(super) fn pause(&mut self) -> Duration {
-        self.pause = (self.pause * 2).clamp(REFETCH, REFETCH_MAX);
+        self.pause = (self.pause * 2).clamp(REFETCH_BACKOFF, REFETCH_MAX);
         self.pause
     }
 
@@ -115,7 +116,7 @@ impl DiskHealth {
 
 impl NoSpace {
     fn over_at(self) -> Instant {
-        if self.took { self.last.after(FULL) } else { Instant::NEVER }
+        if self.took { self.last.after(DISK_FULL_THRESHOLD) } else { Instant::NEVER }
     }
 }
 

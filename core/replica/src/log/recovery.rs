@@ -1,5 +1,5 @@
-//! Handles the result of log recovery, and the log's side of a gap. If no replica can lend the corrupt records, the
-//! later ones are set aside, the log is truncated at the gap, and the rest is fetched again.
+//! Handles the result of log recovery, and the log's side of a corrupt range. If no replica can supply the corrupt
+//! records, the later ones are set aside, the log is truncated at the corrupt range, and the rest is fetched again.
 //!
 //! This replica had acknowledged the lost records, so they may have been committed because of those acknowledgements.
 //! So the replica first records in the write-ahead log that it is recovering (rule R11), and only then truncates the
@@ -14,7 +14,8 @@ use std::ops::Range;
 use millrace_mutation::mutation;
 use millrace_storage::wal;
 use millrace_storage::{
-    Corruption, DetectedBy, FlushWork, GapDone, GapJob, GapStep, GapWork, LogError, Recovery, SetAside, Truncation,
+    CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork, Corruption, DetectedBy, FlushWork, LogError,
+    Recovery, SetAside, Truncation,
 };
 use millrace_types::{LeaderEpoch, Now, Offset};
 
@@ -44,7 +45,7 @@ pub(super) struct Findings {
     lacks_epochs: bool,
     /// The records found corrupt when the log was opened. Cleared once they have been refetched.
     lost: Option<Box<Lost>>,
-    /// Whether a storage thread works on the gap.
+    /// Whether a storage thread works on the corrupt range.
     pub(super) has_job: bool,
 }
 
@@ -81,27 +82,31 @@ impl LogWriter {
         self.findings = Findings::new(recovery, lacks_epochs);
     }
 
-    pub(crate) fn gap_job(&mut self, work: GapWork, now: Now) -> Option<GapJob> {
-        self.log.gap_job(work, now).inspect(|_| self.findings.has_job = true)
+    pub(crate) fn corrupt_range_job(&mut self, work: CorruptRangeWork, now: Now) -> Option<CorruptRangeJob> {
+        self.log.corrupt_range_job(work, now).inspect(|_| self.findings.has_job = true)
     }
 
-    /// Ends the job on the gap, and applies its result if that is still wanted.
-    pub(crate) fn gap_done(&mut self, done: Option<GapDone>, now: Now) -> Option<Result<GapStep, LogError>> {
+    /// Ends the job on the corrupt range, and applies its result if that is still wanted.
+    pub(crate) fn corrupt_range_done(
+        &mut self,
+        done: Option<CorruptRangeDone>,
+        now: Now,
+    ) -> Option<Result<CorruptRangeStep, LogError>> {
         self.findings.has_job = false;
-        done.map(|done| self.log.gap_done(done, now))
+        done.map(|done| self.log.corrupt_range_done(done, now))
     }
 
-    pub(crate) fn write_before_gap(&mut self, records: Vec<wal::Record>, out: &mut Vec<ReplicaEffect>) {
-        self.write(records, Purpose::BeforeGap, out);
+    pub(crate) fn write_before_corrupt_range(&mut self, records: Vec<wal::Record>, out: &mut Vec<ReplicaEffect>) {
+        self.write(records, Purpose::BeforeCorruptRange, out);
     }
 
     /// Records that the flushed records may have fillers among them. Readers and followers expect those only in the
     /// compacted part of a log.
     pub(crate) fn announce_fillers(&mut self, out: &mut Vec<ReplicaEffect>) {
         let own = self.log.compaction_state();
-        let compared = own.compared.max(self.log.gap().map_or(0, |gap| gap.end));
+        let compared = own.compared.max(self.log.corrupt_range().map_or(0, |corrupt_range| corrupt_range.end));
         let record = self.log.set_compaction_state(wal::CompactionState { compared, ..own });
-        self.write_before_gap(vec![record], out);
+        self.write_before_corrupt_range(vec![record], out);
     }
 
     /// Called when the replica joins the consensus. Updates the write-ahead log and flushes the whole log, since after
@@ -129,7 +134,8 @@ impl LogWriter {
     }
 
     /// Limits reads to the records before the corruption, when no other replica can supply the lost records. Reads
-    /// beyond that point get a storage error, so that consumers do not mistake the gap for the end of the log.
+    /// beyond that point get a storage error, so that consumers do not mistake the corrupt range for the end of the
+    /// log.
     pub(crate) fn serve_intact_part(&self, corruption: &Corruption) {
         tracing::error!(partition = %self.log.partition(), %corruption, "the replica only serves reads");
         self.view.set_corrupt(corruption.offset);
@@ -206,11 +212,11 @@ impl LogWriter {
         if same < to {
             let from = same.max(from);
             tracing::error!(%partition, from, to, end, "corrupt records are lost, including committed ones: no replica that could vote has them");
-            self.log.upkeep().given_up(DetectedBy::Start);
+            self.log.integrity().given_up(DetectedBy::Start);
         } else {
             let bytes = self.log.size_bytes().saturating_sub(kept);
             tracing::info!(%partition, from, to, end, bytes, "corrupt records have been repaired from other replicas");
-            self.log.upkeep().repaired(DetectedBy::Start, bytes);
+            self.log.integrity().repaired(DetectedBy::Start, bytes);
             out.extend((same >= aside.to).then(|| ReplicaEffect::DetachedJob(self.log.discard_set_aside(aside))));
         }
     }

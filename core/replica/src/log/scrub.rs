@@ -1,6 +1,6 @@
-//! Creates the jobs that check flushed records for corruption. `upkeep.rs` decides when they run.
+//! Creates the jobs that check flushed records for corruption. `integrity.rs` decides when they run.
 
-use millrace_storage::{ScrubPosition, SegmentCheck, UpkeepJob};
+use millrace_storage::{IntegrityJob, ScrubPosition, SegmentCheck};
 use millrace_types::{Now, Offset};
 
 use super::LogWriter;
@@ -8,7 +8,7 @@ use super::LogWriter;
 impl LogWriter {
     /// Returns the job for the next step of the scrub, the background search for corruption. Returns `None` if the log
     /// has no flushed records.
-    pub(crate) fn scrub(&mut self) -> Option<UpkeepJob> {
+    pub(crate) fn scrub(&mut self) -> Option<IntegrityJob> {
         self.log.scrub()
     }
 

@@ -17,7 +17,7 @@ use crate::job::DiskJob;
 
 /// The truncation under way.
 #[derive(Debug, Default)]
-pub(super) struct Truncating {
+pub(super) struct PendingTruncation {
     step: Step,
     /// A durable log start offset that is applied after the segments are truncated.
     start_after: Option<Offset>,
@@ -39,7 +39,7 @@ enum Step {
     Done,
 }
 
-impl Truncating {
+impl PendingTruncation {
     /// Whether a storage thread is truncating the segments. Meanwhile no other job may add or remove a segment.
     pub(super) const fn is_running(&self) -> bool {
         matches!(self.step, Step::Running)
@@ -114,12 +114,12 @@ impl LogWriter {
     pub(crate) fn skip(
         &mut self,
         tail: Tiered,
-        markers: Vec<EpochStart>,
+        epoch_markers: Vec<EpochStart>,
         snapshot: Bytes,
         out: &mut Vec<ReplicaEffect>,
     ) {
         out.push(ReplicaEffect::Job(DiskJob::store_tail(self.log.store_tail(tail.offset, snapshot))));
-        self.truncating.step = Step::Storing(tail, markers);
+        self.truncating.step = Step::Storing(tail, epoch_markers);
     }
 
     /// Writes a skip down, now that its producer snapshot is durable. If that has failed, the log stays as it is, and
@@ -129,13 +129,16 @@ impl LogWriter {
         stored: Result<(), LogError>,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Duration> {
-        let Step::Storing(tail, markers) = std::mem::take(&mut self.truncating.step) else { return None };
-        let (partition, epochs) = (self.log.partition(), markers.iter().map(|one| (one.epoch, one.start)).collect());
+        let Step::Storing(tail, epoch_markers) = std::mem::take(&mut self.truncating.step) else { return None };
+        let (partition, epochs) =
+            (self.log.partition(), epoch_markers.iter().map(|one| (one.epoch, one.start)).collect());
         match stored.and_then(|()| self.log.skip_to(tail, epochs)) {
             Ok(mut truncation) => {
                 tracing::debug!(%partition, offset = tail.offset, "the replica begins at the tail; the store has the earlier records");
                 let mut records = std::mem::take(&mut truncation.records);
-                records.extend(markers.into_iter().filter_map(|one| hard_state::nonce(partition, &Record::Epoch(one))));
+                records.extend(
+                    epoch_markers.into_iter().filter_map(|one| hard_state::nonce(partition, &Record::Epoch(one))),
+                );
                 self.truncating.begin(truncation);
                 self.writes.write(records, Purpose::Skip, self.flushing.is_running(), out);
                 None

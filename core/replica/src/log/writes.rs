@@ -26,8 +26,8 @@ pub(super) enum Purpose {
     Truncated { end: Offset },
     /// The records that precede the truncation of a corrupt log: the recovering flag and the planned truncation.
     TruncateToCorruption,
-    /// The records that must be durable before the work on a gap goes on.
-    BeforeGap,
+    /// The records that must be durable before the work on a corrupt range goes on.
+    BeforeCorruptRange,
     /// The epochs of the log that the write-ahead log lacked.
     Epochs,
     /// How far the log was compacted from which records are copied next.
@@ -38,8 +38,8 @@ pub(super) enum Purpose {
     Tiered(wal::TierState),
     /// The local start and the epochs of a log that skips to the tail.
     Skip,
-    /// The records that must be durable before compaction exchanges segments.
-    Exchange,
+    /// The records that must be durable before compaction swaps segments.
+    Swap,
     /// The progress of a pass of compaction that is over.
     PassEnded,
 }
@@ -53,8 +53,8 @@ pub(crate) enum Written {
     Truncated { end: Offset },
     /// The log may now be truncated at the first corrupt record.
     TruncateToCorruption,
-    /// The work on the gap may go on.
-    BeforeGap,
+    /// The work on the corrupt range may go on.
+    BeforeCorruptRange,
     /// The new log start offset.
     LogStart { start: Offset },
     /// The compaction state that copied records need.
@@ -157,8 +157,8 @@ impl LogWriter {
                     }
                     self.check_committed_are_kept(record)?;
                 }
-                Record::Epoch(marker) => {
-                    self.log.push_epoch(marker.epoch, marker.start);
+                Record::Epoch(epoch_marker) => {
+                    self.log.push_epoch(epoch_marker.epoch, epoch_marker.start);
                     stored.extend(hard_state::record(tp, record));
                 }
                 _ => stored.extend(hard_state::record(tp, record)),
@@ -181,9 +181,9 @@ impl LogWriter {
             .any(|purpose| matches!(purpose, Purpose::Consensus { precedes_appends: true, .. } | Purpose::Copied))
     }
 
-    /// Whether a pending WAL write precedes an exchange of segments.
-    pub(super) fn is_writing_exchange(&self) -> bool {
-        self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Exchange))
+    /// Whether a pending WAL write precedes a swap of segments.
+    pub(super) fn is_writing_swap(&self) -> bool {
+        self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Swap))
     }
 
     /// Sends the WAL writes that were held back until the last flush ended, unless records are being set aside.
@@ -206,14 +206,14 @@ impl LogWriter {
                 Written::Truncated { end }
             }
             Purpose::TruncateToCorruption => Written::TruncateToCorruption,
-            Purpose::BeforeGap => Written::BeforeGap,
+            Purpose::BeforeCorruptRange => Written::BeforeCorruptRange,
             Purpose::Epochs => {
                 self.findings.epochs_written();
                 Written::Other
             }
             Purpose::Copied => Written::Copied,
-            Purpose::Exchange => {
-                self.exchange_approved();
+            Purpose::Swap => {
+                self.swap_approved();
                 Written::Other
             }
             Purpose::Tiered(state) => Written::Tiered(state),

@@ -12,21 +12,21 @@ use crate::mutation::any_broken;
 use crate::state::State;
 
 /// Values captured before an event, for comparison with the state after it.
-pub(super) struct Before {
+pub(super) struct StateBefore {
     log: LogState,
     is_running: bool,
     has_violation: bool,
     /// Only debug builds look this up.
-    has_gap: bool,
+    has_corrupt_range: bool,
 }
 
-impl Before {
+impl StateBefore {
     pub(super) fn of(state: &State) -> Self {
         Self {
             log: state.log_state(),
             is_running: state.lifecycle.is_running(),
             has_violation: state.view.violation().is_some(),
-            has_gap: cfg!(debug_assertions) && state.log.stored().gap().is_some(),
+            has_corrupt_range: cfg!(debug_assertions) && state.log.stored().corrupt_range().is_some(),
         }
     }
 }
@@ -59,7 +59,7 @@ impl Replica {
     }
 
     /// Asserts the stricter invariants after a step.
-    pub(super) fn check(&self, before: &Before) {
+    pub(super) fn check(&self, before: &StateBefore) {
         if !cfg!(debug_assertions) || self.state.view.violation().is_some() {
             return;
         }
@@ -83,17 +83,17 @@ impl State {
     }
 
     /// Returns the violation that the consensus or a truncation has reported since `before`.
-    pub(super) fn reported_violation(&self, before: &Before) -> Option<InvariantViolation> {
+    pub(super) fn reported_violation(&self, before: &StateBefore) -> Option<InvariantViolation> {
         self.raft.violation().or_else(|| self.view.violation()).filter(|_| !before.has_violation)
     }
 
     /// Returns the violation in the step since `before`.
-    pub(super) fn new_violation(&self, before: &Before) -> Option<InvariantViolation> {
+    pub(super) fn new_violation(&self, before: &StateBefore) -> Option<InvariantViolation> {
         self.reported_violation(before).or_else(|| self.check_stored_log(before).err())
     }
 
-    fn check_stored_log(&self, before: &Before) -> Result<(), InvariantViolation> {
-        // A log with a gap is recovered anew before the start, and a failed log has its own cause to report.
+    fn check_stored_log(&self, before: &StateBefore) -> Result<(), InvariantViolation> {
+        // A log with a corrupt range is recovered anew before the start, and a failed log has its own cause to report.
         if !self.lifecycle.is_running() || !self.log.is_intact() {
             return Ok(());
         }
@@ -105,7 +105,7 @@ impl State {
         Invariant::CountedRecordsAreStored.require(self.raft.log_end(), log.end)
     }
 
-    fn check(&self, before: &Before) {
+    fn check(&self, before: &StateBefore) {
         let (raft, log) = (&self.raft, self.log.stored());
         let (start, end) = (log.log_start(), log.log_end());
         let (high_watermark, flushed) = (self.high_watermark(), log.flushed_offset());
@@ -121,8 +121,8 @@ impl State {
         let may_fall = is_forced || (is_truncating && (raft.is_volatile() || is_emptied));
         // Committed records that are set aside have raised an alarm of their own (rule R23).
         let may_fall = may_fall || self.log.is_setting_aside();
-        // The only voter serves the records below its gap, and begins anew once that is given up.
-        let may_fall = may_fall || before.has_gap;
+        // The only voter serves the records below its corrupt range, and begins anew once that is given up.
+        let may_fall = may_fall || before.has_corrupt_range;
         let before = before.log.high_watermark;
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");

@@ -102,7 +102,7 @@ impl Replica {
                 out.push(ReplicaEffect::Send { to, message, records: Bytes::new(), catch_up });
             }
             Effect::Serve { to, response } => {
-                return self.serving.serve(now, Response::new(to, response), &self.state, &mut self.upkeep, out);
+                return self.serving.serve(now, Response::new(to, response), &self.state, &mut self.integrity, out);
             }
             Effect::Append { upto, .. } => {
                 if !self.reservation.admits(now, self.fetching.bytes(), &self.state) {
@@ -117,7 +117,9 @@ impl Replica {
             }
             Effect::Truncate { .. } | Effect::Reset { .. } => self.state.log.truncate(out),
             Effect::Skip { .. } if self.waits_for_store(now) => return Some(Event::AppendRefused),
-            Effect::Skip { tail, markers } => self.state.log.skip(tail, markers, self.fetching.take_snapshot(), out),
+            Effect::Skip { tail, epoch_markers } => {
+                self.state.log.skip(tail, epoch_markers, self.fetching.take_snapshot(), out)
+            }
             Effect::RaiseLogStart { start } => self.follow_log_start(now, start, out),
             Effect::HighWatermark(high_watermark) => {
                 self.state.log.set_high_watermark(high_watermark);
@@ -157,8 +159,8 @@ impl Replica {
         if !is_running || !self.state.raft.is_taking_part() {
             serving::refuse_fetch(&envelope, out);
         }
-        if self.repairs_gap() && self.state.lifecycle.phase() == Phase::Opened {
-            return self.receive_before_gap(now, &envelope, records, out);
+        if self.repairs_corrupt_range() && self.state.lifecycle.phase() == Phase::Opened {
+            return self.receive_before_corrupt_range(now, &envelope, records, out);
         }
         if !is_running || self.state.lifecycle.is_retired() {
             // Drop the message. A retired replica has been removed from the partition and its log is about to be
@@ -168,11 +170,11 @@ impl Replica {
         let is_lost = match &mut envelope.message {
             Message::Repair(request) => {
                 let request = *request;
-                return self.upkeep.lend(&envelope, request, &self.state, out);
+                return self.integrity.read_for_repair(&envelope, request, &self.state, out);
             }
             Message::RepairResponse(response) => {
                 let response = *response;
-                return self.upkeep.borrowed(now, &envelope, response, records, &mut self.state);
+                return self.integrity.borrowed(now, &envelope, response, records, &mut self.state);
             }
             Message::FetchResponse(response) => {
                 self.reservation.note_response(response, &self.state);
@@ -192,7 +194,7 @@ impl Replica {
         if self.state.is_elected() && self.state.lifecycle.is_running() {
             self.state.log.limit_compaction_to_end(out);
         }
-        let (compacted, is_corrupt) = (self.state.log.compacted(), self.upkeep.is_corrupt());
+        let (compacted, is_corrupt) = (self.state.log.compacted(), self.integrity.is_corrupt());
         self.state.view.set_compaction(self.state.log.stored().config().compaction.is_some(), compacted.removals);
         if compacted != self.state.raft.compacted() {
             self.deliver_session(now, Event::Compacted(compacted), out);

@@ -16,7 +16,7 @@ use crate::tiering::Tiering;
 const MIN_TIMER: Duration = Duration::from_millis(1);
 /// A timer for this long or longer is rounded up to a whole second. The periodic checks of thousands of idle partitions
 /// then wake their thread once a second, not once each.
-const DISTANT: Duration = Duration::from_secs(60);
+const COARSE_TIMER_THRESHOLD: Duration = Duration::from_secs(60);
 
 /// The most leases and contenders that one step handles. A timer brings the next ones.
 const MAX_KEY_APPENDS: usize = 256;
@@ -25,7 +25,7 @@ impl Replica {
     /// Does everything that is due after an event, and asks for the next timer.
     pub(super) fn settle(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         self.state.log.watch_disk(now);
-        self.settle_gap(now, out);
+        self.settle_corrupt_range(now, out);
         self.tick(now, out);
         self.compact(now, out);
         self.keep_up(now, out);
@@ -88,7 +88,7 @@ impl Replica {
         }
         self.state.log.retry_set_aside(now, out);
         while let Some(response) = self.serving.take_crowded(now, &self.state) {
-            if let Some(served) = self.serving.serve(now, response, &self.state, &mut self.upkeep, out) {
+            if let Some(served) = self.serving.serve(now, response, &self.state, &mut self.integrity, out) {
                 self.deliver(now, served, out);
             }
         }
@@ -114,7 +114,7 @@ impl Replica {
     /// Advances the compaction of the log, or suspends it while the log is being truncated, checked or repaired.
     fn compact(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let State { log, lifecycle, .. } = &mut self.state;
-        let is_open = lifecycle.phase() == Phase::Running && !log.is_truncating() && !self.upkeep.is_corrupt();
+        let is_open = lifecycle.phase() == Phase::Running && !log.is_truncating() && !self.integrity.is_corrupt();
         if !is_open || log.stored().config().compaction.is_none() || !log.is_intact() {
             log.suspend_compaction(now, out);
         } else if log.compaction_deadline() <= now.instant {
@@ -132,7 +132,7 @@ impl Replica {
         if self.state.log.is_truncating() {
             tiering.interrupt();
         } else if self.state.lifecycle.phase() == Phase::Running && self.state.log.is_intact() {
-            tiering.settle(now, &mut self.state, self.upkeep.is_corrupt(), out);
+            tiering.settle(now, &mut self.state, self.integrity.is_corrupt(), out);
         }
         let tiers = tiering.tiers(&self.state);
         if tiers != *self.state.raft.tiers() {
@@ -140,22 +140,22 @@ impl Replica {
         }
     }
 
-    /// Checks and repairs corrupt records, and lets another replica lead while this one is unfit.
+    /// Checks and repairs corrupt records, and lets another replica lead while this one is ineligible.
     fn keep_up(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let is_open = !self.state.log.is_truncating() && self.state.log.check_writable().is_ok();
         if self.state.lifecycle.phase() != Phase::Running || !is_open {
             return;
         }
-        let yielding = self.fitness.settle(now, &self.state, &self.upkeep);
-        if let Some(is_unfit) = yielding.unfit {
-            self.deliver(now, Event::Unfit(is_unfit), out);
+        let yielding = self.eligibility.settle(now, &self.state, &self.integrity);
+        if let Some(is_ineligible) = yielding.ineligible {
+            self.deliver(now, Event::Ineligible(is_ineligible), out);
         }
         if yielding.hands_over
             && let Some(to) = leadership::successor(&self.state)
         {
             self.deliver(now, Event::Transfer { to }, out);
         }
-        self.upkeep.settle(now, &mut self.state, out);
+        self.integrity.settle(now, &mut self.state, out);
     }
 
     /// Publishes the current leader, and answers the waiting requests that a leader change affects.
@@ -183,8 +183,8 @@ impl Replica {
     /// Requests a new timer if the next deadline is earlier than the current timer.
     fn schedule(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let mut next = self.requests.deadline().min(self.state.log.set_aside_deadline());
-        if let Some(gap) = self.gap.as_ref().filter(|_| self.repairs_gap()) {
-            next = next.min(gap.deadline());
+        if let Some(corrupt_range) = self.corrupt_range.as_ref().filter(|_| self.repairs_corrupt_range()) {
+            next = next.min(corrupt_range.deadline());
         }
         if self.state.lifecycle.is_running() {
             let consensus = self.state.raft.deadline().min(self.members.deadline());
@@ -192,7 +192,7 @@ impl Replica {
             next = next.min(self.reservation.deadline());
         }
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
-            next = next.min(self.state.log.deadline()).min(self.upkeep.deadline()).min(self.fitness.deadline());
+            next = next.min(self.state.log.deadline()).min(self.integrity.deadline()).min(self.eligibility.deadline());
             next = next.min(self.state.log.compaction_deadline()).min(self.requests.keys_deadline(&self.state));
             next = next.min(self.tiering.as_ref().map_or(Instant::NEVER, |tiering| tiering.deadline()));
         }
@@ -202,7 +202,7 @@ impl Replica {
 
 /// Returns the time of the timer for a deadline.
 fn timer_for(deadline: Instant, now: Instant) -> Instant {
-    if deadline >= now.after(DISTANT) {
+    if deadline >= now.after(COARSE_TIMER_THRESHOLD) {
         return deadline.as_micros().checked_next_multiple_of(1_000_000).map_or(deadline, Instant::from_micros);
     }
     // All due work is done. Enforce a minimum delay, so that a deadline in the past cannot make the host spin.

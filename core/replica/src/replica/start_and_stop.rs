@@ -12,17 +12,18 @@ use crate::log::LogFailed;
 use crate::view::Leadership;
 
 impl Replica {
-    /// Starts Raft, whose first write records any changes made by log recovery. A gap in the log is dealt with first.
+    /// Starts Raft, whose first write records any changes made by log recovery. A corrupt range in the log is dealt
+    /// with first.
     pub(super) fn start(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         if self.state.lifecycle.phase() != Phase::Opened {
             return;
         }
-        if let Some(gap) = &mut self.gap {
-            self.state.log.stored().upkeep().found(DetectedBy::Start, 0);
-            return gap.resume(now.instant, false);
+        if let Some(corrupt_range) = &mut self.corrupt_range {
+            self.state.log.stored().integrity().found(DetectedBy::Start, 0);
+            return corrupt_range.resume(now.instant, false);
         }
         let recovery = self.state.log.start(now);
-        self.upkeep.check_segments(&recovery.corrupt_segments, self.state.log.stored());
+        self.integrity.check_segments(&recovery.corrupt_segments, self.state.log.stored());
         self.take_part(now, recovery.flush, out);
     }
 
@@ -95,7 +96,7 @@ impl Replica {
             return;
         }
         self.hand_over(now, out);
-        if let Some(event) = self.fitness.stand_back(&self.state) {
+        if let Some(event) = self.eligibility.stand_back(&self.state) {
             self.deliver_running(now, event, out);
         }
         if self.state.log.set_aside_deadline() != Instant::NEVER {

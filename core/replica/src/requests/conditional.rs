@@ -11,9 +11,9 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, SKIPPED_EPOCH
 use millrace_types::{generation_of, is_restore_epoch};
 
 use super::contenders::{Contender, Contenders};
-use super::held::Held;
+use super::held::HeldAnswers;
 use super::removals::Removals;
-use super::{FLUSH_PATIENCE, Next, ProduceRequest, Requests, answer, append_epoch, operation, refuse};
+use super::{FLUSH_TIMEOUT, Next, ProduceRequest, Requests, answer, append_epoch, operation, refuse};
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
@@ -29,7 +29,7 @@ const EXPIRY_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) struct Conditional {
     keys: Keys,
-    held: Held,
+    held: HeldAnswers,
     pub(super) contenders: Contenders,
     removals: Removals,
     /// No lease ends before this time.
@@ -171,7 +171,7 @@ impl Requests {
             && let Some(batch) = batches.keyed().filter(|_| is_new(batches, log))
             && let Err(refusal) = conditional.keys.check(batch, log.log_end())
         {
-            let key = awaited_key(batch, refusal).filter(|_| conditional.contenders.has_room_for(batches.memory()));
+            let key = awaited_key(batch, refusal).filter(|_| conditional.contenders.has_capacity_for(batches.memory()));
             let Some(key) = key else {
                 return conditional.hold(now, from, PartitionAnswer::Declined(refusal), state, out);
             };
@@ -306,13 +306,13 @@ fn restored_at(state: &State) -> Offset {
 /// Turns acks=1 into acks=all. Another writer could win the same condition under the next leader.
 #[mutation(AcknowledgeConditionAlone => (acks, deadline))]
 fn committed(acks: Acks, deadline: Instant, now: Now) -> (Acks, Instant) {
-    if acks == Acks::Leader { (Acks::All, now.instant.after(FLUSH_PATIENCE)) } else { (acks, deadline) }
+    if acks == Acks::Leader { (Acks::All, now.instant.after(FLUSH_TIMEOUT)) } else { (acks, deadline) }
 }
 
 /// Whether the log would append the batch. A retry would be refused because of its own records (rule C2).
 #[mutation(CheckBeforeDuplicates => true)]
 fn is_new(batches: &ValidBatches, log: &Log) -> bool {
-    log.is_due(batches.header())
+    log.is_next_in_sequence(batches.header())
 }
 
 /// The key for whose deletion the batch may wait.

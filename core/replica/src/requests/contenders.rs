@@ -22,7 +22,7 @@ pub(super) struct Contenders {
 }
 
 impl Contenders {
-    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+    pub(super) fn has_capacity_for(&self, bytes: usize) -> bool {
         let used: usize = self.waiting.iter().map(|one| size(&one.op)).sum();
         self.waiting.len() < MAX_CALLS && used + bytes <= MAX_BYTES
     }

@@ -15,12 +15,12 @@ pub(super) const MAX_BYTES: usize = 16 << 20;
 /// Writes that are waiting for an election, in arrival order. Clients write to a partition as soon as they learn of it.
 /// An election takes only a few milliseconds, whereas an error would cost the client a retry backoff.
 #[derive(Debug, Default)]
-pub(super) struct Early {
+pub(super) struct EarlyWrites {
     calls: VecDeque<(ReplyTo, PartitionOp)>,
     bytes: usize,
 }
 
-impl Early {
+impl EarlyWrites {
     /// Queues a write, or returns `Err(from)` if the queue is full. `from` is the caller. If a produce has no deadline
     /// of its own, it expires at the time `latest`.
     pub(super) fn push(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {

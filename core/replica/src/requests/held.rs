@@ -13,7 +13,7 @@ use crate::state::State;
 
 const MAX_ANSWERS: usize = 20_000;
 const MAX_BYTES: usize = 64 << 20;
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Answer {
@@ -27,12 +27,12 @@ struct Answer {
 
 /// The answers of one epoch. Invariant: their ends, probes and deadlines never fall, and `bytes` is their size.
 #[derive(Debug, Default)]
-pub(super) struct Held {
+pub(super) struct HeldAnswers {
     answers: VecDeque<Answer>,
     bytes: usize,
 }
 
-impl Held {
+impl HeldAnswers {
     pub(super) fn is_full(&self) -> bool {
         self.answers.len() >= MAX_ANSWERS || self.bytes >= MAX_BYTES
     }
@@ -41,7 +41,7 @@ impl Held {
     pub(super) fn push(&mut self, to: ReplyTo, answer: PartitionAnswer, state: &State, now: Instant) {
         let (end, probe) = (state.log.stored().log_end(), state.raft.next_probe());
         self.bytes += size(&answer);
-        self.answers.push_back(Answer { to, answer, end, probe, deadline: now.after(PATIENCE) });
+        self.answers.push_back(Answer { to, answer, end, probe, deadline: now.after(TIMEOUT) });
     }
 
     /// Sends the answers that have become safe, and fails those that have waited too long.

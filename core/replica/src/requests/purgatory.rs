@@ -41,15 +41,15 @@ impl Waiting {
 
 /// The sort key of a waiting request: the awaited offset, then arrival order. Offsets can tie, since a duplicate
 /// produce waits for the same offset as the original.
-type Place = (Offset, u64);
+type SortKey = (Offset, u64);
 
 /// The requests that wait, in the order of the offsets they wait for.
 ///
 /// Invariant: `bytes` is the sum over `waiting`, and `deadlines` holds the key of every request with a finite deadline.
 #[derive(Debug, Default)]
 pub(super) struct Purgatory {
-    waiting: BTreeMap<Place, Waiting>,
-    deadlines: BTreeSet<(Instant, Place)>,
+    waiting: BTreeMap<SortKey, Waiting>,
+    deadlines: BTreeSet<(Instant, SortKey)>,
     bytes: usize,
     arrivals: u64,
 }
@@ -108,7 +108,7 @@ impl Purgatory {
         self.waiting.first_key_value().map(|(place, _)| place.0)
     }
 
-    fn remove(&mut self, place: Place) -> Option<Waiting> {
+    fn remove(&mut self, place: SortKey) -> Option<Waiting> {
         let request = self.waiting.remove(&place)?;
         self.deadlines.remove(&(request.deadline, place));
         self.bytes -= request.bytes;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use millrace_protocol::{BatchHeader, BatchLimits, RecordIter, ValidBatches};
 use millrace_raft::{Configuration, Envelope, Message, Position, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig, SimDisk};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{BrokerId, DirectoryId, Instant, Now, Offset, TopicId, TopicPartition};
 
 use super::cold::Memory;
@@ -25,7 +25,9 @@ use crate::core::Core;
 use crate::settings::Replication;
 use crate::view::PartitionView;
 use crate::witness::Witness;
-use crate::{ForceRefusal, Forced, InvariantViolation, Replica, ReplicaEffect, ReplicaEvent, Room, TargetVoters};
+use crate::{
+    ForceRefusal, ForceResult, InvariantViolation, Replica, ReplicaEffect, ReplicaEvent, SendBudget, TargetVoters,
+};
 
 /// How long a peer may be silent before its session ends.
 const SESSION_TIMEOUT: Duration = Duration::from_millis(400);
@@ -88,7 +90,7 @@ pub struct Cluster {
     /// The maximum delay of a frame or a piece of storage work, in milliseconds.
     pub delay: u64,
     /// The source of random choices.
-    pub dice: Dice,
+    pub rng: SeededRng,
     /// Messages to drop, as (sender, receiver, prefix of the message variant's name).
     pub lost: Vec<(usize, usize, &'static str)>,
     /// If set, records sent to one broker are corrupted in transit. Holds that broker's index and the number of
@@ -103,7 +105,7 @@ pub struct Cluster {
     /// The metadata epochs of the reassignments that leaders have reported as complete, in order.
     pub reached: Vec<u64>,
     /// The results of forced configurations, in order.
-    pub forced: Vec<Result<Forced, ForceRefusal>>,
+    pub forced: Vec<Result<ForceResult, ForceRefusal>>,
     /// If set, a second response with the same records is dropped outside a stream, as a broker's sessions do. Holds
     /// the receiver and the position of each such response so far.
     pub answered: Option<BTreeSet<(usize, Position)>>,
@@ -169,7 +171,7 @@ impl Cluster {
             answers: BTreeMap::new(),
             loss: 0,
             delay: 1,
-            dice: Dice::congruential(seed),
+            rng: SeededRng::congruential(seed),
             lost: Vec::new(),
             corrupt: None,
             partition: TopicPartition::new(TopicId::from_u128(7), 0),
@@ -210,7 +212,7 @@ impl Cluster {
     pub fn wipe(&mut self, at: usize) {
         self.crash(at, CrashKind::Power);
         let directory = DirectoryId::from_u128(self.nodes[at].storage.me().key.directory.0.as_u128() + 0x100);
-        let seed = self.dice.below(u64::MAX);
+        let seed = self.rng.below(u64::MAX);
         self.nodes[at].storage = Storage::of(ReplicaKey { broker: key(at).broker, directory }, seed);
     }
 
@@ -265,7 +267,7 @@ impl Cluster {
     }
 
     fn some_delay(&mut self) -> Duration {
-        Duration::from_micros(100 + self.dice.below(self.delay * 1000))
+        Duration::from_micros(100 + self.rng.below(self.delay * 1000))
     }
 
     /// The handle that controls whether a broker's files count as being in the page cache.
@@ -274,8 +276,8 @@ impl Cluster {
     }
 
     /// The broker's counts of the bytes queued for other brokers.
-    pub fn room(&self, at: usize) -> Arc<Room> {
-        Arc::clone(&self.nodes[at].storage.room)
+    pub fn send_budget(&self, at: usize) -> Arc<SendBudget> {
+        Arc::clone(&self.nodes[at].storage.send_budget)
     }
 
     /// The published view of a broker's replica.
@@ -369,7 +371,7 @@ impl Cluster {
         let envelope = Box::new(Envelope { from, to, message });
         let records = self.maybe_corrupt(receiver, records);
         let delay = self.some_delay();
-        if is_lost || self.dice.below(100) < self.loss {
+        if is_lost || self.rng.below(100) < self.loss {
             // A real session would detect the lost frame and reconnect, so both sides refetch after a delay.
             self.after(Duration::from_millis(300), Happening::Refetch(at));
             self.after(Duration::from_millis(300), Happening::Refetch(receiver));

@@ -8,8 +8,8 @@ use std::time::Duration;
 use millrace_raft::{Configuration, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::wal::{self, NewStart, Wal};
 use millrace_storage::{
-    CrashKind, Disk, DiskError, FaultPlan, FlushWork, JournalOptions, Known, Log, LogConfig, SimDisk, StorageJob,
-    WAL_DIR, WaitingFlushes, partition_dir,
+    CrashKind, Disk, DiskError, FaultPlan, FlushWork, JournalOptions, Log, LogConfig, RecoveryInput, SimDisk,
+    StorageJob, WAL_DIR, WaitingFlushes, partition_dir,
 };
 use millrace_types::{Now, TopicPartition};
 
@@ -17,7 +17,7 @@ use super::cold::{ColdDisk, Memory};
 use super::{BROKER, DIRECTORY};
 use crate::settings::Replication;
 use crate::witness::Witness;
-use crate::{DiskJob, HardState, Replica, ReplicaEffect, ReplicaEvent, ReplicaParts, Room};
+use crate::{DiskJob, HardState, Replica, ReplicaEffect, ReplicaEvent, ReplicaParts, SendBudget};
 
 /// Work for a storage thread.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ pub struct Storage {
     /// Whether the files of its logs are in memory.
     pub memory: Arc<Memory>,
     /// Tracks the bytes queued for each other broker, for backpressure on fetch responses.
-    pub room: Arc<Room>,
+    pub send_budget: Arc<SendBudget>,
     /// The free space of the disk, as far as a test has published it.
     pub space: Arc<crate::DiskSpace>,
     /// Whether the remote store is verified.
@@ -110,13 +110,13 @@ impl Storage {
         let boot = NewStart { directory: key.directory, boot_id: format!("run {run}"), nonce: 7 };
         let shared: Arc<dyn Disk> = Arc::new(disk.clone());
         let wal = Wal::open(&shared, Path::new(WAL_DIR), JournalOptions::default(), boot).expect("wal");
-        let room = Arc::new(Room::new(1 << 20));
+        let send_budget = Arc::new(SendBudget::new(1 << 20));
         Self {
             disk,
             wal,
             work: VecDeque::new(),
             memory: Arc::default(),
-            room,
+            send_budget,
             space: Arc::default(),
             store: Arc::default(),
             calls: Vec::new(),
@@ -149,7 +149,7 @@ impl Storage {
     /// Opens a partition's log and makes a replica that is one of several members.
     pub fn member(&self, partition: TopicPartition, config: LogConfig, membership: Membership, now: Now) -> Replica {
         let state = self.wal.partition(partition).cloned().unwrap_or_default();
-        let known = Known::from_state(&state, self.wal.starts().same_boot());
+        let known = RecoveryInput::from_state(&state, self.wal.starts().same_boot());
         let inner = Arc::new(self.disk.clone());
         let disk: Arc<dyn Disk> = Arc::new(ColdDisk { inner, memory: Arc::clone(&self.memory) });
         let dir = partition_dir(partition);
@@ -165,7 +165,7 @@ impl Storage {
             fetch_max_bytes: 1 << 20,
             check_interval: Duration::from_secs(300),
             timing: millrace_raft::Settings { session_timeout: SESSION_TIMEOUT, ..millrace_raft::Settings::default() },
-            room: Arc::clone(&self.room),
+            send_budget: Arc::clone(&self.send_budget),
             space: Arc::clone(&self.space),
             store: Arc::clone(&self.store),
             key_memory: Arc::new(crate::KeyMemory::new(u64::MAX)),

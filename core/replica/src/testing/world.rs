@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::config::{BrokerConfig, TopicSettings};
-use millrace_metadata::{Image, Local, TopicIds};
+use millrace_metadata::{Image, LocalState, TopicIds};
 use millrace_storage::{CrashKind, LogConfig, SimDisk};
 use millrace_types::{Instant, Now, TopicId, TopicPartition};
 
@@ -205,7 +205,7 @@ impl World {
 /// Builds the log settings for a topic with the given configs.
 fn logs(configs: &[(&str, &str)]) -> LogConfig {
     let config = BrokerConfig::new([("node.id", "1")]).expect("valid configuration");
-    let image = Image::new(Local { broker: Some(BROKER), config, ..Local::default() });
+    let image = Image::new(LocalState { broker: Some(BROKER), config, ..LocalState::default() });
     let overrides = configs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     log_config(&TopicSettings::resolve(&overrides, &image.layers()), &image)
 }

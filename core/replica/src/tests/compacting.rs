@@ -3,30 +3,30 @@
 use std::time::Duration;
 
 use millrace_protocol::{BatchBuilder, Codec, RecordIter};
-use millrace_storage::{CompactionConfig, CrashKind, LogConfig, Upkeep};
+use millrace_storage::{CompactionConfig, CrashKind, LogConfig, Scrubber};
 use millrace_types::{Instant, TopicPartition};
 
-use super::Scene;
+use super::Fixture;
 use crate::ReplicaEvent;
 use crate::call::Acks;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::World;
 
-fn config(upkeep: &Upkeep, bytes_per_second: u64) -> LogConfig {
+fn config(integrity: &Scrubber, bytes_per_second: u64) -> LogConfig {
     let (delete_retention_ms, backoff) = (5000, Duration::from_secs(1));
     let compaction = CompactionConfig { delete_retention_ms, backoff, bytes_per_second, ..CompactionConfig::default() };
-    LogConfig { compaction: Some(compaction), segment_ms: 500, upkeep: upkeep.clone(), ..LogConfig::default() }
+    LogConfig { compaction: Some(compaction), segment_ms: 500, integrity: integrity.clone(), ..LogConfig::default() }
 }
 
 /// Starts a compacted partition, and writes `a=1`, `b=1`, a tombstone for `a`, and `b=2`.
-fn add_partition(scene: &mut Scene, config: LogConfig) -> TopicPartition {
-    scene.partition = scene.world.partition_with(config);
+fn add_partition(fixture: &mut Fixture, config: LogConfig) -> TopicPartition {
+    fixture.partition = fixture.world.partition_with(config);
     for (key, value) in [("a", Some("1")), ("b", Some("1")), ("a", None), ("b", Some("2"))] {
-        let builder = BatchBuilder::new(scene.world.now.wall, Codec::None);
+        let builder = BatchBuilder::new(fixture.world.now.wall, Codec::None);
         let batch = builder.push(Some(key.as_bytes()), value.map(str::as_bytes)).build().unwrap();
-        scene.produce_with(batch, Acks::All, Instant::NEVER);
+        fixture.produce_with(batch, Acks::All, Instant::NEVER);
     }
-    scene.partition
+    fixture.partition
 }
 
 /// The offsets of the records that a consumer gets.
@@ -43,11 +43,11 @@ fn offsets(world: &World, partition: TopicPartition) -> Vec<i64> {
 
 #[test]
 fn an_idle_log_is_compacted_and_loses_its_tombstones_even_across_a_restart() {
-    let mut scene = Scene::new(&[]);
-    let partition = add_partition(&mut scene, config(&Upkeep::default(), u64::MAX));
-    scene.world.advance(4000);
-    assert_eq!(offsets(&scene.world, partition), [2, 3]);
-    let mut world = scene.world.crash(CrashKind::Power);
+    let mut fixture = Fixture::new(&[]);
+    let partition = add_partition(&mut fixture, config(&Scrubber::default(), u64::MAX));
+    fixture.world.advance(4000);
+    assert_eq!(offsets(&fixture.world, partition), [2, 3]);
+    let mut world = fixture.world.crash(CrashKind::Power);
     world.advance(6000);
     assert_eq!(offsets(&world, partition), [3]);
     let state = world.storage.wal.partition(partition).unwrap().compacted;
@@ -56,39 +56,39 @@ fn an_idle_log_is_compacted_and_loses_its_tombstones_even_across_a_restart() {
 
 #[test]
 fn logs_take_turns_at_the_byte_rate_and_a_stopped_replica_gives_its_turn_up() {
-    let (mut scene, upkeep) = (Scene::new(&[]), Upkeep::default());
-    let slow = add_partition(&mut scene, config(&upkeep, 1));
-    scene.world.advance(3000);
-    let fast = add_partition(&mut scene, config(&upkeep, u64::MAX));
-    scene.world.advance(10_000);
-    assert_eq!((offsets(&scene.world, fast).len(), upkeep.cleaner().stats().queued_logs), (4, 2));
-    scene.world.event(slow, ReplicaEvent::Stop);
-    scene.world.advance(100);
-    assert_eq!((offsets(&scene.world, slow).len(), offsets(&scene.world, fast)), (4, vec![2, 3]));
+    let (mut fixture, integrity) = (Fixture::new(&[]), Scrubber::default());
+    let slow = add_partition(&mut fixture, config(&integrity, 1));
+    fixture.world.advance(3000);
+    let fast = add_partition(&mut fixture, config(&integrity, u64::MAX));
+    fixture.world.advance(10_000);
+    assert_eq!((offsets(&fixture.world, fast).len(), integrity.cleaner().stats().queued_logs), (4, 2));
+    fixture.world.event(slow, ReplicaEvent::Stop);
+    fixture.world.advance(100);
+    assert_eq!((offsets(&fixture.world, slow).len(), offsets(&fixture.world, fast)), (4, vec![2, 3]));
 }
 
 #[test]
 fn no_tombstone_is_removed_before_the_purged_offset_is_durable() {
-    let mut scene = Scene::new(&[]);
-    let partition = add_partition(&mut scene, config(&Upkeep::default(), u64::MAX));
-    scene.world.advance(4000);
-    scene.world.hold = true;
+    let mut fixture = Fixture::new(&[]);
+    let partition = add_partition(&mut fixture, config(&Scrubber::default(), u64::MAX));
+    fixture.world.advance(4000);
+    fixture.world.hold = true;
     for _ in 0..100 {
-        scene.world.advance(100);
+        fixture.world.advance(100);
         // The storage threads are independent, so the newest piece of work may finish first.
-        scene.world.storage.work.make_contiguous().reverse();
-        scene.world.work_once();
-        if offsets(&scene.world, partition) == [3] {
-            return assert_eq!(scene.world.storage.wal.partition(partition).unwrap().compacted.purged, 3);
+        fixture.world.storage.work.make_contiguous().reverse();
+        fixture.world.work_once();
+        if offsets(&fixture.world, partition) == [3] {
+            return assert_eq!(fixture.world.storage.wal.partition(partition).unwrap().compacted.purged, 3);
         }
     }
     panic!("the tombstone stays");
 }
 
 #[test]
-fn an_exchange_that_does_not_wait_for_its_record_is_noticed() {
+fn a_swap_that_does_not_wait_for_its_record_is_noticed() {
     assert_noticed(
-        "an_exchange_that_does_not_wait_for_its_record_is_noticed",
-        &[(Mutation::ExchangeBeforeItsRecord, no_tombstone_is_removed_before_the_purged_offset_is_durable)],
+        "a_swap_that_does_not_wait_for_its_record_is_noticed",
+        &[(Mutation::SwapBeforeItsRecord, no_tombstone_is_removed_before_the_purged_offset_is_durable)],
     );
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use millrace_protocol::{BatchBuilder, BatchHeader, BatchLimits, Codec, RecordIter, ValidBatches};
-use millrace_storage::{CompactionConfig, LogConfig, Upkeep};
+use millrace_storage::{CompactionConfig, LogConfig, Scrubber};
 use millrace_types::{Instant, Marker, Offset, Producer, ProducerId, TransactionFlow, TransactionOutcome};
 
 use crate::ReplicaEvent;
@@ -46,7 +46,7 @@ impl Copies {
             initial_segment_bytes: 320,
             retention_ms: -1,
             producer_expiration_ms: 1,
-            upkeep: Upkeep::new(scrub),
+            integrity: Scrubber::new(scrub),
             ..LogConfig::default()
         };
         let mut cluster = Cluster::with_spares(seed, 3, 1, None, config.clone(), 1);

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use millrace_storage::{CrashKind, Disk, LogConfig, SimDisk, Upkeep, partition_dir};
+use millrace_storage::{CrashKind, Disk, LogConfig, Scrubber, SimDisk, partition_dir};
 use millrace_types::Offset;
 
 use crate::ReplicaEvent;
@@ -105,19 +105,19 @@ pub(super) type Harm = fn(&SimDisk, &Path, &[Offset]);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Found {
     /// The log ends at the corruption until that is repaired.
-    Gap,
-    /// Like `Gap`, but only after a power loss. After a mere process crash, recovery does not verify flushed records,
-    /// so it misses this corruption.
-    GapAfterPowerLoss,
+    CorruptRange,
+    /// Like `CorruptRange`, but only after a power loss. After a mere process crash, recovery does not verify flushed
+    /// records, so it misses this corruption.
+    CorruptRangeAfterPowerLoss,
     /// The log is opened with the corruption still in it.
     Kept,
 }
 
 const HARMS: [(&str, Found, Harm); 10] = [
-    ("a bit of the active segment", Found::GapAfterPowerLoss, |disk, dir, bases| {
+    ("a bit of the active segment", Found::CorruptRangeAfterPowerLoss, |disk, dir, bases| {
         disk.flip_bit(&log_file(dir, bases[bases.len() - 1]), 100, 3).expect("there");
     }),
-    ("a header of the active segment", Found::Gap, |disk, dir, bases| {
+    ("a header of the active segment", Found::CorruptRange, |disk, dir, bases| {
         disk.flip_bit(&log_file(dir, bases[bases.len() - 1]), 16, 0).expect("there");
     }),
     ("a truncated sealed segment", Found::Kept, |disk, dir, bases| {
@@ -141,12 +141,12 @@ const HARMS: [(&str, Found, Harm); 10] = [
     ("a segment that is missing", Found::Kept, |disk, dir, bases| {
         disk.remove_file(&log_file(dir, bases[1])).expect("there");
     }),
-    ("a segment that is missing with its index", Found::Gap, |disk, dir, bases| {
+    ("a segment that is missing with its index", Found::CorruptRange, |disk, dir, bases| {
         let file = log_file(dir, bases[1]);
         disk.remove_file(&file).expect("there");
         disk.remove_file(&file.with_extension("index")).expect("there");
     }),
-    ("no segment at all", Found::Gap, |disk, dir, bases| {
+    ("no segment at all", Found::CorruptRange, |disk, dir, bases| {
         bases.iter().for_each(|base| disk.remove_file(&log_file(dir, *base)).expect("there"));
     }),
 ];
@@ -162,9 +162,10 @@ fn corruption_found_at_the_start_is_repaired_from_other_replicas() {
                 let dir = dir(&cluster);
                 cluster.crash_after(at, kind, |disk| hurt(disk, &dir, harm));
                 cluster.start(at);
-                let recovers = cluster.view(at).log.has_gap();
-                let is_gap = found == Found::Gap || (found == Found::GapAfterPowerLoss && kind == CrashKind::Power);
-                assert_eq!(recovers, is_gap, "{name} after {kind:?}");
+                let recovers = cluster.view(at).log.has_corrupt_range();
+                let is_corrupt_range = found == Found::CorruptRange
+                    || (found == Found::CorruptRangeAfterPowerLoss && kind == CrashKind::Power);
+                assert_eq!(recovers, is_corrupt_range, "{name} after {kind:?}");
                 let knows = !cluster.view(at).log.quarantined().is_empty();
                 assert_eq!(knows, found == Found::Kept, "{name} goes unnoticed after {kind:?}");
                 if !recovers && !knows {
@@ -204,7 +205,7 @@ fn a_repair_at_the_start_may_be_interrupted_anywhere() {
                 cluster.crash(at, kind);
                 cluster.start(at);
                 let log = cluster.view(at).log.clone();
-                let recovers = log.has_gap() || (found == Found::Gap && log.log_end() == 14);
+                let recovers = log.has_corrupt_range() || (found == Found::CorruptRange && log.log_end() == 14);
                 let knows = found == Found::Kept && !cluster.view(at).log.quarantined().is_empty();
                 assert!(done > 5 || recovers || knows, "{name} is forgotten after {done}");
                 cluster.run_until(name, is_healed);
@@ -218,8 +219,8 @@ fn a_repair_at_the_start_may_be_interrupted_anywhere() {
 /// from the start of that segment, and the statistics must count the records as lost.
 #[test]
 fn records_that_no_replica_has_are_reported_as_lost() {
-    let upkeep = Upkeep::new(0);
-    let config = LogConfig { upkeep: upkeep.clone(), ..small_segments() };
+    let integrity = Scrubber::new(0);
+    let config = LogConfig { integrity: integrity.clone(), ..small_segments() };
     let mut cluster = written_with(14, 14, config);
     let dir = dir(&cluster);
     let mut left = 14;
@@ -230,7 +231,7 @@ fn records_that_no_replica_has_are_reported_as_lost() {
     (0..3).for_each(|at| cluster.start(at));
     cluster.run_until("healed", is_healed);
     assert_eq!(write(&mut cluster, 20), left);
-    let snapshot = upkeep.snapshot();
+    let snapshot = integrity.snapshot();
     assert_eq!((snapshot.found[0].0, snapshot.repaired[0].0 + snapshot.given_up[0]), (3, 3), "{snapshot:?}");
     assert!(snapshot.given_up[0] > 0, "{snapshot:?}");
 }
@@ -255,7 +256,7 @@ fn two_of_three_hold_it() {
     cluster.nodes[corrupted].hold = true;
     cluster.step(corrupted, ReplicaEvent::Force { token: 1, voters: Vec::new() });
     cluster.run(3_000);
-    while cluster.view(corrupted).log.has_gap() {
+    while cluster.view(corrupted).log.has_corrupt_range() {
         assert!(cluster.work_once(corrupted));
     }
     cluster.crash(corrupted, CrashKind::Power);

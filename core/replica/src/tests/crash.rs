@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use millrace_storage::{CrashKind, Fault, Operation};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset};
 
-use super::{Scene, records};
+use super::{Fixture, records};
 use crate::call::{Acks, PartitionAnswer};
 use crate::mutation::{Mutation, with_broken};
 use crate::testing::{batch, sequenced};
@@ -30,17 +30,17 @@ impl Producer {
         Self { id, sequence: 0, pending: None, written: 0 }
     }
 
-    fn send(&mut self, scene: &mut Scene, dice: &mut Dice) {
+    fn send(&mut self, fixture: &mut Fixture, rng: &mut SeededRng) {
         let values = match &self.pending {
-            Some((_, Some(_))) if dice.below(4) > 0 => return,
+            Some((_, Some(_))) if rng.below(4) > 0 => return,
             // A producer that has no answer yet may time out and resend the batch.
             Some((values, _)) => values.clone(),
-            None => (0..=dice.below(3)).map(|_| self.value()).collect(),
+            None => (0..=rng.below(3)).map(|_| self.value()).collect(),
         };
         let refs: Vec<&str> = values.iter().map(String::as_str).collect();
         let records = sequenced(self.id, 0, self.sequence, &refs);
-        let acks = if dice.below(2) == 0 { Acks::Leader } else { Acks::All };
-        let token = scene.produce_with(records, acks, Instant::NEVER);
+        let acks = if rng.below(2) == 0 { Acks::Leader } else { Acks::All };
+        let token = fixture.produce_with(records, acks, Instant::NEVER);
         self.pending = Some((values, Some(token)));
     }
 
@@ -50,9 +50,9 @@ impl Producer {
     }
 
     /// Handles the answer to the pending batch, if it has arrived. Adds the acknowledged records to `acked`.
-    fn receive(&mut self, scene: &mut Scene, acked: &mut BTreeMap<Offset, String>) {
+    fn receive(&mut self, fixture: &mut Fixture, acked: &mut BTreeMap<Offset, String>) {
         let Some((values, Some(token))) = &self.pending else { return };
-        match scene.answer(*token) {
+        match fixture.answer(*token) {
             None => {}
             Some(PartitionAnswer::Produced { base_offset, .. }) => {
                 for (offset, value) in (base_offset..).zip(values) {
@@ -78,8 +78,8 @@ impl Producer {
 /// One randomized run: the producers, the broker that they write to, and their acknowledgements.
 struct History {
     seed: u64,
-    dice: Dice,
-    scene: Scene,
+    rng: SeededRng,
+    fixture: Fixture,
     producers: [Producer; 3],
     acked: BTreeMap<Offset, String>,
     /// The latest epoch that was published.
@@ -92,8 +92,8 @@ impl History {
     fn new(seed: u64, configs: &[(&str, &str)], kind: Option<CrashKind>) -> Self {
         Self {
             seed,
-            dice: Dice::congruential(seed),
-            scene: Scene::held(configs),
+            rng: SeededRng::congruential(seed),
+            fixture: Fixture::held(configs),
             producers: [Producer::new(1), Producer::new(2), Producer::new(3)],
             acked: BTreeMap::new(),
             epoch: 1,
@@ -108,9 +108,9 @@ impl History {
                 self.act();
             }
             self.crash();
-            if self.dice.below(3) == 0 {
-                for _ in 0..self.dice.below(3) {
-                    self.scene.world.work_once();
+            if self.rng.below(3) == 0 {
+                for _ in 0..self.rng.below(3) {
+                    self.fixture.world.work_once();
                 }
                 self.see_epoch();
                 self.crash();
@@ -123,44 +123,44 @@ impl History {
     }
 
     fn act(&mut self) {
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             // Inject flush failures only in runs that flush before acknowledging (`kind` is `None`). In page cache mode
             // a failed flush loses acknowledged records, which [`lose_suffix`] tests separately.
             0 if self.kind.is_none() => {
-                self.scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1).on(".log"));
+                self.fixture.world.storage.disk.inject(Fault::new(Operation::Flush, 1).on(".log"));
             }
             1..=25 => {
-                for _ in 0..self.dice.below(3) {
-                    self.scene.world.work_once();
+                for _ in 0..self.rng.below(3) {
+                    self.fixture.world.work_once();
                 }
             }
-            26..=50 => self.scene.world.advance(self.dice.below(50)),
+            26..=50 => self.fixture.world.advance(self.rng.below(50)),
             choice => {
                 let producer = &mut self.producers[usize::try_from(choice % 3).expect("small")];
-                producer.send(&mut self.scene, &mut self.dice);
+                producer.send(&mut self.fixture, &mut self.rng);
             }
         }
         for producer in &mut self.producers {
-            producer.receive(&mut self.scene, &mut self.acked);
+            producer.receive(&mut self.fixture, &mut self.acked);
         }
     }
 
     fn crash(&mut self) {
-        let either = if self.dice.below(2) == 0 { CrashKind::Power } else { CrashKind::Process };
-        self.scene.world = self.scene.world.crash_held(self.kind.unwrap_or(either));
+        let either = if self.rng.below(2) == 0 { CrashKind::Power } else { CrashKind::Process };
+        self.fixture.world = self.fixture.world.crash_held(self.kind.unwrap_or(either));
         self.producers.iter_mut().for_each(Producer::forget_call);
     }
 
     /// Carries out storage work until the replica is the leader.
     fn lead(&mut self) {
         while self.published_epoch().is_none() {
-            assert!(self.scene.world.work_once(), "seed {}: it never leads", self.seed);
+            assert!(self.fixture.world.work_once(), "seed {}: it never leads", self.seed);
         }
         self.see_epoch();
     }
 
     fn published_epoch(&self) -> Option<LeaderEpoch> {
-        self.scene.world.view(self.scene.partition).leader_epoch()
+        self.fixture.world.view(self.fixture.partition).leader_epoch()
     }
 
     fn see_epoch(&mut self) {
@@ -172,7 +172,7 @@ impl History {
 
     /// Checks that every acknowledged record is at its acknowledged offset, and that the offsets have no gaps.
     fn verify(&self) -> BTreeMap<Offset, String> {
-        let (seed, found) = (self.seed, records(&self.scene.world, self.scene.partition));
+        let (seed, found) = (self.seed, records(&self.fixture.world, self.fixture.partition));
         for (offset, value) in &self.acked {
             assert_eq!(found.get(offset), Some(value), "seed {seed}: acknowledged record {offset}");
         }
@@ -186,12 +186,12 @@ impl History {
         for producer in &mut self.producers {
             if producer.pending.is_some() {
                 producer.forget_call();
-                producer.send(&mut self.scene, &mut self.dice);
+                producer.send(&mut self.fixture, &mut self.rng);
             }
         }
-        self.scene.work();
+        self.fixture.work();
         for producer in &mut self.producers {
-            producer.receive(&mut self.scene, &mut self.acked);
+            producer.receive(&mut self.fixture, &mut self.acked);
             assert!(producer.pending.is_none(), "seed {}: a retry was not acknowledged", self.seed);
         }
         let mut values: Vec<String> = self.verify().into_values().collect();
@@ -208,37 +208,37 @@ impl History {
 /// Only a suffix of the log may be lost, and the write-ahead log must show that such a loss was possible. Returns the
 /// number of acknowledged records that were lost.
 fn lose_suffix(seed: u64, kind: CrashKind) -> usize {
-    let mut dice = Dice::congruential(seed);
-    let mut scene = Scene::held(FROM_PAGE_CACHE);
+    let mut rng = SeededRng::congruential(seed);
+    let mut fixture = Fixture::held(FROM_PAGE_CACHE);
     if kind == CrashKind::Process {
-        scene.world.storage.disk.inject(Fault::new(Operation::Flush, 1 + dice.below(2)).on(".log"));
+        fixture.world.storage.disk.inject(Fault::new(Operation::Flush, 1 + rng.below(2)).on(".log"));
     }
     let mut acked = BTreeMap::new();
     let mut calls = BTreeMap::new();
     for n in 0..20 {
         let value = n.to_string();
-        calls.insert(scene.produce_with(batch(&[&value]), Acks::All, Instant::NEVER), value);
-        if dice.below(3) == 0 {
-            scene.world.work_once();
+        calls.insert(fixture.produce_with(batch(&[&value]), Acks::All, Instant::NEVER), value);
+        if rng.below(3) == 0 {
+            fixture.world.work_once();
         }
-        calls.retain(|token, value| match scene.answer(*token) {
+        calls.retain(|token, value| match fixture.answer(*token) {
             Some(PartitionAnswer::Produced { base_offset, .. }) => acked.insert(base_offset, value.clone()).is_some(),
             Some(PartitionAnswer::Failed(ErrorCode::KafkaStorageError)) if kind == CrashKind::Process => false,
             Some(other) => panic!("{other:?}"),
             None => true,
         });
-        if dice.below(15) == 0 {
+        if rng.below(15) == 0 {
             break;
         }
     }
-    scene.world = scene.world.crash(kind);
-    let found = records(&scene.world, scene.partition);
+    fixture.world = fixture.world.crash(kind);
+    let found = records(&fixture.world, fixture.partition);
     for (at, (offset, value)) in found.iter().enumerate() {
         assert_eq!(i64::try_from(at).ok(), Some(*offset), "seed {seed}: only a suffix may be lost");
         assert!(acked.get(offset).is_none_or(|acked| acked == value), "seed {seed}: record {offset} changed");
     }
     let lost = acked.keys().filter(|offset| !found.contains_key(offset)).count();
-    let known = scene.world.storage.wal.partition(scene.partition).is_some_and(|state| state.volatile);
+    let known = fixture.world.storage.wal.partition(fixture.partition).is_some_and(|state| state.volatile);
     assert!(lost == 0 || known, "seed {seed}: {lost} records are lost without a note that they may be");
     lost
 }

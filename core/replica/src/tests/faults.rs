@@ -62,8 +62,8 @@ impl History {
         };
         let (witness, min_in_sync) = if plan.witness { (Some(2), 1) } else { (None, 2) };
         let mut cluster = Cluster::with_witness(seed, 3, witness, config, min_in_sync);
-        cluster.delay = 1 + cluster.dice.below(20);
-        cluster.loss = cluster.dice.below(10);
+        cluster.delay = 1 + cluster.rng.below(20);
+        cluster.loss = cluster.rng.below(10);
         Self {
             plan,
             seed,
@@ -87,7 +87,7 @@ impl History {
     fn run(mut self) -> usize {
         for _ in 0..150 {
             self.act();
-            let ms = self.cluster.dice.below(60);
+            let ms = self.cluster.rng.below(60);
             self.cluster.run(ms);
             self.look();
         }
@@ -99,8 +99,8 @@ impl History {
     }
 
     fn act(&mut self) {
-        let at = usize::try_from(self.cluster.dice.below(3)).expect("small");
-        match self.cluster.dice.below(100) {
+        let at = usize::try_from(self.cluster.rng.below(3)).expect("small");
+        match self.cluster.rng.below(100) {
             act if act < self.plan.crashes => self.crash(at),
             0..=24 => (0..3).filter(|at| !self.cluster.runs(*at)).collect::<Vec<_>>().into_iter().for_each(|at| {
                 self.cluster.start(at);
@@ -125,7 +125,7 @@ impl History {
     }
 
     fn crash(&mut self, at: usize) {
-        let power = self.cluster.dice.below(2) == 0;
+        let power = self.cluster.rng.below(2) == 0;
         let volatile = self.plan.flush_messages > 1;
         if power && volatile {
             // This power loss may destroy acknowledged records. Skip it while another replica is still recovering from
@@ -140,7 +140,7 @@ impl History {
             self.lossy = Some(at);
         }
         let kind = if power { CrashKind::Power } else { CrashKind::Process };
-        let all = self.cluster.dice.below(100) < self.plan.of_all;
+        let all = self.cluster.rng.below(100) < self.plan.of_all;
         if all {
             self.with_slow_disks();
         }
@@ -157,7 +157,7 @@ impl History {
     /// replica has acted on such a write before it was durable, the test's checks fail.
     fn with_slow_disks(&mut self) {
         (0..3).for_each(|at| self.cluster.isolate(at, true));
-        if self.cluster.dice.below(2) == 0 {
+        if self.cluster.rng.below(2) == 0 {
             for at in 0..3 {
                 if self.cluster.runs(at) {
                     self.cluster.crash(at, CrashKind::Process);
@@ -178,7 +178,7 @@ impl History {
             return;
         }
         let value = match &self.pending {
-            Some((_, Some(_))) if self.cluster.dice.below(8) > 0 => return,
+            Some((_, Some(_))) if self.cluster.rng.below(8) > 0 => return,
             Some((value, _)) => value.clone(),
             None => {
                 self.written += 1;

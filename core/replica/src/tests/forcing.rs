@@ -7,14 +7,14 @@ use millrace_types::{BrokerId, Instant, Offset};
 use crate::call::{Acks, PartitionAnswer};
 use crate::settings::Replication;
 use crate::testing::{Cluster, batch, records};
-use crate::{FORCE_PATIENCE, ForceRefusal, Forced, ReplicaEvent};
+use crate::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEvent};
 
 pub(super) fn broker(cluster: &Cluster, at: usize) -> BrokerId {
     cluster.replica(at).consensus().me().key.broker
 }
 
 /// Asks broker `at` to force a configuration of `voters`, and waits for the result.
-pub(super) fn force(cluster: &mut Cluster, at: usize, voters: &[BrokerId]) -> Result<Forced, ForceRefusal> {
+pub(super) fn force(cluster: &mut Cluster, at: usize, voters: &[BrokerId]) -> Result<ForceResult, ForceRefusal> {
     let before = cluster.forced.len();
     cluster.step(at, ReplicaEvent::Force { token: 7, voters: voters.to_vec() });
     for _ in 0..100 {
@@ -38,7 +38,7 @@ fn write(cluster: &mut Cluster, value: &str) -> Offset {
 }
 
 pub(super) fn wait_out(cluster: &mut Cluster) {
-    cluster.run(u64::try_from(FORCE_PATIENCE.as_millis()).expect("small") + 2_000);
+    cluster.run(u64::try_from(FORCE_TIMEOUT.as_millis()).expect("small") + 2_000);
 }
 
 #[test]

@@ -5,13 +5,13 @@ mod commit;
 mod compacting;
 mod conditional;
 mod copies;
+mod corrupt_range;
 mod corruption;
 mod crash;
 mod deleting;
 mod failure;
 mod faults;
 mod forcing;
-mod gap;
 mod leaving;
 mod lifecycle;
 mod moving;
@@ -40,13 +40,13 @@ use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
 use crate::testing::{START_WALL, World, batch};
 
 /// A test fixture: one simulated broker with one partition.
-struct Scene {
+struct Fixture {
     world: World,
     partition: TopicPartition,
     next_token: u64,
 }
 
-impl Scene {
+impl Fixture {
     fn new(configs: &[(&str, &str)]) -> Self {
         let mut world = World::new(1);
         let topic = world.topic(configs);
@@ -55,9 +55,9 @@ impl Scene {
 
     /// Creates a fixture whose storage work only runs when the test calls [`World::work_once`].
     fn held(configs: &[(&str, &str)]) -> Self {
-        let mut scene = Self::new(configs);
-        scene.world.hold = true;
-        scene
+        let mut fixture = Self::new(configs);
+        fixture.world.hold = true;
+        fixture
     }
 
     fn produce_with(&mut self, records: Bytes, acks: Acks, deadline: Instant) -> u64 {

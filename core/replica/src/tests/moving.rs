@@ -15,7 +15,7 @@ fn config() -> LogConfig {
 }
 
 /// Creates three brokers with an elected leader, plus `spares` brokers without a replica.
-fn scene(seed: u64, spares: usize) -> Cluster {
+fn fixture(seed: u64, spares: usize) -> Cluster {
     let mut cluster = Cluster::with_spares(seed, 3, spares, None, config(), 2);
     lead(&mut cluster);
     cluster
@@ -107,7 +107,7 @@ fn are_gone(cluster: &Cluster, brokers: &[usize]) -> bool {
 #[test]
 fn all_replicas_move_while_records_are_written() {
     for seed in 1..=5 {
-        let mut cluster = scene(seed, 3);
+        let mut cluster = fixture(seed, 3);
         let mut writer = Writer::default();
         writer.until(&mut cluster, "records", |cluster| cluster.values(0).len() > 20);
         cluster.move_to(&[3, 4, 5], 7);
@@ -159,12 +159,12 @@ fn no_produce_fails_while_the_number_of_replicas_changes() {
 #[test]
 fn a_leader_that_dies_in_the_middle_costs_nothing() {
     for seed in 1..=8 {
-        let mut cluster = scene(seed, 3);
+        let mut cluster = fixture(seed, 3);
         let mut writer = Writer::default();
         writer.until(&mut cluster, "records", |cluster| cluster.values(0).len() > 10);
         cluster.move_to(&[3, 4, 5], 1);
         for _ in 0..3 {
-            let pause = cluster.dice.below(60);
+            let pause = cluster.rng.below(60);
             (0..pause / 10 + 1).for_each(|_| {
                 writer.go_on(&mut cluster);
                 cluster.run(10);
@@ -183,7 +183,7 @@ fn a_leader_that_dies_in_the_middle_costs_nothing() {
 #[test]
 fn a_move_that_is_called_off_goes_the_other_way() {
     for seed in 1..=4 {
-        let mut cluster = scene(seed, 3);
+        let mut cluster = fixture(seed, 3);
         let mut writer = Writer::default();
         writer.until(&mut cluster, "records", |cluster| cluster.values(0).len() > 10);
         cluster.move_to(&[3, 4, 5], 1);
@@ -205,7 +205,7 @@ fn a_move_that_is_called_off_goes_the_other_way() {
 
 #[test]
 fn a_dead_target_delays_no_other_replica() {
-    let mut cluster = scene(3, 3);
+    let mut cluster = fixture(3, 3);
     let mut writer = Writer::default();
     cluster.move_to(&[3, 4, 5], 1);
     cluster.crash(4, CrashKind::Power);
@@ -222,7 +222,7 @@ fn a_dead_target_delays_no_other_replica() {
 
 #[test]
 fn a_dead_voter_is_replaced_without_another_vote_in_between() {
-    let mut cluster = scene(4, 1);
+    let mut cluster = fixture(4, 1);
     cluster.write("before");
     let dead = (cluster.leader().expect("a leader") + 1) % 3;
     cluster.crash(dead, CrashKind::Power);
@@ -241,7 +241,7 @@ fn a_dead_voter_is_replaced_without_another_vote_in_between() {
 
 #[test]
 fn a_replica_that_returns_after_all_it_knew_left_learns_of_it_from_the_leader() {
-    let mut cluster = scene(5, 3);
+    let mut cluster = fixture(5, 3);
     cluster.write("before");
     let leader = cluster.leader().expect("a leader");
     let away = (leader + 1) % 3;
@@ -259,7 +259,7 @@ fn a_replica_that_returns_after_all_it_knew_left_learns_of_it_from_the_leader() 
 
 #[test]
 fn a_replica_outside_the_first_voters_neither_leads_nor_votes() {
-    let mut cluster = scene(6, 3);
+    let mut cluster = fixture(6, 3);
     cluster.write("a");
     // Disconnect the new replicas (3 to 5) from the voters (0 to 2). They then receive no configuration, so they do not
     // know of each other either.
@@ -289,7 +289,7 @@ fn a_replica_outside_the_first_voters_neither_leads_nor_votes() {
 
 /// Stale metadata tells a replica to stop and delete its data, although it is still a member. It must keep running.
 fn a_member_that_is_to_retire() {
-    let mut cluster = scene(7, 0);
+    let mut cluster = fixture(7, 0);
     cluster.write("a");
     let follower = (cluster.leader().expect("a leader") + 1) % 3;
     cluster.step(follower, ReplicaEvent::Retire(true));
@@ -308,7 +308,7 @@ fn a_member_retires_only_when_it_is_no_member_any_more() {
 
 /// The leader is reassigned away, so one of the target replicas must take over.
 fn the_leader_moves() {
-    let mut cluster = scene(8, 1);
+    let mut cluster = fixture(8, 1);
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
     let stay: Vec<usize> = (0..4).filter(|at| *at != leader).collect();
@@ -328,7 +328,7 @@ fn a_leader_that_retires_hands_over_first() {
 /// The leader must not count what the replica acknowledged before its removal. If `lost` is set, the leader's fetch
 /// responses to the replica are dropped for a while. The replica then holds no records, and must not become a voter.
 fn a_replica_comes_back(lost: bool) {
-    let mut cluster = scene(9, 1);
+    let mut cluster = fixture(9, 1);
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
     let (stays, back) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -362,7 +362,7 @@ fn old_acknowledgements_of_a_replica_that_returns_do_not_count() {
 
 #[test]
 fn a_retired_replica_keeps_its_vote() {
-    let mut cluster = scene(10, 3);
+    let mut cluster = fixture(10, 3);
     cluster.move_to(&[3, 4, 5], 1);
     cluster.run_until("the target", |cluster| cluster.reached.last() == Some(&1));
     cluster.finish_move();

@@ -522,7 +522,7 @@ fn a_follower_far_behind_waits_for_room_and_others_do_not() {
         cluster.write(&n.to_string());
     }
     cluster.run_until("it is not in sync", |cluster| cluster.view(leader).in_sync() == 2);
-    let room = cluster.room(leader);
+    let room = cluster.send_budget(leader);
     for at in 0..3 {
         room.set_queued(BrokerId(at), 1 << 20);
     }

@@ -99,8 +99,8 @@ fn two_of_three_wait_for_the_third_for_the_configured_time() {
     (0..2).for_each(|at| cluster.start(at));
     cluster.run(10_000);
     assert_eq!(cluster.leader(), None, "the third may hold what they have lost");
-    let patience = std::time::Duration::from_secs(15);
-    cluster.configure(Replication { unclean_recovery: UncleanRecovery::After(patience), ..IN_SYNC });
+    let timeout = std::time::Duration::from_secs(15);
+    cluster.configure(Replication { unclean_recovery: UncleanRecovery::After(timeout), ..IN_SYNC });
     cluster.run(1_000);
     assert_eq!(cluster.leader(), None, "it may come yet");
     cluster.run(7_000);

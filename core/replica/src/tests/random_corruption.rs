@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use millrace_protocol::BatchHeader;
-use millrace_storage::{CrashKind, Disk, LogConfig, Upkeep, intact_prefix};
+use millrace_storage::{CrashKind, Disk, LogConfig, Scrubber, intact_prefix};
 use millrace_types::{Instant, Offset};
 
 use super::corruption::{bases, bytes, dir, is_healed, log_file, small_segments};
@@ -16,7 +16,7 @@ use crate::testing::{Cluster, batch};
 struct History {
     seed: u64,
     cluster: Cluster,
-    upkeep: Upkeep,
+    integrity: Scrubber,
     /// For each replica, the flushed offset that its write-ahead log held at its last startup. The test corrupts only
     /// records below this offset.
     flushed: [Offset; 3],
@@ -31,13 +31,13 @@ struct History {
 
 impl History {
     fn new(seed: u64) -> Self {
-        let upkeep = Upkeep::new(50 << 20);
-        let config = LogConfig { upkeep: upkeep.clone(), ..small_segments() };
+        let integrity = Scrubber::new(50 << 20);
+        let config = LogConfig { integrity: integrity.clone(), ..small_segments() };
         let cluster = Cluster::led(seed, 3, config, 2);
         Self {
             seed,
             cluster,
-            upkeep,
+            integrity,
             flushed: [0; 3],
             victim: None,
             pending: Vec::new(),
@@ -48,10 +48,10 @@ impl History {
     }
 
     fn run(mut self) -> (usize, u64) {
-        self.cluster.delay = 1 + self.cluster.dice.below(10);
+        self.cluster.delay = 1 + self.cluster.rng.below(10);
         for _ in 0..120 {
             self.act();
-            let ms = self.cluster.dice.below(80);
+            let ms = self.cluster.rng.below(80);
             self.cluster.run(ms);
             self.receive();
         }
@@ -63,13 +63,13 @@ impl History {
         self.cluster.run_until("healed", is_healed);
         self.receive();
         self.conclude();
-        let snapshot = self.upkeep.snapshot();
+        let snapshot = self.integrity.snapshot();
         (self.hurt, snapshot.repaired.iter().map(|(ranges, _)| ranges).sum())
     }
 
     fn act(&mut self) {
-        let at = usize::try_from(self.cluster.dice.below(3)).expect("small");
-        match self.cluster.dice.below(100) {
+        let at = usize::try_from(self.cluster.rng.below(3)).expect("small");
+        match self.cluster.rng.below(100) {
             0..=4 => self.crash(at),
             5..=24 => (0..3).for_each(|at| self.start(at)),
             25..=27 => self.cluster.link(at, (at + 1) % 3, false),
@@ -103,7 +103,7 @@ impl History {
     }
 
     fn crash(&mut self, at: usize) {
-        let kind = if self.cluster.dice.below(2) == 0 { CrashKind::Power } else { CrashKind::Process };
+        let kind = if self.cluster.rng.below(2) == 0 { CrashKind::Power } else { CrashKind::Process };
         if self.cluster.runs(at) {
             self.cluster.crash(at, kind);
         }
@@ -124,14 +124,14 @@ impl History {
         let all = bases(&disk, &dir);
         let sealed: Vec<Offset> = all.windows(2).filter(|pair| pair[1] <= flushed).map(|pair| pair[0]).collect();
         let Some(last) = sealed.len().checked_sub(1) else { return };
-        let chosen = usize::try_from(self.cluster.dice.below(last as u64 + 1)).expect("small");
+        let chosen = usize::try_from(self.cluster.rng.below(last as u64 + 1)).expect("small");
         let file = disk.open(&log_file(&dir, sealed[chosen]), 0).expect("there");
         self.hurt += 1;
-        match self.cluster.dice.below(4) {
+        match self.cluster.rng.below(4) {
             0 => file.truncate(file.len() / 3).expect("truncated"),
             1 => file.zero(0..file.len()).expect("zeroed"),
             _ => {
-                let position = self.cluster.dice.below(file.len().clamp(1, 500));
+                let position = self.cluster.rng.below(file.len().clamp(1, 500));
                 if position < file.len() {
                     disk.flip_bit(&log_file(&dir, sealed[chosen]), position, 3).expect("there");
                 }

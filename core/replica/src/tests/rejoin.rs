@@ -65,7 +65,7 @@ fn a_wiped_replica_catches_up_and_counts_again() {
 }
 
 #[test]
-fn a_record_needs_all_its_copies_while_the_votes_are_exchanged() {
+fn a_record_needs_all_its_copies_while_the_votes_are_swapped() {
     let mut cluster = Cluster::led(5, 3, config(), 3);
     cluster.write("a");
     let leader = cluster.leader().expect("a leader");
@@ -90,7 +90,7 @@ fn a_record_needs_all_its_copies_while_the_votes_are_exchanged() {
 
 #[test]
 fn a_dip_below_the_minimum_is_noticed() {
-    let scenario: fn() = a_record_needs_all_its_copies_while_the_votes_are_exchanged;
+    let scenario: fn() = a_record_needs_all_its_copies_while_the_votes_are_swapped;
     assert_noticed("a_dip_below_the_minimum_is_noticed", &[(Mutation::DipBelowMinimum, scenario)]);
 }
 

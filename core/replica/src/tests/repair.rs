@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use millrace_storage::{CrashKind, Disk, LogConfig, SimDisk, Upkeep, UpkeepSnapshot};
+use millrace_storage::{CrashKind, Disk, IntegritySnapshot, LogConfig, Scrubber, SimDisk};
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use super::corruption::{bases, compare, dir, is_healed, log_file, small_segments, write, written_with};
@@ -13,9 +13,9 @@ use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
 
 /// Returns log settings under which the scrub checks a segment every 10 ms, and the handle to its statistics.
-fn scrubbed() -> (LogConfig, Upkeep) {
-    let upkeep = Upkeep::new(100 << 20);
-    (LogConfig { upkeep: upkeep.clone(), ..small_segments() }, upkeep)
+fn scrubbed() -> (LogConfig, Scrubber) {
+    let integrity = Scrubber::new(100 << 20);
+    (LogConfig { integrity: integrity.clone(), ..small_segments() }, integrity)
 }
 
 fn file(disk: &SimDisk, dir: &Path, base: Offset) -> Bytes {
@@ -41,16 +41,16 @@ const HARMS: [(&str, Harm); 6] = [
     }),
 ];
 
-fn repaired(snapshot: &UpkeepSnapshot) -> u64 {
+fn repaired(snapshot: &IntegritySnapshot) -> u64 {
     snapshot.repaired.iter().map(|(ranges, _)| ranges).sum()
 }
 
-fn found(snapshot: &UpkeepSnapshot) -> u64 {
+fn found(snapshot: &IntegritySnapshot) -> u64 {
     snapshot.found.iter().map(|(ranges, _)| ranges).sum()
 }
 
-fn is_repaired(upkeep: &Upkeep) -> bool {
-    let snapshot = upkeep.snapshot();
+fn is_repaired(integrity: &Scrubber) -> bool {
+    let snapshot = integrity.snapshot();
     found(&snapshot) > 0 && repaired(&snapshot) == found(&snapshot)
 }
 
@@ -58,7 +58,7 @@ fn is_repaired(upkeep: &Upkeep) -> bool {
 fn the_scrub_finds_corruption_and_another_replica_repairs_it() {
     for (name, harm) in HARMS {
         for of_leader in [false, true] {
-            let (config, upkeep) = scrubbed();
+            let (config, integrity) = scrubbed();
             let mut cluster = written_with(21, 14, config);
             let leader = cluster.leader().expect("a leader");
             let at = if of_leader { leader } else { (leader + 1) % 3 };
@@ -67,10 +67,10 @@ fn the_scrub_finds_corruption_and_another_replica_repairs_it() {
             let good = file(&disk, &dir, base);
             harm(&disk, &dir, base);
             assert_eq!(write(&mut cluster, 14), 14, "{name}");
-            cluster.run_until(name, |_| is_repaired(&upkeep));
+            cluster.run_until(name, |_| is_repaired(&integrity));
             cluster.run_until(name, is_healed);
             assert_eq!(file(&disk, &dir, base), good, "{name}: the same file again");
-            assert!(upkeep.snapshot().found[1].1 > 0, "{name}: its bytes are counted");
+            assert!(integrity.snapshot().found[1].1 > 0, "{name}: its bytes are counted");
             assert!(!of_leader || cluster.leader() != Some(leader), "{name}: another one leads");
             assert_eq!(write(&mut cluster, 15), 15);
             cluster.run_until(name, is_healed);
@@ -110,7 +110,7 @@ fn a_follower_passes_corrupt_records_of_its_leader() {
 /// The leader has corrupt records, and its repair requests are dropped. It must hand leadership over, and must not be
 /// re-elected before it is repaired.
 fn a_leader_that_cannot_be_repaired() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = written_with(23, 14, config);
     let leader = cluster.leader().expect("a leader");
     let others = [(leader + 1) % 3, (leader + 2) % 3];
@@ -118,7 +118,7 @@ fn a_leader_that_cannot_be_repaired() {
     let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
     let base = bases(&disk, &dir)[2];
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
-    cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
+    cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
     cluster.run_until("another leader", |cluster| cluster.leader().is_some_and(|at| at != leader));
     // Crash the new leader too. The third replica must be elected, not the corrupt former leader.
     let second = cluster.leader().expect("a leader");
@@ -131,7 +131,7 @@ fn a_leader_that_cannot_be_repaired() {
     assert_eq!(write(&mut cluster, 14), 14, "it still counts");
     cluster.start(second);
     cluster.lost.clear();
-    cluster.run_until("repaired", |_| is_repaired(&upkeep));
+    cluster.run_until("repaired", |_| is_repaired(&integrity));
     cluster.run_until("healed", is_healed);
     compare(&cluster, 15);
 }
@@ -144,7 +144,7 @@ fn a_corrupt_replica_leaves_leading_to_others() {
 /// An uncommitted record that only the leader holds becomes corrupt. The followers cannot fetch past that record, so
 /// nothing can commit until the leader resigns.
 fn corrupt_uncommitted_records() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = written_with(28, 8, config);
     let leader = cluster.leader().expect("a leader");
     let others = [(leader + 1) % 3, (leader + 2) % 3];
@@ -156,7 +156,7 @@ fn corrupt_uncommitted_records() {
     let base = *bases(&disk, &dir).iter().rev().nth(1).expect("a sealed segment");
     assert!(base >= 8 && cluster.view(leader).log.high_watermark() == 8, "{base} is not committed");
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
-    cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
+    cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
     assert_eq!(cluster.leader(), Some(leader));
     cluster.lost.clear();
     cluster.run_until("another leader", |cluster| cluster.leader().is_some_and(|at| at != leader));
@@ -193,14 +193,14 @@ fn delete_below(cluster: &mut Cluster, before: Offset) {
 /// The same records are corrupt on every replica. The intact records are served until the operator deletes the corrupt
 /// ones.
 fn the_same_records_corrupt_everywhere() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = written_with(29, 14, config);
     let dir = dir(&cluster);
     let base = bases(&cluster.nodes[0].storage.disk, &dir)[2];
     for at in 0..3 {
         cluster.nodes[at].storage.disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
     }
-    cluster.run_until("found everywhere", |_| found(&upkeep.snapshot()) == 3);
+    cluster.run_until("found everywhere", |_| found(&integrity.snapshot()) == 3);
     cluster.run(2_000);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     assert_eq!(write(&mut cluster, 14), 14);
@@ -215,13 +215,13 @@ fn the_same_records_corrupt_everywhere() {
     cluster.run_until("another leader", led);
     assert_eq!(write(&mut cluster, 15), 15);
     cluster.start(leader);
-    cluster.run_until("found again", |_| found(&upkeep.snapshot()) == 4);
+    cluster.run_until("found again", |_| found(&integrity.snapshot()) == 4);
     cluster.run(1_000);
     let end = cluster.view(leader).log.quarantined()[0].end;
     delete_below(&mut cluster, end);
     cluster.run_until("no corruption is left", is_healed);
-    let given_up: u64 = upkeep.snapshot().given_up.iter().sum();
-    assert_eq!((repaired(&upkeep.snapshot()), given_up), (0, 3), "each replica counts it");
+    let given_up: u64 = integrity.snapshot().given_up.iter().sum();
+    assert_eq!((repaired(&integrity.snapshot()), given_up), (0, 3), "each replica counts it");
     compare(&cluster, 16);
 }
 
@@ -232,7 +232,7 @@ fn a_range_that_no_replica_has_costs_no_other_records() {
 
 #[test]
 fn a_segment_that_the_log_start_lies_in_is_repaired_from_there_on() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = written_with(31, 14, config);
     let dir = dir(&cluster);
     let follower = (cluster.leader().expect("a leader") + 1) % 3;
@@ -243,8 +243,8 @@ fn a_segment_that_the_log_start_lies_in_is_repaired_from_there_on() {
     let good = file(&disk, &dir, base);
     let (_, zeros) = HARMS[4];
     zeros(&disk, &dir, base);
-    cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
-    cluster.run_until("repaired", |_| is_repaired(&upkeep));
+    cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
+    cluster.run_until("repaired", |_| is_repaired(&integrity));
     let deleted = good.len() / 2;
     assert_eq!(
         file(&disk, &dir, base).slice(deleted..),
@@ -259,7 +259,7 @@ fn a_segment_that_the_log_start_lies_in_is_repaired_from_there_on() {
 /// When it rejoins as a follower, it truncates the end of that segment. The corrupt record remains in the log, and must
 /// still be repaired.
 fn corruption_below_a_truncation() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = written_with(30, 7, config);
     let leader = cluster.leader().expect("a leader");
     cluster.isolate(leader, false);
@@ -275,7 +275,7 @@ fn corruption_below_a_truncation() {
     // Drop repair requests, so that nothing is repaired before the truncation is done.
     cluster.lost = (0..3).map(|other| (leader, other, "Repair")).collect();
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
-    cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
+    cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
     cluster.run(3_000);
     assert_eq!(write(&mut cluster, 20), 7, "the others go on");
     cluster.isolate(leader, true);
@@ -287,7 +287,7 @@ fn corruption_below_a_truncation() {
     cluster.lost.clear();
     cluster.run_until("healed", is_healed);
     compare(&cluster, 8);
-    assert_eq!((found(&upkeep.snapshot()), repaired(&upkeep.snapshot())), (1, 1), "it is counted once");
+    assert_eq!((found(&integrity.snapshot()), repaired(&integrity.snapshot())), (1, 1), "it is counted once");
 }
 
 #[test]
@@ -324,7 +324,7 @@ fn two_replicas_with_different_corrupt_records_repair_each_other() {
 
 #[test]
 fn consumers_get_an_error_for_corrupt_records_and_never_an_end() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = written_with(24, 14, config);
     let leader = cluster.leader().expect("a leader");
     // Drop the leader's repair requests, so that its records stay corrupt while the test reads them.
@@ -332,7 +332,7 @@ fn consumers_get_an_error_for_corrupt_records_and_never_an_end() {
     let (dir, disk) = (dir(&cluster), cluster.nodes[leader].storage.disk.clone());
     let base = bases(&disk, &dir)[2];
     disk.flip_bit(&log_file(&dir, base), 100, 3).expect("there");
-    cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
+    cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
     let view = cluster.view(leader);
     let refused = view.log.read(base, 14, 1 << 20, true).expect_err("corrupt");
     assert_eq!(refused.error_code(), ErrorCode::KafkaStorageError);
@@ -342,7 +342,7 @@ fn consumers_get_an_error_for_corrupt_records_and_never_an_end() {
 
 #[test]
 fn a_single_voter_serves_what_is_left() {
-    let (config, upkeep) = scrubbed();
+    let (config, integrity) = scrubbed();
     let mut cluster = Cluster::led(27, 1, config, 1);
     for n in 0..14 {
         write(&mut cluster, n);
@@ -352,7 +352,7 @@ fn a_single_voter_serves_what_is_left() {
     let (dir, disk) = (dir(&cluster), cluster.nodes[0].storage.disk.clone());
     let bases = bases(&disk, &dir);
     disk.flip_bit(&log_file(&dir, bases[2]), 100, 3).expect("there");
-    cluster.run_until("the corruption is found", |_| found(&upkeep.snapshot()) > 0);
+    cluster.run_until("the corruption is found", |_| found(&integrity.snapshot()) > 0);
     assert_eq!(cluster.leader(), Some(0), "no other replica could");
     let read = |cluster: &Cluster, from| cluster.view(0).log.read(from, 14, 1 << 20, true);
     assert_eq!(read(&cluster, bases[1]).expect("below").next, bases[2]);
@@ -363,7 +363,7 @@ fn a_single_voter_serves_what_is_left() {
     cluster.run_until("an answer", |cluster| cluster.answers.contains_key(&token));
     assert!(matches!(cluster.answers.remove(&token), Some(PartitionAnswer::Produced { base_offset: 14, .. })));
     cluster.run(20_000);
-    assert_eq!((found(&upkeep.snapshot()), repaired(&upkeep.snapshot())), (1, 0), "it is counted once");
+    assert_eq!((found(&integrity.snapshot()), repaired(&integrity.snapshot())), (1, 0), "it is counted once");
 }
 
 #[test]
@@ -371,7 +371,7 @@ fn a_repair_may_be_interrupted_anywhere() {
     for kind in [CrashKind::Process, CrashKind::Power] {
         for (name, harm) in [HARMS[0], HARMS[4]] {
             for done in 0..8 {
-                let (config, upkeep) = scrubbed();
+                let (config, integrity) = scrubbed();
                 let mut cluster = written_with(25, 14, config);
                 let at = (cluster.leader().expect("a leader") + 1) % 3;
                 let (dir, disk) = (dir(&cluster), cluster.nodes[at].storage.disk.clone());
@@ -379,7 +379,7 @@ fn a_repair_may_be_interrupted_anywhere() {
                 let good = file(&disk, &dir, base);
                 harm(&disk, &dir, base);
                 disk.open(&log_file(&dir, base), 0).expect("there").flush().expect("durable");
-                cluster.run_until(name, |_| found(&upkeep.snapshot()) > 0);
+                cluster.run_until(name, |_| found(&integrity.snapshot()) > 0);
                 for _ in 0..done {
                     cluster.run(1);
                 }
@@ -407,7 +407,7 @@ fn a_second_fault_during_a_repair_is_survived() {
     // 2: the leader loses power once the corruption is found.
     // 3: records sent to the follower are corrupted in transit once, and the third replica is isolated for 3 s.
     for second_fault in 0..4 {
-        let (config, upkeep) = scrubbed();
+        let (config, integrity) = scrubbed();
         let mut cluster = written_with(26, 14, config);
         let leader = cluster.leader().expect("a leader");
         let (at, third) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -421,7 +421,7 @@ fn a_second_fault_during_a_repair_is_survived() {
             }
             1 => disk.flip_bit(&log_file(&dir, base), 300, 3).expect("there"),
             2 => {
-                cluster.run_until("found", |_| found(&upkeep.snapshot()) > 0);
+                cluster.run_until("found", |_| found(&integrity.snapshot()) > 0);
                 cluster.crash(leader, CrashKind::Power);
                 cluster.run(3_000);
                 cluster.start(leader);
@@ -433,7 +433,7 @@ fn a_second_fault_during_a_repair_is_survived() {
                 cluster.isolate(third, true);
             }
         }
-        cluster.run_until("repaired", |_| is_repaired(&upkeep));
+        cluster.run_until("repaired", |_| is_repaired(&integrity));
         cluster.run(1_000);
         cluster.run_until("healed", is_healed);
         compare(&cluster, 14);
@@ -441,9 +441,9 @@ fn a_second_fault_during_a_repair_is_survived() {
 }
 
 #[test]
-fn a_broken_rule_of_upkeep_is_noticed() {
+fn a_broken_rule_of_integrity_is_noticed() {
     assert_noticed(
-        "a_broken_rule_of_upkeep_is_noticed",
+        "a_broken_rule_of_integrity_is_noticed",
         &[
             (Mutation::LeadUncommittable, corrupt_uncommitted_records),
             (Mutation::NeverLeadCorrupt, the_same_records_corrupt_everywhere),

@@ -10,7 +10,7 @@ const TOTAL: u64 = 1_000_000;
 const RESERVE: u64 = 100_000;
 
 /// Three brokers with 20 kB of records, and a spare one whose disk has `free` bytes.
-fn scene(free: u64) -> Cluster {
+fn fixture(free: u64) -> Cluster {
     let config = LogConfig { segment_bytes: 1 << 20, retention_ms: -1, ..LogConfig::default() };
     let mut cluster = Cluster::with_spares(1, 3, 1, None, config, 2);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
@@ -42,7 +42,7 @@ fn assert_goes_on(cluster: &mut Cluster, at: usize) {
 
 #[test]
 fn a_move_waits_for_room_and_goes_on_by_itself() {
-    let mut cluster = scene(RESERVE + 15_000);
+    let mut cluster = fixture(RESERVE + 15_000);
     cluster.move_to(&[0, 1, 2, 3], 1);
     assert_waits(&mut cluster, 3);
     assert_goes_on(&mut cluster, 3);
@@ -50,7 +50,7 @@ fn a_move_waits_for_room_and_goes_on_by_itself() {
 
 #[test]
 fn a_copy_does_not_begin_if_only_its_first_records_fit() {
-    let mut cluster = scene(3 * RESERVE);
+    let mut cluster = fixture(3 * RESERVE);
     cluster.move_to(&[0, 1, 2, 3], 1);
     cluster.run(200);
     cluster.nodes[3].storage.space.set_size(cluster.partition, TOTAL);
@@ -74,7 +74,7 @@ fn the_refill_of_a_wiped_broker_waits_for_room() {
 
 #[test]
 fn a_waiting_copy_is_removed_at_once_when_its_move_is_cancelled() {
-    let mut cluster = scene(0);
+    let mut cluster = fixture(0);
     cluster.move_to(&[0, 1, 2, 3], 1);
     cluster.run(100_000);
     cluster.move_to(&[0, 1, 2], 2);
@@ -86,7 +86,7 @@ fn a_waiting_copy_is_removed_at_once_when_its_move_is_cancelled() {
 
 #[test]
 fn voters_use_the_reserve() {
-    let mut cluster = scene(0);
+    let mut cluster = fixture(0);
     (0..3).for_each(|at| set_free(&cluster, at, 0));
     cluster.write("into the reserve");
 }

@@ -10,7 +10,7 @@ use millrace_types::{Instant, START_BITS};
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{Cluster, batch};
-use crate::{FORCE_PATIENCE, HardState, ReplicaEvent};
+use crate::{FORCE_TIMEOUT, HardState, ReplicaEvent};
 
 const LOST: [&str; 3] = ["acknowledged 0", "acknowledged 1", "acknowledged 2"];
 
@@ -194,7 +194,7 @@ fn the_only_voter_sets_its_records_aside_for_a_forced_leader() {
     }
     [keeper, other].into_iter().for_each(|at| cluster.crash(at, CrashKind::Process));
     cluster.move_to(&[forced], 2);
-    cluster.run(u64::try_from(FORCE_PATIENCE.as_millis()).expect("small") + 2_000);
+    cluster.run(u64::try_from(FORCE_TIMEOUT.as_millis()).expect("small") + 2_000);
     let voters = vec![cluster.replica(forced).consensus().me().key.broker];
     cluster.step(forced, ReplicaEvent::Force { token: 7, voters });
     cluster.run_until("it leads", |cluster| cluster.leader() == Some(forced));
@@ -235,7 +235,7 @@ fn a_restored_replica_does_not_believe_that_it_is_still_the_only_voter() {
     let (alone, grown) = (Configuration::first(vec![voter(0)]), Configuration::first(vec![voter(0), voter(1)]));
     let keeps = |incarnation, assigned: &Configuration| {
         let mut state = HardState { recovering: true, configuration: Some(alone.clone()), ..HardState::default() };
-        state.doubt_sole_vote(ReplicaInstance { key: voter(0).key, incarnation }, assigned);
+        state.distrust_sole_vote(ReplicaInstance { key: voter(0).key, incarnation }, assigned);
         state.configuration.is_some()
     };
     let restored = 1 << START_BITS;

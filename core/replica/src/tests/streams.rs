@@ -49,33 +49,33 @@ fn a_follower_appends_and_asks_for_flushes_while_one_is_running() {
 #[test]
 fn a_follower_that_confirms_nothing_takes_only_its_part_of_the_memory() {
     let (mut cluster, leader, follower) = idle();
-    let (room, silent) = (cluster.room(leader), BrokerId(i32::try_from(follower).expect("small")));
+    let (send_budget, silent) = (cluster.send_budget(leader), BrokerId(i32::try_from(follower).expect("small")));
     cluster.lost.push((follower, leader, "Fetch"));
     produce(&mut cluster, leader, 30, 100_000);
     let ends = [follower, 3 - leader - follower].map(|at| cluster.view(at).log.log_end());
     assert_eq!(ends, [1 + 6, 1 + 30], "half of 1 MiB is used up by the sixth batch");
-    assert!(room.is_streamed_full(silent, false));
+    assert!(send_budget.is_streamed_full(silent, false));
     cluster.lost.clear();
     cluster.run_until("agreement", Cluster::agree);
-    assert!(!room.is_streamed_full(silent, false));
+    assert!(!send_budget.is_streamed_full(silent, false));
 
     cluster.lost.push((follower, leader, "Fetch"));
     produce(&mut cluster, leader, 10, 100_000);
-    assert!(room.is_streamed_full(silent, false));
+    assert!(send_budget.is_streamed_full(silent, false));
     cluster.crash(leader, CrashKind::Process);
-    assert!(!room.is_streamed_full(silent, false), "a replica that ends gives its part back");
+    assert!(!send_budget.is_streamed_full(silent, false), "a replica that ends gives its part back");
 }
 
 #[test]
 fn a_silent_follower_gives_its_part_back_when_it_leaves_the_in_sync_replicas() {
     let (mut cluster, leader, follower) = idle();
-    let (room, silent) = (cluster.room(leader), BrokerId(i32::try_from(follower).expect("small")));
+    let (send_budget, silent) = (cluster.send_budget(leader), BrokerId(i32::try_from(follower).expect("small")));
     cluster.lost.push((follower, leader, "Fetch"));
     produce(&mut cluster, leader, 10, 100_000);
-    assert!(room.is_streamed_full(silent, false));
+    assert!(send_budget.is_streamed_full(silent, false));
     cluster.run(40_000);
     assert_eq!((cluster.leader(), cluster.view(leader).in_sync()), (Some(leader), 2));
-    assert!(!room.is_streamed_full(silent, false));
+    assert!(!send_budget.is_streamed_full(silent, false));
 }
 
 #[test]

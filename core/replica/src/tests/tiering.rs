@@ -9,7 +9,7 @@ use millrace_protocol::{BatchBuilder, Codec};
 use millrace_storage::mutation::Mutation as StorageMutation;
 use millrace_storage::{CompactionConfig, CrashKind, LogConfig, ReadError};
 use millrace_tier::mutation::Mutation;
-use millrace_tier::{Failure, Request, StoreError, Trouble};
+use millrace_tier::{Failure, Request, StoreError, TieringProblem};
 use millrace_types::{Instant, TierSettings};
 
 use self::stage::{Stage, config, place, settings};
@@ -78,7 +78,7 @@ fn a_deposed_leader_does_not_confirm_a_manifest_that_its_successor_has_missed() 
     answer_calls(&mut stage, old);
     stage.cluster.work(old);
     assert_eq!(stage.log(old).tiered().offset, 20);
-    assert!(matches!(stage.trouble(old), Some(Trouble::Fenced(_))), "{:?}", stage.trouble(old));
+    assert!(matches!(stage.problem(old), Some(TieringProblem::Fenced(_))), "{:?}", stage.problem(old));
     stage.resume();
     stage.assert_swept();
 }
@@ -86,7 +86,7 @@ fn a_deposed_leader_does_not_confirm_a_manifest_that_its_successor_has_missed() 
 #[test]
 fn a_sweep_spares_the_objects_of_a_round_under_way() {
     let (mut stage, _) = uploaded();
-    stage.store.objects.insert(format!("{}notes.txt", place().folder()), "of a stranger".into());
+    stage.store.objects.insert(format!("{}notes.txt", place().folder()), "of an outsider".into());
     stage.delays = Box::new(|_, request| is_manifest(request));
     stage.write("second", 3);
     stage.resume();
@@ -193,13 +193,13 @@ fn a_leader_that_finds_no_manifest_deletes_nothing_until_the_records_are_given_u
     stage.settle();
     stage.write("second", 20);
     let leader = stage.leader();
-    assert_eq!((stage.trouble(leader), stage.log(leader).local_start()), (Some(Trouble::Gap(0, 20)), 20));
+    assert_eq!((stage.problem(leader), stage.log(leader).local_start()), (Some(TieringProblem::Gap(0, 20)), 20));
     assert!(before.keys().all(|path| stage.store.objects.contains_key(path)));
     answer(&mut stage.cluster, leader, delete(20));
     stage.cluster.run(10_000);
     stage.settle();
     stage.assert_swept();
-    assert_eq!((stage.trouble(leader), stage.count("second")), (None, 20));
+    assert_eq!((stage.problem(leader), stage.count("second")), (None, 20));
 }
 
 #[test]
@@ -210,8 +210,8 @@ fn a_corrupt_page_is_reported_and_stops_no_upload() {
     stage.settle();
     stage.write("second", 20);
     assert_eq!(stage.manifest().1.end(), 40);
-    let trouble = stage.trouble(stage.leader());
-    assert!(matches!(&trouble, Some(Trouble::Sweep(cause)) if cause.contains("is corrupt")), "{trouble:?}");
+    let problem = stage.problem(stage.leader());
+    assert!(matches!(&problem, Some(TieringProblem::Sweep(cause)) if cause.contains("is corrupt")), "{problem:?}");
 }
 
 #[test]
@@ -225,7 +225,7 @@ fn a_failing_round_is_abandoned_when_its_records_are_deleted() {
     let error = StoreError { failure: Failure::Unavailable, cause: "timed out".to_owned() };
     stage.cluster.step(leader, crate::ReplicaEvent::Stored(ticket, Err(error)));
     stage.settle();
-    assert_eq!((stage.manifest().1.log_start, stage.trouble(leader)), (23, None));
+    assert_eq!((stage.manifest().1.log_start, stage.problem(leader)), (23, None));
 }
 
 #[test]

@@ -141,8 +141,8 @@ fn a_leader_that_counts_missing_records_stops() -> InvariantViolation {
 #[test]
 fn every_invariant_is_checked() {
     let later_epoch = |epoch| {
-        let markers = vec![EpochStart { epoch: epoch + 1, start: 2, nonce: 0 }];
-        FetchBody::Records { upto: 2, markers, spans: Vec::new() }
+        let epoch_markers = vec![EpochStart { epoch: epoch + 1, start: 2, nonce: 0 }];
+        FetchBody::Records { upto: 2, epoch_markers, spans: Vec::new() }
     };
     for invariant in Invariant::ALL {
         let found = match invariant {

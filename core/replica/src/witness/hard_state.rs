@@ -12,7 +12,7 @@ use crate::hard_state::{HardState, nonce, record as stored_record};
 pub(super) fn restored(hard_state: &HardState, first: Configuration) -> Restored {
     let end = remembered_end(hard_state);
     let known = hard_state.epochs.iter().filter(|(epoch, start)| *epoch > 0 && *start <= end);
-    let epochs: Vec<EpochStart> = known.map(|known| hard_state.marker(*known)).collect();
+    let epochs: Vec<EpochStart> = known.map(|known| hard_state.epoch_marker(*known)).collect();
     Restored {
         epoch: hard_state.epoch,
         voted_for: hard_state.voted_for,

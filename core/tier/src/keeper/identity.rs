@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::Instant;
 
-use super::{Duty, Effect, Scene};
+use super::{CallPurpose, Effect, KeeperContext};
 use crate::health::UNREAD;
 use crate::store::{Backoff, Failure, Lane, Outcome, Request};
 
@@ -38,28 +38,34 @@ impl Identity {
         format!("{}ids/{id:016x}", self.folder)
     }
 
-    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<Effect>) -> Instant {
-        if self.known != scene.store_id {
-            (self.known, self.due, self.backoff) = (scene.store_id, Instant::ZERO, Backoff::default());
-            scene.health.set(Err(UNREAD.to_owned()));
+    pub(super) fn advance(&mut self, context: KeeperContext<'_>, out: &mut Vec<Effect>) -> Instant {
+        if self.known != context.store_id {
+            (self.known, self.due, self.backoff) = (context.store_id, Instant::ZERO, Backoff::default());
+            context.health.set(Err(UNREAD.to_owned()));
         }
-        if !self.is_calling && self.due <= scene.now.instant {
+        if !self.is_calling && self.due <= context.now.instant {
             self.is_calling = true;
             let request = match self.known {
                 Some(id) => Request::Get(self.path(id), None),
                 None => Request::Put(self.path(self.own), vec![Bytes::from_static(CONTENT)]),
             };
-            out.push(Effect::Call(Duty::Identify(self.known), Lane::Control, request));
+            out.push(Effect::Call(CallPurpose::Identify(self.known), Lane::Control, request));
         }
         if self.is_calling { Instant::NEVER } else { self.due }
     }
 
-    pub(super) fn done(&mut self, scene: Scene<'_>, id: Option<u64>, outcome: Outcome, out: &mut Vec<Effect>) {
+    pub(super) fn done(
+        &mut self,
+        context: KeeperContext<'_>,
+        id: Option<u64>,
+        outcome: Outcome,
+        out: &mut Vec<Effect>,
+    ) {
         self.is_calling = false;
-        if id != scene.store_id {
+        if id != context.store_id {
             return;
         }
-        self.due = scene.now.instant.after(self.backoff.pause());
+        self.due = context.now.instant.after(self.backoff.pause());
         let doubt = match (id, outcome) {
             (None, Ok(_)) => {
                 out.push(Effect::Marked(self.own));
@@ -67,11 +73,11 @@ impl Identity {
             }
             (None, Err(error)) => format!("the store cannot be written: {error}"),
             (Some(_), Ok(_)) => {
-                (self.due, self.backoff) = (scene.now.instant.after(INTERVAL), Backoff::default());
-                return scene.health.set(Ok(()));
+                (self.due, self.backoff) = (context.now.instant.after(INTERVAL), Backoff::default());
+                return context.health.set(Ok(()));
             }
             (Some(id), Err(error)) => match error.failure {
-                Failure::Unavailable if scene.health.is_verified() => return,
+                Failure::Unavailable if context.health.is_verified() => return,
                 Failure::Unavailable | Failure::Refused => format!("the store cannot be read: {error}"),
                 Failure::NotFound => format!(
                     "the store lacks the cluster's object {}, so remote.store.url names a wrong bucket or prefix, or a \
@@ -80,6 +86,6 @@ impl Identity {
                 ),
             },
         };
-        scene.health.set(Err(doubt));
+        context.health.set(Err(doubt));
     }
 }

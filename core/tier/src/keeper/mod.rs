@@ -18,7 +18,7 @@ use crate::store::{Lane, Outcome, Request};
 
 /// The cluster as the keeper's broker sees it now.
 #[derive(Debug, Clone, Copy)]
-pub struct Scene<'a> {
+pub struct KeeperContext<'a> {
     /// The time.
     pub now: Now,
     /// The id of the store according to the metadata.
@@ -33,7 +33,7 @@ pub struct Scene<'a> {
 
 /// The purpose of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Duty {
+pub enum CallPurpose {
     /// Reads this id, or puts the broker's own if the cluster has none.
     Identify(Option<u64>),
     /// Lists or deletes for a purge.
@@ -43,8 +43,8 @@ pub enum Duty {
 /// A request of the keeper. It repeats a proposal until the metadata shows the result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// Call the store, and pass the outcome to [`Keeper::done`].
-    Call(Duty, Lane, Request),
+    /// Call the store, and pass the outcome to [`StoreKeeper::done`].
+    Call(CallPurpose, Lane, Request),
     /// Propose this id, which is in the store.
     Marked(u64),
     /// Propose that this folder is empty now.
@@ -55,12 +55,12 @@ pub enum Effect {
 
 /// The keeper.
 #[derive(Debug)]
-pub struct Keeper {
+pub struct StoreKeeper {
     identity: Identity,
     purges: Purges,
 }
 
-impl Keeper {
+impl StoreKeeper {
     /// A keeper for the cluster with this `folder`. A purge ends when its folder has stayed empty for `grace`.
     #[must_use]
     pub fn new(folder: String, random: u64, grace: Duration) -> Self {
@@ -68,15 +68,15 @@ impl Keeper {
     }
 
     /// Takes the outcome of a call. [`Self::advance`] must follow.
-    pub fn done(&mut self, scene: Scene<'_>, duty: Duty, outcome: Outcome, out: &mut Vec<Effect>) {
+    pub fn done(&mut self, context: KeeperContext<'_>, duty: CallPurpose, outcome: Outcome, out: &mut Vec<Effect>) {
         match duty {
-            Duty::Identify(id) => self.identity.done(scene, id, outcome, out),
-            Duty::Purge => self.purges.done(outcome),
+            CallPurpose::Identify(id) => self.identity.done(context, id, outcome, out),
+            CallPurpose::Purge => self.purges.done(outcome),
         }
     }
 
-    /// Begins the work that is due. Returns when to be called again, unless the scene changes or a call ends before.
-    pub fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<Effect>) -> Instant {
-        self.identity.advance(scene, out).min(self.purges.advance(scene, out))
+    /// Begins the work that is due. Returns when to be called again, unless the context changes or a call ends before.
+    pub fn advance(&mut self, context: KeeperContext<'_>, out: &mut Vec<Effect>) -> Instant {
+        self.identity.advance(context, out).min(self.purges.advance(context, out))
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use millrace_types::{Instant, Now, Timestamp};
 
-use super::{Duty, Effect, Scene};
+use super::{CallPurpose, Effect, KeeperContext};
 use crate::store::{Backoff, Failure, Lane, Outcome, Request, Response, StoreError};
 
 /// The most deletions in flight.
@@ -63,10 +63,10 @@ impl Purges {
         Self { grace, folders: BTreeMap::new(), pass: None, next_poll: Instant::ZERO, backoff: Backoff::default() }
     }
 
-    pub(super) fn advance(&mut self, scene: Scene<'_>, out: &mut Vec<Effect>) -> Instant {
-        let may_work = scene.is_executor && scene.health.is_verified() && !scene.purges.is_empty();
+    pub(super) fn advance(&mut self, context: KeeperContext<'_>, out: &mut Vec<Effect>) -> Instant {
+        let may_work = context.is_executor && context.health.is_verified() && !context.purges.is_empty();
         if let Some(pass) = &mut self.pass {
-            let is_wanted = may_work && scene.purges.contains_key(&pass.folder);
+            let is_wanted = may_work && context.purges.contains_key(&pass.folder);
             if is_wanted {
                 pass.advance(out);
             }
@@ -74,46 +74,46 @@ impl Purges {
                 return Instant::NEVER;
             }
             if let Some(pass) = self.pass.take().filter(|_| is_wanted) {
-                self.finish(scene, pass, out);
+                self.finish(context, pass, out);
             }
         }
         if !may_work {
-            scene.health.set_purge_failure(None);
+            context.health.set_purge_failure(None);
         }
-        if self.next_poll <= scene.now.instant {
-            self.next_poll = scene.now.instant.after(POLL);
-            if let Some(folder) = may_work.then(|| self.due_folder(scene)).flatten() {
+        if self.next_poll <= context.now.instant {
+            self.next_poll = context.now.instant.after(POLL);
+            if let Some(folder) = may_work.then(|| self.due_folder(context)).flatten() {
                 self.pass.insert(Pass { folder, ..Pass::default() }).advance(out);
             }
         }
-        if scene.purges.is_empty() || self.pass.is_some() { Instant::NEVER } else { self.next_poll }
+        if context.purges.is_empty() || self.pass.is_some() { Instant::NEVER } else { self.next_poll }
     }
 
     /// The folder that has been due longest, so that one that fails holds up no other.
-    fn due_folder(&mut self, scene: Scene<'_>) -> Option<String> {
-        self.folders.retain(|path, folder| scene.purges.get(path) == Some(&folder.emptied_at));
-        for (path, emptied_at) in scene.purges {
+    fn due_folder(&mut self, context: KeeperContext<'_>) -> Option<String> {
+        self.folders.retain(|path, folder| context.purges.get(path) == Some(&folder.emptied_at));
+        for (path, emptied_at) in context.purges {
             if !self.folders.contains_key(path) {
-                self.folders.insert(path.clone(), Folder::new(*emptied_at, scene.now, self.grace));
+                self.folders.insert(path.clone(), Folder::new(*emptied_at, context.now, self.grace));
             }
         }
-        let allowed = self.folders.iter().filter(|(path, _)| scene.health.may_purge(path));
+        let allowed = self.folders.iter().filter(|(path, _)| context.health.may_purge(path));
         let (path, first) = allowed.min_by_key(|(_, folder)| folder.due)?;
-        (first.due <= scene.now.instant).then(|| path.clone())
+        (first.due <= context.now.instant).then(|| path.clone())
     }
 
-    fn finish(&mut self, scene: Scene<'_>, pass: Pass, out: &mut Vec<Effect>) {
+    fn finish(&mut self, context: KeeperContext<'_>, pass: Pass, out: &mut Vec<Effect>) {
         let Some(folder) = self.folders.get_mut(&pass.folder) else { return };
-        let now = scene.now.instant;
+        let now = context.now.instant;
         folder.due = now.after(folder.backoff.pause());
         folder.is_refilled |= pass.after.is_some();
         if let Some(error) = pass.error {
             self.next_poll = now.after(self.backoff.pause());
-            return scene
+            return context
                 .health
                 .set_purge_failure(Some(format!("the folder {} cannot be emptied: {error}", pass.folder)));
         }
-        scene.health.set_purge_failure(None);
+        context.health.set_purge_failure(None);
         (self.next_poll, self.backoff) = (now, Backoff::default());
         if pass.after.is_none() {
             let is_over = folder.emptied_at.is_some() && !folder.is_refilled;
@@ -148,7 +148,7 @@ impl Pass {
                 None => Request::List { folder: self.folder.clone(), after: self.after.clone() },
             };
             self.calls += 1;
-            out.push(Effect::Call(Duty::Purge, Lane::Delete, request));
+            out.push(Effect::Call(CallPurpose::Purge, Lane::Delete, request));
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::memory::MemoryStore;
 use crate::store::{Failure, StoreError};
 
 struct Broker {
-    keeper: Keeper,
+    keeper: StoreKeeper,
     health: StoreHealth,
     store: usize,
     effects: Vec<Effect>,
@@ -27,7 +27,7 @@ impl World {
     /// Starts all brokers anew, each with one of the stores. The first is the executor.
     fn start(&mut self, stores: &[usize]) -> &mut Self {
         let broker = |(random, store): (u64, &usize)| Broker {
-            keeper: Keeper::new("c/".to_owned(), random, Duration::from_secs(100)),
+            keeper: StoreKeeper::new("c/".to_owned(), random, Duration::from_secs(100)),
             health: StoreHealth::default(),
             store: *store,
             effects: Vec::new(),
@@ -49,7 +49,8 @@ impl World {
         let now = Now { instant: Instant::from_micros(u64::from(self.millis) * 1_000), wall: self.millis.into() };
         let Broker { keeper, health, store, effects } = &mut self.brokers[at];
         health.allow_purges(None);
-        let scene = Scene { now, store_id: self.store_id, purges: &self.purges.clone(), is_executor: at == 0, health };
+        let fixture =
+            KeeperContext { now, store_id: self.store_id, purges: &self.purges.clone(), is_executor: at == 0, health };
         for effect in std::mem::take(effects) {
             match effect {
                 Effect::Call(duty, _, request) => {
@@ -58,14 +59,14 @@ impl World {
                         Some((_, failure)) => Err(StoreError { failure, cause: "the cause".to_owned() }),
                         None => self.stores[*store].call(&request),
                     };
-                    keeper.done(scene, duty, outcome, effects);
+                    keeper.done(fixture, duty, outcome, effects);
                 }
                 Effect::Marked(id) => self.store_id = self.store_id.or(Some(id)),
                 Effect::Emptied(path) => _ = self.purges.insert(path, Some(now.wall)),
                 Effect::Purged(path) => _ = self.purges.remove(&path),
             }
         }
-        assert!(keeper.advance(scene, effects) > now.instant);
+        assert!(keeper.advance(fixture, effects) > now.instant);
         assert!(effects.len() <= purge::DELETIONS + 1);
     }
 

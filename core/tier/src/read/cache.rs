@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use millrace_types::{Instant, Offset};
 
-use super::part::{Level, Loaded, LogId, Part, PartId, Room};
-use super::shares::{Shares, Usage};
+use super::part::{CachePermit, Level, Loaded, LogId, Part, PartId};
+use super::shares::{CacheShares, Usage};
 use super::{ReadStats, Reader};
 use crate::name::Name;
 use crate::store::Backoff;
@@ -55,7 +55,7 @@ pub(super) struct Cache {
     /// Since when the next download has lacked room.
     blocked_since: Option<Instant>,
     loading: BTreeSet<PartId>,
-    pub(super) shares: Shares,
+    pub(super) shares: CacheShares,
     wakes: BTreeMap<u64, Wake>,
     /// The parts whose last download has failed, each with the time of its next attempt.
     failures: BTreeMap<(PartId, Name), (Instant, Backoff)>,
@@ -123,14 +123,14 @@ impl Cache {
             let own = all.get(&slot.consumer).copied().unwrap_or_default();
             let used = own.bytes + self.shares.held(slot.consumer);
             // Any consumer may have one block, and indexes are small.
-            let has_room = own.bytes == 0 && used <= bytes || used + slot.part.size() <= bytes;
-            (own.calls < calls.max(1) && (has_room || slot.part.id.level != Level::Blocks)).then_some((used, at))
+            let has_capacity = own.bytes == 0 && used <= bytes || used + slot.part.size() <= bytes;
+            (own.calls < calls.max(1) && (has_capacity || slot.part.id.level != Level::Blocks)).then_some((used, at))
         });
         turns.min().map(|(_, at)| at)
     }
 
     /// Takes the next download from the queue if it has room.
-    pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Part>, Room)> {
+    pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Part>, CachePermit)> {
         let at = self.next_in_turn(now)?;
         let part = Arc::clone(&self.slots.get(&self.queue[at])?.part);
         if !self.make_room(now, part.size()) {
@@ -148,7 +148,7 @@ impl Cache {
         self.queue.remove(at);
         self.blocked_since = None;
         self.loading.insert(part.id);
-        let room = Room::take(&self.used, part.size());
+        let room = CachePermit::take(&self.used, part.size());
         self.stats.downloads += 1;
         self.stats.peak = self.stats.peak.max(self.used.load(Relaxed));
         Some((part, room))

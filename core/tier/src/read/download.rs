@@ -6,16 +6,16 @@ use bytes::Bytes;
 use millrace_types::{Instant, Offset};
 
 use super::Reader;
-use super::part::{Content, Kind, Level, Loaded, Part, Room};
+use super::part::{CachePermit, Content, Kind, Level, Loaded, Part};
 use crate::manifest::{Manifest, Page};
 use crate::name::Name;
 use crate::object::{Footer, first_corrupt};
-use crate::store::{Call, Failure, Lane, Listed, Outcome, Request, Response};
+use crate::store::{Call, Failure, Lane, ListedObject, Outcome, Request, Response};
 
 struct Download {
     reader: Reader,
     part: Arc<Part>,
-    room: Room,
+    room: CachePermit,
     /// The last path of the listing so far.
     after: Option<String>,
     /// The name and the size of the greatest manifest in the listing so far.
@@ -31,7 +31,7 @@ enum Fault {
 }
 
 /// Returns the first call for `part`.
-pub(super) fn begin(reader: Reader, part: Arc<Part>, room: Room) -> Call {
+pub(super) fn begin(reader: Reader, part: Arc<Part>, room: CachePermit) -> Call {
     Download { reader, part, room, after: None, greatest: None, is_repeat: false }.call()
 }
 
@@ -71,7 +71,7 @@ impl Download {
     }
 
     /// Takes a page of the listing, and returns whether the listing has advanced.
-    fn listed(&mut self, mut objects: Vec<Listed>) -> bool {
+    fn listed(&mut self, mut objects: Vec<ListedObject>) -> bool {
         let named = objects.iter().filter_map(|object| Some((Name::of(&object.path)?, object.size)));
         self.greatest = self.greatest.max(named.filter(|(name, _)| !name.is_claim() && *name >= self.part.name).max());
         std::mem::replace(&mut self.after, objects.pop().map(|last| last.path)) < self.after

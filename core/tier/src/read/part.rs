@@ -14,7 +14,7 @@ use millrace_types::{FolderId, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
 use super::RemoteLog;
 use crate::manifest::{Entry, Page};
-use crate::name::{Name, Place};
+use crate::name::{Name, PartitionPath};
 use crate::object::{Block, Footer};
 
 /// The bytes that are charged for the bookkeeping of each part.
@@ -61,7 +61,7 @@ pub(super) struct Part {
     pub(super) base: Offset,
     /// No record of the part has a greater timestamp.
     pub(super) max_timestamp: Timestamp,
-    pub(super) place: Arc<Place>,
+    pub(super) partition_path: Arc<PartitionPath>,
     /// For a listing, the lowest name that counts.
     pub(super) name: Name,
     pub(super) kind: Kind,
@@ -85,7 +85,7 @@ impl Part {
             id: PartId { log: id, level: Level::Listing, end: log.tiered.offset.max(log.offsets.end) },
             base: 0,
             max_timestamp: Timestamp::MAX,
-            place: Arc::new(Place::new(log.folder, log.partition.partition)),
+            partition_path: Arc::new(PartitionPath::new(log.folder, log.partition.partition)),
             name: Name { epoch: log.restored_in, counter: 0 },
             kind: Kind::Listing,
         }
@@ -93,9 +93,9 @@ impl Part {
 
     pub(super) fn path(&self) -> String {
         match self.kind {
-            Kind::Listing => self.place.manifests(),
-            Kind::Manifest(_) => self.place.manifest(self.name),
-            _ => self.place.data(self.name),
+            Kind::Listing => self.partition_path.manifests(),
+            Kind::Manifest(_) => self.partition_path.manifest(self.name),
+            _ => self.partition_path.data(self.name),
         }
     }
 
@@ -128,22 +128,29 @@ impl Part {
             Kind::Blocks(_) => Level::Blocks,
         };
         let id = PartId { log: self.id.log, level, end: offsets.end.min(self.id.end) };
-        Self { id, base: offsets.start.max(self.base), max_timestamp, place: Arc::clone(&self.place), name, kind }
+        Self {
+            id,
+            base: offsets.start.max(self.base),
+            max_timestamp,
+            partition_path: Arc::clone(&self.partition_path),
+            name,
+            kind,
+        }
     }
 }
 
 /// A share of the cache's bound, which is returned when it is dropped (rule B12).
 #[derive(Debug)]
-pub(super) struct Room(Arc<AtomicUsize>, usize);
+pub(super) struct CachePermit(Arc<AtomicUsize>, usize);
 
-impl Room {
+impl CachePermit {
     pub(super) fn take(used: &Arc<AtomicUsize>, size: usize) -> Self {
         used.fetch_add(size, Relaxed);
         Self(Arc::clone(used), size)
     }
 }
 
-impl Drop for Room {
+impl Drop for CachePermit {
     fn drop(&mut self) {
         self.0.fetch_sub(self.1, Relaxed);
     }
@@ -154,7 +161,7 @@ impl Drop for Room {
 pub(super) struct Loaded {
     pub(super) part: Arc<Part>,
     pub(super) content: Content,
-    pub(super) _room: Room,
+    pub(super) _room: CachePermit,
 }
 
 #[derive(Debug)]
@@ -199,7 +206,7 @@ impl Loaded {
 
     /// Returns the batches from the block with `offset` on. They keep the room taken for as long as they live, and also
     /// that in their consumer's `share`.
-    pub(super) fn batches(self: &Arc<Self>, offset: Offset, share: Option<Room>) -> Bytes {
+    pub(super) fn batches(self: &Arc<Self>, offset: Offset, share: Option<CachePermit>) -> Bytes {
         let Kind::Blocks(Footer { blocks, .. }) = &self.part.kind else { return Bytes::new() };
         let earlier = blocks.iter().take(block_at(blocks, offset).unwrap_or(0));
         let held = Held { loaded: Arc::clone(self), _share: share };
@@ -217,7 +224,7 @@ impl Loaded {
 
 struct Held {
     loaded: Arc<Loaded>,
-    _share: Option<Room>,
+    _share: Option<CachePermit>,
 }
 
 impl AsRef<[u8]> for Held {

@@ -9,7 +9,7 @@ use super::part::Part;
 use super::{Miss, Reader, RemoteLog};
 
 /// The timestamp, the offset and the leader epoch of a record.
-type Stamped = (Timestamp, Offset, LeaderEpoch);
+type TimestampedOffset = (Timestamp, Offset, LeaderEpoch);
 
 /// The progress of a search, which its request keeps between the attempts.
 ///
@@ -51,8 +51,8 @@ impl Reader {
         log: &RemoteLog<'_>,
         search: &mut Search,
         upto: Offset,
-        local: Option<Stamped>,
-    ) -> Result<Option<Stamped>, Miss> {
+        local: Option<TimestampedOffset>,
+    ) -> Result<Option<TimestampedOffset>, Miss> {
         let is_greatest = search.since.is_none();
         while !is_greatest || search.bound >= local.map_or(0, |(timestamp, ..)| timestamp.max(0)) {
             match self.pass(now, log, search, upto)? {
@@ -69,7 +69,7 @@ impl Reader {
         log: &RemoteLog<'_>,
         search: &mut Search,
         upto: Offset,
-    ) -> Result<Option<Stamped>, Miss> {
+    ) -> Result<Option<TimestampedOffset>, Miss> {
         let (Search { since, bound, from, passed }, upto) = (search, upto.min(log.offsets.end));
         *from = log.offsets.start.max(*from);
         let mut is_below = |timestamp: Timestamp| {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use millrace_types::Instant;
 
-use super::part::Room;
+use super::part::CachePermit;
 
 /// A consumer has a share for this long after its last read.
 const ACTIVE: Duration = Duration::from_secs(10);
@@ -30,16 +30,16 @@ pub(super) struct Usage {
 
 /// The consumers that have read lately.
 #[derive(Debug, Default)]
-pub(super) struct Shares(BTreeMap<u64, Consumer>);
+pub(super) struct CacheShares(BTreeMap<u64, Consumer>);
 
-impl Shares {
+impl CacheShares {
     pub(super) fn note_read(&mut self, consumer: u64, now: Instant) {
         self.0.entry(consumer).or_default().read_at = now;
     }
 
     /// Counts `size` bytes against `consumer` until the result is dropped.
-    pub(super) fn hold(&mut self, consumer: u64, size: usize) -> Room {
-        Room::take(&self.0.entry(consumer).or_default().held, size)
+    pub(super) fn hold(&mut self, consumer: u64, size: usize) -> CachePermit {
+        CachePermit::take(&self.0.entry(consumer).or_default().held, size)
     }
 
     pub(super) fn held(&self, consumer: u64) -> usize {

@@ -9,8 +9,8 @@ use millrace_types::LeaderEpoch;
 use thiserror::Error;
 
 use crate::manifest::{Entry, Manifest};
-use crate::name::{Name, Place};
-use crate::store::{Failure, Listed, Outcome, Request, Response, StoreError};
+use crate::name::{Name, PartitionPath};
+use crate::store::{Failure, ListedObject, Outcome, Request, Response, StoreError};
 use crate::wire::FormatError;
 
 /// How often a reader starts again because a leader has replaced the manifest, or because a listing lags.
@@ -101,7 +101,7 @@ impl Archive<'_> {
         }
     }
 
-    fn page(self, folder: &str, after: Option<String>) -> Result<(Vec<Listed>, bool), RestoreError> {
+    fn page(self, folder: &str, after: Option<String>) -> Result<(Vec<ListedObject>, bool), RestoreError> {
         Ok(match self.call(&Request::List { folder: folder.to_owned(), after })? {
             Response::Page { objects, has_more } => (objects, has_more),
             _ => (Vec::new(), false),
@@ -109,8 +109,8 @@ impl Archive<'_> {
     }
 
     /// Lists all objects below `folder`.
-    pub fn list(self, folder: &str) -> Result<Vec<Listed>, RestoreError> {
-        let mut all: Vec<Listed> = Vec::new();
+    pub fn list(self, folder: &str) -> Result<Vec<ListedObject>, RestoreError> {
+        let mut all: Vec<ListedObject> = Vec::new();
         loop {
             let (objects, has_more) = self.page(folder, all.last().map(|last| last.path.clone()))?;
             all.extend(objects);
@@ -123,12 +123,12 @@ impl Archive<'_> {
     /// Lists `folder` until the listing has `witness`, an object that was just put there. A listing without it lags or
     /// lies, and may lack others too.
     #[mutation(TrustListing => self.list(folder))]
-    pub fn list_with(self, folder: &str, witness: &str) -> Result<Vec<Listed>, RestoreError> {
+    pub fn list_with(self, folder: &str, witness: &str) -> Result<Vec<ListedObject>, RestoreError> {
         until_witnessed(witness, || self.list(folder), |object| object.path == witness)
     }
 
     /// Lists `folder` with a probe in it, which `nonce` names.
-    pub fn list_probed(self, folder: &str, nonce: u64) -> Result<Vec<Listed>, RestoreError> {
+    pub fn list_probed(self, folder: &str, nonce: u64) -> Result<Vec<ListedObject>, RestoreError> {
         self.probed(folder, nonce, |probe| self.list_with(folder, probe))
     }
 
@@ -164,32 +164,37 @@ impl Archive<'_> {
     }
 
     /// Reads the greatest manifest of a partition, with its pages.
-    pub fn survey(self, place: &Place) -> Result<Survey, RestoreError> {
-        again_if_missing(|| self.survey_of(place, &names(&self.list(&place.manifests())?)))
+    pub fn survey(self, partition_path: &PartitionPath) -> Result<Survey, RestoreError> {
+        again_if_missing(|| self.survey_of(partition_path, &names(&self.list(&partition_path.manifests())?)))
     }
 
     /// `names` are the partition's claims and manifests.
-    pub(super) fn survey_of(self, place: &Place, names: &[Name]) -> Result<Survey, RestoreError> {
+    pub(super) fn survey_of(self, partition_path: &PartitionPath, names: &[Name]) -> Result<Survey, RestoreError> {
         let name = names.iter().copied().rfind(|name| !name.is_claim());
-        let manifest = name.map(|name| self.manifest(place, name)).transpose()?.unwrap_or_default();
-        let (entries, lacks_manifest) = (self.entries(place, &manifest)?, name.is_none() && self.has_objects(place)?);
+        let manifest = name.map(|name| self.manifest(partition_path, name)).transpose()?.unwrap_or_default();
+        let (entries, lacks_manifest) =
+            (self.entries(partition_path, &manifest)?, name.is_none() && self.has_objects(partition_path)?);
         Ok(Survey { claimed: names.last().map_or(0, |last| last.epoch), name, manifest, lacks_manifest, entries })
     }
 
-    pub(super) fn manifest(self, place: &Place, name: Name) -> Result<Manifest, RestoreError> {
-        self.decode(place.manifest(name), None, Manifest::decode)
+    pub(super) fn manifest(self, partition_path: &PartitionPath, name: Name) -> Result<Manifest, RestoreError> {
+        self.decode(partition_path.manifest(name), None, Manifest::decode)
     }
 
-    pub(super) fn entries(self, place: &Place, manifest: &Manifest) -> Result<Vec<Entry>, RestoreError> {
+    pub(super) fn entries(
+        self,
+        partition_path: &PartitionPath,
+        manifest: &Manifest,
+    ) -> Result<Vec<Entry>, RestoreError> {
         let mut entries = Vec::new();
         for page in &manifest.pages {
-            entries.extend(self.decode(place.data(page.name), None, |bytes| page.decode(bytes))?);
+            entries.extend(self.decode(partition_path.data(page.name), None, |bytes| page.decode(bytes))?);
         }
         Ok([&entries[..], &manifest.entries].concat())
     }
 
-    pub(super) fn has_objects(self, place: &Place) -> Result<bool, RestoreError> {
-        Ok(!self.page(&place.objects(), None)?.0.is_empty())
+    pub(super) fn has_objects(self, partition_path: &PartitionPath) -> Result<bool, RestoreError> {
+        Ok(!self.page(&partition_path.objects(), None)?.0.is_empty())
     }
 }
 
@@ -208,7 +213,7 @@ fn until_witnessed<T>(
     Err(RestoreError::Store(StoreError { failure: Failure::Unavailable, cause }))
 }
 
-pub(super) fn names(listed: &[Listed]) -> Vec<Name> {
+pub(super) fn names(listed: &[ListedObject]) -> Vec<Name> {
     listed.iter().filter_map(|object| Name::of(&object.path)).collect()
 }
 

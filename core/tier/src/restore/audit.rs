@@ -7,13 +7,13 @@ use millrace_storage::is_snapshot;
 use super::archive::{Archive, RestoreError, Survey};
 use super::seed::chunk;
 use crate::manifest::Entry;
-use crate::name::{Name, Place};
+use crate::name::{Name, PartitionPath};
 use crate::object::{Footer, verified};
 use crate::wire::FormatError;
 
 /// A difference between a manifest and the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Flaw {
+pub enum Discrepancy {
     /// The manifest lists the object, but the store lacks it. Or the manifest itself is gone.
     Missing,
     /// The object has the first size, and the manifest states the second.
@@ -38,15 +38,15 @@ pub struct Audit {
     /// The size of their batches.
     pub bytes: u64,
     /// The flaws, by path.
-    pub flaws: BTreeMap<String, Flaw>,
+    pub flaws: BTreeMap<String, Discrepancy>,
 }
 
 impl Audit {
     /// Turns the error about an object into a flaw.
     fn note<T>(&mut self, result: Result<T, RestoreError>) -> Result<Option<T>, RestoreError> {
         match result {
-            Err(RestoreError::Missing(path)) => self.flaws.insert(path, Flaw::Missing),
-            Err(RestoreError::Corrupt(path, error)) => self.flaws.insert(path, Flaw::Corrupt(error)),
+            Err(RestoreError::Missing(path)) => self.flaws.insert(path, Discrepancy::Missing),
+            Err(RestoreError::Corrupt(path, error)) => self.flaws.insert(path, Discrepancy::Corrupt(error)),
             other => return other.map(Some),
         };
         Ok(None)
@@ -58,42 +58,47 @@ impl Archive<'_> {
     ///
     /// # Errors
     /// The store fails.
-    pub fn audit(self, place: &Place, checksums: bool) -> Result<Audit, RestoreError> {
+    pub fn audit(self, partition_path: &PartitionPath, checksums: bool) -> Result<Audit, RestoreError> {
         let mut audit = Audit::default();
-        let Some(survey) = audit.note(self.survey(place))? else { return Ok(audit) };
+        let Some(survey) = audit.note(self.survey(partition_path))? else { return Ok(audit) };
         (audit.objects, audit.bytes) = (survey.manifest.objects(), survey.manifest.bytes());
-        let sizes: BTreeMap<_, _> = self.list(place.folder())?.into_iter().map(|one| (one.path, one.size)).collect();
+        let sizes: BTreeMap<_, _> =
+            self.list(partition_path.folder())?.into_iter().map(|one| (one.path, one.size)).collect();
         for entry in &survey.entries {
-            let (path, stated) = (place.data(entry.name), entry.snapshot().end);
+            let (path, stated) = (partition_path.data(entry.name), entry.snapshot().end);
             match sizes.get(&path) {
-                None => drop(audit.flaws.insert(path, Flaw::Missing)),
+                None => drop(audit.flaws.insert(path, Discrepancy::Missing)),
                 // An entry that was cut no longer counts its snapshot.
                 Some(&size) if size < stated || (size > stated && entry.snapshot_len > 0) => {
-                    audit.flaws.insert(path, Flaw::Size(size, stated));
+                    audit.flaws.insert(path, Discrepancy::Size(size, stated));
                 }
                 Some(_) if checksums => drop(audit.note(self.verify(&path, entry, true))?),
                 Some(_) => {}
             }
         }
-        let Some(latest) = audit.note(self.survey(place))? else { return Ok(audit) };
-        let (was_used, is_used) = (paths(place, &survey), paths(place, &latest));
+        let Some(latest) = audit.note(self.survey(partition_path))? else { return Ok(audit) };
+        let (was_used, is_used) = (paths(partition_path, &survey), paths(partition_path, &latest));
         audit.flaws.retain(|path, _| is_used.contains(path));
         // A leader puts its claim before its first object.
         if survey.lacks_manifest && latest.claimed == 0 {
-            audit.flaws.insert(place.manifests(), Flaw::Missing);
+            audit.flaws.insert(partition_path.manifests(), Discrepancy::Missing);
             return Ok(audit);
         }
-        let of_points = self.of_points(place, &latest)?;
+        let of_points = self.of_points(partition_path, &latest)?;
         for path in sizes.into_keys().filter(|path| !was_used.contains(path) && !is_used.contains(path)) {
-            let flaw = match Name::of(&path).filter(|name| [place.data(*name), place.manifest(*name)].contains(&path)) {
-                None => Flaw::Unknown,
+            let flaw = match Name::of(&path)
+                .filter(|name| [partition_path.data(*name), partition_path.manifest(*name)].contains(&path))
+            {
+                None => Discrepancy::Unknown,
                 name if name <= survey.manifest.spared.map(|(uncut, _)| uncut) => continue,
                 _ if of_points.contains(&path) => continue,
-                Some(name) if Some(name) < survey.name && latest.manifest.is_unexplained(name) => Flaw::Unexplained,
-                Some(name) if latest.manifest.is_anchored(name, path == place.manifest(name)) => continue,
-                name if name < survey.name => Flaw::Orphan,
+                Some(name) if Some(name) < survey.name && latest.manifest.is_unexplained(name) => {
+                    Discrepancy::Unexplained
+                }
+                Some(name) if latest.manifest.is_anchored(name, path == partition_path.manifest(name)) => continue,
+                name if name < survey.name => Discrepancy::Orphan,
                 Some(name) if name.is_claim() => continue,
-                Some(_) => Flaw::Pending,
+                Some(_) => Discrepancy::Pending,
             };
             audit.flaws.insert(path, flaw);
         }
@@ -101,19 +106,19 @@ impl Archive<'_> {
     }
 
     /// The anchored manifests, and all that they list.
-    fn of_points(self, place: &Place, latest: &Survey) -> Result<BTreeSet<String>, RestoreError> {
+    fn of_points(self, partition_path: &PartitionPath, latest: &Survey) -> Result<BTreeSet<String>, RestoreError> {
         let mut all = BTreeSet::new();
         for anchor in &latest.manifest.anchors {
-            match self.survey_of(place, &[anchor.name]) {
+            match self.survey_of(partition_path, &[anchor.name]) {
                 // Retention deletes the pages below the first unread offset.
                 Err(RestoreError::Missing(_) | RestoreError::Corrupt(..)) => {
-                    let names = self.list(place.folder())?.into_iter().map(|object| object.path);
+                    let names = self.list(partition_path.folder())?.into_iter().map(|object| object.path);
                     let is_spared = |name| {
                         name == anchor.name || anchor.first.is_some_and(|first| (first..anchor.name).contains(&name))
                     };
                     all.extend(names.filter(|path| Name::of(path).is_some_and(is_spared)));
                 }
-                survey => all.extend(paths(place, &survey?)),
+                survey => all.extend(paths(partition_path, &survey?)),
             }
         }
         Ok(all)
@@ -132,7 +137,7 @@ impl Archive<'_> {
     }
 }
 
-fn paths(place: &Place, survey: &Survey) -> BTreeSet<String> {
+fn paths(partition_path: &PartitionPath, survey: &Survey) -> BTreeSet<String> {
     let names = survey.entries.iter().map(|entry| entry.name).chain(survey.manifest.pages.iter().map(|page| page.name));
-    names.map(|name| place.data(name)).chain(survey.name.map(|name| place.manifest(name))).collect()
+    names.map(|name| partition_path.data(name)).chain(survey.name.map(|name| partition_path.manifest(name))).collect()
 }

@@ -5,18 +5,18 @@
 //! | `archive.rs` | blocking reads of a store |
 //! | `origin.rs` | the records that a restore takes, and the claim that pins their manifest |
 //! | `seed.rs` | the steps by which a replica gets its first log from that manifest |
-//! | `seedling.rs` | the files and the WAL records of that log |
+//! | `unregistered_log.rs` | the files and the WAL records of that log |
 //! | `audit.rs` | the comparison of a partition's objects with its manifest |
 
 mod archive;
 mod audit;
 mod origin;
 mod seed;
-mod seedling;
 #[cfg(test)]
 mod tests;
+mod unregistered_log;
 
 pub use archive::{Archive, RestoreError, Survey, pinned};
-pub use audit::{Audit, Flaw};
-pub use origin::{Origin, Reach};
+pub use audit::{Audit, Discrepancy};
+pub use origin::{Origin, RestoreRange};
 pub use seed::{Next, Seed};

@@ -7,8 +7,8 @@ use millrace_types::{LeaderEpoch, Offset, Timestamp, is_restore_epoch};
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
 use crate::edit;
 use crate::manifest::{Entry, Manifest, Page};
-use crate::name::{Name, Place};
-use crate::store::{Listed, Request};
+use crate::name::{Name, PartitionPath};
+use crate::store::{ListedObject, Request};
 use crate::wire::FormatError;
 
 /// A last object up to this size is downloaded, to verify its checksums. Of a larger one only the footer is.
@@ -16,7 +16,7 @@ const VERIFIED_BYTES: u32 = 8 << 20;
 
 /// The records that a restore takes of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reach {
+pub enum RestoreRange {
     /// All that the lost cluster has uploaded. The epochs from this one on are those of clusters that came after it.
     Uploaded(LeaderEpoch),
     /// Those of a restore point.
@@ -64,13 +64,14 @@ impl Archive<'_> {
     /// A flaw counts only after a listing with the probe `nonce`, since a later manifest may explain it.
     pub fn origin(
         self,
-        place: &Place,
-        reach: Reach,
+        partition_path: &PartitionPath,
+        reach: RestoreRange,
         nonce: u64,
     ) -> Result<(Origin, Option<RestoreError>), RestoreError> {
-        let find = |list: &dyn Fn(&str) -> Result<Vec<Listed>, RestoreError>| {
-            let (origin, cut) = again_if_missing(|| self.cut(place, reach, &names(&list(&place.manifests())?)))?;
-            match self.verify_all(place, &cut.entries) {
+        let find = |list: &dyn Fn(&str) -> Result<Vec<ListedObject>, RestoreError>| {
+            let (origin, cut) =
+                again_if_missing(|| self.cut(partition_path, reach, &names(&list(&partition_path.manifests())?)))?;
+            match self.verify_all(partition_path, &cut.entries) {
                 Err(error @ RestoreError::Store(_)) => Err(error),
                 verified => Ok((origin, verified.err())),
             }
@@ -83,12 +84,24 @@ impl Archive<'_> {
     }
 
     /// Describes the records with which the restore of `epoch` has begun the partition, as far as they are still there.
-    pub fn restored(self, place: &Place, epoch: LeaderEpoch, nonce: u64) -> Result<Origin, RestoreError> {
-        again_if_missing(|| self.restored_of(place, epoch, &names(&self.list_probed(&place.manifests(), nonce)?)))
+    pub fn restored(
+        self,
+        partition_path: &PartitionPath,
+        epoch: LeaderEpoch,
+        nonce: u64,
+    ) -> Result<Origin, RestoreError> {
+        again_if_missing(|| {
+            self.restored_of(partition_path, epoch, &names(&self.list_probed(&partition_path.manifests(), nonce)?))
+        })
     }
 
-    fn restored_of(self, place: &Place, epoch: LeaderEpoch, names: &[Name]) -> Result<Origin, RestoreError> {
-        let survey = self.survey_of(place, names)?;
+    fn restored_of(
+        self,
+        partition_path: &PartitionPath,
+        epoch: LeaderEpoch,
+        names: &[Name],
+    ) -> Result<Origin, RestoreError> {
+        let survey = self.survey_of(partition_path, names)?;
         let end = survey.manifest.epochs.iter().find(|mark| mark.epoch >= epoch).map(|mark| mark.start);
         let entries = survey.entries.iter().filter(|entry| end.is_none_or(|end| entry.base < end));
         let end = end.unwrap_or_else(|| survey.manifest.end());
@@ -99,33 +112,43 @@ impl Archive<'_> {
     /// that epoch. The objects that it leaves behind stay unexplained, whatever the listings have shown.
     ///
     /// A leader of the old cluster may still put one more manifest. The copy outranks it, so all replicas begin alike.
-    pub fn pin(self, place: &Place, epoch: LeaderEpoch, reach: Reach) -> Result<Origin, RestoreError> {
+    pub fn pin(
+        self,
+        partition_path: &PartitionPath,
+        epoch: LeaderEpoch,
+        reach: RestoreRange,
+    ) -> Result<Origin, RestoreError> {
         let claim = Name { epoch, counter: 0 };
-        self.call(&Request::Put(place.manifest(claim), Vec::new()))?;
+        self.call(&Request::Put(partition_path.manifest(claim), Vec::new()))?;
         again_if_missing(|| {
-            let names = names(&self.list_with(&place.manifests(), &place.manifest(claim))?);
+            let names = names(&self.list_with(&partition_path.manifests(), &partition_path.manifest(claim))?);
             if names.iter().any(|name| *name >= pinned(epoch)) {
-                return self.restored_of(place, epoch, &names);
+                return self.restored_of(partition_path, epoch, &names);
             }
-            let (origin, Cut { mut manifest, first_left, .. }) = self.cut(place, reach, &names)?;
+            let (origin, Cut { mut manifest, first_left, .. }) = self.cut(partition_path, reach, &names)?;
             manifest.leave_unexplained(first_left, claim);
-            self.call(&Request::Put(place.manifest(pinned(epoch)), vec![manifest.encode()]))?;
+            self.call(&Request::Put(partition_path.manifest(pinned(epoch)), vec![manifest.encode()]))?;
             Ok(origin)
         })
     }
 
     /// `names` are the partition's claims and manifests.
-    fn cut(self, place: &Place, reach: Reach, names: &[Name]) -> Result<(Origin, Cut), RestoreError> {
+    fn cut(
+        self,
+        partition_path: &PartitionPath,
+        reach: RestoreRange,
+        names: &[Name],
+    ) -> Result<(Origin, Cut), RestoreError> {
         let greatest = |below| names.iter().copied().rfind(|name| !name.is_claim() && name.epoch < below);
         let newest_name = greatest(LeaderEpoch::MAX);
-        let newest = newest_name.map(|name| self.manifest(place, name)).transpose()?.unwrap_or_default();
+        let newest = newest_name.map(|name| self.manifest(partition_path, name)).transpose()?.unwrap_or_default();
         let (name, end, undecided, needed) = match reach {
-            Reach::Uploaded(below) => (greatest(below).or(newest_name), Offset::MAX, None, Offset::MAX),
-            Reach::Point { manifest, end, undecided, needed } => (Some(manifest), end, undecided, needed),
-            Reach::Nothing => (None, 0, None, 0),
+            RestoreRange::Uploaded(below) => (greatest(below).or(newest_name), Offset::MAX, None, Offset::MAX),
+            RestoreRange::Point { manifest, end, undecided, needed } => (Some(manifest), end, undecided, needed),
+            RestoreRange::Nothing => (None, 0, None, 0),
         };
         let whole = match name {
-            Some(name) if Some(name) != newest_name => self.manifest(place, name)?,
+            Some(name) if Some(name) != newest_name => self.manifest(partition_path, name)?,
             Some(_) => newest.clone(),
             None => Manifest::default(),
         };
@@ -135,45 +158,45 @@ impl Archive<'_> {
         let undecided = undecided.or(whole.undecided).map(|offset| offset.clamp(start, end));
         let mut error = None;
         let read = &mut |page: &Page| {
-            let entries = self.decode(place.data(page.name), None, |bytes| page.decode(bytes));
+            let entries = self.decode(partition_path.data(page.name), None, |bytes| page.decode(bytes));
             entries.map_err(|cause| error = Some(cause)).ok()
         };
         let kept = edit::keep(&whole, start..end, read);
         // If all records of the point are deleted, so may be the page with its end.
         let left_from = if start == end { end.max(newest.log_start) } else { undecided.unwrap_or(end) };
         let Some((kept, first_left)) = kept.zip(edit::first_above(&whole, left_from, read)) else {
-            return Err(error.unwrap_or_else(|| RestoreError::Missing(place.objects())));
+            return Err(error.unwrap_or_else(|| RestoreError::Missing(partition_path.objects())));
         };
         let (unexplained, anchors) = (newest.unexplained.clone(), newest.anchors.clone());
         let manifest = Manifest { log_start: start, undecided, unexplained, anchors, ..kept };
         let after = name.map_or_else(Name::default, |name| Name { counter: name.counter + 1, ..name });
-        let entries = self.entries(place, &manifest)?;
+        let entries = self.entries(partition_path, &manifest)?;
         // A later restore has added markers and fillers.
         let restored = newest.epochs.iter().find(|mark| mark.start >= end && is_restore_epoch(mark.epoch));
         let uploaded = restored.map_or_else(|| newest.end(), |mark| mark.start);
         let origin = Origin {
             claimed: names.last().map_or(0, |last| last.epoch),
             later: (uploaded - end.max(newest.log_start)).max(0),
-            lacks_manifest: newest_name.is_none() && self.has_objects(place)?,
+            lacks_manifest: newest_name.is_none() && self.has_objects(partition_path)?,
             ..describe(start..end, &entries)
         };
         Ok((origin, Cut { manifest, entries, first_left: first_left.unwrap_or(after) }))
     }
 
     /// Checks that all objects are there with their sizes, and the checksums of the last one.
-    fn verify_all(self, place: &Place, entries: &[Entry]) -> Result<(), RestoreError> {
+    fn verify_all(self, partition_path: &PartitionPath, entries: &[Entry]) -> Result<(), RestoreError> {
         let Some(last) = entries.last() else { return Ok(()) };
-        let listed = self.list(&place.objects())?.into_iter().map(|object| (object.path, object.size));
+        let listed = self.list(&partition_path.objects())?.into_iter().map(|object| (object.path, object.size));
         let sizes: BTreeMap<String, u64> = listed.collect();
         for entry in entries {
-            let (path, size) = (place.data(entry.name), entry.snapshot().end);
+            let (path, size) = (partition_path.data(entry.name), entry.snapshot().end);
             // Only a get proves that an object is missing.
             if sizes.get(&path).is_none_or(|listed| *listed < size) && self.get(&path, Some(size - 1..size))?.is_empty()
             {
                 return Err(RestoreError::Corrupt(path, FormatError::Checksum));
             }
         }
-        self.verify(&place.data(last.name), last, last.bytes <= VERIFIED_BYTES)
+        self.verify(&partition_path.data(last.name), last, last.bytes <= VERIFIED_BYTES)
     }
 }
 
@@ -191,16 +214,17 @@ mod tests {
 
     #[test]
     fn a_point_whose_records_are_all_deleted_needs_no_page() {
-        let (place, name) = (Place::new("c/t/", 0), |counter| Name { epoch: 1, counter });
+        let (partition_path, name) = (PartitionPath::new("c/t/", 0), |counter| Name { epoch: 1, counter });
         let page = Page { name: name(3), base: 0, end: 26, max_timestamp: 0, bytes: 100, objects: 2 };
         let mut store = MemoryStore::default();
         for (counter, log_start, pages) in [(4, 0, vec![page]), (9, 60, Vec::new())] {
             let manifest = Manifest { log_start, pages, ..Manifest::default() };
-            store.objects.insert(place.manifest(name(counter)), manifest.encode());
+            store.objects.insert(partition_path.manifest(name(counter)), manifest.encode());
         }
         let store = Mutex::new(store);
-        let reach = Reach::Point { manifest: name(4), end: 16, undecided: Some(16), needed: Offset::MAX };
-        let (origin, flaw) = Archive(&|request| store.lock().unwrap().call(request)).origin(&place, reach, 7).unwrap();
+        let reach = RestoreRange::Point { manifest: name(4), end: 16, undecided: Some(16), needed: Offset::MAX };
+        let (origin, flaw) =
+            Archive(&|request| store.lock().unwrap().call(request)).origin(&partition_path, reach, 7).unwrap();
         assert!(origin.offsets == (16..16) && flaw.is_none());
     }
 }

@@ -18,9 +18,9 @@ use millrace_storage::{Disk, LogConfig, is_snapshot, remove_partition_dir, sync_
 use millrace_types::{FolderId, LeaderEpoch, TierSettings, TopicPartition, generation_above, restore_epoch};
 
 use super::archive::{RestoreError, names, pinned};
-use super::seedling::Seedling;
+use super::unregistered_log::UnregisteredLog;
 use crate::manifest::{Entry, Manifest, Page};
-use crate::name::{Name, Place};
+use crate::name::{Name, PartitionPath};
 use crate::object::{Block, Footer, verified};
 use crate::store::{Failure, Outcome, Request, Response, StoreError};
 use crate::wire::FormatError;
@@ -61,8 +61,8 @@ enum Step {
     Folder,
     Page(Page),
     Tail(Entry),
-    Footer(Seedling, Entry),
-    Blocks(Seedling, Entry, Footer),
+    Footer(UnregisteredLog, Entry),
+    Blocks(UnregisteredLog, Entry, Footer),
 }
 
 /// A request of a [`Seed`].
@@ -115,22 +115,21 @@ impl Seed {
         let (Some((request, step)), Some(source)) = (self.asked.take(), self.source.clone()) else {
             return self.begin();
         };
-        let place = Place::new(&source.path, self.partition.partition);
+        let partition_path = PartitionPath::new(&source.path, self.partition.partition);
         match outcome {
             None => Ok(self.ask(request, step)),
             Some(Err(error)) if error.failure != Failure::NotFound => {
                 Err(RestoreError::of(&self.asked.insert((request, step)).0, error))
             }
             Some(Err(_)) if matches!(step, Step::Manifest) && self.chosen.0 == pinned(self.epoch) => {
-                let after = Some(place.manifest(pinned(self.epoch)));
-                Ok(self.ask(Request::List { folder: place.manifests(), after }, Step::Later))
+                let after = Some(partition_path.manifest(pinned(self.epoch)));
+                Ok(self.ask(Request::List { folder: partition_path.manifests(), after }, Step::Later))
             }
             Some(Err(error)) => Err(RestoreError::of(&request, error)),
-            Some(Ok(Response::Bytes(bytes))) => self.take(step, &bytes, &place),
+            Some(Ok(Response::Bytes(bytes))) => self.take(step, &bytes, &partition_path),
             Some(Ok(response)) => match step {
-                Step::Witness => {
-                    Ok(self.ask(Request::List { folder: place.manifests(), after: None }, Step::Search(Vec::new())))
-                }
+                Step::Witness => Ok(self
+                    .ask(Request::List { folder: partition_path.manifests(), after: None }, Step::Search(Vec::new()))),
                 Step::Search(found) => self.search(found, &response, &source),
                 step => self.judge(&step, &response, &source),
             },
@@ -146,12 +145,12 @@ impl Seed {
         remove_partition_dir(&*self.disk, self.partition)?;
         sync_removals(&*self.disk)?;
         let Some(source) = &self.source else { return Ok(Next::Done(Vec::new())) };
-        let place = Place::new(&source.path, self.partition.partition);
+        let partition_path = PartitionPath::new(&source.path, self.partition.partition);
         self.chosen = (pinned(self.epoch), self.epoch);
         Ok(if self.is_alone {
-            self.ask(Request::Put(place.manifest(Name::default()), Vec::new()), Step::Witness)
+            self.ask(Request::Put(partition_path.manifest(Name::default()), Vec::new()), Step::Witness)
         } else {
-            self.ask(Request::Get(place.manifest(self.chosen.0), None), Step::Manifest)
+            self.ask(Request::Get(partition_path.manifest(self.chosen.0), None), Step::Manifest)
         })
     }
 
@@ -162,16 +161,16 @@ impl Seed {
         response: &Response,
         source: &TierSettings,
     ) -> Result<Next, RestoreError> {
-        let place = Place::new(&source.path, self.partition.partition);
+        let partition_path = PartitionPath::new(&source.path, self.partition.partition);
         if let Response::Page { objects, has_more } = response {
             found.extend(names(objects));
             if let Some(last) = objects.last().filter(|_| *has_more) {
-                let request = Request::List { folder: place.manifests(), after: Some(last.path.clone()) };
+                let request = Request::List { folder: partition_path.manifests(), after: Some(last.path.clone()) };
                 return Ok(self.ask(request, Step::Search(found)));
             }
         }
         let Some((_, claimed)) = found.split_first().filter(|(witness, _)| **witness == Name::default()) else {
-            let cause = format!("the listing of {} lacks an object that was just put", place.manifests());
+            let cause = format!("the listing of {} lacks an object that was just put", partition_path.manifests());
             return Err(RestoreError::Store(StoreError { failure: Failure::Unavailable, cause }));
         };
         if let Some(last) = claimed.last().filter(|last| last.epoch > self.epoch) {
@@ -180,12 +179,12 @@ impl Seed {
             tracing::error!(partition = %self.partition, "the only replica has lost its log, and begins with the records in the store; those that were not uploaded are lost");
             if manifest.is_none() {
                 (self.manifest, self.entries) = Default::default();
-                return self.find_start(&place);
+                return self.find_start(&partition_path);
             }
         } else if !source.is_restored {
             return Ok(Next::Done(Vec::new()));
         }
-        Ok(self.ask(Request::Get(place.manifest(self.chosen.0), None), Step::Manifest))
+        Ok(self.ask(Request::Get(partition_path.manifest(self.chosen.0), None), Step::Manifest))
     }
 
     /// Decides by a listing whether the log may begin empty, since the pinned manifest is missing.
@@ -193,7 +192,7 @@ impl Seed {
     /// It may if a leader of this cluster has swept the manifest, or if the partition was added after the restore. In
     /// any other case, a leader with an empty log would hide the uploaded records.
     fn judge(&mut self, step: &Step, response: &Response, source: &TierSettings) -> Result<Next, RestoreError> {
-        let place = |partition| Place::new(&source.path, partition);
+        let partition_path = |partition| PartitionPath::new(&source.path, partition);
         let objects = if let Response::Page { objects, .. } = response { &objects[..] } else { &[] };
         match (step, names(objects).into_iter().rfind(|name| *name != Name::default())) {
             // The leader's majority may have a witness, which knows nothing of the restored records. It would elect an
@@ -201,31 +200,31 @@ impl Seed {
             (Step::Later, Some(_)) => Ok(Next::Done(vec![Record::Recovering { tp: self.partition, recovering: true }])),
             (Step::Folder, Some(_)) => Ok(Next::Done(Vec::new())),
             (Step::Later, None) => {
-                let folder = place(self.partition.partition).manifests();
+                let folder = partition_path(self.partition.partition).manifests();
                 Ok(self.ask(Request::List { folder, after: None }, Step::Claims))
             }
             // A wrong store would lack the first partition too.
             (Step::Claims, None) if self.partition.partition > 0 => {
-                let after = Some(place(0).manifest(Name { epoch: self.epoch - 1, counter: u32::MAX }));
-                Ok(self.ask(Request::List { folder: place(0).manifests(), after }, Step::Folder))
+                let after = Some(partition_path(0).manifest(Name { epoch: self.epoch - 1, counter: u32::MAX }));
+                Ok(self.ask(Request::List { folder: partition_path(0).manifests(), after }, Step::Folder))
             }
-            _ => Err(RestoreError::Missing(place(self.partition.partition).manifest(pinned(self.epoch)))),
+            _ => Err(RestoreError::Missing(partition_path(self.partition.partition).manifest(pinned(self.epoch)))),
         }
     }
 
-    fn take(&mut self, step: Step, bytes: &Bytes, place: &Place) -> Result<Next, RestoreError> {
-        let corrupt = |name| move |error| RestoreError::Corrupt(place.data(name), error);
+    fn take(&mut self, step: Step, bytes: &Bytes, partition_path: &PartitionPath) -> Result<Next, RestoreError> {
+        let corrupt = |name| move |error| RestoreError::Corrupt(partition_path.data(name), error);
         match step {
             Step::Witness | Step::Search(_) | Step::Manifest | Step::Later | Step::Claims | Step::Folder => {
-                let path = place.manifest(self.chosen.0);
+                let path = partition_path.manifest(self.chosen.0);
                 self.manifest = Manifest::decode(bytes).map_err(|error| RestoreError::Corrupt(path, error))?;
                 self.entries = self.manifest.entries.clone().into();
-                self.find_start(place)
+                self.find_start(partition_path)
             }
             Step::Page(page) => {
                 let older = page.decode(bytes).map_err(corrupt(page.name))?;
                 older.into_iter().rev().for_each(|entry| self.entries.push_front(entry));
-                self.find_start(place)
+                self.find_start(partition_path)
             }
             Step::Tail(entry) => {
                 let (footer, snapshot) = bytes.split_at(bytes.len().min(entry.footer_len as usize));
@@ -234,10 +233,10 @@ impl Seed {
                     return Err(corrupt(entry.name)(FormatError::Checksum));
                 }
                 let log = self.open(Some((entry.end, bytes.slice_ref(snapshot))))?;
-                self.download(log, entry, Footer { blocks: Vec::new(), ..footer }, place)
+                self.download(log, entry, Footer { blocks: Vec::new(), ..footer }, partition_path)
             }
             Step::Footer(log, entry) => {
-                self.download(log, entry, Footer::decode(bytes).map_err(corrupt(entry.name))?, place)
+                self.download(log, entry, Footer::decode(bytes).map_err(corrupt(entry.name))?, partition_path)
             }
             Step::Blocks(mut log, entry, mut footer) => {
                 let count = chunk(&footer.blocks).map_or(0, |(blocks, _)| blocks.len());
@@ -246,37 +245,43 @@ impl Seed {
                 if footer.blocks.is_empty() && log.end() != entry.end {
                     return Err(corrupt(entry.name)(FormatError::Malformed));
                 }
-                self.download(log, entry, footer, place)
+                self.download(log, entry, footer, partition_path)
             }
         }
     }
 
     /// Goes back through the entries and pages to the place where the log begins.
-    fn find_start(&mut self, place: &Place) -> Result<Next, RestoreError> {
+    fn find_start(&mut self, partition_path: &PartitionPath) -> Result<Next, RestoreError> {
         let may_skip = self.source.as_ref().is_some_and(|source| !source.keeps_all_local);
         let is_decided = |entry: &Entry| self.manifest.undecided.is_none_or(|undecided| entry.end <= undecided);
         let tail = self.entries.iter().rposition(|entry| may_skip && entry.snapshot_len > 0 && is_decided(entry));
         if let Some(entry) = tail.and_then(|at| self.entries.drain(..=at).next_back()) {
             let range = entry.footer().start..entry.snapshot().end;
-            return Ok(self.ask(Request::Get(place.data(entry.name), Some(range)), Step::Tail(entry)));
+            return Ok(self.ask(Request::Get(partition_path.data(entry.name), Some(range)), Step::Tail(entry)));
         }
         let is_unread = |page: &&Page| self.entries.front().is_none_or(|first| page.end <= first.base);
         match self.manifest.pages.iter().rfind(is_unread).copied() {
-            Some(page) => Ok(self.ask(Request::Get(place.data(page.name), None), Step::Page(page))),
-            None => self.download(self.open(None)?, Entry::default(), Footer::default(), place),
+            Some(page) => Ok(self.ask(Request::Get(partition_path.data(page.name), None), Step::Page(page))),
+            None => self.download(self.open(None)?, Entry::default(), Footer::default(), partition_path),
         }
     }
 
-    fn open(&self, tail: Option<(i64, Bytes)>) -> Result<Seedling, RestoreError> {
-        Seedling::open(&self.disk, self.partition, &self.config, self.manifest.log_start, tail)
+    fn open(&self, tail: Option<(i64, Bytes)>) -> Result<UnregisteredLog, RestoreError> {
+        UnregisteredLog::open(&self.disk, self.partition, &self.config, self.manifest.log_start, tail)
     }
 
     /// Asks for the blocks of `entry` that are left in `footer`, or for the next object, or completes the log.
-    fn download(&mut self, log: Seedling, entry: Entry, footer: Footer, place: &Place) -> Result<Next, RestoreError> {
+    fn download(
+        &mut self,
+        log: UnregisteredLog,
+        entry: Entry,
+        footer: Footer,
+        partition_path: &PartitionPath,
+    ) -> Result<Next, RestoreError> {
         Ok(if let Some((_, range)) = chunk(&footer.blocks) {
-            self.ask(Request::Get(place.data(entry.name), Some(range)), Step::Blocks(log, entry, footer))
+            self.ask(Request::Get(partition_path.data(entry.name), Some(range)), Step::Blocks(log, entry, footer))
         } else if let Some(next) = self.entries.pop_front() {
-            self.ask(Request::Get(place.data(next.name), Some(next.footer())), Step::Footer(log, next))
+            self.ask(Request::Get(partition_path.data(next.name), Some(next.footer())), Step::Footer(log, next))
         } else {
             Next::Done(log.complete(&self.manifest, self.chosen.1, self.chosen.1 > self.epoch, &entry, &footer)?)
         })

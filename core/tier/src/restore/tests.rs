@@ -6,18 +6,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_protocol::{BatchBuilder, Codec, marker_batch};
 use millrace_storage::wal::{HardState, Record};
-use millrace_storage::{CrashKind, Disk, FaultPlan, Known, Log, LogConfig, SimDisk, TierSizes, partition_dir};
+use millrace_storage::{CrashKind, Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk, TierSizes, partition_dir};
 use millrace_types::TransactionOutcome::{Abort, Commit};
 use millrace_types::{Instant, Marker, Now, Producer, TierSettings, TopicId, TopicPartition, TransactionFlow};
 use parking_lot::Mutex;
 
 use super::*;
-use crate::{EpochMark, Failure, FormatError, Manifest, MemoryStore, Name, Place, Scene, StoreError};
+use crate::{EpochMark, Failure, FormatError, Manifest, MemoryStore, Name, PartitionPath, StoreError, UploadContext};
 use crate::{UploadEffect, Uploader};
 
 const NOW: Now = Now { instant: Instant::ZERO, wall: 1_000 };
 const EPOCH: i32 = (1 << 20) - 1;
-const ALL: Reach = Reach::Uploaded(i32::MAX);
+const ALL: RestoreRange = RestoreRange::Uploaded(i32::MAX);
 
 /// The end of the uploaded records. Producers 7 and 8 have a transaction across it, and only 8 aborts.
 const END: i64 = 24;
@@ -26,8 +26,8 @@ fn partition(number: i32) -> TopicPartition {
     TopicPartition::new(TopicId(uuid::Uuid::nil()), number)
 }
 
-fn place() -> Place {
-    Place::new("c/t/", 0)
+fn partition_path() -> PartitionPath {
+    PartitionPath::new("c/t/", 0)
 }
 
 fn config(keeps_all_local: bool) -> LogConfig {
@@ -53,7 +53,7 @@ fn blank(seed: u64) -> SimDisk {
 fn open(disk: &SimDisk, config: LogConfig, records: &[Record]) -> Log {
     let (disk, mut state): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), HardState::default());
     records.iter().for_each(|record| state.apply(record));
-    let known = Known::from_state(&state, false);
+    let known = RecoveryInput::from_state(&state, false);
     let (log, recovery) = Log::open(&disk, &partition_dir(partition(0)), partition(0), config, &known, NOW).unwrap();
     assert!(recovery.corruption.is_none() && recovery.corrupt_segments.is_empty(), "{recovery:?}");
     log
@@ -83,11 +83,19 @@ fn store() -> Mutex<MemoryStore> {
     log.view().set_high_watermark(END + 2);
     let (settings, epochs) = (&config(false).tier.unwrap(), &|| vec![EpochMark { epoch: 3, start: 0, nonce: 9 }]);
     let check_interval = Duration::from_secs(1);
-    let scene =
-        Scene { now: NOW, log: &log, settings, epochs, deleted: 0, recovered: 0, is_compacting: false, check_interval };
+    let fixture = UploadContext {
+        now: NOW,
+        log: &log,
+        settings,
+        epochs,
+        deleted: 0,
+        recovered: 0,
+        is_compacting: false,
+        check_interval,
+    };
     let (mut uploader, mut effects) = (Uploader::new(settings, 0, 3), Vec::new());
     loop {
-        uploader.advance(&scene, &mut effects);
+        uploader.advance(&fixture, &mut effects);
         match effects.pop() {
             Some(UploadEffect::Call(ticket, _, request)) => uploader.answered(ticket, store.call(&request)),
             Some(UploadEffect::Pack(ticket, pack)) => uploader.packed(ticket, pack.run()),
@@ -95,14 +103,14 @@ fn store() -> Mutex<MemoryStore> {
         }
     }
     let store = Mutex::new(store);
-    let origin = Archive(&|request| store.lock().call(request)).pin(&place(), EPOCH, ALL).unwrap();
+    let origin = Archive(&|request| store.lock().call(request)).pin(&partition_path(), EPOCH, ALL).unwrap();
     assert_eq!((origin.offsets, origin.ends_at, origin.bytes), (0..END, Some(NOW.wall), pin(&store).manifest.bytes()));
     store
 }
 
 fn pin(store: &Mutex<MemoryStore>) -> Survey {
     let archive = Archive(&|request| store.lock().call(request));
-    archive.pin(&place(), EPOCH, ALL).and_then(|_| archive.survey(&place())).unwrap()
+    archive.pin(&partition_path(), EPOCH, ALL).and_then(|_| archive.survey(&partition_path())).unwrap()
 }
 
 /// Runs a seed. Each call fails once.
@@ -157,12 +165,13 @@ fn a_power_loss_at_any_step_leads_to_the_same_log_without_open_transactions() {
 fn a_manifest_that_was_cut_is_replayed_from_its_last_snapshot() {
     let store = store();
     pin(&store);
-    let Survey { manifest, entries, .. } = Archive(&|request| store.lock().call(request)).survey(&place()).unwrap();
+    let Survey { manifest, entries, .. } =
+        Archive(&|request| store.lock().call(request)).survey(&partition_path()).unwrap();
     for end in 3..END - 2 {
         let entries: Vec<_> = entries.iter().filter(|entry| entry.base < end).map(|entry| entry.cut(end)).collect();
         let tail = entries.iter().rfind(|entry| entry.snapshot_len > 0).map_or(1, |entry| entry.end);
         let cut = Manifest { log_start: 1, pages: Vec::new(), entries, ..manifest.clone() };
-        store.lock().objects.insert(place().manifest(pinned(EPOCH)), cut.encode());
+        store.lock().objects.insert(partition_path().manifest(pinned(EPOCH)), cut.encode());
         let log = restored(false, &store);
         assert_eq!((log.local_start(), log.log_end(), aborted_from(&log, end).len()), (tail, end + 2, 2));
     }
@@ -171,7 +180,10 @@ fn a_manifest_that_was_cut_is_replayed_from_its_last_snapshot() {
 #[test]
 fn a_late_manifest_of_the_old_leader_changes_nothing() {
     let store = store();
-    store.lock().objects.insert(place().manifest(Name { epoch: 3, counter: 99 }), Manifest::default().encode());
+    store
+        .lock()
+        .objects
+        .insert(partition_path().manifest(Name { epoch: 3, counter: 99 }), Manifest::default().encode());
     assert_eq!((pin(&store).manifest.end(), restored(false, &store).local_start()), (END, END));
 }
 
@@ -183,9 +195,9 @@ fn a_log_begins_empty_only_after_a_leader_or_in_an_added_partition() {
     }
     assert_eq!(grow(&disk, 1, true, &store).unwrap(), []);
     grow(&disk, 0, true, &store).unwrap();
-    store.lock().objects.remove(&place().manifest(pinned(EPOCH)));
+    store.lock().objects.remove(&partition_path().manifest(pinned(EPOCH)));
     assert!(matches!(grow(&blank(0), 0, true, &store), Err(RestoreError::Missing(_))));
-    store.lock().objects.insert(place().manifest(pinned(EPOCH + 1)), Bytes::new());
+    store.lock().objects.insert(partition_path().manifest(pinned(EPOCH + 1)), Bytes::new());
     assert_eq!(grow(&disk, 0, true, &store).unwrap(), [Record::Recovering { tp: partition(0), recovering: true }]);
     assert!(disk.list(&partition_dir(partition(0))).is_err(), "the files of the first attempt are gone");
 }
@@ -194,15 +206,15 @@ fn a_log_begins_empty_only_after_a_leader_or_in_an_added_partition() {
 fn a_flipped_bit_stops_a_seed_and_is_found_by_an_audit() {
     let store = store();
     let last = *pin(&store).entries.last().unwrap();
-    let path = place().data(last.name);
+    let path = partition_path().data(last.name);
     let intact = store.lock().objects[&path].clone();
     for (position, all) in [(3, true), (last.footer().start + 9, true), (last.snapshot().start + 9, false)] {
         let mut bytes = intact.to_vec();
         bytes[position as usize] ^= 1;
         store.lock().objects.insert(path.clone(), bytes.into());
         assert!(matches!(grow(&blank(0), 0, all, &store), Err(RestoreError::Corrupt(named, _)) if named == path));
-        let audit = Archive(&|request| store.lock().call(request)).audit(&place(), true).unwrap();
-        assert_eq!(audit.flaws[&path], Flaw::Corrupt(FormatError::Checksum));
+        let audit = Archive(&|request| store.lock().call(request)).audit(&partition_path(), true).unwrap();
+        assert_eq!(audit.flaws[&path], Discrepancy::Corrupt(FormatError::Checksum));
     }
 }
 
@@ -211,14 +223,24 @@ fn an_audit_tells_the_flaws_apart_in_listings_of_one_name() {
     let store = store();
     let (archive, entries) = (Archive(&|request| store.lock().call(request)), pin(&store).entries);
     store.lock().page_len = 1;
-    store.lock().objects.remove(&place().data(entries[0].name));
+    store.lock().objects.remove(&partition_path().data(entries[0].name));
     let last = entries.last().unwrap().name;
     let names = [entries[1].name, Name { counter: last.counter + 2, ..last }, pinned(4), pinned(EPOCH + 1)]
-        .map(|name| place().data(name));
+        .map(|name| partition_path().data(name));
     let others = ["c/t/0/data/x", "c/t/1/zz", "c/t/10/a", "c/t/x"].map(str::to_owned);
     store.lock().objects.extend(names.into_iter().chain(others).map(|path| (path, Bytes::new())));
-    let flaws: Vec<_> = archive.audit(&place(), true).unwrap().flaws.into_values().take(6).collect();
-    let size = Flaw::Size(0, entries[1].snapshot().end);
-    assert_eq!(flaws, [Flaw::Missing, size, Flaw::Orphan, Flaw::Unexplained, Flaw::Pending, Flaw::Unknown]);
+    let flaws: Vec<_> = archive.audit(&partition_path(), true).unwrap().flaws.into_values().take(6).collect();
+    let size = Discrepancy::Size(0, entries[1].snapshot().end);
+    assert_eq!(
+        flaws,
+        [
+            Discrepancy::Missing,
+            size,
+            Discrepancy::Orphan,
+            Discrepancy::Unexplained,
+            Discrepancy::Pending,
+            Discrepancy::Unknown
+        ]
+    );
     assert_eq!(archive.children("c/t/").unwrap(), ["0/", "1/", "10/", "x"]);
 }

@@ -3,23 +3,23 @@
 use millrace_mutation::mutation;
 use millrace_types::{LeaderEpoch, generation_of};
 
-use super::line::Line;
+use super::line::CallSequence;
 use crate::edit;
 use crate::manifest::{Anchor, Manifest};
 use crate::name::Name;
-use crate::point::{Extent, Want};
+use crate::point::{Extent, ManifestRequest};
 
 /// The most anchors of one taker that no point names. A put that seemed to fail may still publish one.
 const UNPUBLISHED: usize = 2;
 
 /// Whether compaction has removed records because of others that the point lacks.
 #[mutation(AnchorLaterCompaction => false)]
-pub(super) fn is_overtaken(want: &Want, manifest: &Manifest) -> bool {
+pub(super) fn is_overtaken(want: &ManifestRequest, manifest: &Manifest) -> bool {
     manifest.compared > want.extent.stable.max(manifest.log_start)
 }
 
 /// Returns the anchor that serves `want`. One of an earlier leader may have records that this log has given up.
-pub(super) fn find(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Option<Anchor> {
+pub(super) fn find(want: &ManifestRequest, manifest: &Manifest, epoch: LeaderEpoch) -> Option<Anchor> {
     let Extent { start, end, .. } = want.extent;
     let is_current = |anchor: &Anchor| anchor.name.epoch == epoch && anchor.copied_at == manifest.copied_at;
     let covers = |anchor: &Anchor| anchor.log_start >= start && anchor.end >= end && anchor.needed <= want.needed;
@@ -29,12 +29,12 @@ pub(super) fn find(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Opti
 
 /// Only the taker knows whether it is about to publish an anchor.
 #[mutation(ReleaseOthersAnchors => true)]
-fn is_own(want: &Want, anchor: &Anchor) -> bool {
+fn is_own(want: &ManifestRequest, anchor: &Anchor) -> bool {
     anchor.taker == want.taker
 }
 
 /// Returns the anchors that stay.
-pub(super) fn retained(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
+pub(super) fn retained(want: &ManifestRequest, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
     let (oldest, serving) = (want.published.iter().min(), find(want, manifest, epoch));
     let is_unpublished = |anchor: &&Anchor| Some(&anchor.name) > oldest && !want.published.contains(&anchor.name);
     let (own, others): (Vec<_>, Vec<_>) =
@@ -54,7 +54,13 @@ pub(super) fn retained(want: &Want, manifest: &Manifest, epoch: LeaderEpoch) -> 
 /// Returns the anchor for `manifest`, which gets `name`. Returns `None` while it waits for a page.
 ///
 /// The objects of a compacted copy are replaced although nobody has deleted their records, so all of them stay.
-pub(super) fn new(want: &Want, manifest: &Manifest, name: Name, is_compacted: bool, line: &mut Line) -> Option<Anchor> {
+pub(super) fn new(
+    want: &ManifestRequest,
+    manifest: &Manifest,
+    name: Name,
+    is_compacted: bool,
+    line: &mut CallSequence,
+) -> Option<Anchor> {
     let (needed, log_start, copied_at) = (want.needed, manifest.log_start, manifest.copied_at);
     let first = edit::first_above(manifest, if is_compacted { 0 } else { needed }, &mut |page| line.page(page));
     // A page that cannot be read stops no upload.
@@ -69,10 +75,10 @@ mod tests {
     use super::*;
     use crate::mutation::{Mutation, assert_noticed};
 
-    fn want(published: Vec<Name>) -> Want {
+    fn want(published: Vec<Name>) -> ManifestRequest {
         let extent =
             Extent { broker: BrokerId(1), epoch: 1, start: 0, stable: 10, end: 12, last_epoch: Some(1), tiered: 0 };
-        Want { extent, needed: 0, published, taker: BrokerId(1) }
+        ManifestRequest { extent, needed: 0, published, taker: BrokerId(1) }
     }
 
     /// Such a copy lacks a key's value at the point if a later record has replaced it.

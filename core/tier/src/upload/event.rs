@@ -10,7 +10,7 @@ use crate::manifest::EpochMark;
 use crate::store::{Lane, Request};
 
 /// A leader as its uploader sees it. The leader has committed all records of earlier epochs.
-pub struct Scene<'a> {
+pub struct UploadContext<'a> {
     /// The time.
     pub now: Now,
     /// The log.

@@ -5,16 +5,16 @@ use millrace_types::Instant;
 
 use super::event::{Ticket, UploadEffect};
 use crate::manifest::{Entry, Page};
-use crate::name::{Name, Place};
-use crate::status::Trouble;
-use crate::store::{Backoff, Failure, Lane, Listed, Outcome, Request, Response};
+use crate::name::{Name, PartitionPath};
+use crate::status::TieringProblem;
+use crate::store::{Backoff, Failure, Lane, ListedObject, Outcome, Request, Response};
 
 /// A line of calls. Its user repeats a method until that returns `Some`, and may change its mind in between.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct CallSequence {
     pub(super) ticket: Ticket,
-    pub(super) place: Place,
-    pub(super) trouble: Option<Trouble>,
+    pub(super) partition_path: PartitionPath,
+    pub(super) problem: Option<TieringProblem>,
     now: Instant,
     /// The description of the call under way, and its outcome once that has arrived.
     call: Option<(String, Option<Outcome>)>,
@@ -25,10 +25,20 @@ pub(super) struct Line {
     page: Option<(Name, Vec<Entry>)>,
 }
 
-impl Line {
-    pub(super) fn new(ticket: Ticket, place: Place) -> Self {
+impl CallSequence {
+    pub(super) fn new(ticket: Ticket, partition_path: PartitionPath) -> Self {
         let (now, backoff) = (Instant::ZERO, Backoff::default());
-        Self { ticket, place, trouble: None, now, call: None, unsent: None, paused_until: now, backoff, page: None }
+        Self {
+            ticket,
+            partition_path,
+            problem: None,
+            now,
+            call: None,
+            unsent: None,
+            paused_until: now,
+            backoff,
+            page: None,
+        }
     }
 
     /// Sets the time, and returns whether the line is neither waiting nor paused.
@@ -62,18 +72,18 @@ impl Line {
 
     /// Whether the last call has failed, and has not been repeated yet.
     pub(super) const fn is_failing(&self) -> bool {
-        self.call.is_none() && self.trouble.is_some()
+        self.call.is_none() && self.problem.is_some()
     }
 
     /// Pauses the line.
-    pub(super) fn fail(&mut self, trouble: Trouble) {
+    pub(super) fn fail(&mut self, problem: TieringProblem) {
         self.paused_until = self.now.after(self.backoff.pause());
-        self.trouble = Some(trouble);
+        self.problem = Some(problem);
     }
 
-    /// Notes progress, which ends the trouble.
+    /// Clears the upload error after a success.
     pub(super) fn succeed(&mut self) {
-        (self.trouble, self.backoff) = (None, Backoff::default());
+        (self.problem, self.backoff) = (None, Backoff::default());
     }
 
     /// Returns `Some(None)` if a get finds no object.
@@ -89,7 +99,7 @@ impl Line {
         match outcome {
             Ok(response) => Some(Some(response)),
             Err(error) => {
-                self.fail(Trouble::Store(error.cause));
+                self.fail(TieringProblem::Store(error.cause));
                 (error.failure == Failure::NotFound).then_some(None)
             }
         }
@@ -111,11 +121,15 @@ impl Line {
     ) -> Option<Option<T>> {
         let response = self.call(Lane::Control, format!("get {path}"), || Request::Get(path.to_owned(), None))?;
         let Some(Response::Bytes(bytes)) = response else { return Some(None) };
-        Some(decode(&bytes).map_err(|error| self.fail(Trouble::Store(format!("{path} is corrupt: {error}")))).ok())
+        Some(
+            decode(&bytes)
+                .map_err(|error| self.fail(TieringProblem::Store(format!("{path} is corrupt: {error}"))))
+                .ok(),
+        )
     }
 
     /// Returns the next page of a listing, and advances `after`. It is `None` after the last page.
-    pub(super) fn list(&mut self, folder: String, after: &mut Option<String>) -> Option<Vec<Listed>> {
+    pub(super) fn list(&mut self, folder: String, after: &mut Option<String>) -> Option<Vec<ListedObject>> {
         let what = format!("list {folder}");
         let response = self.call(Lane::Control, what, || Request::List { folder, after: after.clone() })??;
         let Response::Page { objects, has_more } = response else { return None };
@@ -126,7 +140,7 @@ impl Line {
     /// Returns the entries of `page` that count.
     pub(super) fn page(&mut self, page: &Page) -> Option<Vec<Entry>> {
         if self.page.as_ref().is_none_or(|(name, _)| *name != page.name) {
-            self.page = Some((page.name, self.get(&self.place.data(page.name), |bytes| page.decode(bytes))??));
+            self.page = Some((page.name, self.get(&self.partition_path.data(page.name), |bytes| page.decode(bytes))??));
         }
         self.page.as_ref().map(|(_, entries)| page.counting(entries))
     }

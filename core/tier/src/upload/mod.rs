@@ -24,6 +24,6 @@ mod plan;
 mod sweeper;
 mod uploader;
 
-pub use event::{Scene, Ticket, UploadEffect};
+pub use event::{Ticket, UploadContext, UploadEffect};
 pub use pack::{Pack, Packed};
 pub use uploader::Uploader;

@@ -4,8 +4,8 @@ use millrace_mutation::mutation;
 use millrace_storage::Log;
 use millrace_types::Offset;
 
-use super::event::Scene;
-use super::line::Line;
+use super::event::UploadContext;
+use super::line::CallSequence;
 use super::pack::Pack;
 use crate::manifest::{Entry, Manifest};
 
@@ -18,8 +18,13 @@ const DAY_MS: i64 = 24 * 3_600_000;
 /// Returns the job for the next objects, and whether they replace all earlier ones, which have `bytes` in all.
 ///
 /// A round ends with a sealed segment, or at `wanted` if a restore point needs the records up to there.
-pub(super) fn round(manifest: &Manifest, bytes: u64, wanted: Offset, scene: &Scene<'_>) -> Option<(Pack, bool)> {
-    let Scene { log, settings, now, .. } = scene;
+pub(super) fn round(
+    manifest: &Manifest,
+    bytes: u64,
+    wanted: Offset,
+    context: &UploadContext<'_>,
+) -> Option<(Pack, bool)> {
+    let UploadContext { log, settings, now, .. } = context;
     let (from, sizes) = (manifest.end().max(log.log_start()), log.config().tier_sizes);
     let compared = log.compaction_state().compared;
     if !settings.copies {
@@ -31,7 +36,7 @@ pub(super) fn round(manifest: &Manifest, bytes: u64, wanted: Offset, scene: &Sce
         // Appending compacted records would mix two passes in one copy, and a deleted key could return.
         let may_append = from >= compared;
         let least = from.max(compared);
-        let is_due = !scene.is_compacting && (!may_append || is_outgrown(manifest, bytes, scene));
+        let is_due = !context.is_compacting && (!may_append || is_outgrown(manifest, bytes, context));
         if is_due && to >= least.max(log.log_start() + 1) {
             return Some((Pack::new(log.exports(log.log_start()..to).collect(), sizes, now.wall)?, true));
         }
@@ -44,9 +49,9 @@ pub(super) fn round(manifest: &Manifest, bytes: u64, wanted: Offset, scene: &Sce
     }
     let mut objects = 0;
     let exports = log.exports(from..to).take_while(|export| {
-        let has_room = objects < ROUND;
+        let has_capacity = objects < ROUND;
         objects += export.size().div_ceil(sizes.object.into());
-        has_room
+        has_capacity
     });
     Some((Pack::new(exports.collect(), sizes, now.wall)?, false))
 }
@@ -58,27 +63,27 @@ fn stable_end(log: &Log) -> Offset {
 }
 
 /// Whether the copy of a compacted log is twice the log, or has kept deleted keys for a day.
-fn is_outgrown(manifest: &Manifest, bytes: u64, scene: &Scene<'_>) -> bool {
-    let compacted = scene.log.compaction_state();
+fn is_outgrown(manifest: &Manifest, bytes: u64, context: &UploadContext<'_>) -> bool {
+    let compacted = context.log.compaction_state();
     let keeps_deleted = manifest.purged < compacted.purged;
-    (keeps_deleted && scene.now.wall.saturating_sub(manifest.copied_at) >= DAY_MS)
-        || (compacted.compared > 0 && bytes / 2 > scene.log.size_bytes())
+    (keeps_deleted && context.now.wall.saturating_sub(manifest.copied_at) >= DAY_MS)
+        || (compacted.compared > 0 && bytes / 2 > context.log.size_bytes())
 }
 
 /// Returns the oldest objects that retention deletes, of one page at most.
-pub(super) fn expired(manifest: &Manifest, scene: &Scene<'_>, line: &mut Line) -> Option<Vec<Entry>> {
-    let config = scene.log.config();
-    if scene.settings.keeps_all_local || (config.retention_ms < 0 && config.retention_bytes < 0) {
+pub(super) fn expired(manifest: &Manifest, context: &UploadContext<'_>, line: &mut CallSequence) -> Option<Vec<Entry>> {
+    let config = context.log.config();
+    if context.settings.keeps_all_local || (config.retention_ms < 0 && config.retention_bytes < 0) {
         return Some(Vec::new());
     }
     let oldest = manifest.pages.first().map_or_else(|| Some(manifest.entries.clone()), |page| line.page(page))?;
-    let size = manifest.bytes().saturating_add(only_local(scene.log, manifest.end()));
+    let size = manifest.bytes().saturating_add(only_local(context.log, manifest.end()));
     let mut surplus = size.saturating_sub(u64::try_from(config.retention_bytes).unwrap_or(u64::MAX));
     let expired = oldest.into_iter().take_while(|entry| {
         let newest = if entry.max_timestamp < 0 { entry.stored_at } else { entry.max_timestamp };
         let is_surplus = u64::from(entry.bytes) <= surplus;
         surplus = surplus.saturating_sub(entry.bytes.into());
-        is_surplus || (0..scene.now.wall.saturating_sub(newest)).contains(&config.retention_ms)
+        is_surplus || (0..context.now.wall.saturating_sub(newest)).contains(&config.retention_ms)
     });
     Some(expired.collect())
 }

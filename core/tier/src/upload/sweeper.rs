@@ -6,8 +6,8 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
-use super::event::Scene;
-use super::line::Line;
+use super::event::UploadContext;
+use super::line::CallSequence;
 use crate::manifest::{Entry, Manifest};
 use crate::name::Name;
 
@@ -17,7 +17,7 @@ const MAX_GARBAGE: usize = 1_024;
 /// The deletions of one leader. They have their own line, so that uploads go on if the store refuses them.
 #[derive(Debug)]
 pub(super) struct Sweeper {
-    pub(super) line: Line,
+    pub(super) line: CallSequence,
     garbage: VecDeque<String>,
     sweep: Option<Sweep>,
     /// Whether a manifest has dropped objects since the last sweep began.
@@ -38,7 +38,7 @@ struct Sweep {
 }
 
 impl Sweeper {
-    pub(super) const fn new(line: Line) -> Self {
+    pub(super) const fn new(line: CallSequence) -> Self {
         let next_whole = Instant::ZERO;
         Self { line, garbage: VecDeque::new(), sweep: None, has_dropped: false, next_whole, unexplained: 0 }
     }
@@ -58,8 +58,8 @@ impl Sweeper {
     }
 
     /// Takes one step. Returns `None` if there is nothing to do now.
-    pub(super) fn step(&mut self, confirmed: Name, manifest: &Manifest, scene: &Scene<'_>) -> Option<()> {
-        let (line, now) = (&mut self.line, scene.now.instant);
+    pub(super) fn step(&mut self, confirmed: Name, manifest: &Manifest, context: &UploadContext<'_>) -> Option<()> {
+        let (line, now) = (&mut self.line, context.now.instant);
         line.is_ready(now).then_some(())?;
         let Some(sweep) = &mut self.sweep else {
             let is_whole = self.next_whole <= now;
@@ -73,13 +73,13 @@ impl Sweeper {
             return Some(());
         };
         if let Some(path) = sweep.paths.front() {
-            let spared = manifest.spared.filter(|(_, until)| scene.now.wall < *until).map(|(name, _)| name);
+            let spared = manifest.spared.filter(|(_, until)| context.now.wall < *until).map(|(name, _)| name);
             match Name::of(path).filter(|name| is_settled(*name, confirmed) && Some(*name) > spared) {
-                Some(name) if *path == line.place.manifest(name) => {
+                Some(name) if *path == line.partition_path.manifest(name) => {
                     let stays = is_anchored(manifest, name, true) || is_unexplained(manifest, name);
                     if stays { Some(()) } else { line.delete(path) }?;
                 }
-                Some(name) if *path != line.place.data(name) => {}
+                Some(name) if *path != line.partition_path.data(name) => {}
                 Some(name) if lists(manifest, name, line)? => {
                     if sweep.is_whole {
                         sweep.paths.pop_front();
@@ -94,14 +94,14 @@ impl Sweeper {
             }
             sweep.paths.pop_front();
         } else if !sweep.is_listed {
-            let objects = line.list(line.place.folder().to_owned(), &mut sweep.after)?;
+            let objects = line.list(line.partition_path.folder().to_owned(), &mut sweep.after)?;
             sweep.paths = objects.into_iter().map(|object| object.path).collect();
             sweep.is_listed = sweep.after.is_none();
         } else {
             if sweep.is_whole {
                 self.unexplained = sweep.unexplained;
                 self.next_whole =
-                    now.after(Duration::from_millis(scene.settings.sweep_interval_ms.unsigned_abs().max(1)));
+                    now.after(Duration::from_millis(context.settings.sweep_interval_ms.unsigned_abs().max(1)));
             }
             line.succeed();
             self.sweep = None;
@@ -126,7 +126,7 @@ fn is_anchored(manifest: &Manifest, name: Name, is_manifest: bool) -> bool {
     manifest.is_anchored(name, is_manifest)
 }
 
-fn lists(manifest: &Manifest, name: Name, line: &mut Line) -> Option<bool> {
+fn lists(manifest: &Manifest, name: Name, line: &mut CallSequence) -> Option<bool> {
     let has = |entries: &[Entry]| entries.binary_search_by_key(&name, |entry| entry.name).is_ok();
     Some(match manifest.pages.get(manifest.pages.partition_point(|page| page.name < name)) {
         Some(page) => page.name == name || has(&line.page(page)?),

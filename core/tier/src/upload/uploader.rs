@@ -7,22 +7,22 @@ use millrace_mutation::mutation;
 use millrace_storage::ExportError;
 use millrace_types::{FolderId, Instant, LeaderEpoch, Offset, TierSettings};
 
-use super::event::{Scene, Ticket, UploadEffect};
-use super::line::Line;
+use super::event::{Ticket, UploadContext, UploadEffect};
+use super::line::CallSequence;
 use super::pack::Packed;
 use super::sweeper::Sweeper;
 use super::{anchors, plan};
 use crate::edit;
 use crate::manifest::{Entry, Manifest, Page};
-use crate::name::{Name, Place};
-use crate::point::{PointAnswer, Want};
-use crate::status::Trouble;
+use crate::name::{Name, PartitionPath};
+use crate::point::{ManifestRequest, PointAnswer};
+use crate::status::TieringProblem;
 use crate::store::{Lane, Outcome};
 
 /// The state of one leader for one folder. It must live as long as the epoch, since it hands out that epoch's names.
 #[derive(Debug)]
 pub struct Uploader {
-    line: Line,
+    line: CallSequence,
     sweeper: Sweeper,
     step: Step,
     /// The name that was handed out last.
@@ -41,9 +41,9 @@ pub struct Uploader {
     raised: Offset,
     next_retention: Instant,
     /// The reason why the last check of retention has failed.
-    retention_trouble: Option<Trouble>,
+    retention_problem: Option<TieringProblem>,
     /// The last request of a restore point, until a manifest serves it.
-    want: Option<Box<Want>>,
+    want: Option<Box<ManifestRequest>>,
 }
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Uploader {
     #[must_use]
     pub fn new(settings: &TierSettings, partition: i32, epoch: LeaderEpoch) -> Self {
         let ticket = |is_sweep| Ticket { folder: settings.folder, epoch, is_sweep };
-        let line = |is_sweep| Line::new(ticket(is_sweep), Place::new(&settings.path, partition));
+        let line = |is_sweep| CallSequence::new(ticket(is_sweep), PartitionPath::new(&settings.path, partition));
         Self {
             line: line(false),
             sweeper: Sweeper::new(line(true)),
@@ -80,7 +80,7 @@ impl Uploader {
             next: Manifest::default(),
             raised: 0,
             next_retention: Instant::ZERO,
-            retention_trouble: None,
+            retention_problem: None,
             want: None,
         }
     }
@@ -100,7 +100,7 @@ impl Uploader {
     /// The tiered offset, once this leader knows it. It is 0 if no replica may rely on the store.
     #[must_use]
     pub fn tiered(&self) -> Option<Offset> {
-        if self.outdated > 0 || matches!(self.line.trouble, Some(Trouble::Gap(..))) {
+        if self.outdated > 0 || matches!(self.line.problem, Some(TieringProblem::Gap(..))) {
             return Some(0);
         }
         self.confirmed().map(|manifest| if manifest.end() > manifest.log_start { manifest.end() } else { 0 })
@@ -108,9 +108,9 @@ impl Uploader {
 
     /// The reason why uploads or deletions do not advance.
     #[must_use]
-    pub fn trouble(&self) -> Option<Trouble> {
-        let of_deletions = self.retention_trouble.as_ref().or(self.sweeper.line.trouble.as_ref());
-        self.line.trouble.clone().or_else(|| of_deletions.map(|trouble| Trouble::Sweep(trouble.to_string())))
+    pub fn problem(&self) -> Option<TieringProblem> {
+        let of_deletions = self.retention_problem.as_ref().or(self.sweeper.line.problem.as_ref());
+        self.line.problem.clone().or_else(|| of_deletions.map(|problem| TieringProblem::Sweep(problem.to_string())))
     }
 
     /// The number of objects that the last sweep has left unexplained.
@@ -120,7 +120,7 @@ impl Uploader {
     }
 
     /// Works towards a manifest for a restore point (rule B20). Returns `None` until there is an answer.
-    pub fn anchor(&mut self, want: Box<Want>) -> Option<PointAnswer> {
+    pub fn anchor(&mut self, want: Box<ManifestRequest>) -> Option<PointAnswer> {
         let manifest = self.confirmed().filter(|_| !matches!(self.step, Step::Fenced));
         if manifest.is_some_and(|manifest| anchors::is_overtaken(&want, manifest)) {
             return Some(PointAnswer::Overtaken);
@@ -144,23 +144,23 @@ impl Uploader {
         }
     }
 
-    /// Does all that is due. Returns when to call this again at the latest; any change of the scene is a reason too.
-    pub fn advance(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Instant {
-        while self.line.is_ready(scene.now.instant) && self.step(scene, out).is_some() {}
+    /// Does all that is due. Returns when to call this again at the latest; any change of the context is a reason too.
+    pub fn advance(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Instant {
+        while self.line.is_ready(context.now.instant) && self.step(context, out).is_some() {}
         out.extend(self.line.take_unsent());
-        let retention = Some(self.next_retention).filter(|at| *at > scene.now.instant);
+        let retention = Some(self.next_retention).filter(|at| *at > context.now.instant);
         let deadline = self.line.deadline(retention.unwrap_or(Instant::NEVER));
         let Some(confirmed) = self.confirmed.filter(|_| !matches!(self.step, Step::Fenced)) else { return deadline };
-        while self.sweeper.step(confirmed, &self.manifest, scene).is_some() {}
+        while self.sweeper.step(confirmed, &self.manifest, context).is_some() {}
         out.extend(self.sweeper.line.take_unsent());
         deadline.min(self.sweeper.deadline())
     }
 
     /// Takes one step. Returns `None` if it has to wait.
-    fn step(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<()> {
+    fn step(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<()> {
         let (line, own) = (&mut self.line, self.name);
         self.step = match &mut self.step {
-            Step::Claim => line.put(Lane::Control, line.place.manifest(own), Vec::new).map(|()| FIND)?,
+            Step::Claim => line.put(Lane::Control, line.partition_path.manifest(own), Vec::new).map(|()| FIND)?,
             Step::Find { after, greatest, has_own } => {
                 let names = manifests(line, after)?;
                 *greatest = names.iter().copied().filter(|name| !name.is_claim()).max().or(*greatest);
@@ -173,27 +173,29 @@ impl Uploader {
                 }
             }
             // An earlier leader may have replaced that manifest since the listing.
-            Step::Read(name) => line.get(&line.place.manifest(*name), Manifest::decode)?.map_or(FIND, |manifest| {
-                self.manifest = manifest;
-                Step::Cut(*name)
-            }),
-            &mut Step::Cut(name) => self.cut(name, scene, out)?,
-            Step::Idle => self.begin_round(scene, out)?,
+            Step::Read(name) => {
+                line.get(&line.partition_path.manifest(*name), Manifest::decode)?.map_or(FIND, |manifest| {
+                    self.manifest = manifest;
+                    Step::Cut(*name)
+                })
+            }
+            &mut Step::Cut(name) => self.cut(name, context, out)?,
+            Step::Idle => self.begin_round(context, out)?,
             Step::Pack(packed) => {
                 let Packed(objects) = packed.take()?;
-                self.name_objects(objects, scene)
+                self.name_objects(objects, context)
             }
             // The round keeps its files mapped. During an outage, deleting records must still free their space.
-            Step::Put(_) if line.is_failing() && self.next.log_start < scene.log.log_start() => Step::Idle,
+            Step::Put(_) if line.is_failing() && self.next.log_start < context.log.log_start() => Step::Idle,
             Step::Put(objects) => match objects.front() {
                 Some((name, parts)) => {
-                    line.put(Lane::Upload, line.place.data(*name), || parts.clone())?;
+                    line.put(Lane::Upload, line.partition_path.data(*name), || parts.clone())?;
                     return objects.pop_front().map(drop);
                 }
-                None => self.name_manifest(scene)?,
+                None => self.name_manifest(context)?,
             },
             Step::Publish => {
-                line.put(Lane::Control, line.place.manifest(own), || vec![self.next.encode()])?;
+                line.put(Lane::Control, line.partition_path.manifest(own), || vec![self.next.encode()])?;
                 Step::Confirm { after: None, has_own: false }
             }
             Step::Confirm { after, has_own } => {
@@ -212,23 +214,23 @@ impl Uploader {
     }
 
     /// Makes the manifest `name` of an earlier leader agree with the log (rule B7).
-    fn cut(&mut self, name: Name, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
-        let (partition, start, line) = (scene.log.partition(), scene.log.log_start(), &mut self.line);
+    fn cut(&mut self, name: Name, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
+        let (partition, start, line) = (context.log.partition(), context.log.log_start(), &mut self.line);
         if let Some(undecided) = undecided(&self.manifest) {
             self.manifest = edit::keep(&self.manifest, 0..undecided, &mut |page| line.page(page))?;
         }
         let (from, end) = (self.manifest.log_start.max(start), self.manifest.end());
-        let lost = edit::divergence(&self.manifest, &(scene.epochs)(), from);
+        let lost = edit::divergence(&self.manifest, &(context.epochs)(), from);
         // A compacted copy lacks values because of later records and markers, also of those above its end.
-        let is_compacted = scene.settings.keeps_all_local && self.manifest.compared > 0;
-        let is_useless = is_compacted && (lost.is_some() || name.epoch < scene.recovered);
+        let is_compacted = context.settings.keeps_all_local && self.manifest.compared > 0;
+        let is_useless = is_compacted && (lost.is_some() || name.epoch < context.recovered);
         self.outdated = if is_useless { lost.unwrap_or(end) } else { 0 };
         if let Some(kept) = is_useless.then_some(0).or(lost) {
             let first = edit::first_above(&self.manifest, kept, &mut |page| line.page(page))?;
             self.manifest = edit::keep(&self.manifest, 0..kept, &mut |page| line.page(page))?;
             if let Some(from) = lost {
                 self.manifest.leave_unexplained(first.unwrap_or(name), self.name);
-                let manifest = line.place.manifest(name);
+                let manifest = line.partition_path.manifest(name);
                 tracing::error!(%partition, from, to = end, manifest, "the store has records that this log lacks; they stay until `millrace remote clean` deletes them");
             }
         } else if name.is_claim() {
@@ -238,64 +240,64 @@ impl Uploader {
         if self.manifest.end() <= from {
             self.manifest = self.manifest.emptied();
         }
-        let (end, local_start) = (self.manifest.end().max(start), scene.log.local_start());
+        let (end, local_start) = (self.manifest.end().max(start), context.log.local_start());
         if end < local_start {
             // Look again after a pause: the operator may put the manifest back, or give the records up.
-            self.line.fail(Trouble::Gap(end, local_start));
+            self.line.fail(TieringProblem::Gap(end, local_start));
             self.manifest = Manifest::default();
             return Some(FIND);
         }
         self.line.succeed();
         self.bytes = self.manifest.bytes();
-        self.raise_start(self.manifest.log_start, scene, out);
+        self.raise_start(self.manifest.log_start, context, out);
         Some(Step::Idle)
     }
 
-    fn raise_start(&mut self, start: Offset, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) {
-        if start > scene.log.log_start() {
+    fn raise_start(&mut self, start: Offset, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) {
+        if start > context.log.log_start() {
             self.raised = start;
             out.push(UploadEffect::RaiseStart(start));
         }
     }
 
-    fn begin_round(&mut self, scene: &Scene<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
-        let start = scene.log.log_start();
+    fn begin_round(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
+        let start = context.log.log_start();
         let is_current = self.confirmed.is_some() && self.manifest.log_start >= start;
-        if is_current && self.raised <= start && self.next_retention <= scene.now.instant {
-            let expired = plan::expired(&self.manifest, scene, &mut self.line);
+        if is_current && self.raised <= start && self.next_retention <= context.now.instant {
+            let expired = plan::expired(&self.manifest, context, &mut self.line);
             if expired.is_some() || self.line.is_paused() {
                 // A page that cannot be read delays retention, but no upload.
-                self.retention_trouble = self.line.trouble.take_if(|_| expired.is_none());
-                self.expire(expired.as_deref().unwrap_or_default(), scene, out);
+                self.retention_problem = self.line.problem.take_if(|_| expired.is_none());
+                self.expire(expired.as_deref().unwrap_or_default(), context, out);
             }
             expired?;
         }
         // The manifest follows a log start offset only when no later leader can lack it.
-        if scene.deleted < start.max(self.raised) {
+        if context.deleted < start.max(self.raised) {
             return None;
         }
         // An outdated copy serves a restore better than an empty manifest.
         let is_served = self.is_served();
-        let needs_records = (is_current && is_served) || (scene.settings.keeps_all_local && start < self.outdated);
+        let needs_records = (is_current && is_served) || (context.settings.keeps_all_local && start < self.outdated);
         // Deletions do not wait for records that cannot be read.
-        let skips_upload = !needs_records && matches!(self.line.trouble, Some(Trouble::Local(_)));
+        let skips_upload = !needs_records && matches!(self.line.problem, Some(TieringProblem::Local(_)));
         let wanted = self.want.as_deref().map_or(0, |want| want.extent.end);
-        let round = plan::round(&self.manifest, self.bytes, wanted, scene).filter(|_| !skips_upload);
+        let round = plan::round(&self.manifest, self.bytes, wanted, context).filter(|_| !skips_upload);
         if needs_records && round.is_none() {
             self.line.succeed();
             return None;
         }
         let replaces = round.as_ref().is_some_and(|(_, replaces)| *replaces);
         self.next = if replaces || self.manifest.end() <= start {
-            let (compacted, copied_at) = (scene.log.compaction_state(), scene.now.wall);
+            let (compacted, copied_at) = (context.log.compaction_state(), context.now.wall);
             let (compared, purged) = (compacted.compared, compacted.purged);
             Manifest { log_start: start, copied_at, compared, purged, ..self.manifest.emptied() }
         } else {
             edit::keep(&self.manifest, start..Offset::MAX, &mut |page| self.line.page(page))?
         };
-        self.next.spared = self.manifest.spared.filter(|(_, until)| scene.now.wall < *until);
-        self.next.epochs = (scene.epochs)();
-        let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), scene)) };
+        self.next.spared = self.manifest.spared.filter(|(_, until)| context.now.wall < *until);
+        self.next.epochs = (context.epochs)();
+        let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), context)) };
         out.push(UploadEffect::Pack(self.line.ticket, pack));
         Some(Step::Pack(None))
     }
@@ -314,11 +316,11 @@ impl Uploader {
     }
 
     /// Gives the next manifest its name and its anchors.
-    fn name_manifest(&mut self, scene: &Scene<'_>) -> Option<Step> {
+    fn name_manifest(&mut self, context: &UploadContext<'_>) -> Option<Step> {
         let (name, next) = (Name { counter: self.name.counter + 1, ..self.name }, &mut self.next);
         if let Some(want) = self.want.as_deref().filter(|want| next.end() >= want.extent.end) {
             if anchors::find(want, next, name.epoch).is_none() && !anchors::is_overtaken(want, next) {
-                let anchor = anchors::new(want, next, name, scene.settings.keeps_all_local, &mut self.line)?;
+                let anchor = anchors::new(want, next, name, context.settings.keeps_all_local, &mut self.line)?;
                 next.anchors.push(anchor);
             }
             next.anchors = anchors::retained(want, next, name.epoch);
@@ -329,20 +331,24 @@ impl Uploader {
 
     /// Raises the log start offset past `expired`. Their entries go with the next manifest, and the objects after that.
     #[mutation(DeleteBeforeManifest => {
-        expired.iter().for_each(|entry| self.sweeper.discard(self.line.place.data(entry.name)));
-        self.next_retention = scene.now.instant.after(scene.check_interval);
-        self.raise_start(expired.last().map_or(0, |last| last.end), scene, out);
+        expired.iter().for_each(|entry| self.sweeper.discard(self.line.partition_path.data(entry.name)));
+        self.next_retention = context.now.instant.after(context.check_interval);
+        self.raise_start(expired.last().map_or(0, |last| last.end), context, out);
     })]
-    fn expire(&mut self, expired: &[Entry], scene: &Scene<'_>, out: &mut Vec<UploadEffect>) {
+    fn expire(&mut self, expired: &[Entry], context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) {
         match expired.last() {
-            Some(last) => self.raise_start(last.end, scene, out),
-            None => self.next_retention = self.line.deadline(scene.now.instant).after(scene.check_interval),
+            Some(last) => self.raise_start(last.end, context, out),
+            None => self.next_retention = self.line.deadline(context.now.instant).after(context.check_interval),
         }
     }
 
     /// Enters the objects of a round into the next manifest.
-    fn name_objects(&mut self, objects: Result<Vec<(Entry, Vec<Bytes>)>, ExportError>, scene: &Scene<'_>) -> Step {
-        let Ok(objects) = objects.map_err(|error| self.line.fail(Trouble::Local(error.to_string()))) else {
+    fn name_objects(
+        &mut self,
+        objects: Result<Vec<(Entry, Vec<Bytes>)>, ExportError>,
+        context: &UploadContext<'_>,
+    ) -> Step {
+        let Ok(objects) = objects.map_err(|error| self.line.fail(TieringProblem::Local(error.to_string()))) else {
             return Step::Idle;
         };
         let mut puts = VecDeque::new();
@@ -350,7 +356,7 @@ impl Uploader {
             self.name.counter += 1;
             self.next.entries.push(Entry { name: self.name, ..entry });
             puts.push_back((self.name, parts));
-            if self.next.entries.len() >= scene.log.config().tier_sizes.page as usize {
+            if self.next.entries.len() >= context.log.config().tier_sizes.page as usize {
                 let entries = std::mem::take(&mut self.next.entries);
                 self.name.counter += 1;
                 self.next.pages.extend(Page::of(self.name, &entries));
@@ -374,7 +380,7 @@ impl Uploader {
         }
         let replaced = self.confirmed.replace(self.name).filter(|name| !earlier.is_anchored(*name, true));
         for name in released().map(|anchor| anchor.name).chain(replaced).filter(|name| !now.is_unexplained(*name)) {
-            self.sweeper.discard(self.line.place.manifest(name));
+            self.sweeper.discard(self.line.partition_path.manifest(name));
         }
         self.line.succeed();
         Step::Idle
@@ -389,11 +395,11 @@ fn first_step() -> Step {
 
 /// A listing that lacks this leader's last put lags or lies, so it may lack the names of others too.
 #[mutation(TrustListing => true)]
-fn is_fresh(line: &mut Line, has_own: bool) -> bool {
+fn is_fresh(line: &mut CallSequence, has_own: bool) -> bool {
     if !has_own {
-        line.fail(Trouble::Store(format!(
+        line.fail(TieringProblem::Store(format!(
             "the listing of {} lacks an object that was just put",
-            line.place.manifests()
+            line.partition_path.manifests()
         )));
     }
     has_own
@@ -411,12 +417,14 @@ fn successor(names: &[Name], own: Name) -> Option<Name> {
     names.last().copied().filter(|last| *last > own)
 }
 
-fn fence(line: &mut Line, later: Name) -> Step {
-    line.trouble = Some(Trouble::Fenced(later.epoch));
+fn fence(line: &mut CallSequence, later: Name) -> Step {
+    line.problem = Some(TieringProblem::Fenced(later.epoch));
     Step::Fenced
 }
 
 /// The next page of the claims and manifests.
-fn manifests(line: &mut Line, after: &mut Option<String>) -> Option<Vec<Name>> {
-    Some(line.list(line.place.manifests(), after)?.iter().filter_map(|object| Name::of(&object.path)).collect())
+fn manifests(line: &mut CallSequence, after: &mut Option<String>) -> Option<Vec<Name>> {
+    Some(
+        line.list(line.partition_path.manifests(), after)?.iter().filter_map(|object| Name::of(&object.path)).collect(),
+    )
 }

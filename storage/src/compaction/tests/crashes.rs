@@ -1,4 +1,4 @@
-//! The exchange of segments under crashes, disk errors, a full disk and other changes of the log.
+//! The swap of segments under crashes, disk errors, a full disk and other changes of the log.
 
 use millrace_types::TransactionOutcome::Abort;
 
@@ -54,7 +54,7 @@ fn a_crash_at_any_point_leaves_the_old_segments_or_the_new_one() {
 }
 
 #[test]
-fn a_crash_during_the_recovery_of_an_exchange_loses_nothing() {
+fn a_crash_during_the_recovery_of_a_swap_loses_nothing() {
     let mut rig = prepared(1);
     let before = rig.shape();
     rig.disk.inject(Fault::new(Operation::Rename, 1).on(".log"));
@@ -67,7 +67,7 @@ fn a_crash_during_the_recovery_of_an_exchange_loses_nothing() {
         rig.disk.set_power_off_after(Some(changes));
         let disk = std::sync::Arc::new(rig.disk.clone()) as _;
         let home = rig.log.config().home(&disk, super::rig::DIR.as_ref(), rig.log.partition());
-        drop(crate::exchange::finish_interrupted(&home));
+        drop(crate::swap::finish_interrupted(&home));
         (0..3).for_each(|_| check_recovered(rig.crashed(CrashKind::Power), COMPACTED));
     }
 }
@@ -91,7 +91,7 @@ fn any_failed_disk_call_leaves_the_log_readable() {
 }
 
 #[test]
-fn an_exchange_that_a_truncation_has_overtaken_is_thrown_away() {
+fn a_swap_that_a_truncation_has_overtaken_is_thrown_away() {
     let mut rig = Rig::new(1);
     rig.segment("a=1|b=1|a=2");
     rig.pass_with(|rig| {
@@ -102,12 +102,12 @@ fn an_exchange_that_a_truncation_has_overtaken_is_thrown_away() {
             rig.history.pop();
         }
     });
-    assert!(!rig.log.is_poisoned() && rig.log.upkeep().cleaner().stats().failures == 0);
+    assert!(!rig.log.is_poisoned() && rig.log.integrity().cleaner().stats().failures == 0);
     assert_eq!((rig.shape().as_str(), rig.log.compaction_state().cleaned), ("a=1|b=1", 0));
 }
 
 #[test]
-fn an_exchange_of_a_deleted_segment_is_thrown_away() {
+fn a_swap_of_a_deleted_segment_is_thrown_away() {
     let mut rig = Rig::new(1);
     rig.configure(|config, _| config.file_delete_delay_ms = 0);
     rig.segment("a=1");
@@ -143,17 +143,14 @@ fn without_space_for_one_segment_the_others_are_compacted_and_tombstones_wait() 
 }
 
 #[test]
-fn every_broken_rule_of_an_exchange_is_noticed() {
+fn every_broken_rule_of_a_swap_is_noticed() {
     assert_noticed(
-        "every_broken_rule_of_an_exchange_is_noticed",
+        "every_broken_rule_of_a_swap_is_noticed",
         &[
-            (Mutation::ExchangeNotFlushed, a_crash_at_any_point_leaves_the_old_segments_or_the_new_one),
-            (Mutation::NoExchangeNote, a_crash_at_any_point_leaves_the_old_segments_or_the_new_one),
-            (Mutation::ExchangeTooLate, an_exchange_that_a_truncation_has_overtaken_is_thrown_away),
-            (
-                Mutation::ExchangeTakesAllSpace,
-                without_space_for_one_segment_the_others_are_compacted_and_tombstones_wait,
-            ),
+            (Mutation::SwapNotFlushed, a_crash_at_any_point_leaves_the_old_segments_or_the_new_one),
+            (Mutation::NoSwapNote, a_crash_at_any_point_leaves_the_old_segments_or_the_new_one),
+            (Mutation::SwapTooLate, a_swap_that_a_truncation_has_overtaken_is_thrown_away),
+            (Mutation::SwapTakesAllSpace, without_space_for_one_segment_the_others_are_compacted_and_tombstones_wait),
         ],
     );
 }

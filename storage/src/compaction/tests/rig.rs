@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::disk::{CrashKind, Disk, FaultPlan, SimDisk};
 use crate::segment::Walk;
-use crate::{CompactionConfig, Known, Log, LogConfig, PassEnd, PassResult, Severity, check_log};
+use crate::{CompactionConfig, Log, LogConfig, PassEnd, PassResult, RecoveryInput, Severity, check_log};
 
 pub(super) const DIR: &str = "topics/t-0";
 /// The tests' `delete.retention.ms`.
@@ -33,7 +33,7 @@ pub(super) struct Rig {
     pub(super) disk: SimDisk,
     pub(super) log: Log,
     /// The state that the write-ahead log would hold.
-    pub(super) known: Known,
+    pub(super) known: RecoveryInput,
     pub(super) wall: Timestamp,
     pub(super) epoch: LeaderEpoch,
     pub(super) codec: Codec,
@@ -58,7 +58,7 @@ impl Rig {
             compaction: Some(compaction),
             ..LogConfig::default()
         };
-        let (disk, known) = (SimDisk::new(seed, FaultPlan::default()), Known::default());
+        let (disk, known) = (SimDisk::new(seed, FaultPlan::default()), RecoveryInput::default());
         let log = open(&disk, config, &known, 1_000_000);
         let (history, removal_limit) = (Vec::new(), Offset::MAX);
         Self { disk, log, known, wall: 1_000_000, epoch: 1, codec: Codec::None, removal_limit, history }
@@ -146,16 +146,14 @@ impl Rig {
 
     /// Runs one pass, due or not. `between` is called before each step.
     pub(super) fn pass_with(&mut self, mut between: impl FnMut(&mut Self)) -> Option<PassEnd> {
-        let mut pass = self.log.begin_pass(self.log.upkeep().cleaner().enqueue(), self.now(), self.removal_limit)?;
+        let mut pass = self.log.begin_pass(self.log.integrity().cleaner().enqueue(), self.now(), self.removal_limit)?;
         loop {
             between(self);
             let result = pass.step(self.wall);
-            self.log.exchange_ended();
+            self.log.swap_ended();
             match result {
                 PassResult::Paused(next, _) => pass = next,
-                PassResult::Staged(next) if self.log.approve_exchange(&next, self.removal_limit).is_some() => {
-                    pass = next
-                }
+                PassResult::Staged(next) if self.log.approve_swap(&next, self.removal_limit).is_some() => pass = next,
                 PassResult::Staged(next) => break next.abandon(),
                 PassResult::Ended(end) => {
                     self.log.end_pass(&end);
@@ -175,7 +173,7 @@ impl Rig {
     /// Returns the log as the next process finds it after a crash. The offline check must find no corruption in it.
     pub(super) fn crashed(&self, kind: CrashKind) -> Self {
         let (disk, config) = (self.disk.crash(kind), self.log.config().clone());
-        let known = Known { clean: kind == CrashKind::Process, ..self.known.clone() };
+        let known = RecoveryInput { clean: kind == CrashKind::Process, ..self.known.clone() };
         let copy: Arc<dyn Disk> = Arc::new(disk.crash(CrashKind::Process));
         let check = check_log(&copy, Path::new(DIR), partition(), &config, &known, self.now()).unwrap();
         assert!(check.findings.iter().all(|found| found.severity == Severity::Recovery), "{:#?}", check.findings);
@@ -297,7 +295,7 @@ impl Rig {
     }
 }
 
-fn open(disk: &SimDisk, config: LogConfig, known: &Known, wall: Timestamp) -> Log {
+fn open(disk: &SimDisk, config: LogConfig, known: &RecoveryInput, wall: Timestamp) -> Log {
     let (disk, now): (Arc<dyn Disk>, _) = (Arc::new(disk.clone()), Now { instant: Instant::default(), wall });
     let (log, recovery) = Log::open(&disk, Path::new(DIR), partition(), config, known, now).unwrap();
     assert!(recovery.corruption.is_none() && recovery.corrupt_segments.is_empty(), "{recovery:?}");

@@ -8,7 +8,7 @@ use millrace_types::TransactionOutcome::{Abort, Commit};
 use super::rig::{By, DELAY, DIR, Rig};
 use crate::disk::CrashKind;
 use crate::mutation::{Mutation, assert_noticed};
-use crate::{ByTime, UpkeepResult};
+use crate::{ByTime, IntegrityResult};
 
 #[test]
 fn the_last_record_of_each_key_stays_with_every_codec() {
@@ -206,7 +206,7 @@ fn a_pass_stops_at_corruption_and_gives_it_no_new_checksum() {
     let position = rig.history[0].len() + rig.history[1].len() - 2;
     rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), position as u64, 1).unwrap();
     assert_eq!(rig.pass().unwrap().corrupt_at, Some(1));
-    assert!(matches!(rig.log.scrub().unwrap().run(), UpkeepResult::Checked { corrupt: Some(_), .. }));
+    assert!(matches!(rig.log.scrub().unwrap().run(), IntegrityResult::Checked { corrupt: Some(_), .. }));
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn the_scrub_does_not_apply_its_position_to_a_rewritten_segment() {
     let value = "x".repeat(700_000);
     rig.segment(&format!("a={value}|b={value}|c=1 a=2|d={value}|e={value}"));
     for _ in 0..4 {
-        let UpkeepResult::Checked { next, corrupt, .. } = rig.log.scrub().unwrap().run() else { panic!() };
+        let IntegrityResult::Checked { next, corrupt, .. } = rig.log.scrub().unwrap().run() else { panic!() };
         assert_eq!(corrupt, None);
         rig.log.scrubbed(&next);
         rig.pass();

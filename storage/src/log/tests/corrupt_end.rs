@@ -24,6 +24,7 @@ fn a_corrupt_log_ends_at_a_batch_boundary() {
     let (file, size) = (log.segments()[0].file().expect("open"), batch.len() as u64);
     // The checksum begins at byte 17 of a batch, and the last offset delta at byte 23.
     file.zero(size + 17..3 * size).expect("zeroed");
-    let (log, recovery) = open_known(&disk, config(), &Known { clean: true, flushed: Some(9), ..Known::default() });
+    let (log, recovery) =
+        open_known(&disk, config(), &RecoveryInput { clean: true, flushed: Some(9), ..RecoveryInput::default() });
     assert_eq!((recovery.corruption.map(|corruption| corruption.offset), log.log_end()), (Some(3), 3));
 }

@@ -15,17 +15,17 @@ fn retention_by_size_and_time_deletes_whole_segments_below_the_high_watermark() 
             log.set_config(LogConfig { retention_ms: 5000, ..config() });
         }
         assert!(log.maintain(now(6), 2).start.is_none(), "nothing is committed");
-        let upkeep = log.maintain(now(6), log.log_end());
+        let integrity = log.maintain(now(6), log.log_end());
         let start = if by_time { 9 } else { 6 };
         assert!(
-            matches!(upkeep.start, Some((to, wal::Record::LogStart { offset, .. })) if to == start && offset == start)
+            matches!(integrity.start, Some((to, wal::Record::LogStart { offset, .. })) if to == start && offset == start)
         );
         assert_eq!(log.log_start(), 0, "until that is durable");
         log.raise_start(start, now(6).instant);
         assert_eq!(log.log_start(), start);
         let tidied = log.tidy(now(6));
         assert!(
-            upkeep.jobs.is_empty() && tidied.jobs.is_empty() && tidied.next.is_some(),
+            integrity.jobs.is_empty() && tidied.jobs.is_empty() && tidied.next.is_some(),
             "files are removed after the delay"
         );
         let due = log.maintain(now(70), log.log_end());

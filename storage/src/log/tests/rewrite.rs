@@ -3,8 +3,8 @@
 use super::*;
 
 /// The state after a kill, if no flushed offset has reached the write-ahead log.
-fn killed() -> Known {
-    Known { flushed: Some(0), clean: true, ..Known::default() }
+fn killed() -> RecoveryInput {
+    RecoveryInput { flushed: Some(0), clean: true, ..RecoveryInput::default() }
 }
 
 /// Returns the disk after a process has appended `batches` and was killed during their failed flush.
@@ -26,7 +26,7 @@ fn start_and_lose_power(disk: &SimDisk, config: &LogConfig) -> Offset {
         assert!(work.rewritten, "a failure of this flush would truncate acknowledged records");
         work.run().expect("the disk works");
     }
-    let known = Known { flushed: Some(log.log_end()), ..Known::default() };
+    let known = RecoveryInput { flushed: Some(log.log_end()), ..RecoveryInput::default() };
     let (after, recovery) = open_known(&disk.crash(CrashKind::Power), config.clone(), &known);
     assert_eq!((after.log_end(), recovery.corruption), (log.log_end(), None));
     log.log_end()

@@ -8,9 +8,9 @@ use super::*;
 use crate::aborted::{AbortedList, AbortedTransaction};
 use crate::check::{Severity, check_log};
 use crate::disk::OverlayDisk;
-use crate::index::{decode_sidecar, encode_sidecar};
+use crate::index::{decode_index_file, encode_index_file};
+use crate::integrity::{IntegrityJob, IntegrityResult, RebuildStep};
 use crate::segment::{read_whole, write_whole};
-use crate::upkeep::{RebuildStep, UpkeepJob, UpkeepResult};
 use TransactionFlow::{V1, V2};
 use TransactionOutcome::{Abort, Commit};
 
@@ -55,7 +55,7 @@ fn end(log: &mut Log, marker: Marker) -> Result<bool, ErrorCode> {
     log.append_marker(marker, 1, now(0)).map(|appended| !appended.duplicate).map_err(|error| error.error_code())
 }
 
-/// Flushes the log, and writes the sidecars and snapshots of its sealed segments.
+/// Flushes the log, and writes the index files and snapshots of its sealed segments.
 fn finish(log: &mut Log) {
     if log.unflushed_records() > 0 {
         flush(log);
@@ -69,7 +69,7 @@ fn finish(log: &mut Log) {
 fn restart(disk: &SimDisk, mut log: Log) -> Log {
     finish(&mut log);
     log.clean_stop().into_iter().for_each(crate::flusher::StorageJob::run);
-    let known = Known { flushed: Some(log.log_end()), clean: true, ..Known::default() };
+    let known = RecoveryInput { flushed: Some(log.log_end()), clean: true, ..RecoveryInput::default() };
     open_known(disk, small(), &known).0
 }
 
@@ -257,12 +257,13 @@ fn a_corrupt_marker_is_noticed_after_a_clean_stop() {
     assert_eq!(end(&mut log, marker((7, 0), Abort, 1)), Ok(true));
     finish(&mut log);
     disk.flip_bit(&Path::new(DIR).join("00000000000000000000.log"), outcome_at, 0).expect("flips");
-    let (_, recovery) = open_known(&disk, small(), &Known { flushed: Some(2), clean: true, ..Known::default() });
+    let (_, recovery) =
+        open_known(&disk, small(), &RecoveryInput { flushed: Some(2), clean: true, ..RecoveryInput::default() });
     assert_eq!(recovery.corruption.map(|corruption| corruption.offset), Some(1));
 }
 
 #[test]
-fn the_check_reports_a_sidecar_with_wrong_aborted_transactions() {
+fn the_check_reports_an_index_file_with_wrong_aborted_transactions() {
     let sim = sim();
     let mut log = open_log(&sim, small());
     for decided_at in 0..3 {
@@ -273,15 +274,15 @@ fn the_check_reports_a_sidecar_with_wrong_aborted_transactions() {
     let (disk, dir, name): (Arc<dyn Disk>, _, _) = (Arc::new(sim), Path::new(DIR), "00000000000000000000.index");
     let findings = || {
         let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(disk.clone()));
-        let known = Known { flushed: Some(6), clean: true, ..Known::default() };
+        let known = RecoveryInput { flushed: Some(6), clean: true, ..RecoveryInput::default() };
         check_log(&overlay, dir, log.partition(), &small(), &known, now(0)).expect("checks").findings
     };
     assert_eq!(findings(), []);
-    let (mut summary, index) = decode_sidecar(&read_whole(&disk, &dir.join(name)).expect("reads")).expect("decodes");
+    let (mut summary, index) = decode_index_file(&read_whole(&disk, &dir.join(name)).expect("reads")).expect("decodes");
     let of_another = AbortedTransaction { producer_id: 8, first_offset: 0, marker_offset: 1 };
     for (aborted, what) in [(AbortedList::default(), "lacks"), ([of_another].into_iter().collect(), "no such")] {
         summary.aborted = aborted;
-        write_whole(&disk, dir, name, &encode_sidecar(&summary, &index)).expect("writes");
+        write_whole(&disk, dir, name, &encode_index_file(&summary, &index)).expect("writes");
         let [finding] = &findings()[..] else { panic!("one finding") };
         assert!(finding.severity == Severity::Corruption && finding.what.contains(what), "{finding:?}");
     }
@@ -306,7 +307,7 @@ fn only_the_active_segment_keeps_many_aborted_transactions_in_memory() {
         assert!(markers.eq((1..80).step_by(2)));
     };
     check(&log);
-    check(&open_known(&disk, config, &Known { flushed: Some(80), clean: true, ..Known::default() }).0);
+    check(&open_known(&disk, config, &RecoveryInput { flushed: Some(80), clean: true, ..RecoveryInput::default() }).0);
 }
 
 #[test]
@@ -341,10 +342,10 @@ fn a_corrupt_mapped_list_is_not_copied_by_a_repair_or_a_truncation() {
     let changed = segment.content().read().aborted().with_flipped_bit();
     segment.content().write().set_aborted(changed);
 
-    assert!(segment.indexed().is_err(), "a repair writes this content to a new sidecar");
+    assert!(segment.indexed().is_err(), "a repair writes this content to a new index file");
     let rebuild = log.begin_rebuild(0..1, 0, now(0)).expect("the segment is sealed");
-    let result = UpkeepJob::rebuild(Box::new(rebuild), None).run();
-    assert!(matches!(result, UpkeepResult::Rebuilding { step: RebuildStep::Failed(_), .. }));
+    let result = IntegrityJob::rebuild(Box::new(rebuild), None).run();
+    assert!(matches!(result, IntegrityResult::Rebuilding { step: RebuildStep::Failed(_), .. }));
     let truncation = log.truncate_to(4).expect("the offset is in the log");
     assert!(log.apply_truncation(truncation).is_err());
 }

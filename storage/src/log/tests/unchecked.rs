@@ -16,7 +16,13 @@ fn opened(offset: u64, position: u64) -> (Log, Recovery) {
     flush(&mut log);
     let (size, disk) = (log.size_bytes() / BATCHES as u64, disk.crash(CrashKind::Process));
     disk.flip_bit(&Path::new(DIR).join(names(&disk).last().unwrap()), offset * size + position, 0).unwrap();
-    let known = Known { flushed: Some(BATCHES), epoch: Some(1), epochs: vec![(1, 0)], clean: true, ..Known::default() };
+    let known = RecoveryInput {
+        flushed: Some(BATCHES),
+        epoch: Some(1),
+        epochs: vec![(1, 0)],
+        clean: true,
+        ..RecoveryInput::default()
+    };
     open_known(&disk, config(), &known)
 }
 
@@ -33,19 +39,19 @@ fn a_consumer_gets_the_intact_batches_and_an_error_for_the_other() {
 #[test]
 fn a_start_finds_a_corrupt_producer() {
     for (field, position) in [("attributes", 22), ("id", 50), ("epoch", 52), ("sequence", 56)] {
-        assert_eq!(opened(2, position).0.gap(), Some(2..BATCHES), "{field}");
+        assert_eq!(opened(2, position).0.corrupt_range(), Some(2..BATCHES), "{field}");
     }
 }
 
 #[test]
 fn a_start_finds_a_corrupt_length_of_the_last_batch() {
-    assert_eq!(opened(4, 10).0.gap(), Some(4..BATCHES));
+    assert_eq!(opened(4, 10).0.corrupt_range(), Some(4..BATCHES));
 }
 
 /// The batch then seems to end at the flushed offset, and the one behind it looks like a torn tail.
 #[test]
 fn a_start_finds_a_corrupt_last_offset() {
-    assert_eq!(opened(3, 26).0.gap(), Some(3..BATCHES));
+    assert_eq!(opened(3, 26).0.corrupt_range(), Some(3..BATCHES));
 }
 
 #[test]

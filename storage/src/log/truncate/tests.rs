@@ -12,7 +12,7 @@ use crate::config::LogConfig;
 use crate::disk::{CrashKind, Disk, FaultPlan, SimDisk};
 use crate::log::Log;
 use crate::mutation::{Mutation, assert_noticed};
-use crate::recovery::{Known, Recovery};
+use crate::recovery::{Recovery, RecoveryInput};
 use crate::wal;
 
 const NOW: Now = Now { instant: Instant::from_micros(1), wall: 1_700_000_000_000 };
@@ -25,7 +25,7 @@ fn sim() -> SimDisk {
     SimDisk::new(1, FaultPlan::default())
 }
 
-fn open(disk: &SimDisk, known: &Known) -> (Log, Recovery) {
+fn open(disk: &SimDisk, known: &RecoveryInput) -> (Log, Recovery) {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
     let config = LogConfig { segment_bytes: 400, initial_segment_bytes: 400, ..LogConfig::default() };
     Log::open(&disk, Path::new("topics/t-0"), partition(), config, known, NOW).expect("opens")
@@ -42,7 +42,7 @@ fn batch(offset: Offset, epoch: LeaderEpoch, records: usize) -> Bytes {
 
 /// A flushed log with offsets 0 to 9: epoch 1 below offset 5, epoch 3 from there.
 fn ten(disk: &SimDisk) -> Log {
-    let mut log = open(disk, &Known::default()).0;
+    let mut log = open(disk, &RecoveryInput::default()).0;
     for offset in 0..10 {
         log.append_replicated(&batch(offset, if offset < 5 { 1 } else { 3 }, 1), NOW).expect("appends");
     }
@@ -91,7 +91,7 @@ fn a_replica_takes_batches_larger_than_its_segments() {
     }
     let read = |log: &Log| log.view().read(111, 311, 1 << 20, true).expect("reads").next;
     assert_eq!(read(&log), 311);
-    let (log, _) = open(&disk.crash(CrashKind::Process), &Known::default());
+    let (log, _) = open(&disk.crash(CrashKind::Process), &RecoveryInput::default());
     assert_eq!((log.log_end(), read(&log)), (311, 311));
 }
 
@@ -101,12 +101,12 @@ fn a_start_finishes_an_interrupted_truncation() {
         let disk = sim();
         let log = ten(&disk);
         drop(log);
-        let known = Known {
+        let known = RecoveryInput {
             flushed: Some(7),
             epochs: vec![(1, 0), (3, 5)],
             truncating: Some((7, 3)),
             clean: kind == CrashKind::Process,
-            ..Known::default()
+            ..RecoveryInput::default()
         };
         let disk = disk.crash(kind);
         let (log, recovery) = open(&disk, &known);
@@ -116,7 +116,7 @@ fn a_start_finishes_an_interrupted_truncation() {
         // Recovery made the truncation durable: after a second crash, offsets 7 to 9 do not reappear, although they
         // would be a valid continuation of the log.
         let disk = disk.crash(CrashKind::Power);
-        let (log, recovery) = open(&disk, &Known { flushed: Some(7), ..Known::default() });
+        let (log, recovery) = open(&disk, &RecoveryInput { flushed: Some(7), ..RecoveryInput::default() });
         assert_eq!((log.log_end(), recovery.truncated), (7, None));
     }
 }
@@ -167,7 +167,7 @@ fn a_reset_reuses_file_names_that_wait_for_removal() {
     for job in log.maintain(later, 2).jobs {
         job.run();
     }
-    let known = Known { flushed: Some(2), log_start: Some(0), ..Known::default() };
+    let known = RecoveryInput { flushed: Some(2), log_start: Some(0), ..RecoveryInput::default() };
     let (log, recovery) = open(&disk.crash(CrashKind::Power), &known);
     assert_eq!((log.log_end(), recovery.truncated), (2, None));
 }
@@ -188,12 +188,12 @@ fn a_start_finishes_an_interrupted_reset() {
     for start in [3, 100] {
         let disk = sim();
         drop(ten(&disk));
-        let known = Known {
+        let known = RecoveryInput {
             flushed: Some(start.min(10)),
             log_start: Some(start),
             epochs: vec![(2, start - 2)],
             truncating: Some((start, 0)),
-            ..Known::default()
+            ..RecoveryInput::default()
         };
         let (log, recovery) = open(&disk.crash(CrashKind::Power), &known);
         assert_eq!((log.log_start(), log.log_end(), recovery.corruption), (start, start, None));
@@ -216,7 +216,8 @@ fn an_empty_log_takes_a_batch_that_contains_its_start_offset() {
     assert_eq!((slice.first, slice.next), (20, 24));
     let work = log.take_flush().expect("dirty");
     work.run().expect("flushes");
-    let known = Known { flushed: Some(24), log_start: Some(22), epochs: vec![(3, 20)], ..Known::default() };
+    let known =
+        RecoveryInput { flushed: Some(24), log_start: Some(22), epochs: vec![(3, 20)], ..RecoveryInput::default() };
     let (log, recovery) = open(&disk.crash(CrashKind::Power), &known);
     assert_eq!((log.log_start(), log.log_end(), recovery.corruption), (22, 24, None));
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use millrace_storage::{Known, Log};
+use millrace_storage::{Log, RecoveryInput};
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::batches::Stored;
@@ -38,7 +38,7 @@ impl Model {
     }
 
     /// Checks a log that was opened after a crash, and then updates the model to the recovered contents.
-    pub(crate) fn check_recovered(&mut self, log: &Log, known: &Known) -> Result<(), String> {
+    pub(crate) fn check_recovered(&mut self, log: &Log, known: &RecoveryInput) -> Result<(), String> {
         let (start, end) = (log.log_start(), log.log_end());
         if end < self.flushed {
             return Err(format!("the log ends at {end}, {} was flushed", self.flushed));
@@ -87,7 +87,7 @@ impl Model {
         self.check_producers(log)
     }
 
-    fn check_epochs(&self, log: &Log, known: &Known) -> Result<(), String> {
+    fn check_epochs(&self, log: &Log, known: &RecoveryInput) -> Result<(), String> {
         let (cache, end) = (log.epoch_cache(), log.log_end());
         let of_batches = |entry: &(LeaderEpoch, Offset)| {
             self.batches.iter().any(|batch| batch.epoch == entry.0 && batch.base == entry.1)

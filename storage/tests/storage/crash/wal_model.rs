@@ -1,6 +1,6 @@
 //! Models the write-ahead log as a list of records. A power loss keeps the flushed records and some prefix of the rest.
 
-use millrace_storage::Known;
+use millrace_storage::RecoveryInput;
 use millrace_storage::wal;
 use millrace_types::{LeaderEpoch, Offset};
 
@@ -39,8 +39,8 @@ impl WalModel {
     ///
     /// `clean` tells whether the page cache survived. `ignore_truncations` is a deliberate bug: truncations drop no
     /// epochs and are not finished by recovery.
-    pub(crate) fn known(&self, clean: bool, ignore_truncations: bool) -> Known {
-        let mut known = Known { clean, ..Known::default() };
+    pub(crate) fn known(&self, clean: bool, ignore_truncations: bool) -> RecoveryInput {
+        let mut known = RecoveryInput { clean, ..RecoveryInput::default() };
         for record in &self.records {
             match record {
                 wal::Record::Epoch { epoch, start, .. } => push_epoch(&mut known.epochs, *epoch, *start),

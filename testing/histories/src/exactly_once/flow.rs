@@ -21,7 +21,7 @@ use super::progress::Progress;
 const DELIVERIES_MAX: usize = 200_000;
 
 /// Time for reading the rest of the output once its end is known.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes `rate` records per second during the run. A record that is not acknowledged ends the run.
 pub(super) async fn feed(stage: Stage, rate: u64, progress: Arc<Progress>) -> Result<(), BenchError> {
@@ -74,7 +74,7 @@ pub(super) async fn verify(
         let Some((ends, known_at)) = &last else { continue };
         let positions = consumer.positions();
         let unread = ends.iter().filter(|(partition, end)| positions.get(partition) < Some(end)).count();
-        if unread == 0 || since(*known_at) > PATIENCE {
+        if unread == 0 || since(*known_at) > TIMEOUT {
             outcome.fault("partitions that could not be read to their end", unread as u64);
             outcome
                 .fault("input records missing in the output", progress.sent.load(Ordering::SeqCst) - ledger.distinct);

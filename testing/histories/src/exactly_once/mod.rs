@@ -30,7 +30,7 @@ use tokio::task::JoinHandle;
 pub use self::copier::{Copier, run_copier};
 use self::copiers::Copiers;
 pub use self::options::ExactlyOnce;
-use self::progress::{PATIENCE, POLL, Progress};
+use self::progress::{POLL, Progress, TIMEOUT};
 
 /// Runs the check. It kills brokers only if it gets `brokers`. The running program must have the command [`Copier`].
 pub fn run(
@@ -107,7 +107,7 @@ fn copy(
 /// Waits until all input is in the output, or the output has not grown for a long time.
 fn await_output(progress: &Progress, copiers: &mut Copiers, has_failed: impl Fn() -> bool) -> Result<(), BenchError> {
     let (mut copied, mut grown_at) = (0, now_ns());
-    while copied < progress.sent.load(Ordering::SeqCst) && since(grown_at) < PATIENCE && !has_failed() {
+    while copied < progress.sent.load(Ordering::SeqCst) && since(grown_at) < TIMEOUT && !has_failed() {
         copiers.revive()?;
         std::thread::sleep(POLL);
         let now_copied = progress.copied.load(Ordering::SeqCst);

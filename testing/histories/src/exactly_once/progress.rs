@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_driver::tally::Tally;
 
 /// Time without new output after which the missing records count as lost.
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Time between two looks at the copiers.
 pub(super) const POLL: Duration = Duration::from_millis(100);

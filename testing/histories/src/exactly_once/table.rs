@@ -12,7 +12,7 @@ use millrace_driver::tally::Outcome;
 use millrace_driver::topic::TopicOptions;
 
 use super::ledger::{DOOMED, KEYS};
-use super::progress::PATIENCE;
+use super::progress::TIMEOUT;
 
 /// Settings under which a short run has many passes of compaction, and these remove transaction markers too.
 const SETTINGS: [(&str, &str); 4] = [
@@ -77,7 +77,7 @@ pub(super) async fn verify(stage: &Stage, topic: &str, sent: u64) -> Result<Outc
         }
         let positions = consumer.positions();
         let unread = ends.iter().filter(|(partition, end)| positions.get(partition) < Some(&end.offset)).count();
-        if unread == 0 || since(begun) > PATIENCE {
+        if unread == 0 || since(begun) > TIMEOUT {
             outcome.fault("partitions of the table that could not be read to their end", unread as u64);
             outcome.fault("keys of the table without their last value", table.outdated(sent));
             outcome.fault("tables that were not compacted", u64::from(table.records >= sent));

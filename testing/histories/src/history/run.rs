@@ -26,7 +26,7 @@ use super::options::Run;
 use super::verdict::Verdict;
 
 /// Time limit for the start of the cluster, and for its recovery after all faults.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Duration of the load before and after the faults.
 const UNDISTURBED: Duration = Duration::from_secs(2);
 /// How long to wait for the clients to stop. It exceeds the producers' delivery timeout, so pending sends can finish.
@@ -145,12 +145,12 @@ impl<'a> Experiment<'a> {
             match created {
                 Ok(()) => break,
                 Err(error) if error.code() == Some(millrace_types::ErrorCode::TopicAlreadyExists) => break,
-                Err(error) if begun.elapsed() > PATIENCE => return Err(error.into()),
+                Err(error) if begun.elapsed() > TIMEOUT => return Err(error.into()),
                 // Retry, because creating the topic fails until all brokers are registered.
                 Err(_) => sleep(POLL).await,
             }
         }
-        self.await_healthy(&[TOPIC]).await.map_err(|what| BenchError::Timeout { what, seconds: PATIENCE.as_secs() })
+        self.await_healthy(&[TOPIC]).await.map_err(|what| BenchError::Timeout { what, seconds: TIMEOUT.as_secs() })
     }
 
     /// Starts the members of the group and waits until they have joined. Returns the number of assignments so far.
@@ -168,9 +168,9 @@ impl<'a> Experiment<'a> {
             if known >= members && changed.elapsed() > JOIN_SETTLED {
                 return Ok(known);
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 let what = format!("{members} members have not joined the group; assignments so far: {assignments:?}");
-                return Err(BenchError::Timeout { what, seconds: PATIENCE.as_secs() });
+                return Err(BenchError::Timeout { what, seconds: TIMEOUT.as_secs() });
             }
             failed(group)?;
             sleep(POLL).await;
@@ -260,7 +260,7 @@ impl<'a> Experiment<'a> {
             if missing.is_empty() {
                 return Ok(());
             }
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 return Err(missing.join("; "));
             }
             sleep(POLL).await;

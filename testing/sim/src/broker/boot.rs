@@ -7,24 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::leaders::Leaders;
-use millrace_cluster::sessions::{LocalBroker, PeerSettings, Remembered as SeenPeer, Sessions, Start as PeerStart};
+use millrace_cluster::sessions::{LocalBroker, PeerSettings, Sessions, StartId as PeerStart, StoredStart as SeenPeer};
 use millrace_cluster::{Contact, Directory};
 use millrace_metadata::config::{BROKER_RACK, BrokerConfig};
 use millrace_metadata::log::{Member, Members};
 use millrace_metadata::membership::{Feature, Founder};
-use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, Local, PeerAddress};
-use millrace_node::host::{Context, HostedMetadata, HostedSessions, Remembered};
+use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, LocalState, PeerAddress};
+use millrace_node::host::{Context, HostedMetadata, HostedSessions, StoredHardState};
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions, Orphans};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
-use millrace_replica::Room;
+use millrace_replica::SendBudget;
 use millrace_storage::joining::{CoFounder, Joined};
 use millrace_storage::wal::{ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
     DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SharedJournalOptions, SimDisk,
     TOPICS_DIR, parse_partition_dir, remove_partition_dir, sync_removals,
 };
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
 use uuid::Uuid;
 
@@ -101,7 +101,7 @@ pub struct Start<'a> {
     /// The settings of tiered storage; `None` for a broker without a store.
     pub tiered: Option<TieredOptions>,
     /// The random source.
-    pub dice: Dice,
+    pub rng: SeededRng,
 }
 
 impl Start<'_> {
@@ -128,7 +128,7 @@ pub struct Cluster {
     /// The Raft timeouts.
     pub timing: millrace_raft::Settings,
     /// How long a preferred leader must be in sync before it requests leadership.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Timeouts and limits of the metadata log.
     pub log: millrace_metadata::log::Settings,
 }
@@ -161,8 +161,8 @@ fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) ->
 /// A description of why the broker failed to start.
 pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let disk: Arc<dyn Disk> = Arc::new(start.disk.clone());
-    let dice = &mut start.dice;
-    let uuid = Uuid::from_u64_pair(dice.number(), dice.number());
+    let rng = &mut start.rng;
+    let uuid = Uuid::from_u64_pair(rng.number(), rng.number());
     let new = NewIdentity { directory_id: DirectoryId(uuid), cluster_id: start.cluster.id.to_owned() };
     let data_dir = DataDir::open_on(disk, new, start.boot_id.clone()).map_err(|error| error.to_string())?;
     let options = JournalOptions {
@@ -173,7 +173,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     };
     data_dir.examine_journal().map_err(|error| error.to_string())?;
     // The number of the process grows as a wall clock does.
-    let wal = data_dir.open_wal(options.clone(), dice.number(), start.number.cast_signed());
+    let wal = data_dir.open_wal(options.clone(), rng.number(), start.number.cast_signed());
     let mut wal = wal.map_err(|error| error.to_string())?;
     let (shared, _) = data_dir.open_journal(start.shared_journal, &wal).map_err(|error| error.to_string())?;
     let mut remembered = remembered(&data_dir, &wal);
@@ -185,21 +185,24 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let me = ReplicaInstance { key, incarnation: wal.starts().current.incarnation };
     let mut settings = Settings::new(start.config, me.incarnation, "/data".to_owned());
     settings.remote_cache_bytes = start.tiered.map_or(settings.remote_cache_bytes, |own| own.cache_bytes);
-    let local =
-        Local { broker: Some(settings.broker_id), config: start.config.clone(), release_level: start.release_level };
+    let local = LocalState {
+        broker: Some(settings.broker_id),
+        config: start.config.clone(),
+        release_level: start.release_level,
+    };
     let directory = Arc::new(Directory::new(Image::new(local)));
     directory.contacts().follow(&directory.image(), core.image());
     for contact in std::mem::take(&mut start.contacts) {
         directory.contacts().hear_of(contact);
     }
     let peers = sessions(&mut start, &data_dir.identity().cluster_id, me, &wal, &directory);
-    let leaders = Leaders::new(start.broker, Arc::clone(&directory), Some(start.cluster.patience));
+    let leaders = Leaders::new(start.broker, Arc::clone(&directory), Some(start.cluster.timeout));
     let context = Context {
-        front: Arc::new(FrontState::new(directory, Arc::new(settings), start.dice.number())),
+        front: Arc::new(FrontState::new(directory, Arc::new(settings), start.rng.number())),
         me,
         disk: Arc::clone(data_dir.disk()),
         journal: shared.clone(),
-        room: Arc::new(Room::new(start.cluster.room)),
+        send_budget: Arc::new(SendBudget::new(start.cluster.room)),
         timing: start.cluster.timing,
         has_peers: !peers.is_alone() || start.has_dynamic_membership(),
     };
@@ -222,7 +225,7 @@ fn sessions(
     directory: &Arc<Directory>,
 ) -> Sessions {
     let brokers = if *start.entry == Entry::File { start.cluster.brokers.clone() } else { Vec::new() };
-    let seed = if brokers.is_empty() && !start.has_dynamic_membership() { 0 } else { start.dice.number() };
+    let seed = if brokers.is_empty() && !start.has_dynamic_membership() { 0 } else { start.rng.number() };
     let boot = wal.starts();
     let starts = boot.earlier.iter().chain([&boot.current]);
     let start_of = |boot: &ProcessStart| PeerStart { incarnation: boot.incarnation, nonce: boot.nonce };
@@ -236,15 +239,15 @@ fn sessions(
     };
     let seen = |seen: SeenStart| {
         let start = PeerStart { incarnation: seen.incarnation, nonce: seen.nonce };
-        SeenPeer { broker: seen.broker, directory: seen.directory, start, beats: wal.beats_of(seen) }
+        SeenPeer { broker: seen.broker, directory: seen.directory, start, wal_heartbeats: wal.wal_heartbeats_of(seen) }
     };
     let seen: Vec<SeenPeer> = wal.seen_starts().map(seen).collect();
     Sessions::new(&local, brokers, &seen, &start.cluster.sessions, Arc::clone(directory), seed)
 }
 
-fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, Remembered> {
+fn remembered(data_dir: &DataDir, wal: &Wal) -> BTreeMap<TopicPartition, StoredHardState> {
     let clean = data_dir.was_clean() || wal.starts().same_boot();
-    wal.partitions().map(|(tp, state)| (tp, Remembered::of(state, clean))).collect()
+    wal.partitions().map(|(tp, state)| (tp, StoredHardState::of(state, clean))).collect()
 }
 
 /// Finds the partitions on this disk that were deleted or reassigned to other brokers, and drops their hard state (vote
@@ -253,7 +256,7 @@ fn orphans(
     disk: &Arc<dyn Disk>,
     core: &MetadataCore,
     wal: &mut Wal,
-    remembered: &mut BTreeMap<TopicPartition, Remembered>,
+    remembered: &mut BTreeMap<TopicPartition, StoredHardState>,
     me: ReplicaKey,
 ) -> Result<Orphans, DiskError> {
     let entries = match disk.list(Path::new(TOPICS_DIR)) {
@@ -273,7 +276,7 @@ fn orphans(
     }
     for (partition, hard_state) in orphans.retired() {
         remove_partition_dir(&**disk, *partition)?;
-        remembered.insert(*partition, Remembered::of_retired(hard_state));
+        remembered.insert(*partition, StoredHardState::of_retired(hard_state));
     }
     remembered.retain(|partition, _| wal.partition(*partition).is_some());
     sync_removals(&**disk).map(|()| orphans)
@@ -294,14 +297,14 @@ fn metadata(
     let (journal, records, _report) = opened.map_err(|error| error.to_string())?;
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
     let broker = registration(start, key, wal.starts().current.incarnation);
-    let mut dice = start.dice.clone();
+    let mut rng = start.rng.clone();
     let options = MetadataOptions {
         cluster_id: data_dir.identity().cluster_id.clone(),
         members: members(start, data_dir.identity().joined.as_ref()),
         broker,
         config: start.config.clone(),
         log: start.cluster.log.clone(),
-        seed: u128::from(dice.number()) << 64 | u128::from(dice.number()),
+        seed: u128::from(rng.number()) << 64 | u128::from(rng.number()),
     };
     let core = MetadataCore::new(options, &records).map_err(|error| error.to_string())?;
     Ok((core.with_initial_users(start.security.map(|own| initial_users(own.mechanism))), journal))

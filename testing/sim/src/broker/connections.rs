@@ -35,7 +35,7 @@ impl Process {
         let id = ConnectionId(link);
         let (mut origin, mut tap) = (Origin::plaintext(Arc::from(LISTENER), Arc::from(HOSTS[0])), None);
         if let Some(own) = &self.services.security {
-            let (host, nonce) = (port.dice.pick(&HOSTS), std::array::from_fn(|_| port.dice.number().to_be_bytes()[0]));
+            let (host, nonce) = (port.rng.pick(&HOSTS), std::array::from_fn(|_| port.rng.number().to_be_bytes()[0]));
             origin = Origin { protocol: SecurityProtocol::SaslPlaintext, client_host: host.into(), nonce, ..origin };
             tap = Some(Box::new(Tap::new(host, own)));
         }
@@ -78,7 +78,7 @@ impl Process {
             let Some(frame) = conn.frames.pop_front() else { break };
             self.step_connection(port, id, ConnectionEvent::Frame(frame));
             if self.connections.get(&id).is_some_and(|conn| conn.hosted.core().is_timed()) {
-                let time = Duration::from_micros(port.dice.below(WORK));
+                let time = Duration::from_micros(port.rng.below(WORK));
                 self.step_connection(port, id, ConnectionEvent::Worked(time));
             }
         }

@@ -156,22 +156,22 @@ impl StorageThreads {
     pub(super) fn begin_work(&mut self, port: &mut Port<'_>) {
         if self.flushing.is_none() && !self.flushes.flushes().is_empty() {
             let work: Vec<_> = self.flushes.take().into_iter().map(|(partition, work, ())| (partition, work)).collect();
-            self.flushing = Some(Running { outcome: port.dice.chance(50).then(|| self.flush_group(&work)), work });
+            self.flushing = Some(Running { outcome: port.rng.chance(50).then(|| self.flush_group(&work)), work });
             port.after_disk_work(Event::Flushed);
         }
         if self.committing.is_none() && !self.wal_writes.is_empty() {
             let work = std::mem::take(&mut self.wal_writes);
-            self.committing = Some(Running { outcome: port.dice.chance(50).then(|| self.commit(&work)), work });
+            self.committing = Some(Running { outcome: port.rng.chance(50).then(|| self.commit(&work)), work });
             port.after_disk_work(Event::Committed);
         }
         if self.journaling.is_none() && !self.journal_writes.is_empty() {
             let work = std::mem::take(&mut self.journal_writes);
-            self.journaling = Some(Running { outcome: port.dice.chance(50).then(|| self.journal(&work)), work });
+            self.journaling = Some(Running { outcome: port.rng.chance(50).then(|| self.journal(&work)), work });
             port.after_disk_work(Event::Journaled);
         }
         if self.working.is_none() && !self.jobs.is_empty() {
             let mut job = self.jobs.pop_front();
-            self.run_job(port.now, job.take_if(|_| port.dice.chance(50)));
+            self.run_job(port.now, job.take_if(|_| port.rng.chance(50)));
             (self.working, self.held) = (Some(job), self.take_completed());
             port.after_disk_work(Event::JobDone);
         }
@@ -208,7 +208,7 @@ impl StorageThreads {
         self.has_failed |= outcome.is_err();
         if outcome.is_err() {
             self.record_suspects(suspects);
-        } else if port.dice.chance(50) {
+        } else if port.rng.chance(50) {
             self.record_flushed_offsets();
         }
         messages

@@ -52,8 +52,8 @@ impl Echoes {
                         let request = CoordinatorRequest::Group(GroupRequest::WriteMarker(marker, None));
                         later(port, Message::Coordinator(*id, CoordinatorEvent::Request { from: NOBODY, request }));
                     }
-                    GroupRequest::CommitInTransaction(_) if port.dice.chance(50) => {
-                        let delay = port.dice.below(4 * port.flush_delay.1 + 2_000);
+                    GroupRequest::CommitInTransaction(_) if port.rng.chance(50) => {
+                        let delay = port.rng.below(4 * port.flush_delay.1 + 2_000);
                         port.stall(from, message.address(), delay);
                     }
                     _ => {}
@@ -67,12 +67,12 @@ impl Echoes {
 /// Sometimes returns a copy of `marker`. With KIP-890 the epoch alone must protect the next transaction, so such a copy
 /// may lack the offset of its decision, as a marker of WriteTxnMarkers does.
 fn copy(port: &mut Port<'_>, marker: Marker) -> Option<Marker> {
-    let is_bare = marker.flow == TransactionFlow::V2 && port.dice.chance(50);
-    port.dice.chance(port.echo_percent).then(|| Marker { decided_at: marker.decided_at.filter(|_| !is_bare), ..marker })
+    let is_bare = marker.flow == TransactionFlow::V2 && port.rng.chance(50);
+    port.rng.chance(port.echo_percent).then(|| Marker { decided_at: marker.decided_at.filter(|_| !is_bare), ..marker })
 }
 
 fn later(port: &mut Port<'_>, message: Message) {
-    let longest = port.dice.pick(&[ECHO_WITHIN / 8, ECHO_WITHIN]);
-    let delay = port.mail_delay + 1 + port.dice.below(longest);
+    let longest = port.rng.pick(&[ECHO_WITHIN / 8, ECHO_WITHIN]);
+    let delay = port.mailbox_delay + 1 + port.rng.below(longest);
     port.after(delay, Event::Message(message));
 }

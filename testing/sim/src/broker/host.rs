@@ -16,8 +16,8 @@ use millrace_node::host::{
     Network, Observer, Pool, Supervisor, Threads, Timers, WalWrite,
 };
 use millrace_raft::ReplicaInstance;
-use millrace_replica::{Caller, ConnectionId, Part, PartitionAnswer, PartitionOp, ReplicaEvent, ReplyTo};
-use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, StorageJob, TierSizes, Upkeep};
+use millrace_replica::{Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaEvent, ReplicaKind, ReplyTo};
+use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, Scrubber, StorageJob, TierSizes};
 use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
 use super::disk_work::{Job, StorageThreads};
@@ -69,7 +69,7 @@ pub(super) struct Services {
     pub(super) served: Served,
     echoes: Echoes,
     open_segments: OpenSegments,
-    upkeep: Upkeep,
+    integrity: Scrubber,
     /// The topics' configured segment sizes are divided by this number, so that even short runs roll segments.
     segment_divisor: u64,
     tier_sizes: TierSizes,
@@ -84,7 +84,7 @@ impl Services {
         security: Option<SecurityOptions>,
     ) -> Self {
         Self {
-            upkeep: Upkeep::new(context.front.settings.scrub_bytes_per_second),
+            integrity: Scrubber::new(context.front.settings.scrub_bytes_per_second),
             context,
             supervisor: Supervisor::default(),
             storage,
@@ -211,7 +211,7 @@ impl Host for SimHost<'_, '_> {
     }
 
     fn seed(&mut self) -> u64 {
-        self.port.dice.number()
+        self.port.rng.number()
     }
 }
 
@@ -244,7 +244,7 @@ impl DiskIo for SimHost<'_, '_> {
         LogConfig {
             journal: self.services.context.journal.clone(),
             open_segments: self.services.open_segments.clone(),
-            upkeep: self.services.upkeep.clone(),
+            integrity: self.services.integrity.clone(),
             segment_bytes: config.segment_bytes / self.services.segment_divisor,
             initial_segment_bytes: config.initial_segment_bytes / self.services.segment_divisor,
             tier_sizes: self.services.tier_sizes,
@@ -346,7 +346,7 @@ impl Observer for SimHost<'_, '_> {
         self.port.notices.push(Notice::Violated { what: format!("{partition} violates {violation}") });
     }
 
-    fn removing(&mut self, partition: TopicPartition, retired: Option<Part>) {
+    fn removing(&mut self, partition: TopicPartition, retired: Option<ReplicaKind>) {
         self.port.note(format_args!("{partition} is removed, retired {retired:?}"));
         self.port.notices.push(Notice::Removed { partition, retired });
     }

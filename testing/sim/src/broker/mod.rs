@@ -21,9 +21,9 @@ pub use echo::NOBODY;
 use millrace_cluster::sessions::SocketEffect;
 use millrace_metadata::CommandResult;
 use millrace_raft::{Configuration, Status};
-use millrace_replica::{Part, PartitionView, ReplyTo};
+use millrace_replica::{PartitionView, ReplicaKind, ReplyTo};
 use millrace_types::{BrokerId, TopicPartition};
-pub use port::{Dial, Event, Happening, Knocker, Knocking, Net, Port, Recovery, Wire};
+pub use port::{Dial, DiscoveryEvent, DiscoverySender, Event, Happening, Net, Port, Recovery, Wire};
 pub use process::Process;
 
 use crate::observed::{Guarded, Violation};
@@ -97,7 +97,7 @@ pub enum Notice {
         partition: TopicPartition,
         /// If the partition was reassigned away from this broker: whether the broker had a data replica or a witness (a
         /// voter without records). `None` if the topic was deleted.
-        retired: Option<Part>,
+        retired: Option<ReplicaKind>,
     },
     /// A replica has acknowledged a batch.
     Acknowledged {

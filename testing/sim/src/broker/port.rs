@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_cluster::join::{Answers, Knock};
+use millrace_cluster::join::{Answers, DiscoveryRequest};
 use millrace_cluster::sessions::{LinkId, SessionsEvent};
 use millrace_node::host::{Address, Message, WalWrite};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_tier::{Call, Outcome, Request};
 use millrace_types::{BrokerId, Instant, Now};
 
@@ -77,8 +77,8 @@ pub struct Dial {
     pub machines: (usize, usize),
     /// The broker that is dialed.
     pub to: BrokerId,
-    /// The index of this connection among the parallel connections (shards) between the two brokers.
-    pub shard: u8,
+    /// The index of this connection among the parallel channels between the two brokers.
+    pub channel: u8,
     /// The number of the connection attempt.
     pub attempt: u64,
 }
@@ -140,29 +140,29 @@ pub enum Wire {
     },
 }
 
-/// The sender of a knock. A knock is one request and one response between brokers that have no session, used to join a
-/// cluster or to announce an address.
+/// The sender of a discovery request, with which a broker joins a cluster or announces an address.
 #[derive(Debug, Clone, Copy)]
-pub struct Knocker {
+pub struct DiscoverySender {
     /// The index of the machine.
     pub machine: usize,
     /// The process.
     pub process: u64,
-    /// The sequence number of this knock among those that the machine has sent.
-    pub knock: u64,
+    /// The sequence number of this discovery request among those that the machine has sent.
+    pub discovery: u64,
 }
 
-/// An event for one process that concerns knocks, the one-off requests between brokers that have no session.
+/// An event for one process that concerns discovery requests.
 #[derive(Debug)]
-pub enum Knocking {
-    /// A knock from another broker arrives.
-    Arrives(Knocker, Knock),
-    /// The knock that this process sent under this number is answered or fails. Ignored if it has already ended.
+pub enum DiscoveryEvent {
+    /// A discovery request from another broker arrives.
+    Arrives(DiscoverySender, DiscoveryRequest),
+    /// The discovery request that this process sent under this number is answered or fails. Ignored if it has already
+    /// ended.
     Ends(u64, Answers),
     /// The timer of the state machine that joins a cluster fires. Ignored if the timer has since been set to a
     /// different time.
     Timer(Instant),
-    /// A broker that belongs to a cluster checks whether it is time to knock at the members that it cannot reach.
+    /// A broker that belongs to a cluster checks whether it is time to ask the members that it cannot reach.
     Greet,
 }
 
@@ -189,8 +189,8 @@ pub enum Happening {
     Net(Net),
     /// An event on the network between brokers.
     Wire(Wire),
-    /// An event for the process with this number that concerns a knock (a request between brokers without a session).
-    Knocking(u64, Box<Knocking>),
+    /// An event for the process with this number that concerns a discovery request.
+    DiscoveryEvent(u64, Box<DiscoveryEvent>),
     /// The client with this index wakes up.
     Client(usize),
     /// The next fault of this kind is due.
@@ -243,7 +243,7 @@ pub struct Port<'a> {
     /// The queue of scheduled events.
     pub queue: &'a mut Queue<Happening>,
     /// The random source.
-    pub dice: &'a mut Dice,
+    pub rng: &'a mut SeededRng,
     /// The trace.
     pub trace: &'a mut Trace,
     /// The arrival time of the last message for each (sender, receiver) pair, used to keep their messages in order.
@@ -251,7 +251,7 @@ pub struct Port<'a> {
     /// Events that this broker reports to the invariant checkers.
     pub notices: &'a mut Vec<Notice>,
     /// Longest delay of a message between cores.
-    pub mail_delay: Micros,
+    pub mailbox_delay: Micros,
     /// Shortest and longest duration of a flush.
     pub flush_delay: (Micros, Micros),
     /// The percentage of transaction markers that a replica gets a second time, after a delay.
@@ -262,7 +262,7 @@ impl Port<'_> {
     /// Schedules `event` for the core `to` after a random delay. Messages with the same sender and receiver stay in
     /// order.
     pub fn mail(&mut self, from: Address, to: Address, event: Event) {
-        let earliest = self.moment + self.dice.below(self.mail_delay + 1);
+        let earliest = self.moment + self.rng.below(self.mailbox_delay + 1);
         let last = self.channels.entry((from, to)).or_default();
         let at = earliest.max(*last + 1);
         *last = at;
@@ -289,7 +289,7 @@ impl Port<'_> {
     /// Schedules `event` after a random delay within `flush_delay`, which models the duration of disk work.
     pub fn after_disk_work(&mut self, event: Event) {
         let (low, high) = self.flush_delay;
-        let delay = self.dice.between(low, high);
+        let delay = self.rng.between(low, high);
         self.after(delay, event);
     }
 

@@ -15,7 +15,7 @@ use millrace_node::host::{
 };
 use millrace_node::metadata_core::{MetadataEvent, Orphans};
 use millrace_raft::{Raft, ReplicaKey};
-use millrace_replica::{ConnectionId, Part, PartitionView};
+use millrace_replica::{ConnectionId, PartitionView, ReplicaKind};
 use millrace_storage::{DataDir, ProducerSummary, StorageJob, remove_partition_dir};
 use millrace_types::{BrokerId, DirectoryId, TopicPartition};
 use uuid::Uuid;
@@ -139,7 +139,7 @@ impl Process {
         // Report it as a witness, because the `deleted` invariant is less strict for witnesses.
         for (partition, _) in self.orphans.retired() {
             port.note(format_args!("{partition} had moved away"));
-            port.notices.push(Notice::Removed { partition: *partition, retired: Some(Part::Witness) });
+            port.notices.push(Notice::Removed { partition: *partition, retired: Some(ReplicaKind::Witness) });
         }
         for &partition in self.orphans.deleted() {
             port.note(format_args!("{partition} was deleted"));

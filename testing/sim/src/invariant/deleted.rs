@@ -11,7 +11,7 @@
 //! replica's vote and needs no records.
 
 use millrace_raft::{Configuration, ReplicaKey};
-use millrace_replica::Part;
+use millrace_replica::ReplicaKind;
 
 use crate::ghost::Ghost;
 
@@ -19,14 +19,14 @@ use crate::ghost::Ghost;
 ///
 /// # Errors
 /// `key` is still a member.
-pub fn check(ghost: &Ghost, key: ReplicaKey, part: Part) -> Result<(), String> {
+pub fn check(ghost: &Ghost, key: ReplicaKey, part: ReplicaKind) -> Result<(), String> {
     let Some(newest) = &ghost.newest else { return Ok(()) };
     let names = |known: &Configuration| match part {
-        Part::Witness => known.is_witness(key),
-        Part::Replica => known.is_member(key) && !known.is_witness(key),
+        ReplicaKind::Witness => known.is_witness(key),
+        ReplicaKind::Replica => known.is_member(key) && !known.is_witness(key),
     };
     let is_unaware = || ghost.held.get(&key).is_some_and(|held| held.id < newest.id && !names(held));
-    let votes = matches!(part, Part::Replica) && newest.is_data_voter(key);
+    let votes = matches!(part, ReplicaKind::Replica) && newest.is_data_voter(key);
     if votes || (names(newest) && !is_unaware()) {
         return Err(format!("the {part:?} on {key} was deleted, but is a member of {newest:?}"));
     }
@@ -44,7 +44,7 @@ mod tests {
         let key = |broker| ReplicaKey { broker: BrokerId(broker), directory: DirectoryId::from_u128(1) };
         let first = Configuration::first((1..=2).map(|one| Voter { key: key(one), role: VoterRole::Data }).collect());
         let mut ghost = Ghost::default();
-        let check = |ghost: &Ghost, key| check(ghost, key, Part::Replica);
+        let check = |ghost: &Ghost, key| check(ghost, key, ReplicaKind::Replica);
         assert_eq!(check(&ghost, key(2)), Ok(()), "no configuration is known");
         ghost.holds(key(1), &first);
         assert!(check(&ghost, key(2)).is_err());
@@ -64,11 +64,11 @@ mod tests {
         let witnesses = given_up.after(Change::AddVoter(witness)).expect("a valid change");
         ghost.holds(key(2), &witnesses);
         assert_eq!(check(&ghost, key(2)), Ok(()), "the witness replaces the replica");
-        assert!(super::check(&ghost, key(2), Part::Witness).is_err(), "the witness is a member");
+        assert!(super::check(&ghost, key(2), ReplicaKind::Witness).is_err(), "the witness is a member");
         let promoted = Voter { key: key(2), role: VoterRole::Data };
         let steps = [Change::RemoveVoter(key(2)), Change::AddLearner(key(2)), Change::AddVoter(promoted)];
         let votes = steps.into_iter().fold(witnesses, |known, step| known.after(step).expect("a valid change"));
         ghost.holds(key(1), &votes);
-        assert_eq!(super::check(&ghost, key(2), Part::Witness), Ok(()), "a data voter has replaced the witness");
+        assert_eq!(super::check(&ghost, key(2), ReplicaKind::Witness), Ok(()), "a data voter has replaced the witness");
     }
 }

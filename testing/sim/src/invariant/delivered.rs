@@ -18,7 +18,7 @@ use std::ops::AddAssign;
 use millrace_client::Acknowledgement;
 use millrace_types::{LeaderEpoch, Offset, Timestamp, TopicPartition};
 
-use super::queued::{Facts, Letters};
+use super::queued::{DeadLetters, Facts};
 use super::{FinalLog, violation};
 use crate::ledger::{DeliveryState, Hold, InFlight};
 use crate::observed::{Part, Partition, Value, Violation};
@@ -48,8 +48,8 @@ pub struct Shared {
     pub delayed: u64,
     /// Deliveries after a back-off.
     pub backed_off: u64,
-    /// Jobs that were finished by their letter.
-    pub lettered: u64,
+    /// Jobs that were finished by their dead letter.
+    pub dead_lettered: u64,
 }
 
 impl AddAssign for Shared {
@@ -64,7 +64,7 @@ impl AddAssign for Shared {
         self.rewound += other.rewound;
         self.delayed += other.delayed;
         self.backed_off += other.backed_off;
-        self.lettered += other.lettered;
+        self.dead_lettered += other.dead_lettered;
     }
 }
 
@@ -81,13 +81,13 @@ impl fmt::Display for Shared {
             rewound,
             delayed,
             backed_off,
-            lettered,
+            dead_lettered,
         } = self;
         write!(
             f,
             "{decided} shared records accepted or rejected, {exhausted} exhausted, {redelivered} delivered again, \
              {timely} acknowledged within their lock, {late} after it, {poisoned} workers poisoned, \
-             {added} partitions added, {rewound} rewound, {delayed} delayed, {backed_off} backed off, {lettered} lettered"
+             {added} partitions added, {rewound} rewound, {delayed} delayed, {backed_off} backed off, {dead_lettered} lettered"
         )
     }
 }
@@ -144,7 +144,7 @@ pub struct Deliveries {
     /// The committed delayed jobs of each partition.
     pub delayed: BTreeMap<TopicPartition, BTreeSet<Offset>>,
     /// The dead letters.
-    pub letters: Letters,
+    pub dead_letters: DeadLetters,
     /// The latest time that any broker's wall clock has shown.
     pub wall: Timestamp,
     /// When the last removal of each member was committed.
@@ -232,18 +232,18 @@ impl Deliveries {
         facts: Option<Facts<'_>>,
     ) -> Result<(), Violation> {
         let story = self.stories.entry((part.clone(), offset)).or_default();
-        let has_letters = own.queue.is_some_and(|queue| queue.letters_after_ms.is_some());
+        let has_dead_letters = own.queue.is_some_and(|queue| queue.dead_letters_after_ms.is_some());
         let is_decided = |(member, decision): &(String, Acknowledgement)| {
-            old.holder.as_ref() == Some(member) && (*decision == Acknowledgement::Accept || !has_letters)
+            old.holder.as_ref() == Some(member) && (*decision == Acknowledgement::Accept || !has_dead_letters)
         };
         if matches!(old.hold, Some(Hold::Dead { .. })) {
-            self.counts.lettered += 1;
-            if !self.letters.has(part, offset) {
+            self.counts.dead_lettered += 1;
+            if !self.dead_letters.has(part, offset) {
                 return violation("lettered", format!("{part} {offset} is finished without its letter"));
             }
         } else if story.finishers.iter().any(is_decided) {
             self.counts.decided += 1;
-        } else if old.holder.is_some() && old.count >= own.delivery_limit && !has_letters {
+        } else if old.holder.is_some() && old.count >= own.delivery_limit && !has_dead_letters {
             self.counts.exhausted += 1;
         } else if offset >= log.trim_asked && !facts.is_some_and(|facts| facts.may_skip(offset)) {
             return violation("finished", format!("{part} {offset} is finished after {old:?}: {story:?}"));
@@ -270,7 +270,7 @@ impl Deliveries {
             if if is_rejected { !finishers.iter().any(rejects) } else { new.count < own.delivery_limit } {
                 return violation("lettered", format!("{part} {offset} is given up after {old:?}"));
             }
-            self.letters.given_up(part, offset, new.count, is_rejected);
+            self.dead_letters.given_up(part, offset, new.count, is_rejected);
         }
         if was_dead && new != old {
             return violation("lettered", format!("{part} {offset} goes from {old:?} to {new:?}"));

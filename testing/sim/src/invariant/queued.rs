@@ -2,8 +2,8 @@
 //!
 //! - `early`: no job is delivered before some broker's clock has shown its due time, or the end of its back-off.
 //! - `ordered`: with order by key, no job is delivered while an earlier one of its key is unfinished.
-//! - `lettered`: a job that is given up is finished only after its letter is committed. Only such jobs have letters,
-//!   and a letter has its job's record.
+//! - `dead_lettered`: a job that is given up is finished only after its dead letter is committed. Only such jobs have
+//!   dead letters, and a dead letter has its job's record.
 
 use std::collections::BTreeSet;
 
@@ -32,10 +32,11 @@ pub struct Facts<'a> {
     pub has_jumps: bool,
 }
 
-/// The jobs that were given up, and their letters.
+/// The jobs that were given up, and their dead letters.
 #[derive(Debug, Default)]
-pub struct Letters {
-    /// The jobs whose committed state was "awaits its letter", with the delivery count and whether they were rejected.
+pub struct DeadLetters {
+    /// The jobs whose committed state was "awaits its dead letter", with the delivery count and whether they were
+    /// rejected.
     dead: BTreeSet<(Part, Offset, i16, bool)>,
     written: BTreeSet<(Part, Offset)>,
 }
@@ -110,19 +111,19 @@ impl Facts<'_> {
     }
 }
 
-impl Letters {
-    /// Notes that a job awaits its letter.
+impl DeadLetters {
+    /// Notes that a job awaits its dead letter.
     pub fn given_up(&mut self, part: &Part, offset: Offset, count: i16, is_rejected: bool) {
         self.dead.insert((part.clone(), offset, count, is_rejected));
     }
 
-    /// Whether the job has a committed letter.
+    /// Whether the job has a committed dead letter.
     #[must_use]
     pub fn has(&self, part: &Part, offset: Offset) -> bool {
         self.written.contains(&(part.clone(), offset))
     }
 
-    /// Returns the partition and the offset that a letter names.
+    /// Returns the partition and the offset that a dead letter names.
     #[must_use]
     pub fn origin(headers: &[Header]) -> Option<(Part, Offset)> {
         Some((
@@ -131,15 +132,15 @@ impl Letters {
         ))
     }
 
-    /// Notes and checks a committed letter about `offset`. Without `facts`, the job's log may have lost records.
+    /// Notes and checks a committed dead letter about `offset`. Without `facts`, the job's log may have lost records.
     ///
     /// # Errors
-    /// The job was not given up, or the letter has another record.
+    /// The job was not given up, or the dead letter has another record.
     pub fn write(
         &mut self,
         part: Part,
         offset: Offset,
-        letter: &Record,
+        dead_letter: &Record,
         headers: &[Header],
         facts: Option<Facts<'_>>,
     ) -> Result<(), Violation> {
@@ -150,13 +151,15 @@ impl Letters {
         if !self.dead.contains(&(part.clone(), offset, count, is_rejected)) {
             return violation("lettered", format!("{part} {offset} was not given up, but has the letter {headers:?}"));
         }
-        let is_bare = letter.key.is_none() && letter.value.is_none();
-        let is_copy =
-            facts.ledger.record(offset).is_some_and(|(_, job)| (&job.key, &job.value) == (&letter.key, &letter.value));
+        let is_bare = dead_letter.key.is_none() && dead_letter.value.is_none();
+        let is_copy = facts
+            .ledger
+            .record(offset)
+            .is_some_and(|(_, job)| (&job.key, &job.value) == (&dead_letter.key, &dead_letter.value));
         if if facts.own.copies { is_copy || (is_bare && facts.may_be_gone(offset)) } else { is_bare } {
             return Ok(());
         }
-        violation("lettered", format!("the letter of {part} {offset} is {letter:?}"))
+        violation("lettered", format!("the letter of {part} {offset} is {dead_letter:?}"))
     }
 }
 

@@ -65,7 +65,7 @@ mod tests {
         for (named, held) in [(of(&[1]), of(&[1, 2])), (of(&[1, 2]), of(&[1])), (of(&[1]), of(&[2]))] {
             assert!(same("replicas", &named, &held).is_err());
         }
-        let image = Image::new(millrace_metadata::Local::default());
+        let image = Image::new(millrace_metadata::LocalState::default());
         let held = Held { directories: of(&[1]), ..Held::default() };
         assert_eq!(check(&image, BrokerId(1), &Held::default()), Ok(()));
         assert!(check(&image, BrokerId(1), &held).is_err());

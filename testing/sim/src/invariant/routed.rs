@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{CallsEvent, RoutedAnswer};
-use millrace_cluster::sessions::{Plane, SessionsEvent};
+use millrace_cluster::sessions::{SessionsEvent, Subsystem};
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use millrace_node::Answer;
 use millrace_node::coordinator::{CoordinatorEvent, CoordinatorId};
@@ -75,9 +75,9 @@ impl Routed {
                 let partition = directory.image().topic(name).map(|topic| TopicPartition::new(topic.id, number));
                 self.passed_on(*from, partition, directory)
             }
-            (Message::Sessions(SessionsEvent::SendPlane { to, message }), Cause::Answer(token)) => {
+            (Message::Sessions(SessionsEvent::SendToSubsystem { to, message }), Cause::Answer(token)) => {
                 let is_late = self.arrived.get(&token).is_some_and(|arrived| self.ended.get(to) > Some(arrived));
-                if is_late && message.plane == Plane::Calls {
+                if is_late && message.subsystem == Subsystem::Calls {
                     return Err(format!("a call of {to} is answered after the end of its session"));
                 }
                 Ok(())

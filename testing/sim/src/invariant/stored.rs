@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use millrace_storage::AbortedTransaction;
-use millrace_tier::{Entry, Footer, Manifest, MemoryStore, Name, Place};
+use millrace_tier::{Entry, Footer, Manifest, MemoryStore, Name, PartitionPath};
 use millrace_types::{LeaderEpoch, Offset, TransactionOutcome};
 
 use super::compacted;
@@ -50,7 +50,7 @@ impl Stored {
     ///
     /// # Errors
     /// An object is missing or malformed.
-    pub fn load(&mut self, store: &MemoryStore, place: &Place, name: Name) -> Result<(), String> {
+    pub fn load(&mut self, store: &MemoryStore, place: &PartitionPath, name: Name) -> Result<(), String> {
         self.name = name;
         self.listed.clear();
         let mut get = |path: String| {

@@ -38,7 +38,7 @@ pub enum Hold {
     Delayed,
     /// The job's back-off ends at this time.
     Backoff(Timestamp),
-    /// The job awaits its letter.
+    /// The job awaits its dead letter.
     Dead {
         /// Whether it was rejected, and not exhausted.
         is_rejected: bool,

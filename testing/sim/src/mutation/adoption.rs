@@ -9,7 +9,7 @@ use super::Catcher::{self, Simulator, Test};
 
 pub(super) const MIRROR: &[(Mirror, Catcher)] = &[
     // One seed in a hundred notices it, such as 420.
-    (Mirror::TrustLastBatch, Test("core/mirror/src/follower/tests.rs: the_tests_notice_their_mutations")),
+    (Mirror::TrustLastBatch, Test("core/mirror/src/fetcher/tests.rs: the_tests_notice_their_mutations")),
     (Mirror::IgnoreStaleGap, Simulator),
     (Mirror::ImportBeforeRecords, Simulator),
     (Mirror::ForgetGap, Simulator),

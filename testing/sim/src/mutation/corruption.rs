@@ -6,26 +6,26 @@ use millrace_storage::mutation::Mutation as Storage;
 use super::Catcher::{self, Simulator, Test};
 
 const JOURNAL: Catcher = Test("storage/src/shared_journal/tests.rs: a_broken_rule_of_the_shared_journal_is_noticed");
-const FILLS: Catcher = Test("storage/src/log/tests/gap.rs: a_broken_rule_of_gaps_is_noticed");
+const FILLS: Catcher = Test("storage/src/log/tests/corrupt_range.rs: a_broken_rule_of_corrupt_ranges_is_noticed");
 const UNCHECKED: Catcher = Test("storage/src/log/tests/unchecked.rs: trust_in_unchecked_bytes_is_noticed");
-const GAPS: Catcher = Test("core/replica/src/tests/gap.rs: a_broken_rule_of_gaps_is_noticed");
+const GAPS: Catcher = Test("core/replica/src/tests/corrupt_range.rs: a_broken_rule_of_corrupt_ranges_is_noticed");
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::DropCorruptRecord, Simulator),
     (Storage::ForgetJournaledFlushes, JOURNAL),
     (Storage::SalvageUnflushed, JOURNAL),
-    (Storage::FillGapWithAnyBatch, FILLS),
-    (Storage::GapNotFlushed, FILLS),
+    (Storage::FillCorruptRangeWithAnyBatch, FILLS),
+    (Storage::CorruptRangeNotFlushed, FILLS),
     (Storage::TrustReadBytes, Simulator),
     (Storage::TrustLastLength, UNCHECKED),
     (Storage::TrustFlushedProducer, UNCHECKED),
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
-    (Replica::TruncateAtGap, Simulator),
-    (Replica::DenyBehindGap, GAPS),
-    (Replica::KeepBehindGap, GAPS),
-    (Replica::LendOnlyCommitted, Simulator),
+    (Replica::TruncateAtCorruptRange, Simulator),
+    (Replica::DenyBehindCorruptRange, GAPS),
+    (Replica::KeepBehindCorruptRange, GAPS),
+    (Replica::ReadOnlyCommittedForRepair, Simulator),
     (Replica::RepairOnlyCommitted, GAPS),
-    (Replica::TrustEndOfGap, GAPS),
+    (Replica::TrustEndOfCorruptRange, GAPS),
 ];

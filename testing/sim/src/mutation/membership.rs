@@ -15,7 +15,7 @@ const PLAN: Catcher = Test("the tests of core/metadata/src/plan/");
 const GOSSIP: Catcher = Test("the tests of core/metadata/src/gossip/");
 
 pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
-    (Cluster::SendUnknownPlane, Test("the tests of core/cluster/src/sessions/")),
+    (Cluster::SendUnknownSubsystem, Test("the tests of core/cluster/src/sessions/")),
     (Cluster::HealInCut, HEAL),
     (Cluster::HealOnOwnView, HEAL),
     (Cluster::OneKey, Test("the tests of core/cluster/src/keys/")),
@@ -28,7 +28,7 @@ pub(super) const CLUSTER: &[(Cluster, Catcher)] = &[
     (Cluster::JoinUnnamed, JOIN),
     (Cluster::FoundUnnamed, JOIN),
     (Cluster::YieldWithTopics, JOIN),
-    (Cluster::KnockWithoutKey, JOIN),
+    (Cluster::DiscoveryWithoutKey, JOIN),
     (Cluster::MoveReachable, JOIN),
     (Cluster::PlainDespiteRequire, TRUST),
     (Cluster::CertificateOfAnyBroker, TRUST),

@@ -27,7 +27,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
 
 pub(super) const QUEUE_COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::DropDeadJob, Simulator),
-    (Coordinator::TrustFailedLetter, Simulator),
+    (Coordinator::TrustFailedDeadLetter, Simulator),
     (Coordinator::RetryAtOnce, Simulator),
     (Coordinator::DeliverWholePage, Simulator),
     (Coordinator::KeepDelayedInMemory, Simulator),
@@ -39,4 +39,4 @@ pub(super) const QUEUE_COORDINATOR: &[(Coordinator, Catcher)] = &[
 ];
 
 pub(super) const QUEUE_NODE: &[(Node, Catcher)] =
-    &[(Node::WriteLettersForAnybody, NODE_TESTS), (Node::FetchBeforeDue, NODE_TESTS)];
+    &[(Node::WriteDeadLettersForAnybody, NODE_TESTS), (Node::FetchBeforeDue, NODE_TESTS)];

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_metadata::adoption::Promotion;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Drift, FaultOptions, Kinds, Options, PAYMENTS, Profile, TABLE, TopicKind};
 
@@ -58,7 +58,7 @@ pub struct AdoptionOptions {
     /// Whether faults aim at elections, at the order to promote, and at the cut.
     pub aims: bool,
     /// The percentage of the source's responses that are held back, and of copies that meet a full mailbox.
-    pub trouble_percent: u64,
+    pub problem_percent: u64,
     /// `delete.retention.ms` at the source.
     pub delete_retention_ms: u64,
 }
@@ -94,26 +94,26 @@ impl Options {
     }
 
     /// Replaces the topics and clients of a cluster by two mirrors.
-    pub(super) fn draw_adoption(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn draw_adoption(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         use Mishap::{Deletion, Hanging, OldFormat, Recreation, Truncation};
-        let aims = kinds == Kinds::All && self.cluster.brokers == 3 && dice.chance(40);
+        let aims = kinds == Kinds::All && self.cluster.brokers == 3 && rng.chance(40);
         if aims {
             self.faults = FaultOptions { transfer_ms: 500, ..FaultOptions::none() };
         }
         self.make_small();
         let mishaps = [Truncation, Truncation, Truncation, Deletion, Recreation, OldFormat, Hanging];
-        let mishap = if dice.chance(50) { dice.pick(&mishaps) } else { Mishap::None };
-        let source = match dice.below(100) {
+        let mishap = if rng.chance(50) { rng.pick(&mishaps) } else { Mishap::None };
+        let source = match rng.below(100) {
             0..35 => Source::Cluster(1),
             35..48 => Source::Cluster(3),
             48..55 => Source::Recovered,
             55..70 if mishap != Recreation => Source::OldScript(mishap),
             _ => Source::Script(mishap),
         };
-        let promotion = dice.pick(&[None, Some(Promotion::Checked), Some(Promotion::Forced)]);
+        let promotion = rng.pick(&[None, Some(Promotion::Checked), Some(Promotion::Forced)]);
         let promotion = promotion.or_else(|| aims.then_some(Promotion::Forced));
-        let head_start_ms = dice.pick(&[0, 200, 600]);
-        self.safety_ms = dice.between(1_200, 2_000);
+        let head_start_ms = rng.pick(&[0, 200, 600]);
+        self.safety_ms = rng.between(1_200, 2_000);
         let writes_ms = head_start_ms + self.safety_ms / if promotion == Some(Promotion::Checked) { 2 } else { 1 };
         self.adoption = Some(AdoptionOptions {
             is_source: false,
@@ -121,10 +121,10 @@ impl Options {
             head_start_ms,
             writes_ms,
             promotion,
-            fences: matches!(source, Source::Script(_) | Source::OldScript(_)) && dice.chance(60),
+            fences: matches!(source, Source::Script(_) | Source::OldScript(_)) && rng.chance(60),
             aims,
-            trouble_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 3, 10]) },
-            delete_retention_ms: dice.pick(&[100, LONG_RETENTION_MS, LONG_RETENTION_MS]),
+            problem_percent: if self.faults.is_calm() { 0 } else { rng.pick(&[0, 3, 10]) },
+            delete_retention_ms: rng.pick(&[100, LONG_RETENTION_MS, LONG_RETENTION_MS]),
         });
         self.cluster.moves_ms = if self.cluster.moves_ms > 0 && !aims { 500 } else { 0 };
         let replicas = self.data_brokers();
@@ -138,17 +138,17 @@ impl Options {
 
     /// Draws the options of the source, unless that is a script.
     #[must_use]
-    pub fn draw_source(own: AdoptionOptions, dice: &mut Dice, kinds: Kinds) -> Option<Self> {
+    pub fn draw_source(own: AdoptionOptions, rng: &mut SeededRng, kinds: Kinds) -> Option<Self> {
         let brokers = match own.source {
             Source::Cluster(brokers) => brokers,
             Source::Recovered => 3,
             Source::Script(_) | Source::OldScript(_) => return None,
         };
-        let mut options = Self::draw(dice, Profile::Brokers(brokers), kinds);
+        let mut options = Self::draw(rng, Profile::Brokers(brokers), kinds);
         options.make_small();
         options.cluster.witnesses.clear();
-        options.draw_exactly_once(dice);
-        options.keep_writers(dice);
+        options.draw_exactly_once(rng);
+        options.keep_writers(rng);
         if own.source == Source::Recovered {
             options.make_fast();
             options.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
@@ -180,7 +180,7 @@ impl Options {
         (cluster.drift, faults.clock_ms, faults.corruption_percent) = (Drift(0), 0, 0);
         let [session, keepalive, election] = [400, 160, 100].map(Duration::from_millis);
         let sessions = &mut cluster.sessions;
-        (sessions.session_timeout, sessions.keepalive, sessions.shards) = (session, keepalive, 1);
+        (sessions.session_timeout, sessions.keepalive, sessions.channels) = (session, keepalive, 1);
         (sessions.handshake_timeout, sessions.backoff_min) = (session / 2, election / 2);
         (sessions.window, sessions.frame_bytes, sessions.frame_messages) = (1 << 20, 1 << 20, 4_096);
         (cluster.timing.election_timeout, cluster.timing.watermark_delay) = (election, session / 2);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_cluster::sessions::PeerSettings;
 use millrace_metadata::log::Settings as LogSettings;
 use millrace_raft::Settings;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Options, Profile};
 
@@ -16,11 +16,11 @@ pub struct Drift(pub u64);
 impl Drift {
     /// Picks a random drift for one machine, between `-self.0` and `self.0` microseconds per second.
     #[must_use]
-    pub fn draw(self, dice: &mut Dice) -> i64 {
+    pub fn draw(self, rng: &mut SeededRng) -> i64 {
         if self.0 == 0 {
             return 0;
         }
-        i64::try_from(dice.between(0, 2 * self.0)).unwrap_or(0) - i64::try_from(self.0).unwrap_or(0)
+        i64::try_from(rng.between(0, 2 * self.0)).unwrap_or(0) - i64::try_from(self.0).unwrap_or(0)
     }
 }
 
@@ -76,7 +76,7 @@ pub struct ClusterOptions {
     /// `group.initial.rebalance.delay.ms`.
     pub rebalance_delay_ms: u64,
     /// How long a preferred leader must be in sync before it asks to lead; `None` for the broker's default.
-    pub patience: Option<Duration>,
+    pub timeout: Option<Duration>,
 }
 
 /// How the disk of one machine is replaced.
@@ -88,7 +88,7 @@ pub enum Replaced {
     Backup,
     /// By a snapshot of the running broker, which is marked as restored, as copied files or an operator do.
     MarkedSnapshot,
-    /// By such a snapshot without a mark. The peers notice it by its beats.
+    /// By such a snapshot without a mark. The peers notice it by its WAL heartbeats.
     Snapshot,
 }
 
@@ -115,7 +115,7 @@ impl Default for ClusterOptions {
             witness_any: false,
             racks: 0,
             churned_clients: false,
-            patience: None,
+            timeout: None,
             log: LogSettings::default(),
             replica_fetch_bytes: 1 << 20,
             rebalance_delay_ms: 20,
@@ -124,39 +124,39 @@ impl Default for ClusterOptions {
 }
 
 impl ClusterOptions {
-    pub(super) fn draw(dice: &mut Dice, profile: Profile) -> Self {
+    pub(super) fn draw(rng: &mut SeededRng, profile: Profile) -> Self {
         let brokers = match profile {
             Profile::Single => return Self::default(),
-            Profile::Drawn => usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 4, 5, 5])).unwrap_or(3),
+            Profile::Drawn => usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 4, 5, 5])).unwrap_or(3),
             Profile::ExactlyOnce | Profile::Security | Profile::Share | Profile::Keys => {
-                usize::try_from(dice.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
+                usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
-            Profile::Adoption | Profile::Restore => dice.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
-            Profile::Everything => dice.pick(&[3, 3, 3, 3, 4]),
-            Profile::Corruption => dice.pick(&[3, 3, 3, 3, 3, 4, 5]),
-            Profile::Tiered | Profile::Queue => dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
+            Profile::Adoption | Profile::Restore => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Everything => rng.pick(&[3, 3, 3, 3, 4]),
+            Profile::Corruption => rng.pick(&[3, 3, 3, 3, 3, 4, 5]),
+            Profile::Tiered | Profile::Queue => rng.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {
-                usize::try_from(dice.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
+                usize::try_from(rng.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
             }
             Profile::Brokers(brokers) | Profile::Moving(brokers) => brokers,
         };
-        let size = |dice: &mut Dice, choices: &[u64]| usize::try_from(dice.pick(choices)).unwrap_or(1);
-        let session = dice.pick(&[200, 400, 400, 1_000]);
+        let size = |rng: &mut SeededRng, choices: &[u64]| usize::try_from(rng.pick(choices)).unwrap_or(1);
+        let session = rng.pick(&[200, 400, 400, 1_000]);
         let sessions = PeerSettings {
-            shards: u8::try_from(dice.between(1, 3)).unwrap_or(2),
+            channels: u8::try_from(rng.between(1, 3)).unwrap_or(2),
             session_timeout: Duration::from_millis(session),
-            keepalive: Duration::from_millis(session / dice.between(3, 5)),
-            handshake_timeout: Duration::from_millis(dice.pick(&[500, 2_000])),
-            backoff_max: Duration::from_millis(dice.pick(&[50, 250])),
-            refused_pause: Duration::from_millis(dice.pick(&[100, 1_000])),
-            catch_up_rate: dice.pick(&[200_000, 1 << 20, 100 << 20]),
-            window: size(dice, &[1, 4_096, 1 << 20]),
-            frame_bytes: size(dice, &[1, 1_000, 1 << 20]),
-            frame_messages: size(dice, &[1, 3, 4_096]),
-            backoff_min: Duration::from_millis(dice.pick(&[1, 10, 50])),
-            // Replicas fill the send queue up to `room` bytes (`ROOM_BOUND` in the real broker). The queue must be
+            keepalive: Duration::from_millis(session / rng.between(3, 5)),
+            handshake_timeout: Duration::from_millis(rng.pick(&[500, 2_000])),
+            backoff_max: Duration::from_millis(rng.pick(&[50, 250])),
+            refused_pause: Duration::from_millis(rng.pick(&[100, 1_000])),
+            catch_up_rate: rng.pick(&[200_000, 1 << 20, 100 << 20]),
+            window: size(rng, &[1, 4_096, 1 << 20]),
+            frame_bytes: size(rng, &[1, 1_000, 1 << 20]),
+            frame_messages: size(rng, &[1, 3, 4_096]),
+            backoff_min: Duration::from_millis(rng.pick(&[1, 10, 50])),
+            // Replicas fill the send queue up to `room` bytes (`SEND_BUDGET_BYTES` in the real broker). The queue must be
             // larger than that, because an overflow ends the session.
-            queue_bytes: size(dice, &[4 << 20, 256 << 20]),
+            queue_bytes: size(rng, &[4 << 20, 256 << 20]),
             ..PeerSettings::default()
         };
         Self {
@@ -164,13 +164,13 @@ impl ClusterOptions {
             brokers: brokers.clamp(1, 9),
             witnesses: Vec::new(),
             offsets_replicas: brokers.clamp(1, 3),
-            drift: Drift(dice.pick(&[0, 200, 20_000])),
-            wire_delay: dice.pick(&[(20, 100), (50, 1_000), (500, 10_000)]),
-            sockets_take: dice.chance(50),
-            reported_lag: Duration::from_millis(dice.pick(&[0, 100, 5_000])),
-            room: size(dice, &[10_000, 1 << 20, 64 << 20]).min(sessions.queue_bytes / 4),
+            drift: Drift(rng.pick(&[0, 200, 20_000])),
+            wire_delay: rng.pick(&[(20, 100), (50, 1_000), (500, 10_000)]),
+            sockets_take: rng.chance(50),
+            reported_lag: Duration::from_millis(rng.pick(&[0, 100, 5_000])),
+            room: size(rng, &[10_000, 1 << 20, 64 << 20]).min(sessions.queue_bytes / 4),
             sessions,
-            timing: timing(dice),
+            timing: timing(rng),
             replaced: None,
             corrupt_machine: None,
             corrupts_all: false,
@@ -179,7 +179,7 @@ impl ClusterOptions {
             witness_any: false,
             racks: 0,
             churned_clients: false,
-            patience: None,
+            timeout: None,
             bandwidth: 0,
             log: LogSettings::default(),
             replica_fetch_bytes: 1 << 20,
@@ -189,25 +189,25 @@ impl ClusterOptions {
 }
 
 /// Draws the consensus timers. The session timeout is drawn separately, with the session settings.
-fn timing(dice: &mut Dice) -> Settings {
-    let millis = |dice: &mut Dice, choices: &[u64]| Duration::from_millis(dice.pick(choices));
+fn timing(rng: &mut SeededRng) -> Settings {
+    let millis = |rng: &mut SeededRng, choices: &[u64]| Duration::from_millis(rng.pick(choices));
     Settings {
-        election_timeout: millis(dice, &[50, 300, 300, 1_000]),
-        rank_delay: millis(dice, &[0, 60, 60, 200]),
-        jitter: millis(dice, &[1, 20, 20, 100]),
-        provisional: millis(dice, &[1, 100, 500, 500, 3_000]),
-        lag_max: millis(dice, &[100, 1_000, 10_000]),
-        transfer_timeout: millis(dice, &[50, 1_000]),
-        watermark_delay: millis(dice, &[0, 20, 200, 200]),
-        stream_window: dice.pick(&[0, 1, 4_096, 8 << 20, 8 << 20, 8 << 20]),
+        election_timeout: millis(rng, &[50, 300, 300, 1_000]),
+        rank_delay: millis(rng, &[0, 60, 60, 200]),
+        jitter: millis(rng, &[1, 20, 20, 100]),
+        provisional: millis(rng, &[1, 100, 500, 500, 3_000]),
+        lag_max: millis(rng, &[100, 1_000, 10_000]),
+        transfer_timeout: millis(rng, &[50, 1_000]),
+        watermark_delay: millis(rng, &[0, 20, 200, 200]),
+        stream_window: rng.pick(&[0, 1, 4_096, 8 << 20, 8 << 20, 8 << 20]),
         ..Settings::default()
     }
 }
 
 impl Options {
     /// Limits the bandwidth between brokers in some runs.
-    pub(super) fn slow_a_network(&mut self, dice: &mut Dice) {
-        self.cluster.bandwidth = dice.pick(&[0, 0, 0, 0, 0, 0, 20_000_000, 2_000_000, 200_000]);
+    pub(super) fn slow_a_network(&mut self, rng: &mut SeededRng) {
+        self.cluster.bandwidth = rng.pick(&[0, 0, 0, 0, 0, 0, 20_000_000, 2_000_000, 200_000]);
     }
 
     /// Enables the replacement of one disk, and ensures that no record depends on that disk alone.
@@ -215,12 +215,12 @@ impl Options {
     /// If other replicas lost acknowledged records too, an election would need the votes of all data voters (rule R13).
     /// The replicas on the replaced disk can no longer vote, so that election would be stuck until the membership
     /// changes. To prevent such losses, topics flush every record, and flush failures are disabled.
-    pub(super) fn replace_a_disk(&mut self, dice: &mut Dice) {
+    pub(super) fn replace_a_disk(&mut self, rng: &mut SeededRng) {
         use Replaced::{Backup, MarkedSnapshot, Snapshot, Wiped};
-        let replaced = dice.pick(&[Wiped, Wiped, Backup, MarkedSnapshot, MarkedSnapshot, Snapshot]);
+        let replaced = rng.pick(&[Wiped, Wiped, Backup, MarkedSnapshot, MarkedSnapshot, Snapshot]);
         self.cluster.replaced = Some(replaced);
-        self.cluster.sessions.beat = (replaced != Wiped).then_some(Duration::from_millis(100));
-        self.faults.replace_ms = dice.pick(&[300, 1_000]);
+        self.cluster.sessions.wal_heartbeat = (replaced != Wiped).then_some(Duration::from_millis(100));
+        self.faults.replace_ms = rng.pick(&[300, 1_000]);
         self.faults.flush_ms = 0;
         for topic in &mut self.topics {
             topic.flush_messages = 1;
@@ -230,55 +230,55 @@ impl Options {
 
     /// Enables reassignments in some runs, and always for [`Profile::Moving`]. In some runs, it also lets preferred
     /// leaders take over sooner.
-    pub(super) fn draw_moves(&mut self, dice: &mut Dice, profile: Profile) {
-        let moves = dice.chance(30) || matches!(profile, Profile::Moving(_));
-        let mean = dice.pick(&[50, 200, 1_000]);
+    pub(super) fn draw_moves(&mut self, rng: &mut SeededRng, profile: Profile) {
+        let moves = rng.chance(30) || matches!(profile, Profile::Moving(_));
+        let mean = rng.pick(&[50, 200, 1_000]);
         if moves && self.data_brokers() > 1 {
             self.cluster.moves_ms = mean;
         }
-        self.cluster.witness_any = dice.chance(30) && self.cluster.moves_ms > 0;
-        let patience = Duration::from_millis(dice.pick(&[100, 1_000, 5_000]));
-        self.cluster.patience = dice.chance(25).then_some(patience);
+        self.cluster.witness_any = rng.chance(30) && self.cluster.moves_ms > 0;
+        let timeout = Duration::from_millis(rng.pick(&[100, 1_000, 5_000]));
+        self.cluster.timeout = rng.chance(25).then_some(timeout);
     }
 
     /// Draws `ack.policy`, `unclean.recovery.strategy`, the racks, and whether clients use recreated topics.
-    pub(super) fn draw_policies(&mut self, dice: &mut Dice) {
-        let (quorum, manual) = (dice.chance(25), dice.chance(25));
+    pub(super) fn draw_policies(&mut self, rng: &mut SeededRng) {
+        let (quorum, manual) = (rng.chance(25), rng.chance(25));
         // With `manual`, a partition waits for an operator if too many voters have lost acknowledged records. The
         // simulation has no operator, so use `manual` only if no enabled fault can lose acknowledged records.
         let loses =
             self.cluster.replaced.is_some() || self.cluster.corrupt_machine.is_some() || self.faults.flush_ms > 0;
         for topic in &mut self.topics {
-            topic.quorum = quorum && dice.chance(50);
+            topic.quorum = quorum && rng.chance(50);
             topic.manual = manual && topic.is_durable() && !loses;
         }
-        self.cluster.racks = if dice.chance(20) { dice.between(1, 3) } else { 0 };
-        self.cluster.churned_clients = dice.chance(50);
+        self.cluster.racks = if rng.chance(20) { rng.between(1, 3) } else { 0 };
+        self.cluster.churned_clients = rng.chance(50);
     }
 
     /// Limits concurrent elections in some runs, so that they queue up as in a cluster with thousands of partitions.
-    pub(super) fn queue_elections(&mut self, dice: &mut Dice) {
-        if dice.chance(40) {
-            self.cluster.sessions.elections = usize::try_from(dice.pick(&[1, 2, 4, 8])).unwrap_or(1);
+    pub(super) fn queue_elections(&mut self, rng: &mut SeededRng) {
+        if rng.chance(40) {
+            self.cluster.sessions.elections = usize::try_from(rng.pick(&[1, 2, 4, 8])).unwrap_or(1);
         }
     }
 
     /// In some runs, lowers limits such as the metadata snapshot interval, so that even a short run reaches them.
-    pub(super) fn lower_bounds(&mut self, dice: &mut Dice) {
-        if !dice.chance(40) {
+    pub(super) fn lower_bounds(&mut self, rng: &mut SeededRng) {
+        if !rng.chance(40) {
             return;
         }
-        let size = |dice: &mut Dice, choices: &[u64]| usize::try_from(dice.pick(choices)).unwrap_or(1);
+        let size = |rng: &mut SeededRng, choices: &[u64]| usize::try_from(rng.pick(choices)).unwrap_or(1);
         self.cluster.log = LogSettings {
-            snapshot_entries: size(dice, &[2, 10, 256]),
-            tail_entries: size(dice, &[1, 10, 1_024]),
-            max_batch_commands: size(dice, &[1, 3, 1_000]),
-            resend: Duration::from_millis(dice.pick(&[20, 100, 400])),
-            status: Duration::from_millis(dice.pick(&[100, 500])),
+            snapshot_entries: size(rng, &[2, 10, 256]),
+            tail_entries: size(rng, &[1, 10, 1_024]),
+            max_batch_commands: size(rng, &[1, 3, 1_000]),
+            resend: Duration::from_millis(rng.pick(&[20, 100, 400])),
+            status: Duration::from_millis(rng.pick(&[100, 500])),
             ..LogSettings::default()
         };
-        self.cluster.replica_fetch_bytes = dice.pick(&[1, 500, 10_000, 1 << 20]);
-        self.cluster.rebalance_delay_ms = dice.pick(&[0, 20, 200]);
+        self.cluster.replica_fetch_bytes = rng.pick(&[1, 500, 10_000, 1 << 20]);
+        self.cluster.rebalance_delay_ms = rng.pick(&[0, 20, 200]);
     }
 
     /// Returns the lowest replication factor that a reassignment may request. It is 3 if the run replaces or corrupts a
@@ -292,7 +292,7 @@ impl Options {
     /// elections.
     #[must_use]
     pub const fn leaders_stay(&self) -> bool {
-        self.faults.is_calm() && !self.moves_replicas() && self.cluster.patience.is_none()
+        self.faults.is_calm() && !self.moves_replicas() && self.cluster.timeout.is_none()
     }
 
     /// Whether a permanent topic has a single replica per partition for the whole run.

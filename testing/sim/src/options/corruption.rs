@@ -1,25 +1,25 @@
 //! The options of `--corruption`: any machine gets corrupt segments and journals while it is down.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Kinds, Options};
 
 impl Options {
     /// Gives every topic at least three replicas that flush, and ends the other faults that cost a copy.
-    pub(super) fn corrupt_everywhere(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn corrupt_everywhere(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         let (cluster, faults) = (&mut self.cluster, &mut self.faults);
         (cluster.corrupts_all, cluster.corrupt_machine, cluster.replaced) = (true, None, None);
         (cluster.moves_ms, cluster.witness_any, cluster.churned_clients) = (0, false, false);
-        (cluster.offsets_replicas, cluster.scrub) = (3, dice.pick(&[30_000_000, 100_000_000]));
+        (cluster.offsets_replicas, cluster.scrub) = (3, rng.pick(&[30_000_000, 100_000_000]));
         cluster.witnesses.clear();
         (faults.flush_ms, faults.replace_ms) = (0, 0);
-        (faults.blackout_ms, faults.corruption_percent) = (dice.pick(&[500, 1_500]), dice.pick(&[50, 100]));
+        (faults.blackout_ms, faults.corruption_percent) = (rng.pick(&[500, 1_500]), rng.pick(&[50, 100]));
         faults.keep(kinds);
         for topic in &mut self.topics {
             (topic.replicas, topic.flush_messages, topic.manual) = (topic.replicas.max(3), 1, false);
         }
         // Producers write until the faults end, so that each start finds new records.
-        self.safety_ms = dice.between(2_000, 5_000);
+        self.safety_ms = rng.between(2_000, 5_000);
         self.send_gap = 2_000 * self.safety_ms / self.records;
     }
 

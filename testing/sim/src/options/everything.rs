@@ -1,17 +1,17 @@
 //! Options of the runs in which one cluster has all features at once.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Ending, Kinds, Options, Origin, TopicKind};
 
 impl Options {
     /// Secures a cluster, and gives it transactions, compaction, tiering, a queue and a key-value store. In some runs
     /// its brokers also join and leave.
-    pub(super) fn draw_everything(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn draw_everything(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         // The checker of keys must read each record at its commit.
         (self.cluster.corrupt_machine, self.faults.corruption_percent) = (None, 0);
-        if dice.chance(40) {
-            self.draw_membership(dice, kinds);
+        if rng.chance(40) {
+            self.draw_membership(rng, kinds);
         }
         if let Some(own) = &mut self.membership {
             // The features need a finalized upgrade, and the transaction log needs its replicas.
@@ -19,20 +19,20 @@ impl Options {
             own.ending = if own.ending == Ending::Shrink { Ending::Stay } else { own.ending };
         }
         self.speed_up();
-        self.draw_exactly_once(dice);
+        self.draw_exactly_once(rng);
         let mut store = self.topics.remove(0);
-        self.make_store(&mut store, dice);
+        self.make_store(&mut store, rng);
         if let Some(own) = &mut self.exactly_once {
             (own.writers, own.copiers, own.keyed_gap) = (own.writers.min(2), own.copiers.min(2), 60_000);
         }
         for topic in self.topics.iter_mut().filter(|topic| topic.kind == TopicKind::Compacted) {
             topic.partitions = 1;
         }
-        self.tiered = Some(self.draw_tiers(dice));
-        self.add_queue(dice);
+        self.tiered = Some(self.draw_tiers(rng));
+        self.add_queue(rng);
         self.topics.push(store);
-        self.keys = Some(self.draw_key_users(dice, false));
-        self.secure(dice);
+        self.keys = Some(self.draw_key_users(rng, false));
+        self.secure(rng);
         (self.batch_bytes, self.check_interval_ms) = (self.batch_bytes.min(300), 200);
     }
 }

@@ -1,6 +1,6 @@
 //! Options of the runs with compaction, transactions and KIP-848 groups.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Focus, Options, TopicOptions};
 
@@ -99,62 +99,62 @@ impl TopicOptions {
 
 impl Options {
     /// Adds compacted topics and transactional clients to the options of a cluster.
-    pub(super) fn draw_exactly_once(&mut self, dice: &mut Dice) {
+    pub(super) fn draw_exactly_once(&mut self, rng: &mut SeededRng) {
         let is_calm = self.faults.is_calm();
-        let (session_timeout_ms, delete_retention_ms) = (dice.pick(&[1_000, 2_000]), dice.pick(&[0, 100, 1_000]));
+        let (session_timeout_ms, delete_retention_ms) = (rng.pick(&[1_000, 2_000]), rng.pick(&[0, 100, 1_000]));
         // After the faults, a transaction must fit into the timeout.
         let is_fast = self.delay.1.max(self.flush_delay.1).max(self.cluster.wire_delay.1) <= 3_000;
-        let max_timeout_ms = if is_fast && dice.chance(60) { 1_000 } else { TRANSACTION_TIMEOUT_MS };
+        let max_timeout_ms = if is_fast && rng.chance(60) { 1_000 } else { TRANSACTION_TIMEOUT_MS };
         let numbers = [
-            ("offsets.topic.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[4_096, 6_144])),
-            ("transaction.state.log.segment.bytes", SEGMENT_DIVISOR * dice.pick(&[1_024, 4_096])),
-            ("transaction.state.log.num.partitions", dice.between(1, 2)),
+            ("offsets.topic.segment.bytes", SEGMENT_DIVISOR * rng.pick(&[4_096, 6_144])),
+            ("transaction.state.log.segment.bytes", SEGMENT_DIVISOR * rng.pick(&[1_024, 4_096])),
+            ("transaction.state.log.num.partitions", rng.between(1, 2)),
             ("transaction.state.log.replication.factor", self.cluster.offsets_replicas as u64),
-            ("transaction.state.log.min.isr", dice.between(1, self.cluster.offsets_replicas.min(2) as u64)),
+            ("transaction.state.log.min.isr", rng.between(1, self.cluster.offsets_replicas.min(2) as u64)),
             ("transaction.max.timeout.ms", max_timeout_ms),
-            ("log.cleaner.backoff.ms", dice.pick(&[50, 300])),
-            ("log.cleaner.dedupe.buffer.size", dice.pick(&[1_024, 65_536])),
+            ("log.cleaner.backoff.ms", rng.pick(&[50, 300])),
+            ("log.cleaner.dedupe.buffer.size", rng.pick(&[1_024, 65_536])),
             ("log.cleaner.delete.retention.ms", delete_retention_ms),
-            ("group.consumer.assignment.interval.ms", dice.pick(&[0, 300])),
+            ("group.consumer.assignment.interval.ms", rng.pick(&[0, 300])),
             ("group.consumer.min.session.timeout.ms", 100),
             ("group.consumer.session.timeout.ms", session_timeout_ms),
             ("group.consumer.min.heartbeat.interval.ms", 10),
-            ("group.consumer.heartbeat.interval.ms", dice.pick(&[100, 300])),
+            ("group.consumer.heartbeat.interval.ms", rng.pick(&[100, 300])),
         ];
         let mut broker: Vec<_> = numbers.into_iter().map(|(key, value)| (key, value.to_string())).collect();
-        broker.push(("log.cleaner.min.cleanable.ratio", dice.pick(&["0", "0.1", "0.5"]).to_owned()));
+        broker.push(("log.cleaner.min.cleanable.ratio", rng.pick(&["0", "0.1", "0.5"]).to_owned()));
         self.exactly_once = Some(ExactlyOnceOptions {
             focus: None,
             table_percent: 50,
             cuts_coordinators: false,
-            keyed_gap: dice.pick(&[20_000, 60_000]),
-            echo_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
-            writers: dice.between(1, 3),
-            has_twins: dice.chance(30),
-            copiers: dice.between(1, 3),
-            v1_percent: dice.pick(&[0, 50, 100]),
-            classic_percent: dice.pick(&[0, 50, 50, 100]),
-            keys: dice.pick(&[2, 10, 100]),
-            tombstone_percent: dice.pick(&[5, 30]),
-            mishap_percent: dice.pick(&[0, 5, 20]),
-            late_percent: if is_calm { 0 } else { dice.pick(&[0, 3, 15]) },
-            unseat_percent: if is_calm { 0 } else { dice.pick(&[0, 1, 5]) },
-            interrupt_percent: if self.faults.power_ms == 0 { 0 } else { dice.pick(&[0, 3, 10]) },
-            isolate_percent: if is_calm { 0 } else { dice.pick(&[0, 0, 5]) },
-            has_drills: dice.chance(50),
+            keyed_gap: rng.pick(&[20_000, 60_000]),
+            echo_percent: if is_calm { 0 } else { rng.pick(&[0, 3, 15]) },
+            writers: rng.between(1, 3),
+            has_twins: rng.chance(30),
+            copiers: rng.between(1, 3),
+            v1_percent: rng.pick(&[0, 50, 100]),
+            classic_percent: rng.pick(&[0, 50, 50, 100]),
+            keys: rng.pick(&[2, 10, 100]),
+            tombstone_percent: rng.pick(&[5, 30]),
+            mishap_percent: rng.pick(&[0, 5, 20]),
+            late_percent: if is_calm { 0 } else { rng.pick(&[0, 3, 15]) },
+            unseat_percent: if is_calm { 0 } else { rng.pick(&[0, 1, 5]) },
+            interrupt_percent: if self.faults.power_ms == 0 { 0 } else { rng.pick(&[0, 3, 10]) },
+            isolate_percent: if is_calm { 0 } else { rng.pick(&[0, 0, 5]) },
+            has_drills: rng.chance(50),
             max_timeout_ms,
-            pattern_percent: dice.pick(&[0, 50, 100]),
+            pattern_percent: rng.pick(&[0, 50, 100]),
             session_timeout_ms,
             delete_retention_ms,
             broker,
         });
-        self.replace_topics(dice);
-        self.safety_ms = self.safety_ms.max(dice.between(2_000, 6_000));
+        self.replace_topics(rng);
+        self.safety_ms = self.safety_ms.max(rng.between(2_000, 6_000));
         self.segment_divisor = SEGMENT_DIVISOR;
         self.padding = self.padding.min(100);
         // The other runs test the remaining clients. Few of them are kept here, so that a run has fewer events.
-        self.clients = [1, 0, 1, dice.pick(&[0, 2])];
-        self.records = dice.between(10, 30);
+        self.clients = [1, 0, 1, rng.pick(&[0, 2])];
+        self.records = rng.between(10, 30);
         self.send_gap = 2_000 * self.safety_ms / self.records;
         self.cluster.churned_clients = false;
     }
@@ -169,26 +169,26 @@ impl Options {
     ///
     /// The copiers' input flushes before it acknowledges and keeps all records, so that the copiers can finish. The
     /// other two topics may acknowledge from the page cache, and may delete old records.
-    fn replace_topics(&mut self, dice: &mut Dice) {
+    fn replace_topics(&mut self, rng: &mut SeededRng) {
         let others = self.topics.split_off(1);
         let kinds = [(TABLE, 0, TopicKind::Compacted), (PAYMENTS, 1, TopicKind::Transactional)];
         for (name, like, kind) in kinds.into_iter().chain([(COPIES, 1, TopicKind::Transactional)]) {
-            let segment_bytes = SEGMENT_DIVISOR * dice.pick(&[400, 1_000]);
+            let segment_bytes = SEGMENT_DIVISOR * rng.pick(&[400, 1_000]);
             let like = others[like].clone();
             let mut topic = TopicOptions { name, kind, segment_bytes, flush_messages: 1, trimmed: false, ..like };
             if name != PAYMENTS {
                 // The first of the other topics acknowledges from the page cache, unless the run replaces a disk.
-                if dice.chance(30) {
+                if rng.chance(30) {
                     (topic.flush_messages, topic.manual) = (others[0].flush_messages, others[0].manual);
                 }
                 let limits = [("retention.bytes", 2_000), ("retention.bytes", 5_000), ("retention.ms", 1_500)];
-                topic.retention = dice.chance(25).then(|| dice.pick(&limits));
-                topic.trimmed = dice.chance(25);
+                topic.retention = rng.chance(25).then(|| rng.pick(&limits));
+                topic.trimmed = rng.chance(25);
             }
-            if name == TABLE && dice.chance(50) {
-                topic.segment_ms = Some(dice.pick(&[100, 300]));
+            if name == TABLE && rng.chance(50) {
+                topic.segment_ms = Some(rng.pick(&[100, 300]));
                 // With this limit nothing expires, but compaction merges only segments of the same age.
-                topic.retention = topic.retention.or_else(|| dice.chance(40).then_some(("retention.ms", 3_600_000)));
+                topic.retention = topic.retention.or_else(|| rng.chance(40).then_some(("retention.ms", 3_600_000)));
             }
             if topic.retention.is_some() {
                 self.check_interval_ms = self.check_interval_ms.min(1_000);

@@ -1,6 +1,6 @@
 //! The rates of the faults of a run.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::Kinds;
 
@@ -80,10 +80,10 @@ impl FaultOptions {
         }
     }
 
-    pub(super) fn draw(dice: &mut Dice) -> Self {
+    pub(super) fn draw(rng: &mut SeededRng) -> Self {
         // Enable each kind of fault in only some runs. If all were always on, one fault could mask the bugs that
         // another would expose.
-        let mut mean = |percent, choices: &[u64]| if dice.chance(percent) { dice.pick(choices) } else { 0 };
+        let mut mean = |percent, choices: &[u64]| if rng.chance(percent) { rng.pick(choices) } else { 0 };
         Self {
             kill_ms: mean(50, &[100, 400, 1_000]),
             power_ms: mean(60, &[100, 400, 1_000]),
@@ -144,13 +144,13 @@ impl FaultOptions {
         };
     }
 
-    pub(super) fn draw_cluster(&mut self, dice: &mut Dice) {
+    pub(super) fn draw_cluster(&mut self, rng: &mut SeededRng) {
         // Halve the crash rates, so that the cluster has time to make progress between faults.
         for mean in [&mut self.kill_ms, &mut self.power_ms, &mut self.stop_ms] {
             *mean *= 2;
         }
         self.corruption_percent = 0;
-        let mut mean = |percent, choices: &[u64]| if dice.chance(percent) { dice.pick(choices) } else { 0 };
+        let mut mean = |percent, choices: &[u64]| if rng.chance(percent) { rng.pick(choices) } else { 0 };
         self.wire_ms = mean(50, &[50, 300]);
         self.outage_ms = mean(50, &[300, 1_000]);
         self.pause_ms = mean(40, &[300, 1_000]);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Drift, FaultOptions, Options, TABLE, TopicKind};
 
@@ -22,11 +22,11 @@ pub enum Focus {
 
 impl Options {
     /// Gives a focus to half of the runs that can have three replicas.
-    pub(super) fn draw_focus(&mut self, dice: &mut Dice) {
-        if self.data_brokers() < 3 || self.cluster.replaced.is_some() || !dice.chance(50) {
+    pub(super) fn draw_focus(&mut self, rng: &mut SeededRng) {
+        if self.data_brokers() < 3 || self.cluster.replaced.is_some() || !rng.chance(50) {
             return;
         }
-        let focus = dice.pick(&[Focus::Transactions, Focus::Copies, Focus::Repairs]);
+        let focus = rng.pick(&[Focus::Transactions, Focus::Copies, Focus::Repairs]);
         self.make_fast();
         let Some(own) = &mut self.exactly_once else { return };
         (own.focus, own.has_drills) = (Some(focus), focus == Focus::Transactions);
@@ -34,33 +34,33 @@ impl Options {
         (own.isolate_percent, own.max_timeout_ms) = (20, 1_000);
         own.set("transaction.max.timeout.ms", own.max_timeout_ms);
         match focus {
-            Focus::Transactions => self.focus_on_transactions(dice),
+            Focus::Transactions => self.focus_on_transactions(rng),
             Focus::Copies => {
-                self.make_table_busy(dice);
+                self.make_table_busy(rng);
                 // Responses wait for room in a send queue, or a leader soon gives up a copy that stands still.
                 if self.cluster.room == 1 {
                     self.cluster.bandwidth = 200_000;
                 }
-                if dice.chance(50) {
-                    self.cluster.timing.copy_patience = Duration::from_millis(50);
+                if rng.chance(50) {
+                    self.cluster.timing.copy_timeout = Duration::from_millis(50);
                 }
             }
             Focus::Repairs => {
-                self.make_table_busy(dice);
+                self.make_table_busy(rng);
                 self.cluster.corrupt_machine =
                     (0..self.cluster.brokers).find(|at| !self.cluster.witnesses.contains(at));
                 // With a slow scrub, compaction is the first to meet the corruption. Each log is charged at least
                 // 1 MiB, so a much slower one would not reach all logs within the time for healing.
-                (self.faults.corruption_percent, self.cluster.scrub) = (100, dice.pick(&[400_000, 30_000_000]));
+                (self.faults.corruption_percent, self.cluster.scrub) = (100, rng.pick(&[400_000, 30_000_000]));
             }
         }
     }
 
-    fn focus_on_transactions(&mut self, dice: &mut Dice) {
+    fn focus_on_transactions(&mut self, rng: &mut SeededRng) {
         let Some(own) = &mut self.exactly_once else { return };
         (own.echo_percent, own.unseat_percent, own.v1_percent) = (50, 1, 50);
         own.set("transaction.state.log.min.isr", 1);
-        match dice.below(3) {
+        match rng.below(3) {
             // Calls between brokers are often overtaken by an election.
             0 => (own.unseat_percent, self.faults.transfer_ms, self.cluster.wire_delay.1) = (5, 20, 3_000),
             // A coordinator without other replicas stays away for longer than a transaction may be open.
@@ -73,27 +73,27 @@ impl Options {
     }
 
     /// Makes compaction pass over the compacted topic many times a second.
-    fn make_table_busy(&mut self, dice: &mut Dice) {
+    fn make_table_busy(&mut self, rng: &mut SeededRng) {
         let Some(own) = &mut self.exactly_once else { return };
         (own.writers, own.copiers, own.keyed_gap, own.keys, own.tombstone_percent) = (1, 1, 8_000, 20, 30);
-        own.delete_retention_ms = dice.pick(&[0, 0, 1_000]);
+        own.delete_retention_ms = rng.pick(&[0, 0, 1_000]);
         own.set("log.cleaner.delete.retention.ms", own.delete_retention_ms);
         own.set("log.cleaner.backoff.ms", 50);
-        own.set("log.cleaner.min.cleanable.ratio", ["0", "0.5"][usize::from(dice.chance(50))]);
-        own.table_percent = dice.pick(&[0, 50, 50]);
+        own.set("log.cleaner.min.cleanable.ratio", ["0", "0.5"][usize::from(rng.chance(50))]);
+        own.table_percent = rng.pick(&[0, 50, 50]);
         (self.clients, self.batch_bytes) = ([1, 0, 0, 0], 300);
-        (self.cluster.replica_fetch_bytes, self.cluster.room) = (1, dice.pick(&[1, 1 << 20]));
+        (self.cluster.replica_fetch_bytes, self.cluster.room) = (1, rng.pick(&[1, 1 << 20]));
         for table in self.topics.iter_mut().filter(|topic| topic.name == TABLE) {
             (table.partitions, table.retention, table.trimmed) = (1, None, false);
             (table.segment_ms, table.segment_bytes) = (Some(100), 1_000 * self.segment_divisor);
-            table.quorum = dice.chance(70);
+            table.quorum = rng.chance(70);
         }
     }
 
     /// Ends the random faults except for handovers, and lets three replicas commit and elect quickly.
     pub(super) fn make_fast(&mut self) {
         self.faults = FaultOptions { transfer_ms: 200, ..FaultOptions::none() };
-        (self.delay, self.flush_delay, self.mail_delay, self.safety_ms) = ((50, 200), (500, 3_000), 20, 4_000);
+        (self.delay, self.flush_delay, self.mailbox_delay, self.safety_ms) = ((50, 200), (500, 3_000), 20, 4_000);
         let cluster = &mut self.cluster;
         (cluster.wire_delay, cluster.bandwidth, cluster.drift) = ((50, 1_000), 0, Drift(0));
         (cluster.moves_ms, cluster.witness_any, cluster.corrupt_machine) = (0, false, None);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{Drift, FaultOptions, Kinds, Options, TopicKind, TopicOptions};
 
@@ -47,41 +47,41 @@ impl KeysOptions {
 
 impl Options {
     /// Replaces the topics and clients of a cluster by a store and its users.
-    pub(super) fn draw_keys(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn draw_keys(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
         (self.clients, self.cluster.churned_clients, self.segment_divisor) = ([0; 4], false, 16);
         // The checker must read each record at its commit.
         (self.cluster.corrupt_machine, self.faults.corruption_percent, self.cluster.scrub) = (None, 0, 0);
         let mut store = self.topics.swap_remove(0);
-        self.make_store(&mut store, dice);
+        self.make_store(&mut store, rng);
         self.topics = vec![store];
-        let deposes = kinds == Kinds::All && self.data_brokers() >= 3 && dice.chance(40);
+        let deposes = kinds == Kinds::All && self.data_brokers() >= 3 && rng.chance(40);
         if deposes {
             let FaultOptions { clock_ms, replace_ms, .. } = self.faults;
             let moves_ms = self.cluster.moves_ms;
             self.make_fast();
-            self.faults = FaultOptions { clock_ms, replace_ms, transfer_ms: dice.pick(&[50, 1_000]), ..self.faults };
+            self.faults = FaultOptions { clock_ms, replace_ms, transfer_ms: rng.pick(&[50, 1_000]), ..self.faults };
             (self.cluster.moves_ms, self.cluster.sessions.handshake_timeout) = (moves_ms, Duration::from_millis(200));
         }
-        (self.safety_ms, self.cluster.drift) = (dice.between(1_200, 2_400), Drift(MOST_DRIFT));
-        self.keys = Some(self.draw_key_users(dice, deposes));
+        (self.safety_ms, self.cluster.drift) = (rng.between(1_200, 2_400), Drift(MOST_DRIFT));
+        self.keys = Some(self.draw_key_users(rng, deposes));
     }
 
-    pub(super) fn make_store(&self, store: &mut TopicOptions, dice: &mut Dice) {
+    pub(super) fn make_store(&self, store: &mut TopicOptions, rng: &mut SeededRng) {
         (store.name, store.kind, store.partitions) = (STORE, TopicKind::Compacted, 1);
-        (store.segment_bytes, store.segment_ms) = (self.segment_divisor * dice.pick(&[600, 2_000]), Some(300));
+        (store.segment_bytes, store.segment_ms) = (self.segment_divisor * rng.pick(&[600, 2_000]), Some(300));
     }
 
-    pub(super) fn draw_key_users(&self, dice: &mut Dice, deposes: bool) -> KeysOptions {
+    pub(super) fn draw_key_users(&self, rng: &mut SeededRng, deposes: bool) -> KeysOptions {
         KeysOptions {
-            writers: dice.between(2, 4),
-            groups: dice.pick(&[1, 1, 2, 6]),
-            gap: dice.pick(&[20_000, 60_000]),
-            mishap_percent: dice.pick(&[0, 2, 6]),
-            late_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 2, 8]) },
+            writers: rng.between(2, 4),
+            groups: rng.pick(&[1, 1, 2, 6]),
+            gap: rng.pick(&[20_000, 60_000]),
+            mishap_percent: rng.pick(&[0, 2, 6]),
+            late_percent: if self.faults.is_calm() { 0 } else { rng.pick(&[0, 2, 8]) },
             depose_percent: if deposes { 3 } else { 0 },
-            delete_retention_ms: dice.pick(&[0, 0, 300]),
-            diverts_writes: deposes && dice.chance(60),
+            delete_retention_ms: rng.pick(&[0, 0, 300]),
+            diverts_writes: deposes && rng.chance(60),
         }
     }
 }

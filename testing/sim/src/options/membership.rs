@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_metadata::membership::{FEATURE_LEVEL, Feature};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{FaultOptions, Kinds, Options};
 
@@ -87,7 +87,7 @@ pub struct MembershipOptions {
     /// `broker.lost.timeout`: how long a broker must be down before the cluster replaces it. `None` selects the
     /// default, which is longer than any run.
     pub lost_timeout: Option<Duration>,
-    /// The percentage of join requests (knocks) and gossip datagrams that are lost while faults are injected.
+    /// The percentage of discovery requests and gossip datagrams that are lost while faults are injected.
     pub loss_percent: u64,
 }
 
@@ -127,41 +127,41 @@ impl Options {
     }
 
     /// Turns the options of a fixed cluster into those of a changing one.
-    pub(super) fn draw_membership(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn draw_membership(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         let first = self.cluster.brokers;
-        let origin = dice.pick(&[Origin::File, Origin::OldRelease, Origin::Alone, Origin::Seeds, Origin::Seeds]);
+        let origin = rng.pick(&[Origin::File, Origin::OldRelease, Origin::Alone, Origin::Seeds, Origin::Seeds]);
         let origin = if first == 1 && origin == Origin::Seeds { Origin::Alone } else { origin };
         let (is_calm, corrupts) = (self.faults.is_calm(), self.cluster.corrupt_machine.is_some());
-        let destroys = first >= 3 && dice.chance(55) && !corrupts && matches!(kinds, Kinds::All | Kinds::Disk);
+        let destroys = first >= 3 && rng.chance(55) && !corrupts && matches!(kinds, Kinds::All | Kinds::Disk);
         let fewest = if destroys || corrupts { 3 } else { 1 };
-        let lost_timeout = Duration::from_millis(dice.pick(&[500, 2_000]));
+        let lost_timeout = Duration::from_millis(rng.pick(&[500, 2_000]));
         let mut membership = MembershipOptions {
             origin,
             old_level: 0,
             first,
             destroys,
-            ending: match dice.below(100) {
+            ending: match rng.below(100) {
                 0..25 if fewest == 1 => Ending::Shrink,
                 25..32 if first <= 3 => Ending::Renew,
                 _ => Ending::Stay,
             },
-            founding_ms: if is_calm { 0 } else { dice.pick(&[0, 300, 1_000, 2_000]) },
-            action_ms: dice.pick(&[60, 200, 500]),
-            actions: actions(dice, destroys, is_calm),
-            lost_timeout: dice.chance(60).then_some(lost_timeout),
-            loss_percent: if is_calm { 0 } else { dice.pick(&[0, 5, 30]) },
+            founding_ms: if is_calm { 0 } else { rng.pick(&[0, 300, 1_000, 2_000]) },
+            action_ms: rng.pick(&[60, 200, 500]),
+            actions: actions(rng, destroys, is_calm),
+            lost_timeout: rng.chance(60).then_some(lost_timeout),
+            loss_percent: if is_calm { 0 } else { rng.pick(&[0, 5, 30]) },
         };
-        self.cluster.brokers = first + usize::try_from(dice.between(2, 3)).unwrap_or(2);
+        self.cluster.brokers = first + usize::try_from(rng.between(2, 3)).unwrap_or(2);
         self.cluster.witnesses.clear();
         (self.cluster.replaced, self.faults.replace_ms) = (None, 0);
         // A single broker creates the topic with one replica, and the cluster raises it as it grows.
         self.cluster.offsets_replicas = if first == 1 { 3 } else { first.min(3) };
-        self.cluster.racks = dice.pick(&[0, 0, 2, 3]);
-        self.shorten(dice);
+        self.cluster.racks = rng.pick(&[0, 0, 2, 3]);
+        self.shorten(rng);
         // Gossip declares a broker down after six seconds. The fault phase is normally shorter, so extend it in a few
         // runs.
-        if !is_calm && matches!(kinds, Kinds::All | Kinds::Network) && dice.chance(6) {
-            self.safety_ms = dice.between(8_000, 11_000);
+        if !is_calm && matches!(kinds, Kinds::All | Kinds::Network) && rng.chance(6) {
+            self.safety_ms = rng.between(8_000, 11_000);
             self.faults.slow_down();
             (membership.action_ms, membership.lost_timeout) = (500, Some(lost_timeout));
             membership.actions.extend([Action::Isolate; 6]);
@@ -181,25 +181,25 @@ impl Options {
 
     /// Shortens the timeouts of the metadata log so that they expire within a run. Also reduces the load and the number
     /// of keepalives, so that the run has fewer events.
-    fn shorten(&mut self, dice: &mut Dice) {
-        let millis = |dice: &mut Dice, choices: &[u64]| Duration::from_millis(dice.pick(choices));
+    fn shorten(&mut self, rng: &mut SeededRng) {
+        let millis = |rng: &mut SeededRng, choices: &[u64]| Duration::from_millis(rng.pick(choices));
         let log = &mut self.cluster.log;
-        log.acceptors_settle = millis(dice, &[0, 100, 500]);
-        log.acceptor_timeout = millis(dice, &[300, 1_000, 300_000]);
-        log.admission_timeout = millis(dice, &[1_000, 5_000]);
-        log.finalize_after = Some(millis(dice, &[0, 500])).filter(|_| dice.chance(50));
-        self.safety_ms = dice.between(800, 3_000);
-        self.clients = [1, dice.pick(&[0, 0, 0, 1]), 1, dice.pick(&[0, 0, 1])];
-        self.records = dice.between(10, 30);
+        log.acceptors_settle = millis(rng, &[0, 100, 500]);
+        log.acceptor_timeout = millis(rng, &[300, 1_000, 300_000]);
+        log.admission_timeout = millis(rng, &[1_000, 5_000]);
+        log.finalize_after = Some(millis(rng, &[0, 500])).filter(|_| rng.chance(50));
+        self.safety_ms = rng.between(800, 3_000);
+        self.clients = [1, rng.pick(&[0, 0, 0, 1]), 1, rng.pick(&[0, 0, 1])];
+        self.records = rng.between(10, 30);
         self.send_gap = 2_000 * self.safety_ms / self.records;
         // Keepalives between all pairs of brokers make up much of a run's events, so send fewer of them.
         let sessions = &mut self.cluster.sessions;
-        sessions.shards = sessions.shards.min(dice.pick(&[1, 1, 1, 2]));
-        sessions.session_timeout = millis(dice, &[400, 600, 1_000]);
+        sessions.channels = sessions.channels.min(rng.pick(&[1, 1, 1, 2]));
+        sessions.session_timeout = millis(rng, &[400, 600, 1_000]);
         sessions.keepalive = sessions.session_timeout / 3;
         self.padding = self.padding.min(400);
-        self.cluster.churned_clients &= dice.chance(30);
-        self.cluster.moves_ms = if self.cluster.moves_ms > 0 { dice.pick(&[200, 1_000]) } else { 0 };
+        self.cluster.churned_clients &= rng.chance(30);
+        self.cluster.moves_ms = if self.cluster.moves_ms > 0 { rng.pick(&[200, 1_000]) } else { 0 };
     }
 }
 
@@ -212,7 +212,7 @@ impl FaultOptions {
 }
 
 /// Draws the actions of a run. Each run omits some, because one action could mask the bugs that another would expose.
-fn actions(dice: &mut Dice, destroys: bool, is_calm: bool) -> Vec<Action> {
+fn actions(rng: &mut SeededRng, destroys: bool, is_calm: bool) -> Vec<Action> {
     let weights: [(Action, &[usize]); 12] = [
         (Action::Join, &[1, 2, 4]),
         (Action::Drain, &[0, 1]),
@@ -229,5 +229,5 @@ fn actions(dice: &mut Dice, destroys: bool, is_calm: bool) -> Vec<Action> {
         (Action::Usurp, if is_calm && !destroys { &[0, 3] } else { &[0] }),
         (Action::Readdress, if is_calm { &[0] } else { &[0, 0, 1] }),
     ];
-    weights.into_iter().flat_map(|(action, weights)| std::iter::repeat_n(action, dice.pick(weights))).collect()
+    weights.into_iter().flat_map(|(action, weights)| std::iter::repeat_n(action, rng.pick(weights))).collect()
 }

@@ -1,7 +1,7 @@
 //! Options of the runs in which whole clusters are lost, and restored from their store.
 
 use millrace_storage::TierSizes;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{FaultOptions, Kinds, Options, TieredOptions};
 use crate::queue::Micros;
@@ -44,14 +44,14 @@ impl RestoreOptions {
 
 impl Options {
     /// Replaces the topics and clients of a cluster by a store, and ends the faults that lose committed records.
-    pub(super) fn draw_restore(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn draw_restore(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         (self.delay, self.flush_delay) = (self.delay.min((100, 2_000)), self.flush_delay.min((500, 3_000)));
         self.topics.clear();
         // Under all faults, few transactions end between two points.
-        if kinds == Kinds::All && dice.chance(60) {
+        if kinds == Kinds::All && rng.chance(60) {
             self.make_fast();
             self.faults =
-                FaultOptions { transfer_ms: dice.pick(&[300, 2_000]), kill_ms: dice.pick(&[0, 2_000]), ..self.faults };
+                FaultOptions { transfer_ms: rng.pick(&[300, 2_000]), kill_ms: rng.pick(&[0, 2_000]), ..self.faults };
         }
         let cluster = &mut self.cluster;
         (cluster.wire_delay, cluster.bandwidth) = (cluster.wire_delay.min((50, 1_000)), 0);
@@ -59,26 +59,26 @@ impl Options {
         (cluster.moves_ms, cluster.churned_clients) = (0, false);
         (self.faults.corruption_percent, self.faults.replace_ms) = (0, 0);
         (self.clients, self.segment_divisor, self.check_interval_ms) = ([0; 4], 16, 200);
-        (self.safety_ms, self.offsets_partitions) = (dice.between(1_500, 3_000), dice.pick(&[1, 1, 2]));
+        (self.safety_ms, self.offsets_partitions) = (rng.between(1_500, 3_000), rng.pick(&[1, 1, 2]));
         let is_calm = self.faults.is_calm();
         self.tiered = Some(TieredOptions {
-            local_retention: ("local.retention.ms", dice.pick(&[1, 300, 3_600_000])),
-            segment_ms: dice.pick(&[100, 400, 3_600_000]),
+            local_retention: ("local.retention.ms", rng.pick(&[1, 300, 3_600_000])),
+            segment_ms: rng.pick(&[100, 400, 3_600_000]),
             cache_bytes: 1 << 20,
-            sizes: TierSizes { block: dice.pick(&[300, 4_000]), object: 4_000, page: dice.pick(&[2, 5, 1_024]) },
-            delay: dice.pick(&[200, 3_000, 10_000]),
-            page_len: dice.pick(&[3, 1_000, 1_000]),
-            fault_percent: if is_calm { 0 } else { dice.pick(&[0, 1, 4]) },
+            sizes: TierSizes { block: rng.pick(&[300, 4_000]), object: 4_000, page: rng.pick(&[2, 5, 1_024]) },
+            delay: rng.pick(&[200, 3_000, 10_000]),
+            page_len: rng.pick(&[3, 1_000, 1_000]),
+            fault_percent: if is_calm { 0 } else { rng.pick(&[0, 1, 4]) },
             depose_percent: 0,
             toggles: false,
             forces: false,
         });
         self.restore = Some(RestoreOptions {
-            losses: dice.pick(&[1, 1, 2]),
-            interval_ms: dice.pick(&[200, 500, 1_000]),
-            gap: dice.pick(&[20_000, 60_000]),
-            listing_percent: if is_calm { 0 } else { dice.pick(&[0, 5, 20]) },
-            slow_marker_percent: dice.pick(&[0, 30]),
+            losses: rng.pick(&[1, 1, 2]),
+            interval_ms: rng.pick(&[200, 500, 1_000]),
+            gap: rng.pick(&[20_000, 60_000]),
+            listing_percent: if is_calm { 0 } else { rng.pick(&[0, 5, 20]) },
+            slow_marker_percent: rng.pick(&[0, 30]),
         });
     }
 }

@@ -1,6 +1,6 @@
 //! Options of the runs with logins, ACLs and quotas.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::ScramMechanism;
 
 use super::Options;
@@ -46,26 +46,26 @@ impl SecurityOptions {
 
 impl Options {
     /// Secures a cluster. Some of these runs also get compaction, transactions and KIP-848 groups.
-    pub(super) fn draw_security(&mut self, dice: &mut Dice) {
-        if dice.chance(20) {
-            self.draw_exactly_once(dice);
+    pub(super) fn draw_security(&mut self, rng: &mut SeededRng) {
+        if rng.chance(20) {
+            self.draw_exactly_once(rng);
         }
-        self.secure(dice);
+        self.secure(rng);
     }
 
     /// Adds logins, ACLs and quotas.
-    pub(super) fn secure(&mut self, dice: &mut Dice) {
+    pub(super) fn secure(&mut self, rng: &mut SeededRng) {
         // The quotas grow with the records, so that the waits stay within seconds.
-        let byte_rate = u32::try_from((self.padding + 200) * dice.pick(&[10, 50])).ok().filter(|_| dice.chance(50));
+        let byte_rate = u32::try_from((self.padding + 200) * rng.pick(&[10, 50])).ok().filter(|_| rng.chance(50));
         self.security = Some(SecurityOptions {
-            mechanism: dice.pick(&[ScramMechanism::Sha256, ScramMechanism::Sha256, ScramMechanism::Sha512]),
-            lifetime_ms: dice.pick(&[0, 300, 300, 1_000, 1_000, 1_000, 3_000, 3_000]),
-            failure_delay_ms: dice.pick(&[0, 10, 100]),
-            allows_everyone: dice.chance(25),
-            change_ms: dice.pick(&[30, 150, 600]),
+            mechanism: rng.pick(&[ScramMechanism::Sha256, ScramMechanism::Sha256, ScramMechanism::Sha512]),
+            lifetime_ms: rng.pick(&[0, 300, 300, 1_000, 1_000, 1_000, 3_000, 3_000]),
+            failure_delay_ms: rng.pick(&[0, 10, 100]),
+            allows_everyone: rng.chance(25),
+            change_ms: rng.pick(&[30, 150, 600]),
             byte_rate,
-            keeps_quota: dice.chance(40),
-            quota_samples: dice.pick(&[2, 2, 11]),
+            keeps_quota: rng.chance(40),
+            quota_samples: rng.pick(&[2, 2, 11]),
         });
     }
 }

@@ -1,13 +1,13 @@
 //! Options of the runs with a share group.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{COPIES, Kinds, Options, PAYMENTS, STORE};
 
 /// The id of the share group.
 pub const WORKERS: &str = "workers";
 /// The dead-letter topic of a queue.
-pub const LETTERS: &str = "dlq.workers";
+pub const DEAD_LETTERS: &str = "dlq.workers";
 /// `group.share.partition.max.record.locks`, at the lowest value that a broker allows.
 pub const MAX_LOCKS: usize = 100;
 
@@ -50,8 +50,8 @@ pub struct QueueOptions {
     /// The longest delay of a record of the transactional topic. With 0, that topic is not scheduled.
     pub delay_ms: u64,
     /// How long after the start the dead-letter topic is created; `None` if the group has none.
-    pub letters_after_ms: Option<u64>,
-    /// Whether the letters have the keys and values of their records.
+    pub dead_letters_after_ms: Option<u64>,
+    /// Whether the dead letters have the keys and values of their records.
     pub copies: bool,
 }
 
@@ -64,7 +64,7 @@ impl QueueOptions {
             ("share.retry.backoff.max.ms", (4 * self.backoff_ms).to_string()),
             ("share.ordering", if self.is_ordered { "key" } else { "none" }.to_owned()),
             ("share.isolation.level", if self.is_committed { "read_committed" } else { "read_uncommitted" }.to_owned()),
-            ("errors.deadletterqueue.topic.name", self.letters_after_ms.map_or("", |_| LETTERS).to_owned()),
+            ("errors.deadletterqueue.topic.name", self.dead_letters_after_ms.map_or("", |_| DEAD_LETTERS).to_owned()),
             ("errors.deadletterqueue.copy.record.enable", self.copies.to_string()),
         ]
     }
@@ -89,49 +89,49 @@ impl ShareOptions {
 
 impl Options {
     /// Adds a share group to the options of a cluster.
-    pub(super) fn draw_share(&mut self, dice: &mut Dice) {
+    pub(super) fn draw_share(&mut self, rng: &mut SeededRng) {
         let first_partitions = self.topics[0].partitions;
-        self.topics[0].partitions += dice.pick(&[0, 1, 2]);
+        self.topics[0].partitions += rng.pick(&[0, 1, 2]);
         self.share = Some(ShareOptions {
-            workers: dice.between(1, 5),
-            lock_ms: dice.pick(&[1_000, 1_000, 2_000, 8_000]),
-            session_timeout_ms: dice.pick(&[1_000, 3_000]),
-            delivery_limit: dice.pick(&[2, 3, 5, 5]),
-            from_earliest: dice.chance(60),
+            workers: rng.between(1, 5),
+            lock_ms: rng.pick(&[1_000, 1_000, 2_000, 8_000]),
+            session_timeout_ms: rng.pick(&[1_000, 3_000]),
+            delivery_limit: rng.pick(&[2, 3, 5, 5]),
+            from_earliest: rng.chance(60),
             first_partitions,
-            poison: if dice.chance(40) { dice.between(1, 40) } else { 0 },
-            release_percent: dice.pick(&[0, 10, 60]),
-            mishap_percent: dice.pick(&[0, 5, 20]),
-            disturb_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 2, 10]) },
+            poison: if rng.chance(40) { rng.between(1, 40) } else { 0 },
+            release_percent: rng.pick(&[0, 10, 60]),
+            mishap_percent: rng.pick(&[0, 5, 20]),
+            disturb_percent: if self.faults.is_calm() { 0 } else { rng.pick(&[0, 2, 10]) },
             queue: None,
         });
-        self.safety_ms = self.safety_ms.max(dice.between(2_000, 6_000));
+        self.safety_ms = self.safety_ms.max(rng.between(2_000, 6_000));
         self.padding = self.padding.min(400);
         // The other runs test the remaining clients. Some producers finish before the group begins, so that it has a
         // backlog.
-        self.clients = [1, dice.pick(&[0, 1]), 0, 0];
-        self.send_gap = dice.pick(&[100, 1_000, 2_000, 2_000]) * self.safety_ms / self.records;
+        self.clients = [1, rng.pick(&[0, 1]), 0, 0];
+        self.send_gap = rng.pick(&[100, 1_000, 2_000, 2_000]) * self.safety_ms / self.records;
         self.cluster.churned_clients = false;
     }
 
     /// Adds a queue on a compacted and a transactional topic. In half of the runs both are tiered.
-    pub(super) fn draw_queue(&mut self, dice: &mut Dice) {
-        self.draw_tiered(dice, Kinds::None);
-        self.tiered.take_if(|_| dice.chance(50));
-        self.add_queue(dice);
+    pub(super) fn draw_queue(&mut self, rng: &mut SeededRng) {
+        self.draw_tiered(rng, Kinds::None);
+        self.tiered.take_if(|_| rng.chance(50));
+        self.add_queue(rng);
     }
 
-    pub(super) fn add_queue(&mut self, dice: &mut Dice) {
+    pub(super) fn add_queue(&mut self, rng: &mut SeededRng) {
         let partitions = self.topics[0].partitions;
-        self.draw_share(dice);
-        (self.topics[0].partitions, self.clients, self.safety_ms) = (partitions, [0; 4], dice.between(1_500, 3_500));
+        self.draw_share(rng);
+        (self.topics[0].partitions, self.clients, self.safety_ms) = (partitions, [0; 4], rng.between(1_500, 3_500));
         let queue = QueueOptions {
-            backoff_ms: dice.pick(&[0, 20, 200]),
-            is_ordered: dice.chance(60),
-            is_committed: dice.chance(70),
-            delay_ms: dice.pick(&[0, 300, 3_000, 3_000]),
-            letters_after_ms: dice.chance(75).then(|| dice.pick(&[0, 0, 3_000])),
-            copies: dice.chance(70),
+            backoff_ms: rng.pick(&[0, 20, 200]),
+            is_ordered: rng.chance(60),
+            is_committed: rng.chance(70),
+            delay_ms: rng.pick(&[0, 300, 3_000, 3_000]),
+            dead_letters_after_ms: rng.chance(75).then(|| rng.pick(&[0, 0, 3_000])),
+            copies: rng.chance(70),
         };
         for topic in &mut self.topics {
             topic.flush_messages = 1;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_storage::TierSizes;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use super::{COPIES, FaultOptions, Kinds, Options, TopicKind};
 use crate::queue::Micros;
@@ -59,22 +59,22 @@ impl TieredOptions {
 
 impl Options {
     /// Adds a store, tiered topics and their clients to the options of a cluster.
-    pub(super) fn draw_tiered(&mut self, dice: &mut Dice, kinds: Kinds) {
+    pub(super) fn draw_tiered(&mut self, rng: &mut SeededRng, kinds: Kinds) {
         self.speed_up();
-        self.draw_exactly_once(dice);
-        self.keep_writers(dice);
-        let mut own = self.draw_tiers(dice);
+        self.draw_exactly_once(rng);
+        self.keep_writers(rng);
+        let mut own = self.draw_tiers(rng);
         let is_intact = self.cluster.replaced.is_none() && self.cluster.corrupt_machine.is_none();
-        if kinds == Kinds::All && self.data_brokers() >= 3 && is_intact && dice.chance(40) {
+        if kinds == Kinds::All && self.data_brokers() >= 3 && is_intact && rng.chance(40) {
             self.make_fast();
             self.cluster.sessions.handshake_timeout = Duration::from_millis(200);
-            own.forces = self.cluster.brokers == 3 && dice.chance(40);
+            own.forces = self.cluster.brokers == 3 && rng.chance(40);
             own.depose_percent = if own.forces { 0 } else { 10 };
             // The runs have no other faults of machines. The reset keeps them from counting as calm.
             self.faults = FaultOptions { reset_ms: 1_000, ..FaultOptions::none() };
             self.exactly_once.iter_mut().for_each(|own| (own.isolate_percent, own.interrupt_percent) = (0, 0));
         }
-        self.safety_ms = dice.between(800, 2_000);
+        self.safety_ms = rng.between(800, 2_000);
         self.tiered = Some(own);
     }
 
@@ -84,42 +84,42 @@ impl Options {
         self.cluster.wire_delay = self.cluster.wire_delay.min((50, 1_000));
     }
 
-    pub(super) fn draw_tiers(&self, dice: &mut Dice) -> TieredOptions {
+    pub(super) fn draw_tiers(&self, rng: &mut SeededRng) -> TieredOptions {
         let [ms, bytes] = ["local.retention.ms", "local.retention.bytes"];
         TieredOptions {
-            local_retention: dice.pick(&[(ms, 1), (ms, 200), (bytes, 1), (bytes, 1_000)]),
-            segment_ms: dice.pick(&[100, 400]),
-            cache_bytes: dice.pick(&[12 << 10, 64 << 10, 1 << 20, 1 << 20]),
+            local_retention: rng.pick(&[(ms, 1), (ms, 200), (bytes, 1), (bytes, 1_000)]),
+            segment_ms: rng.pick(&[100, 400]),
+            cache_bytes: rng.pick(&[12 << 10, 64 << 10, 1 << 20, 1 << 20]),
             sizes: TierSizes {
-                block: dice.pick(&[1, 300, 4_000]),
-                object: dice.pick(&[400, 4_000]),
-                page: dice.pick(&[2, 5, 1_024]),
+                block: rng.pick(&[1, 300, 4_000]),
+                object: rng.pick(&[400, 4_000]),
+                page: rng.pick(&[2, 5, 1_024]),
             },
-            delay: dice.pick(&[200, 3_000, 10_000]),
-            page_len: dice.pick(&[1, 3, 1_000, 1_000]),
-            fault_percent: if self.faults.is_calm() { 0 } else { dice.pick(&[0, 2, 10]) },
+            delay: rng.pick(&[200, 3_000, 10_000]),
+            page_len: rng.pick(&[1, 3, 1_000, 1_000]),
+            fault_percent: if self.faults.is_calm() { 0 } else { rng.pick(&[0, 2, 10]) },
             depose_percent: 0,
-            toggles: dice.chance(20),
+            toggles: rng.chance(20),
             forces: false,
         }
     }
 
     /// Drops the topics, clients and faults that only concern groups and coordinators, so that a run has few events.
-    pub(super) fn keep_writers(&mut self, dice: &mut Dice) {
+    pub(super) fn keep_writers(&mut self, rng: &mut SeededRng) {
         let Some(own) = &mut self.exactly_once else { return };
         (own.writers, own.copiers, own.has_drills, own.table_percent) = (own.writers.min(2), 0, false, 30);
         (own.unseat_percent, own.echo_percent, own.keyed_gap) = (0, 0, 40_000);
         own.set("transaction.state.log.num.partitions", 1);
         (self.clients, self.batch_bytes, self.check_interval_ms) = ([0; 4], self.batch_bytes.min(300), 200);
-        self.cluster.churned_clients = dice.chance(15);
+        self.cluster.churned_clients = rng.chance(15);
         let Some(copies) = self.topics.pop_if(|topic| topic.name == COPIES) else { return };
         self.topics.retain(|topic| topic.kind != TopicKind::Plain);
         for topic in &mut self.topics {
             topic.partitions = 1;
             if topic.kind == TopicKind::Transactional {
                 let limits = [("retention.bytes", 1_500), ("retention.bytes", 4_000), ("retention.ms", 800)];
-                topic.retention = dice.chance(50).then(|| dice.pick(&limits));
-                (topic.partitions, topic.trimmed) = (dice.pick(&[1, 1, 2]), copies.trimmed);
+                topic.retention = rng.chance(50).then(|| rng.pick(&limits));
+                (topic.partitions, topic.trimmed) = (rng.pick(&[1, 1, 2]), copies.trimmed);
                 (topic.flush_messages, topic.manual) = (copies.flush_messages, copies.manual);
             }
         }

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use super::moves::{self, Moves};
@@ -58,16 +58,16 @@ pub struct Admin {
     next: Instant,
     every: u64,
     moves: Moves,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Admin {
     /// Creates the administrator.
     #[must_use]
-    pub fn new(options: &Options, mut dice: Dice) -> Self {
+    pub fn new(options: &Options, mut rng: SeededRng) -> Self {
         // A tiered topic must live long enough for an upload. A run with a store or a link has no other topics.
         let is_quiet = options.tiered.is_some() || options.keys.is_some() || options.adoption.is_some();
-        let every = if is_quiet { 600_000 } else { dice.pick(&[20_000, 200_000, 1_000_000]) };
+        let every = if is_quiet { 600_000 } else { rng.pick(&[20_000, 200_000, 1_000_000]) };
         let unused_names = if is_quiet { 0 } else { 30 };
         let mut to_create = if options.adopts().is_some() { Vec::new() } else { options.topics.clone() };
         if let Some(own) = options.share {
@@ -85,7 +85,7 @@ impl Admin {
             next: Instant::ZERO,
             every,
             moves: Moves::new(options),
-            dice,
+            rng,
         }
     }
 
@@ -112,12 +112,12 @@ impl Admin {
         if cx.calm || self.next > cx.now.instant {
             return false;
         }
-        self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.every)));
-        let known = self.dice.below(self.churned.len() as u64 + 1);
+        self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.every)));
+        let known = self.rng.below(self.churned.len() as u64 + 1);
         let known = usize::try_from(known).ok().and_then(|at| self.churned.iter().nth(at));
         let known = known.map(|(name, existing)| (name.clone(), *existing));
         let doing = match known {
-            _ if self.dice.chance(30) => Doing::ListTopics,
+            _ if self.rng.chance(30) => Doing::ListTopics,
             Some((name, true)) => Doing::Delete(name),
             Some((name, false)) => Doing::Create(name),
             None if self.names < self.names_max => {
@@ -130,8 +130,8 @@ impl Admin {
             Doing::Create(name) | Doing::CreatePermanent(name) => {
                 let known = cx.history.churned.entry(name.clone()).or_default();
                 (known.deleted, known.assigned) = (false, false);
-                let partitions = i32::try_from(self.dice.between(1, 2)).unwrap_or(1);
-                let replicas = if self.brokers == 1 { 1 } else { self.dice.between(self.replicas_min, self.brokers) };
+                let partitions = i32::try_from(self.rng.between(1, 2)).unwrap_or(1);
+                let replicas = if self.brokers == 1 { 1 } else { self.rng.between(self.replicas_min, self.brokers) };
                 self.raw.ask(cx.now, CREATE, &create(name, partitions, replicas, &tiered(TopicKind::Plain)));
             }
             Doing::Delete(name) => {
@@ -160,8 +160,8 @@ impl Admin {
         }
         let others: Vec<String> =
             self.churned.iter().filter(|(_, is_there)| **is_there).map(|(name, _)| name.clone()).collect();
-        let Some((version, request)) = self.moves.draw(cx.now.instant, &mut self.dice, &others) else { return false };
-        if self.dice.chance(10) {
+        let Some((version, request)) = self.moves.draw(cx.now.instant, &mut self.rng, &others) else { return false };
+        if self.rng.chance(10) {
             self.raw.ask(cx.now, moves::LIST, &Moves::list());
             self.doing = Some(Doing::ListMoves);
         } else {

@@ -8,7 +8,7 @@ use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{Acks, ClientError, ConsumerRecord, OffsetSpec, ProducerConfig, ProducerRecord, TopicPartition};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use super::consumer::consumer_config;
@@ -35,7 +35,7 @@ pub struct ChurnedProducer {
     settled: bool,
     remade: bool,
     last_error: Option<ClientError>,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl ChurnedProducer {
@@ -43,24 +43,24 @@ impl ChurnedProducer {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(topic: &'static str, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
+    pub fn new(topic: &'static str, options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
         let mut config = ProducerConfig::new(super::BOOTSTRAP);
-        config.client = client_config(&mut dice, &format!("producer-{topic}"), options);
+        config.client = client_config(&mut rng, &format!("producer-{topic}"), options);
         config.idempotence = true;
         config.acks = Acks::All;
-        config.delivery_timeout = config.client.request_timeout + Duration::from_millis(dice.pick(&[500, 5_000]));
-        let core = ProducerCore::new(config.clone(), Random::new(dice.number()))?;
+        config.delivery_timeout = config.client.request_timeout + Duration::from_millis(rng.pick(&[500, 5_000]));
+        let core = ProducerCore::new(config.clone(), Random::new(rng.number()))?;
         Ok(Self {
             config,
             core,
             topic,
             batches: BTreeMap::new(),
-            gap: dice.pick(&[10_000, 50_000]),
+            gap: rng.pick(&[10_000, 50_000]),
             next: Instant::ZERO,
             settled: false,
             remade: false,
             last_error: None,
-            dice,
+            rng,
         })
     }
 
@@ -111,7 +111,7 @@ impl ChurnedProducer {
     fn remake(&mut self, now: Now) {
         self.core.close(now);
         self.batches.clear();
-        if let Ok(core) = ProducerCore::new(self.config.clone(), Random::new(self.dice.number())) {
+        if let Ok(core) = ProducerCore::new(self.config.clone(), Random::new(self.rng.number())) {
             self.core = core;
             self.remade = true;
         }
@@ -131,7 +131,7 @@ impl Client for ChurnedProducer {
         }
         if !self.settled && self.next <= cx.now.instant && self.batches.len() < OUTSTANDING {
             busy |= self.send(cx);
-            self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.gap)));
+            self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.gap)));
         }
         busy
     }
@@ -164,9 +164,9 @@ impl ChurnedConsumer {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(now: Now, topic: &'static str, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
-        let config = consumer_config(&format!("consumer-{topic}"), options, &mut dice);
-        let mut core = ConsumerCore::new(config, Random::new(dice.number()))?;
+    pub fn new(now: Now, topic: &'static str, options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
+        let config = consumer_config(&format!("consumer-{topic}"), options, &mut rng);
+        let mut core = ConsumerCore::new(config, Random::new(rng.number()))?;
         let partition = TopicPartition::new(topic, 0);
         core.assign(now, std::slice::from_ref(&partition))?;
         Ok(Self { core, partition, reading: Reading::new(), last_error: None })

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerConfig, ConsumerRecord, OffsetReset, OffsetSpec, TopicPartition};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use super::{Client, Context, Wire, client_config, decode};
@@ -25,7 +25,7 @@ pub struct Consumer {
     restart: Instant,
     restart_every: Option<Duration>,
     remade: bool,
-    dice: Dice,
+    rng: SeededRng,
     errors: u64,
     last_error: Option<ClientError>,
 }
@@ -41,12 +41,12 @@ impl Consumer {
         topic: &TopicOptions,
         steady: bool,
         options: &Options,
-        mut dice: Dice,
+        mut rng: SeededRng,
     ) -> Result<Self, ClientError> {
-        let config = consumer_config(name, options, &mut dice);
+        let config = consumer_config(name, options, &mut rng);
         let partitions = (0..topic.partitions).map(|partition| TopicPartition::new(topic.name, partition)).collect();
-        let restart_every = (!steady).then(|| Duration::from_millis(dice.between(100, 2_000)));
-        let core = ConsumerCore::new(config.clone(), Random::new(dice.number()))?;
+        let restart_every = (!steady).then(|| Duration::from_millis(rng.between(100, 2_000)));
+        let core = ConsumerCore::new(config.clone(), Random::new(rng.number()))?;
         let mut consumer = Self {
             config,
             core,
@@ -55,7 +55,7 @@ impl Consumer {
             restart: restart_every.map_or(Instant::NEVER, |every| now.instant.after(every)),
             restart_every,
             remade: false,
-            dice,
+            rng,
             errors: 0,
             last_error: None,
         };
@@ -64,7 +64,7 @@ impl Consumer {
     }
 
     fn start_over(&mut self, now: Now) {
-        let Ok(mut core) = ConsumerCore::new(self.config.clone(), Random::new(self.dice.number())) else { return };
+        let Ok(mut core) = ConsumerCore::new(self.config.clone(), Random::new(self.rng.number())) else { return };
         if core.assign(now, &self.partitions).is_ok() {
             self.core.close(now);
             self.core = core;
@@ -128,26 +128,26 @@ impl Client for Consumer {
 }
 
 /// Draws the settings of a consumer.
-pub(super) fn consumer_config(name: &str, options: &Options, dice: &mut Dice) -> ConsumerConfig {
+pub(super) fn consumer_config(name: &str, options: &Options, rng: &mut SeededRng) -> ConsumerConfig {
     let mut config = ConsumerConfig::new(super::BOOTSTRAP);
-    config.client = client_config(dice, name, options);
+    config.client = client_config(rng, name, options);
     config.offset_reset = OffsetReset::Earliest;
     config.auto_commit = false;
     config.allow_auto_create_topics = false;
-    config.fetch_max_wait = Duration::from_millis(dice.pick(&[10, 50, 250, 250]));
+    config.fetch_max_wait = Duration::from_millis(rng.pick(&[10, 50, 250, 250]));
     if options.membership.is_some() {
         // In runs whose brokers join and leave, seconds can pass without a new record. With a short wait, empty fetches
         // would make up most of the events.
         config.fetch_max_wait = config.fetch_max_wait.max(Duration::from_millis(250));
     }
     config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
-    config.max_partition_fetch_bytes = dice.pick(&[1, 300, 1 << 20]);
+    config.max_partition_fetch_bytes = rng.pick(&[1, 300, 1 << 20]);
     // Raise `fetch_min_bytes` only if the maximum fetch size is larger. Otherwise no fetch could reach the minimum, and
     // each would wait until its timeout.
     let roomy = config.max_partition_fetch_bytes.min(config.fetch_max_bytes) > 1_000;
-    config.fetch_min_bytes = if roomy && dice.chance(50) { 1_000 } else { 1 };
-    if options.cluster.racks > 0 && dice.chance(70) {
-        config.client_rack = Some(rack_name(dice.below(options.cluster.racks)));
+    config.fetch_min_bytes = if roomy && rng.chance(50) { 1_000 } else { 1 };
+    if options.cluster.racks > 0 && rng.chance(70) {
+        config.client_rack = Some(rack_name(rng.below(options.cluster.racks)));
     }
     config
 }

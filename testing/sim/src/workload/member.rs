@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, ConsumerEvent, Polled, Rebalance};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerConfig, GroupProtocol, OffsetAndMetadata};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use super::consumer::{consumer_config, failed, read};
@@ -38,7 +38,7 @@ pub struct Member {
     settled: bool,
     remade: bool,
     last_error: Option<ClientError>,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Member {
@@ -51,14 +51,14 @@ impl Member {
         group: &str,
         topic: &TopicOptions,
         options: &Options,
-        mut dice: Dice,
+        mut rng: SeededRng,
     ) -> Result<Self, ClientError> {
-        let mut config = consumer_config(group, options, &mut dice);
+        let mut config = consumer_config(group, options, &mut rng);
         config.group_id = Some(group.to_owned());
         config.session_timeout = Duration::from_secs(6);
-        config.heartbeat_interval = Duration::from_millis(dice.pick(&[100, 1_000]));
+        config.heartbeat_interval = Duration::from_millis(rng.pick(&[100, 1_000]));
         let pattern = format!("{}|{TEMPORARY}.*", topic.name);
-        let (core, has_pattern) = group_consumer(now, config, topic.name, &pattern, options, &mut dice)?;
+        let (core, has_pattern) = group_consumer(now, config, topic.name, &pattern, options, &mut rng)?;
         Ok(Self {
             core,
             group: group.to_owned(),
@@ -68,11 +68,11 @@ impl Member {
             committing: None,
             committed: BTreeMap::new(),
             next: Instant::ZERO,
-            every: dice.between(10, 500),
+            every: rng.between(10, 500),
             settled: false,
             remade: false,
             last_error: None,
-            dice,
+            rng,
         })
     }
 
@@ -111,7 +111,7 @@ impl Member {
         if self.committing.is_some() || self.next > cx.now.instant {
             return false;
         }
-        self.next = cx.now.instant.after(Duration::from_millis(1 + self.dice.below(self.every)));
+        self.next = cx.now.instant.after(Duration::from_millis(1 + self.rng.below(self.every)));
         let offsets: BTreeMap<_, OffsetAndMetadata> = self.core.positions();
         let moved = offsets.iter().any(|(partition, at)| self.committed.get(&part(partition)) != Some(&at.offset));
         if offsets.is_empty() || !(moved || cx.calm && !self.settled) {
@@ -206,12 +206,12 @@ pub(super) fn group_consumer(
     topic: &str,
     pattern: &str,
     options: &Options,
-    dice: &mut Dice,
+    rng: &mut SeededRng,
 ) -> Result<(ConsumerCore, bool), ClientError> {
-    let random = Random::new(dice.number());
-    let (mut core, has_pattern) = match options.exactly_once.as_ref().filter(|own| !dice.chance(own.classic_percent)) {
+    let random = Random::new(rng.number());
+    let (mut core, has_pattern) = match options.exactly_once.as_ref().filter(|own| !rng.chance(own.classic_percent)) {
         Some(own) => {
-            (ConsumerCore::with_protocol(config, GroupProtocol::consumer(), random)?, dice.chance(own.pattern_percent))
+            (ConsumerCore::with_protocol(config, GroupProtocol::consumer(), random)?, rng.chance(own.pattern_percent))
         }
         None => (ConsumerCore::new(config, random)?, false),
     };

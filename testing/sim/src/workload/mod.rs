@@ -41,7 +41,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_client::ClientConfig;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
 use crate::history::History;
@@ -86,18 +86,18 @@ pub trait Client {
 }
 
 /// Draws the settings of a client.
-pub(crate) fn client_config(dice: &mut Dice, name: &str, options: &Options) -> ClientConfig {
+pub(crate) fn client_config(rng: &mut SeededRng, name: &str, options: &Options) -> ClientConfig {
     let addresses: Vec<String> = (1..=options.cluster.brokers).map(|broker| format!("b{broker}:9092")).collect();
     let mut config = ClientConfig::new(&addresses.join(","));
     config.client_id = name.to_owned();
-    config.request_timeout = Duration::from_millis(dice.pick(&[300, 1_000, 5_000]));
-    config.api_timeout = Duration::from_secs(dice.pick(&[5, 20]));
-    config.connect_timeout = Duration::from_millis(dice.pick(&[300, 2_000]));
-    config.reconnect_backoff = Duration::from_millis(dice.pick(&[1, 20]));
-    config.reconnect_backoff_max = Duration::from_millis(dice.pick(&[50, 500]));
-    config.retry_backoff = Duration::from_millis(dice.pick(&[1, 50]));
-    config.retry_backoff_max = Duration::from_millis(dice.pick(&[100, 500]));
-    config.metadata_max_age = Duration::from_millis(dice.pick(&[500, 60_000]));
+    config.request_timeout = Duration::from_millis(rng.pick(&[300, 1_000, 5_000]));
+    config.api_timeout = Duration::from_secs(rng.pick(&[5, 20]));
+    config.connect_timeout = Duration::from_millis(rng.pick(&[300, 2_000]));
+    config.reconnect_backoff = Duration::from_millis(rng.pick(&[1, 20]));
+    config.reconnect_backoff_max = Duration::from_millis(rng.pick(&[50, 500]));
+    config.retry_backoff = Duration::from_millis(rng.pick(&[1, 50]));
+    config.retry_backoff_max = Duration::from_millis(rng.pick(&[100, 500]));
+    config.metadata_max_age = Duration::from_millis(rng.pick(&[500, 60_000]));
     config
 }
 

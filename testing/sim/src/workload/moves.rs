@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::Instant;
 
 use crate::options::Options;
@@ -92,26 +92,26 @@ impl Moves {
     pub(super) fn draw(
         &mut self,
         now: Instant,
-        dice: &mut Dice,
+        rng: &mut SeededRng,
         others: &[String],
     ) -> Option<(i16, AlterPartitionReassignmentsRequest)> {
         if self.next() > now {
             return None;
         }
         let is_first = self.next == Instant::ZERO;
-        self.next = now.after(Duration::from_micros(1 + dice.below(self.every)));
+        self.next = now.after(Duration::from_micros(1 + rng.below(self.every)));
         if is_first {
             return None;
         }
-        let topic = self.draw_topic(dice, others);
-        let all = dice.chance(20);
-        let one = dice.below(topic.partitions);
+        let topic = self.draw_topic(rng, others);
+        let all = rng.chance(20);
+        let one = rng.below(topic.partitions);
         let partitions = (0..topic.partitions).filter(|at| all || *at == one);
-        let partitions: Vec<_> = partitions.map(|at| self.draw_partition(dice, &topic, at)).collect();
-        let version = i16::from(dice.chance(50));
+        let partitions: Vec<_> = partitions.map(|at| self.draw_partition(rng, &topic, at)).collect();
+        let version = i16::from(rng.chance(50));
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
-            .with_allow_replication_factor_change(version == 0 || dice.chance(90))
+            .with_allow_replication_factor_change(version == 0 || rng.chance(90))
             .with_topics(vec![
                 ReassignableTopic::default()
                     .with_name(TopicName(StrBytes::from_string(topic.name)))
@@ -120,8 +120,8 @@ impl Moves {
         Some((version, request))
     }
 
-    fn draw_topic(&self, dice: &mut Dice, others: &[String]) -> Topic {
-        let chosen = dice.below((self.topics.len() + others.len()) as u64);
+    fn draw_topic(&self, rng: &mut SeededRng, others: &[String]) -> Topic {
+        let chosen = rng.below((self.topics.len() + others.len()) as u64);
         let chosen = usize::try_from(chosen).unwrap_or(0);
         let other = || Topic {
             name: others.get(chosen - self.topics.len()).cloned().unwrap_or_default(),
@@ -132,19 +132,19 @@ impl Moves {
     }
 
     /// Draws new replicas for a partition, or the cancellation of its reassignment.
-    fn draw_partition(&self, dice: &mut Dice, topic: &Topic, partition: u64) -> ReassignablePartition {
+    fn draw_partition(&self, rng: &mut SeededRng, topic: &Topic, partition: u64) -> ReassignablePartition {
         let index = i32::try_from(partition).unwrap_or(0);
         let wanted = ReassignablePartition::default().with_partition_index(index);
-        if dice.chance(15) {
+        if rng.chance(15) {
             return wanted.with_replicas(None);
         }
         let most = self.brokers.len() as u64;
-        let drawn = dice.between(self.fewest.min(most), most);
-        let count = if dice.chance(60) { topic.replicas.clamp(self.fewest.min(most), most) } else { drawn };
+        let drawn = rng.between(self.fewest.min(most), most);
+        let count = if rng.chance(60) { topic.replicas.clamp(self.fewest.min(most), most) } else { drawn };
         let mut left = self.brokers.clone();
         let mut replicas = Vec::new();
         for _ in 0..count {
-            let at = usize::try_from(dice.below(left.len() as u64)).unwrap_or(0);
+            let at = usize::try_from(rng.below(left.len() as u64)).unwrap_or(0);
             replicas.push(BrokerId(left.remove(at)));
         }
         wanted.with_replicas(Some(replicas))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, ConsumerEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerConfig, TopicPartition};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Offset};
 
 use super::{Client, Context, Wire, client_config};
@@ -29,7 +29,7 @@ pub struct CommittedOffsets {
     /// The longest pause between requests, in milliseconds; `None` for a single request.
     pause: Option<u64>,
     next: Instant,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl CommittedOffsets {
@@ -37,12 +37,12 @@ impl CommittedOffsets {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(group: &str, topic: &TopicOptions, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
+    pub fn new(group: &str, topic: &TopicOptions, options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
         let mut config = ConsumerConfig::new(super::BOOTSTRAP);
-        config.client = client_config(&mut dice, "offsets", options);
+        config.client = client_config(&mut rng, "offsets", options);
         config.fetch_max_wait = Duration::from_millis(50);
         config.group_id = Some(group.to_owned());
-        let core = ConsumerCore::new(config, Random::new(dice.number()))?;
+        let core = ConsumerCore::new(config, Random::new(rng.number()))?;
         let partitions: Vec<_> =
             (0..topic.partitions).map(|partition| TopicPartition::new(topic.name, partition)).collect();
         let group = group.to_owned();
@@ -57,7 +57,7 @@ impl CommittedOffsets {
             asked_at: Instant::ZERO,
             pause: None,
             next: Instant::ZERO,
-            dice,
+            rng,
         })
     }
 
@@ -66,9 +66,14 @@ impl CommittedOffsets {
     ///
     /// # Errors
     /// Fails like [`Self::new`] if the client configuration is invalid.
-    pub fn watching(group: &str, topic: &TopicOptions, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
-        let pause = Some(dice.pick(&[5, 50, 500]));
-        Ok(Self { pause, ..Self::new(group, topic, options, dice)? })
+    pub fn watching(
+        group: &str,
+        topic: &TopicOptions,
+        options: &Options,
+        mut rng: SeededRng,
+    ) -> Result<Self, ClientError> {
+        let pause = Some(rng.pick(&[5, 50, 500]));
+        Ok(Self { pause, ..Self::new(group, topic, options, rng)? })
     }
 
     fn check(&mut self, cx: &mut Context<'_>, found: &BTreeMap<TopicPartition, millrace_client::OffsetAndMetadata>) {
@@ -104,7 +109,7 @@ impl Client for CommittedOffsets {
         if let Some(pause) = self.pause.filter(|_| self.answered) {
             self.answered = false;
             self.asking = false;
-            self.next = cx.now.instant.after(Duration::from_millis(1 + self.dice.below(pause)));
+            self.next = cx.now.instant.after(Duration::from_millis(1 + self.rng.below(pause)));
         }
         if !self.asking && !self.answered && self.next <= cx.now.instant {
             (self.asked, self.asked_at) = (cx.history.tick(), cx.now.instant);

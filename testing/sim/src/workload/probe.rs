@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::admin::{AdminCore, AdminEvent, LookupKey};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, OffsetSpec, TopicPartition};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Offset};
 
 use super::{Client, Context, Wire, client_config};
@@ -28,7 +28,7 @@ pub struct Probe {
     asked: BTreeMap<LookupKey, Asked>,
     next: Instant,
     every: u64,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Probe {
@@ -36,11 +36,11 @@ impl Probe {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
-        let config = client_config(&mut dice, "probe", options);
-        let core = AdminCore::new(config, Random::new(dice.number()))?;
-        let every = dice.pick(&[10_000, 50_000, 200_000]);
-        Ok(Self { core, asked: BTreeMap::new(), next: Instant::ZERO, every, dice })
+    pub fn new(options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
+        let config = client_config(&mut rng, "probe", options);
+        let core = AdminCore::new(config, Random::new(rng.number()))?;
+        let every = rng.pick(&[10_000, 50_000, 200_000]);
+        Ok(Self { core, asked: BTreeMap::new(), next: Instant::ZERO, every, rng })
     }
 
     fn take(&mut self, cx: &mut Context<'_>, event: AdminEvent) {
@@ -62,15 +62,15 @@ impl Probe {
 
     fn ask(&mut self, cx: &mut Context<'_>) {
         let count = cx.history.parts.len() as u64;
-        let at = usize::try_from(self.dice.below(count)).unwrap_or(0);
+        let at = usize::try_from(self.rng.below(count)).unwrap_or(0);
         let Some((part, partition)) = cx.history.parts.iter_mut().nth(at) else { return };
         let part = part.clone();
         let trimmed = cx.options.topics.iter().any(|topic| topic.name == part.topic && topic.trimmed);
         let wire = TopicPartition::new(part.topic.as_str(), part.partition);
         let committed = || cx.history.ledgers.get(&part).filter(|ledger| ledger.end > 0).map(|ledger| ledger.end - 1);
         let highest = partition.acked.keys().next_back().copied().or_else(committed);
-        if let Some(highest) = highest.filter(|_| trimmed && self.dice.chance(30)) {
-            let before = i64::try_from(self.dice.below(u64::try_from(highest).unwrap_or(0) + 2)).unwrap_or(0);
+        if let Some(highest) = highest.filter(|_| trimmed && self.rng.chance(30)) {
+            let before = i64::try_from(self.rng.below(u64::try_from(highest).unwrap_or(0) + 2)).unwrap_or(0);
             partition.trim_asked = partition.trim_asked.max(before);
             let id = self.core.delete_records(cx.now, &BTreeMap::from([(wire, before)]));
             self.asked.insert(id, Asked::Delete(part, before));
@@ -96,7 +96,7 @@ impl Client for Probe {
             busy = true;
         }
         if self.next <= cx.now.instant && self.asked.len() < 20 && !cx.calm {
-            self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.every)));
+            self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.every)));
             self.ask(cx);
             busy = true;
         }

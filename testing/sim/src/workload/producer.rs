@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{Acks, ClientError, Codec, ProducerConfig, ProducerRecord};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use super::{Client, Context, Wire, client_config, encode};
@@ -34,7 +34,7 @@ pub struct Producer {
     /// partitions still outstanding; `None` during the fault phase.
     awaiting_ack: Option<Vec<i32>>,
     remade: bool,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Producer {
@@ -47,24 +47,24 @@ impl Producer {
         topic: &TopicOptions,
         idempotent: bool,
         options: &Options,
-        mut dice: Dice,
+        mut rng: SeededRng,
     ) -> Result<Self, ClientError> {
         let mut config = ProducerConfig::new(super::BOOTSTRAP);
-        config.client = client_config(&mut dice, name, options);
+        config.client = client_config(&mut rng, name, options);
         if options.share.is_some() {
             // The producer must find an added partition soon, and sometimes before the share group does.
             config.client.metadata_max_age = Duration::from_millis(200);
         }
         config.idempotence = idempotent;
-        config.acks = if idempotent || dice.chance(30) { Acks::All } else { Acks::Leader };
-        config.linger = Duration::from_micros(dice.pick(&[0, 500, 5_000]));
+        config.acks = if idempotent || rng.chance(30) { Acks::All } else { Acks::Leader };
+        config.linger = Duration::from_micros(rng.pick(&[0, 500, 5_000]));
         config.batch_size = usize::try_from(options.batch_bytes).unwrap_or(1_000);
         config.delivery_timeout =
-            config.client.request_timeout + Duration::from_millis(dice.pick(&[500, 5_000, 60_000]));
-        config.max_in_flight = usize::try_from(dice.between(1, 5)).unwrap_or(1);
+            config.client.request_timeout + Duration::from_millis(rng.pick(&[500, 5_000, 60_000]));
+        config.max_in_flight = usize::try_from(rng.between(1, 5)).unwrap_or(1);
         config.codec = codec(options.codec);
         let acks_must_survive = config.acks == Acks::All || options.copies() == 1;
-        let core = ProducerCore::new(config.clone(), Random::new(dice.number()))?;
+        let core = ProducerCore::new(config.clone(), Random::new(rng.number()))?;
         Ok(Self {
             config,
             core,
@@ -78,7 +78,7 @@ impl Producer {
             next: Instant::ZERO,
             awaiting_ack: None,
             remade: false,
-            dice,
+            rng,
         })
     }
 
@@ -120,14 +120,14 @@ impl Producer {
         if self.left == 0 || self.batches.len() >= OUTSTANDING || self.next > cx.now.instant {
             return None;
         }
-        i32::try_from(self.dice.below(u64::try_from(self.topic.partitions).unwrap_or(1))).ok()
+        i32::try_from(self.rng.below(u64::try_from(self.topic.partitions).unwrap_or(1))).ok()
     }
 
     /// Sends one record. Returns `false` if the core does not accept it yet.
     fn send(&mut self, cx: &mut Context<'_>, partition: i32) -> bool {
         let part = Part::new(self.topic.name, partition);
         let value = cx.history.new_value();
-        let padding = self.dice.below(self.padding + 1);
+        let padding = self.rng.below(self.padding + 1);
         let record = ProducerRecord::to(self.topic.name).partition(partition).value(encode(value, padding));
         match self.core.append(cx.now, &record) {
             Ok(Some(appended)) => {
@@ -148,7 +148,7 @@ impl Producer {
     fn remake(&mut self, now: Now) {
         self.core.close(now);
         self.batches.clear();
-        if let Ok(core) = ProducerCore::new(self.config.clone(), Random::new(self.dice.number())) {
+        if let Ok(core) = ProducerCore::new(self.config.clone(), Random::new(self.rng.number())) {
             self.core = core;
             self.remade = true;
         }
@@ -178,7 +178,7 @@ impl Client for Producer {
                 busy = true;
                 self.left = self.left.saturating_sub(1);
             }
-            self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.gap)));
+            self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.gap)));
         }
         busy
     }

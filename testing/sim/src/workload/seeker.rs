@@ -8,7 +8,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use kafka_protocol::protocol::Decodable;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Offset, Timestamp};
 
 use super::raw::{Raw, Reply};
@@ -45,27 +45,27 @@ pub struct Seeker {
     /// The partition's number of losses when that offset was requested.
     losses: u64,
     next: Instant,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Seeker {
     /// Creates the client.
     #[must_use]
-    pub fn new(options: &Options, dice: Dice) -> Self {
+    pub fn new(options: &Options, rng: SeededRng) -> Self {
         let (raw, part) = (Raw::of(ADMIN, options), Part::new(PAYMENTS, 0));
-        Self { raw, part, asked: Asked::Offset(LATEST), leader: None, losses: 0, next: Instant::ZERO, dice }
+        Self { raw, part, asked: Asked::Offset(LATEST), leader: None, losses: 0, next: Instant::ZERO, rng }
     }
 
     fn draw(&mut self, ledger: &Ledger) -> Asked {
-        let Some((_, end)) = self.leader.filter(|(_, end)| *end > ledger.start && self.dice.chance(75)) else {
+        let Some((_, end)) = self.leader.filter(|(_, end)| *end > ledger.start && self.rng.chance(75)) else {
             (self.leader, self.losses) = (None, ledger.losses);
             return Asked::Offset(LATEST);
         };
-        let offset = ledger.start + self.dice.below(end.abs_diff(ledger.start)).cast_signed();
-        if self.dice.chance(60) {
-            return Asked::Fetch { offset, is_committed: self.dice.chance(70) };
+        let offset = ledger.start + self.rng.below(end.abs_diff(ledger.start)).cast_signed();
+        if self.rng.chance(60) {
+            return Asked::Fetch { offset, is_committed: self.rng.chance(70) };
         }
-        Asked::Offset(ledger.record(offset).map_or(GREATEST, |(entry, _)| entry.batch.newest + self.dice.pick(&[0, 1])))
+        Asked::Offset(ledger.record(offset).map_or(GREATEST, |(entry, _)| entry.batch.newest + self.rng.pick(&[0, 1])))
     }
 
     fn ask(&mut self, cx: &Context<'_>) {
@@ -79,10 +79,9 @@ impl Seeker {
             }
             Asked::Fetch { offset, is_committed } => {
                 let wanted = FetchPartition::default().with_fetch_offset(offset).with_current_leader_epoch(epoch);
-                let wanted = wanted.with_partition_max_bytes(self.dice.pick(&[1, 300, 1 << 20]));
+                let wanted = wanted.with_partition_max_bytes(self.rng.pick(&[1, 300, 1 << 20]));
                 let topics = vec![FetchTopic::default().with_topic(name).with_partitions(vec![wanted])];
-                let request =
-                    FetchRequest::default().with_min_bytes(1).with_max_wait_ms(self.dice.pick(&[0, 100, 100]));
+                let request = FetchRequest::default().with_min_bytes(1).with_max_wait_ms(self.rng.pick(&[0, 100, 100]));
                 self.raw.ask(cx.now, FETCH, &request.with_isolation_level(is_committed.into()).with_topics(topics));
             }
         }
@@ -150,7 +149,7 @@ impl Client for Seeker {
         if !self.raw.is_free() || self.next > cx.now.instant {
             return false;
         }
-        self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(PAUSE)));
+        self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(PAUSE)));
         self.asked = self.draw(cx.history.ledgers.entry(self.part.clone()).or_default());
         self.ask(cx);
         true

@@ -18,7 +18,7 @@ const ROUNDS: usize = 1_000;
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(5);
 
 /// A simulated client, and the time at which it is scheduled to run next.
-pub(super) struct Seat {
+pub(super) struct ClientSlot {
     pub(super) client: Option<Box<dyn Client>>,
     wake: Micros,
 }
@@ -27,8 +27,8 @@ impl World {
     pub(super) fn seat(&mut self, mut client: Box<dyn Client>) {
         self.log_in(client.as_mut());
         let seat = self.seats.len();
-        self.seats.push(Seat { client: Some(client), wake: Micros::MAX });
-        let first = self.dice.below(1_000);
+        self.seats.push(ClientSlot { client: Some(client), wake: Micros::MAX });
+        let first = self.rng.below(1_000);
         self.wake_at(seat, self.micros() + first);
     }
 
@@ -46,7 +46,7 @@ impl World {
     }
 
     pub(super) fn seat_admin(&mut self) {
-        let admin = Admin::new(&self.options, self.dice.split());
+        let admin = Admin::new(&self.options, self.rng.split());
         self.seat(Box::new(admin));
     }
 
@@ -57,38 +57,38 @@ impl World {
         for topic in &topics {
             for number in 0..idempotent + plain {
                 let name = format!("producer-{}-{number}", topic.name);
-                let dice = self.dice.split();
-                let producer = Producer::new(&name, topic, number < idempotent, &self.options, dice);
+                let rng = self.rng.split();
+                let producer = Producer::new(&name, topic, number < idempotent, &self.options, rng);
                 self.seat_made(producer);
             }
             for number in 0..consumers {
                 let name = format!("consumer-{}-{number}", topic.name);
-                let dice = self.dice.split();
-                let consumer = Consumer::new(self.now, &name, topic, number == 0, &self.options, dice);
+                let rng = self.rng.split();
+                let consumer = Consumer::new(self.now, &name, topic, number == 0, &self.options, rng);
                 self.seat_made(consumer);
             }
         }
         for _ in 0..members {
-            let dice = self.dice.split();
+            let rng = self.rng.split();
             if let Some(topic) = topics.first() {
-                let member = Member::new(self.now, GROUP, topic, &self.options, dice);
+                let member = Member::new(self.now, GROUP, topic, &self.options, rng);
                 self.seat_made(member);
             }
         }
         if let Some(topic) = topics.first().filter(|_| members > 0) {
-            let dice = self.dice.split();
-            self.seat_made(CommittedOffsets::watching(GROUP, topic, &self.options, dice));
+            let rng = self.rng.split();
+            self.seat_made(CommittedOffsets::watching(GROUP, topic, &self.options, rng));
         }
-        let dice = self.dice.split();
+        let rng = self.rng.split();
         if self.options.keys.is_none() && self.options.adoption.is_none() && self.options.restore.is_none() {
-            self.seat_made(Probe::new(&self.options, dice));
+            self.seat_made(Probe::new(&self.options, rng));
         }
         let churned = if self.options.cluster.churned_clients { &CHURNED[..] } else { &[] };
         for topic in churned.iter().copied() {
-            let dice = self.dice.split();
-            self.seat_made(ChurnedProducer::new(topic, &self.options, dice));
-            let dice = self.dice.split();
-            self.seat_made(ChurnedConsumer::new(self.now, topic, &self.options, dice));
+            let rng = self.rng.split();
+            self.seat_made(ChurnedProducer::new(topic, &self.options, rng));
+            let rng = self.rng.split();
+            self.seat_made(ChurnedConsumer::new(self.now, topic, &self.options, rng));
         }
         self.seat_transactional_workers();
         self.seat_visitors();
@@ -103,12 +103,12 @@ impl World {
     /// Adds the clients that read the final records and committed offsets.
     pub(super) fn seat_readers(&mut self) {
         for topic in self.options.plain_topics() {
-            let dice = self.dice.split();
-            self.seat_made(Consumer::new(self.now, "reader", &topic, true, &self.options, dice));
+            let rng = self.rng.split();
+            self.seat_made(Consumer::new(self.now, "reader", &topic, true, &self.options, rng));
         }
         if let Some(topic) = self.options.topics.first().cloned().filter(|_| self.options.clients[3] > 0) {
-            let dice = self.dice.split();
-            self.seat_made(CommittedOffsets::new(GROUP, &topic, &self.options, dice));
+            let rng = self.rng.split();
+            self.seat_made(CommittedOffsets::new(GROUP, &topic, &self.options, rng));
         }
         self.seat_committed_readers();
         self.seat_offsets_of_copiers();

@@ -52,7 +52,7 @@ impl World {
         let flushed = partitions.filter_map(|(partition, state)| Some((partition, state.flushed?))).collect();
         for _ in 0..ATTEMPTS {
             // After a crash of the process alone, the page cache would hide that the journal has the only durable copy.
-            let in_journal = self.brokers[at].off && self.fault_dice.chance(30);
+            let in_journal = self.brokers[at].off && self.fault_rng.chance(30);
             if let Some(target) = if in_journal { self.draw_journal(&disk) } else { self.draw_active_segment(&disk) } {
                 self.corrupt_file(at, &target, &flushed);
             }
@@ -60,8 +60,8 @@ impl World {
     }
 
     fn corrupt_file(&mut self, at: usize, target: &Target, flushed: &BTreeMap<TopicPartition, Offset>) {
-        let from = target.range.start + self.fault_dice.below(target.range.len() as u64) as usize;
-        let range = from..target.range.end.min(from + self.fault_dice.pick(&[1, 1, 8, 64, 512]));
+        let from = target.range.start + self.fault_rng.below(target.range.len() as u64) as usize;
+        let range = from..target.range.end.min(from + self.fault_rng.pick(&[1, 1, 8, 64, 512]));
         let is_flushed =
             |batch: &Batch| flushed.get(&batch.partition).is_some_and(|end| batch.header.last_offset() < *end);
         let is_hit = |batch: &&Batch| batch.needs.start < range.end && range.start < batch.needs.end;
@@ -74,10 +74,10 @@ impl World {
             return;
         }
         let (disk, path) = (self.brokers[at].disk.clone(), &target.path);
-        let (bytes, kind) = (range.start as u64..range.end as u64, self.fault_dice.below(2));
-        let garbage: Vec<u8> = range.clone().map(|_| (self.fault_dice.below(256) * kind) as u8).collect();
+        let (bytes, kind) = (range.start as u64..range.end as u64, self.fault_rng.below(2));
+        let garbage: Vec<u8> = range.clone().map(|_| (self.fault_rng.below(256) * kind) as u8).collect();
         let injected = if range.len() == 1 {
-            disk.flip_bit(path, bytes.start, self.fault_dice.below(8) as u8)
+            disk.flip_bit(path, bytes.start, self.fault_rng.below(8) as u8)
         } else {
             disk.open(path, 0).and_then(|file| file.write_at(bytes.start, &[&garbage]).and_then(|()| file.flush()))
         };
@@ -168,7 +168,7 @@ impl World {
     fn draw_entry(&mut self, disk: &SimDisk, dir: &Path, suffix: &str) -> Option<PathBuf> {
         let mut entries = disk.list(dir).ok()?;
         entries.retain(|entry| entry.name.ends_with(suffix));
-        entries.get(self.fault_dice.below(entries.len() as u64) as usize).map(|entry| dir.join(&entry.name))
+        entries.get(self.fault_rng.below(entries.len() as u64) as usize).map(|entry| dir.join(&entry.name))
     }
 }
 

@@ -29,7 +29,7 @@ impl World {
     /// Corrupts a log file on machine `at` with probability `corruption_percent`. Does nothing outside the fault phase.
     pub(super) fn maybe_corrupt(&mut self, at: usize) {
         let percent = self.options.faults.corruption_percent;
-        if self.phase != Phase::Safety || !self.fault_dice.chance(percent) {
+        if self.phase != Phase::Safety || !self.fault_rng.chance(percent) {
             return;
         }
         if self.options.cluster.corrupts_all {
@@ -43,15 +43,15 @@ impl World {
         let Some((partition, path, first, last)) = self.draw_log_file(at) else { return };
         let Some(part) = self.names.get(&partition).cloned() else { return };
         let Some(extent) = self.extent(at, partition, &path, first) else { return };
-        let bit = u8::try_from(self.fault_dice.below(8)).unwrap_or(0);
-        let in_flushed = self.fault_dice.chance(50) && extent.flushed > 0;
+        let bit = u8::try_from(self.fault_rng.below(8)).unwrap_or(0);
+        let in_flushed = self.fault_rng.chance(50) && extent.flushed > 0;
         let position = if in_flushed {
             let Ok(()) = self.keep_flushed_offsets(at) else { return };
-            self.fault_dice.below(extent.flushed)
+            self.fault_rng.below(extent.flushed)
         } else if last && extent.used < extent.len {
             // Pick a byte in the unused space after the last batch. To recovery, a flipped bit there looks like a torn
             // write.
-            extent.used + self.fault_dice.below(extent.len - extent.used)
+            extent.used + self.fault_rng.below(extent.len - extent.used)
         } else {
             return;
         };
@@ -79,9 +79,9 @@ impl World {
         if extent.flushed < extent.used || self.keep_flushed_offsets(at).is_err() {
             return false;
         }
-        let (kind, from) = (self.fault_dice.below(3), self.fault_dice.below(extent.flushed));
-        let length = 1 + self.fault_dice.below(extent.flushed - from);
-        let bit = u8::try_from(self.fault_dice.below(8)).unwrap_or(0);
+        let (kind, from) = (self.fault_rng.below(3), self.fault_rng.below(extent.flushed));
+        let length = 1 + self.fault_rng.below(extent.flushed - from);
+        let bit = u8::try_from(self.fault_rng.below(8)).unwrap_or(0);
         let disk = self.brokers[at].disk.clone();
         if let Ok(bytes) = disk.open(&path, 0).and_then(|file| file.copy(0..file.len())) {
             self.brokers[at].segment_copies.entry(partition).or_default().entry(path.clone()).or_insert(bytes);
@@ -170,13 +170,13 @@ impl World {
     fn draw_log_file(&mut self, at: usize) -> Option<(TopicPartition, PathBuf, i64, bool)> {
         let disk = self.brokers[at].disk.clone();
         let dirs = disk.list(Path::new(TOPICS_DIR)).ok()?;
-        let chosen = usize::try_from(self.fault_dice.below(dirs.len() as u64)).ok()?;
+        let chosen = usize::try_from(self.fault_rng.below(dirs.len() as u64)).ok()?;
         let dir = dirs.get(chosen)?;
         let partition = parse_partition_dir(&dir.name)?;
         let path = Path::new(TOPICS_DIR).join(&dir.name);
         let files = disk.list(&path).ok()?;
         let logs: Vec<&str> = files.iter().filter_map(|file| file.name.strip_suffix(".log")).collect();
-        let chosen = usize::try_from(self.fault_dice.below(logs.len() as u64)).ok()?;
+        let chosen = usize::try_from(self.fault_rng.below(logs.len() as u64)).ok()?;
         let base = logs.get(chosen)?;
         Some((partition, path.join(format!("{base}.log")), base.parse().ok()?, chosen + 1 == logs.len()))
     }

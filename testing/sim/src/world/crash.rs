@@ -21,8 +21,8 @@ impl World {
         let number = machine.number();
         machine.notices.clear();
         machine.process = None;
-        machine.blank = None;
-        machine.door.close();
+        machine.unformatted = None;
+        machine.discovery_state.close();
         machine.asked = Asked::default();
         machine.paused = None;
         machine.channels.clear();
@@ -42,8 +42,8 @@ impl World {
         for link in links {
             if silent {
                 // Responses in flight are lost. Each client notices the lost connection after a random delay.
-                let late = self.net_dice.pick(&[0, 5_000, 400_000]);
-                let late = self.net_dice.below(late + 1);
+                let late = self.net_rng.pick(&[0, 5_000, 400_000]);
+                let late = self.net_rng.below(late + 1);
                 if let Some(known) = self.links.remove(&link) {
                     let lost = self.new_link(at);
                     self.links.insert(lost, known);
@@ -54,8 +54,8 @@ impl World {
             }
         }
         self.maybe_corrupt(at);
-        let pause = self.fault_dice.pick(&[1_000, 50_000, 200_000]);
-        let pause = self.fault_dice.between(1, pause);
+        let pause = self.fault_rng.pick(&[1_000, 50_000, 200_000]);
+        let pause = self.fault_rng.between(1, pause);
         self.after(pause, Happening::Start(at));
     }
 
@@ -68,10 +68,10 @@ impl World {
         self.copy_disk(at);
         self.copy_for_clone(at);
         let percent = self.options.faults.start_power_percent;
-        if self.phase == Phase::Safety && self.fault_dice.chance(percent) && self.brokers[at].may_restart() {
-            let changes = self.fault_dice.below(80);
+        if self.phase == Phase::Safety && self.fault_rng.chance(percent) && self.brokers[at].may_restart() {
+            let changes = self.fault_rng.below(80);
             self.arm_power(at, changes);
-            let within = self.fault_dice.between(1, 60_000);
+            let within = self.fault_rng.between(1, 60_000);
             self.after(within, Happening::Crash { process: self.starts, power: true });
         }
         self.brokers[at].off = false;
@@ -89,7 +89,7 @@ impl World {
         let own = self.brokers[at].broker;
         let others: Vec<BrokerId> =
             self.members().map(|other| other.broker).filter(|id| *id != own && id.0 >= 0).collect();
-        let dice = self.dice.split();
+        let rng = self.rng.split();
         let config = config(&self.options, self.brokers[at].broker);
         let machine = &mut self.brokers[at];
         for other in others {
@@ -112,7 +112,7 @@ impl World {
             first_flushed: self.options.first_flushed,
             security: self.options.security,
             tiered: self.options.tiered,
-            dice,
+            rng,
         });
         let off = machine.power_went_off();
         match started {
@@ -147,10 +147,10 @@ impl World {
             self.history.check(self.epochs.started(key.broker, incarnation));
             self.watch_binding(at);
         }
-        self.open_door(at, &process);
+        self.start_discovery(at, &process);
         self.brokers[at].process = Some(Box::new(process));
         self.with_process(at, Process::begin);
-        self.start_follower(at);
+        self.start_fetcher(at);
         self.start_backups(at);
     }
 

@@ -54,7 +54,7 @@ impl World {
         match self.members_where(|_| true)[..] {
             [] => 0,
             [only] => only,
-            ref members => self.fault_dice.pick(members),
+            ref members => self.fault_rng.pick(members),
         }
     }
 
@@ -76,7 +76,7 @@ impl World {
     fn plan_fault(&mut self, kind: usize) {
         let mean = self.mean(kind);
         if mean > 0 {
-            let delay = self.fault_dice.between(1, 2 * mean * 1_000);
+            let delay = self.fault_rng.between(1, 2 * mean * 1_000);
             self.after(delay, Happening::Fault(kind));
         }
     }
@@ -99,8 +99,8 @@ impl World {
             7 => self.reset_a_wire(),
             8 => self.block_routes(at),
             9 => {
-                let length = self.fault_dice.pick(&[1_000, 20_000, 200_000, 600_000, 2_000_000, 30_000_000]);
-                let length = self.fault_dice.between(1_000, length);
+                let length = self.fault_rng.pick(&[1_000, 20_000, 200_000, 600_000, 2_000_000, 30_000_000]);
+                let length = self.fault_rng.between(1_000, length);
                 self.pause(at, length);
             }
             10 => self.black_out(),
@@ -136,18 +136,18 @@ impl World {
         if number == 0 {
             return;
         }
-        let changes = self.fault_dice.below(30);
+        let changes = self.fault_rng.below(30);
         self.arm_power(at, changes);
-        let within = self.fault_dice.pick(&[1, 1_000, 50_000]);
-        let within = self.fault_dice.below(within);
+        let within = self.fault_rng.pick(&[1, 1_000, 50_000]);
+        let within = self.fault_rng.below(within);
         self.after(within, Happening::Crash { process: number, power: true });
     }
 
     /// Makes several or all machines lose power at almost the same time.
     fn black_out(&mut self) {
-        let all = self.fault_dice.chance(50);
+        let all = self.fault_rng.chance(50);
         for at in self.members_where(|_| true) {
-            if self.brokers[at].may_restart() && (all || self.fault_dice.chance(50)) {
+            if self.brokers[at].may_restart() && (all || self.fault_rng.chance(50)) {
                 self.lose_power(at);
             }
         }
@@ -156,9 +156,9 @@ impl World {
     fn fail_a_flush(&mut self, at: usize) {
         // `None` stands for the kernel's own write-back.
         let operation =
-            self.fault_dice.pick(&[Some(Operation::Flush), Some(Operation::Flush), None, Some(Operation::SyncDir)]);
-        let nth = self.fault_dice.between(1, 5);
-        let path = self.fault_dice.pick(&["topics", "topics", "qstate", "metadata", ""]);
+            self.fault_rng.pick(&[Some(Operation::Flush), Some(Operation::Flush), None, Some(Operation::SyncDir)]);
+        let nth = self.fault_rng.between(1, 5);
+        let path = self.fault_rng.pick(&["topics", "topics", "qstate", "metadata", ""]);
         let path = if path == "topics" && nth.is_multiple_of(3) { "journal/" } else { path };
         let machine = &mut self.brokers[at];
         match operation {
@@ -170,7 +170,7 @@ impl World {
 
     /// Delays the machine's current and new disk operations for 1 to 10 seconds.
     fn hang_the_disk(&mut self, at: usize) {
-        let length = self.fault_dice.between(1_000_000, 10_000_000);
+        let length = self.fault_rng.between(1_000_000, 10_000_000);
         self.brokers[at].disk_hangs_until = self.micros() + length;
     }
 
@@ -179,17 +179,17 @@ impl World {
         if space.total < 1 << 40 {
             return;
         }
-        let room = self.fault_dice.pick(&[0, 4_096, 65_536]);
+        let room = self.fault_rng.pick(&[0, 4_096, 65_536]);
         self.brokers[at].disk.set_capacity(Some(space.total - space.free + room));
         let long = self.options.faults.full_long_percent;
-        let length = if long > 0 && self.fault_dice.chance(long) { FULL_LONG } else { FULL };
-        let length = self.fault_dice.between(length.0, length.1);
+        let length = if long > 0 && self.fault_rng.chance(long) { FULL_LONG } else { FULL };
+        let length = self.fault_rng.between(length.0, length.1);
         self.after(length, Happening::DiskFreed(at));
     }
 
     /// Makes a machine's wall clock jump. With a single broker, the clients share that clock.
     fn jump_a_clock(&mut self, at: usize) {
-        let jump = i64::try_from(self.fault_dice.below(2 * JUMP)).unwrap_or(0) - i64::try_from(JUMP).unwrap_or(0);
+        let jump = i64::try_from(self.fault_rng.below(2 * JUMP)).unwrap_or(0) - i64::try_from(JUMP).unwrap_or(0);
         // After a long jump, delayed jobs would not be due within the run.
         let jump = if self.options.queue().is_some() { jump / 500 } else { jump };
         self.read_wall_clocks();
@@ -209,7 +209,7 @@ impl World {
         if led.is_empty() || self.brokers[at].paused.is_some() {
             return;
         }
-        let chosen = usize::try_from(self.fault_dice.below(led.len() as u64)).unwrap_or(0);
+        let chosen = usize::try_from(self.fault_rng.below(led.len() as u64)).unwrap_or(0);
         self.transfer_partition(at, led[chosen]);
     }
 
@@ -219,7 +219,7 @@ impl World {
             return;
         };
         let voters: Vec<ReplicaKey> = raft.configuration().voters.iter().map(|voter| voter.key).collect();
-        let to = usize::try_from(self.fault_dice.below(voters.len() as u64)).unwrap_or(0);
+        let to = usize::try_from(self.fault_rng.below(voters.len() as u64)).unwrap_or(0);
         let Some(to) = voters.get(to).copied() else { return };
         let event = Event::Message(Message::Replica(partition, ReplicaEvent::Transfer { to }));
         self.trace
@@ -235,7 +235,7 @@ impl World {
     }
 
     fn reset_a_link(&mut self) {
-        let at = usize::try_from(self.fault_dice.below(self.links.len() as u64)).unwrap_or(0);
+        let at = usize::try_from(self.fault_rng.below(self.links.len() as u64)).unwrap_or(0);
         if let Some(link) = self.links.keys().nth(at).copied() {
             self.reset(link);
         }
@@ -273,7 +273,7 @@ impl World {
         machine.disk.set_capacity(None);
         machine.disk_hangs_until = 0;
         let (number, armed, faulty) = (machine.number(), machine.power_armed, machine.is_disk_at_fault());
-        let restart = self.fault_dice.chance(30) && !self.options.faults.is_calm();
+        let restart = self.fault_rng.chance(30) && !self.options.faults.is_calm();
         self.resume(number);
         if armed {
             self.crash(at, true);

@@ -57,7 +57,7 @@ impl Host {
         let process = self.process;
         let answer = self.handle.wait(move |world, promise| {
             let (Some(at), token) = (world.machine_of(process), world.history.tick()) else { return };
-            if matches!(call, Call::Partition(..)) && world.has_trouble() {
+            if matches!(call, Call::Partition(..)) && world.has_problem() {
                 // The next copy may be under way before the follower learns of this one.
                 return world.later(150_000, |_| promise.keep(Answer::Gone(ErrorCode::RequestTimedOut)));
             }

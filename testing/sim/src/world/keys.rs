@@ -18,11 +18,11 @@ impl World {
     pub(super) fn seat_key_users(&mut self) {
         let Some(own) = self.options.keys else { return };
         for number in 0..=own.writers {
-            let dice = self.dice.split();
-            self.seat_made(User::new(number, &self.options, own, dice));
+            let rng = self.rng.split();
+            self.seat_made(User::new(number, &self.options, own, rng));
         }
-        let dice = self.dice.split();
-        self.seat_made(Watcher::new(self.now, &self.options, dice));
+        let rng = self.rng.split();
+        self.seat_made(Watcher::new(self.now, &self.options, rng));
     }
 
     /// In some cases, deposes the leader that gets a request, or delays the request while its client loses the
@@ -30,13 +30,13 @@ impl World {
     pub(super) fn disturb_key_request(&mut self, link: u64, frame: &Bytes) -> bool {
         let Some(own) = self.options.keys.filter(|_| self.phase == Phase::Safety) else { return false };
         let at = home(link);
-        if self.fault_dice.chance(own.depose_percent)
+        if self.fault_rng.chance(own.depose_percent)
             && self.wires.are_open()
             && let Some(process) = &self.brokers[at].process
             && let Some(partition) = { process.views().find_map(|view| view.leader_epoch().map(|_| view.partition)) }
         {
             // With open routes to the leader, the answers to its last probe are among the delayed news.
-            let (length, is_deaf) = (self.fault_dice.between(400_000, 900_000), self.fault_dice.chance(30));
+            let (length, is_deaf) = (self.fault_rng.between(400_000, 900_000), self.fault_rng.chance(30));
             self.delay_news(at, partition, length);
             self.block(|from, to| from == at || (to == at && is_deaf), |_| length);
             self.history.coverage.count(Case::Deposed, true);
@@ -51,10 +51,10 @@ impl World {
         // Only `disturb_request` knows when the old protocol cannot recognize a late request (transactions T9).
         let unfenced = [ApiKey::EndTxn, ApiKey::TxnOffsetCommit, ApiKey::AddPartitionsToTxn, ApiKey::AddOffsetsToTxn];
         let is_unfenced = unfenced.iter().any(|key| frame.starts_with(&(*key as i16).to_be_bytes()));
-        let is_late = self.fault_dice.chance(own.late_percent) && !is_unfenced;
+        let is_late = self.fault_rng.chance(own.late_percent) && !is_unfenced;
         if is_late {
-            let longest = self.fault_dice.pick(&[1, 50_000, 500_000]);
-            let delay = self.fault_dice.below(longest);
+            let longest = self.fault_rng.pick(&[1, 50_000, 500_000]);
+            let delay = self.fault_rng.below(longest);
             self.send_up_after(link, delay, Net::Up(link, frame.clone()));
             self.send_up_after(link, delay + longest, Net::HungUp(link));
             self.after(0, Happening::Net(Net::Lost(link)));

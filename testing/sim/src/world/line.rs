@@ -99,14 +99,14 @@ impl World {
         let (cluster_id, handle) = (link.map(|link| link.cluster_id.clone()), self.tasks.handle.clone());
         let is_scripted = way != Way::Here && self.adoption.source.cluster.is_none();
         let world = self.network_of(way);
-        let mut config = client_config(&mut world.dice, "adoption", &world.options);
+        let mut config = client_config(&mut world.rng, "adoption", &world.options);
         (config.request_timeout, config.metadata_max_age) = (Duration::from_millis(700), Duration::from_secs(600));
         (config.reconnect_backoff, config.retry_backoff) = (Duration::from_millis(50), Duration::from_millis(50));
         if is_scripted {
             config.bootstrap = vec![format!("{SCRIPT_HOST}:9092")];
         }
         let line = Line { handle, way, seat: world.seats.len(), outbox: Outbox::default() };
-        let core = RawCore::new(config, Random::new(world.dice.number()), cluster_id.as_deref());
+        let core = RawCore::new(config, Random::new(world.rng.number()), cluster_id.as_deref());
         world.seat_made(core.map(|core| Seated { core, outbox: Rc::clone(&line.outbox), asked: BTreeMap::new() }));
         line
     }

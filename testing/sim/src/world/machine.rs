@@ -12,7 +12,7 @@ use millrace_raft::ReplicaKey;
 use millrace_storage::{Disk, SimDisk};
 use millrace_types::{BrokerId, Instant, LeaderEpoch, TopicPartition};
 
-use super::membership::{Blank, Door};
+use super::membership::{DiscoveryState, Unformatted};
 use crate::broker::{self, Clock, Entry, Happening, Notice, Process};
 use crate::ghost::Mirror;
 use crate::invariant::linearizable::Asked;
@@ -56,8 +56,8 @@ pub(super) struct Machine {
     /// The cluster that the disk belongs to. `None` until a process has started on the current disk.
     pub(super) cluster_id: Option<String>,
     /// The process of a broker that has not joined a cluster yet. It runs only the state machine that joins a cluster.
-    pub(super) blank: Option<Blank>,
-    pub(super) door: Door,
+    pub(super) unformatted: Option<Unformatted>,
+    pub(super) discovery_state: DiscoveryState,
     /// The durable metadata, as last seen.
     pub(super) image: Option<Arc<Image>>,
     pub(super) asked: Asked,
@@ -116,8 +116,8 @@ impl Machine {
             is_upgraded: false,
             was_upgraded: false,
             cluster_id: None,
-            blank: None,
-            door: Door::default(),
+            unformatted: None,
+            discovery_state: DiscoveryState::default(),
             image: None,
             asked: Asked::default(),
             clock: Clock::default(),
@@ -176,7 +176,7 @@ impl Machine {
         self.process
             .as_deref()
             .map(Process::number)
-            .or_else(|| self.blank.as_ref().map(|blank| blank.number))
+            .or_else(|| self.unformatted.as_ref().map(|unformatted| unformatted.number))
             .unwrap_or(0)
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use millrace_metadata::Topic;
 use millrace_node::metadata_core;
 use millrace_raft::{Raft, ReplicaKey, RoleKind, VoterRole};
-use millrace_replica::Part;
+use millrace_replica::ReplicaKind;
 use millrace_storage::{Disk, TOPICS_DIR, parse_partition_dir};
 use millrace_types::TopicPartition;
 
@@ -66,7 +66,7 @@ impl World {
     /// Handles the removal of a replica from machine `at`, and checks that the removal was allowed. `retired` is `None`
     /// if the topic was deleted. The checkers forget the replica's log and acknowledgements, so that it starts afresh
     /// if it is added again.
-    pub(super) fn removed(&mut self, at: usize, partition: TopicPartition, retired: Option<Part>) {
+    pub(super) fn removed(&mut self, at: usize, partition: TopicPartition, retired: Option<ReplicaKind>) {
         let machine = &mut self.brokers[at];
         machine.forget(partition);
         let image = machine.process.as_deref().map(Process::image);
@@ -75,7 +75,7 @@ impl World {
         if let (true, Some(key)) = (is_there, machine.key) {
             let ghost = self.ghosts.entry(partition).or_default();
             ghost.former_acks.extend(ghost.acks.extract_if(.., |(_, replica), _| *replica == key));
-            let result = deleted::check(ghost, key, retired.unwrap_or(Part::Replica));
+            let result = deleted::check(ghost, key, retired.unwrap_or(ReplicaKind::Replica));
             self.judge("deleted", partition, result);
         }
     }

@@ -39,7 +39,7 @@ use std::sync::Arc;
 use millrace_metadata::Image;
 use millrace_raft::ReplicaKey;
 use millrace_storage::FaultPlan;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Now, TopicPartition};
 
 use crate::broker::{Cluster, Happening};
@@ -52,7 +52,7 @@ use crate::options::Options;
 use crate::queue::{Micros, Queue};
 use crate::trace::Trace;
 
-use clients::Seat;
+use clients::ClientSlot;
 use exactly_once::ExactlyOnce;
 use machine::Machine;
 use membership::Operator;
@@ -91,10 +91,10 @@ struct World {
     ahead: i64,
     queue: Queue<Happening>,
     trace: Trace,
-    dice: Dice,
-    port_dice: Dice,
-    fault_dice: Dice,
-    net_dice: Dice,
+    rng: SeededRng,
+    port_rng: SeededRng,
+    fault_rng: SeededRng,
+    net_rng: SeededRng,
     cluster: Cluster,
     brokers: Vec<Machine>,
     /// The fault plan for new simulated disks.
@@ -108,7 +108,7 @@ struct World {
     /// Maps each partition's topic id and number to its name. Cached here, so that it is available while no broker
     /// runs.
     names: BTreeMap<TopicPartition, Part>,
-    seats: Vec<Seat>,
+    seats: Vec<ClientSlot>,
     links: BTreeMap<u64, Link>,
     /// The index of the broker whose response is being delivered to a client.
     responding_broker: Option<usize>,

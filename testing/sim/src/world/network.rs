@@ -77,10 +77,10 @@ impl World {
 
     /// Resets a connection. Each side notices after its own random delay.
     pub(super) fn reset(&mut self, link: u64) {
-        let slow = self.net_dice.pick(&[0, 1_000, 300_000]);
-        let late = self.net_dice.below(slow + 1);
+        let slow = self.net_rng.pick(&[0, 1_000, 300_000]);
+        let late = self.net_rng.below(slow + 1);
         self.after(late, Happening::Net(Net::HungUp(link)));
-        let late = self.net_dice.below(slow + 1);
+        let late = self.net_rng.below(slow + 1);
         self.after(late, Happening::Net(Net::Lost(link)));
     }
 
@@ -91,7 +91,7 @@ impl World {
 
     fn delay(&mut self) -> Micros {
         let (low, high) = self.options.delay;
-        self.net_dice.between(low, high)
+        self.net_rng.between(low, high)
     }
 
     fn send_up(&mut self, id: u64, net: Net) {

@@ -92,10 +92,11 @@ impl World {
         let Some(key) = self.brokers[at].key.filter(|_| replaced == Replaced::Snapshot) else {
             return replaced == Replaced::MarkedSnapshot || self.is_known_to_all(at);
         };
-        let own = last_beat(copy, key.directory).unwrap_or_default();
+        let own = last_wal_heartbeat(copy, key.directory).unwrap_or_default();
         let mut others = self.brokers.iter().filter(|other| other.key != Some(key));
-        others
-            .all(|other| last_beat(&other.disk.crash(CrashKind::Power), key.directory).is_some_and(|heard| heard > own))
+        others.all(|other| {
+            last_wal_heartbeat(&other.disk.crash(CrashKind::Power), key.directory).is_some_and(|heard| heard > own)
+        })
     }
 
     /// Does as a broker that a peer has shown a later state of its disk: marks the disk, and starts again.
@@ -156,7 +157,7 @@ impl World {
     }
 
     fn wipe(&mut self, at: usize) -> Replacement {
-        let seed = self.fault_dice.number();
+        let seed = self.fault_rng.number();
         self.swap(at, SimDisk::new(seed, self.plan.clone()));
         Replacement::Done
     }
@@ -197,9 +198,13 @@ impl World {
     }
 }
 
-/// The process on `directory` and its last beat, as the write-ahead log on `disk` has them.
-fn last_beat(disk: &SimDisk, directory: DirectoryId) -> Option<(Incarnation, u32)> {
+/// The process on `directory` and its last WAL heartbeat, as the write-ahead log on `disk` has them.
+fn last_wal_heartbeat(disk: &SimDisk, directory: DirectoryId) -> Option<(Incarnation, u32)> {
     let contents = Wal::inspect(disk, Path::new(WAL_DIR)).ok()?;
     let start = contents.starts.last().filter(|start| start.directory == directory).map(|start| (start.incarnation, 0));
-    contents.beats.get(&directory).map(|beat| (beat.incarnation, beat.count)).max(start)
+    contents
+        .wal_heartbeats
+        .get(&directory)
+        .map(|wal_heartbeat| (wal_heartbeat.incarnation, wal_heartbeat.count))
+        .max(start)
 }

@@ -12,7 +12,7 @@ impl World {
     /// Makes a new client, or the new core of a client, log in. The minimal clients choose their accounts themselves.
     pub(super) fn log_in(&mut self, client: &mut dyn Client) {
         let Some(own) = self.options.security else { return };
-        let entropy = std::array::from_fn(|_| self.dice.number().to_be_bytes()[0]);
+        let entropy = std::array::from_fn(|_| self.rng.number().to_be_bytes()[0]);
         if let Err(error) = client.wire().log_in_core(WORKER, own.mechanism, entropy) {
             self.history.violated("simulator", format!("a client cannot log in: {error}"));
         }
@@ -20,16 +20,16 @@ impl World {
 
     pub(super) fn seat_security_admin(&mut self) {
         if let Some(own) = self.options.security {
-            let admin = SecurityAdmin::new(&self.options, own, self.dice.split());
+            let admin = SecurityAdmin::new(&self.options, own, self.rng.split());
             self.seat(Box::new(admin));
         }
     }
 
-    /// Adds two guests, so that the records of one can end the waiting fetch of the other, and the stranger.
+    /// Adds two guests, so that the records of one can end the waiting fetch of the other, and the outsider.
     pub(super) fn seat_visitors(&mut self) {
         let Some(own) = self.options.security else { return };
-        for role in [Role::Guest, Role::Guest, Role::Stranger] {
-            let visitor = Visitor::new(role, &self.options, own, self.dice.split());
+        for role in [Role::Guest, Role::Guest, Role::Outsider] {
+            let visitor = Visitor::new(role, &self.options, own, self.rng.split());
             self.seat(Box::new(visitor));
         }
     }

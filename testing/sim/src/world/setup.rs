@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_metadata::config::{BrokerConfig, RACK_AWARE_SELECTOR};
 use millrace_storage::{FaultPlan, SimDisk};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::BrokerId;
 
 use super::adoption::Adoption;
@@ -27,15 +27,15 @@ use crate::queue::Queue;
 use crate::trace::Trace;
 
 /// The default time that a preferred leader waits before it asks to lead (`leader.imbalance.check.interval.seconds`).
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs `seed` to the end. With `print`, the trace goes to standard output.
 #[must_use]
 pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
-    let mut dice = Dice::new(seed);
-    let mut options = Options::draw(&mut dice.split(), profile, kinds);
+    let mut rng = SeededRng::new(seed);
+    let mut options = Options::draw(&mut rng.split(), profile, kinds);
     options.choose_old_level(seed);
-    let mut world = World::new(seed, dice, options, Trace::new(print));
+    let mut world = World::new(seed, rng, options, Trace::new(print));
     world.prepare();
     world.prepare_restore();
     world.prepare_adoption(kinds, print);
@@ -50,16 +50,16 @@ pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, mut dice: Dice, options: Options, mut trace: Trace) -> Self {
+    pub(super) fn new(seed: u64, mut rng: SeededRng, options: Options, mut trace: Trace) -> Self {
         trace.line(0, format_args!("seed {seed} {options}"));
         let plan = FaultPlan { write_back_percent: options.write_back_percent, ..FaultPlan::default() };
-        let queue = Queue::new(dice.split());
-        let (port_dice, fault_dice, net_dice) = (dice.split(), dice.split(), dice.split());
+        let queue = Queue::new(rng.split());
+        let (port_rng, fault_rng, net_rng) = (rng.split(), rng.split(), rng.split());
         let ids = 1..=i32::try_from(options.cluster.brokers).unwrap_or(1);
         let mut brokers: Vec<Machine> =
-            ids.map(|id| Machine::new(BrokerId(id), SimDisk::new(dice.number(), plan.clone()))).collect();
+            ids.map(|id| Machine::new(BrokerId(id), SimDisk::new(rng.number(), plan.clone()))).collect();
         for machine in &mut brokers {
-            machine.clock.drift = options.cluster.drift.draw(&mut dice);
+            machine.clock.drift = options.cluster.drift.draw(&mut rng);
             // Compaction, transactions, users, share groups and the shared journal need the newest feature level.
             machine.is_upgraded = options.exactly_once.is_some()
                 || options.security.is_some()
@@ -71,18 +71,18 @@ impl World {
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
         let witnesses = options.cluster.witnesses.iter().map(|at| brokers[*at].broker).collect();
-        let ClusterOptions { sessions, room, timing, patience, log, .. } = options.cluster.clone();
-        let patience = patience.unwrap_or(PATIENCE);
+        let ClusterOptions { sessions, room, timing, timeout, log, .. } = options.cluster.clone();
+        let timeout = timeout.unwrap_or(TIMEOUT);
         let id = if options.adopts().is_some() { "adopting" } else { "simulated" };
-        let cluster = Cluster { id, brokers: members, witnesses, sessions, room, timing, patience, log };
+        let cluster = Cluster { id, brokers: members, witnesses, sessions, room, timing, timeout, log };
         Self {
             now: Clock::default().now(BEGIN),
             ahead: 0,
             queue,
             trace,
-            port_dice,
-            fault_dice,
-            net_dice,
+            port_rng,
+            fault_rng,
+            net_rng,
             cluster,
             brokers,
             plan,
@@ -112,7 +112,7 @@ impl World {
             deadline: BEGIN + HEAL,
             events: 0,
             options,
-            dice,
+            rng,
         }
     }
 

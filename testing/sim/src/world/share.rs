@@ -11,10 +11,10 @@ use super::{Phase, World};
 use crate::broker::Happening;
 use crate::history::History;
 use crate::invariant::FinalLog;
-use crate::invariant::queued::{Facts, Letters};
+use crate::invariant::queued::{DeadLetters, Facts};
 use crate::ledger::{self, Batch, DeliveryState, Hold, InFlight, Ledger, ShareChange};
 use crate::observed::Part;
-use crate::options::{LETTERS, Options, ShareOptions, WORKERS};
+use crate::options::{DEAD_LETTERS, Options, ShareOptions, WORKERS};
 use crate::workload::{ShareAdmin, Worker};
 
 impl World {
@@ -27,8 +27,8 @@ impl World {
     pub(super) fn seat_share_workers(&mut self) {
         let Some(own) = self.options.share else { return };
         for _ in 0..own.workers {
-            let dice = self.dice.split();
-            self.seat_made(Worker::new(self.now, &self.options, own, dice));
+            let rng = self.rng.split();
+            self.seat_made(Worker::new(self.now, &self.options, own, rng));
         }
     }
 
@@ -42,14 +42,14 @@ impl World {
         let Some(own) = self.options.share.filter(|_| self.phase == Phase::Safety) else { return };
         let key = frame.clone().try_get_i16().ok().and_then(|key| ApiKey::try_from(key).ok());
         let is_of_session = matches!(key, Some(ApiKey::ShareFetch | ApiKey::ShareAcknowledge));
-        if !is_of_session || !self.fault_dice.chance(own.disturb_percent) {
+        if !is_of_session || !self.fault_rng.chance(own.disturb_percent) {
             return;
         }
-        if self.fault_dice.chance(50) {
+        if self.fault_rng.chance(50) {
             return self.reset(link);
         }
-        let moment = self.fault_dice.below(self.options.delay.1 + 4 * self.options.flush_delay.1);
-        let at = usize::try_from(self.fault_dice.below(self.brokers.len() as u64)).unwrap_or(0);
+        let moment = self.fault_rng.below(self.options.delay.1 + 4 * self.options.flush_delay.1);
+        let at = usize::try_from(self.fault_rng.below(self.brokers.len() as u64)).unwrap_or(0);
         self.after(moment, Happening::Unseat(at));
     }
 
@@ -58,15 +58,17 @@ impl World {
     pub(super) fn watch_deliveries(&mut self, at: usize, partition: TopicPartition) {
         let (Some(own), Some(process)) = (self.options.share, self.brokers[at].process.as_deref()) else { return };
         let is_of = |name| process.image().topic(name).is_some_and(|topic| topic.id == partition.topic);
-        let is_of_letters = is_of(LETTERS);
-        let Some(view) = process.view(partition).filter(|_| is_of_letters || is_of(CONSUMER_OFFSETS)) else { return };
+        let is_of_dead_letters = is_of(DEAD_LETTERS);
+        let Some(view) = process.view(partition).filter(|_| is_of_dead_letters || is_of(CONSUMER_OFFSETS)) else {
+            return;
+        };
         let read_to = self.history.deliveries.read_to.entry(partition).or_default();
         // If this replica's disk has failed, the checker gets the records from another one, or after a restart.
         let batches = ledger::read(&view.log, *read_to..view.log.high_watermark()).unwrap_or_default();
         *read_to = batches.last().map_or(*read_to, |batch| batch.offsets.end);
         self.read_wall_clocks();
         for batch in &batches {
-            if is_of_letters { self.enter_letters(batch) } else { self.enter_share_batch(batch, &own) }
+            if is_of_dead_letters { self.enter_dead_letters(batch) } else { self.enter_share_batch(batch, &own) }
         }
     }
 
@@ -75,16 +77,16 @@ impl World {
         self.history.deliveries.wall = walls.fold(self.history.deliveries.wall, i64::max);
     }
 
-    fn enter_letters(&mut self, batch: &Batch) {
-        for (letter, headers) in batch.records.iter().zip(&batch.headers) {
-            let Some((part, offset)) = Letters::origin(headers) else {
+    fn enter_dead_letters(&mut self, batch: &Batch) {
+        for (dead_letter, headers) in batch.records.iter().zip(&batch.headers) {
+            let Some((part, offset)) = DeadLetters::origin(headers) else {
                 return self.history.violated("lettered", format!("a letter has the headers {headers:?}"));
             };
             self.trace.line(self.micros(), format_args!("letter of {part} {offset}"));
             let History { deliveries, ledgers, parts, .. } = &mut self.history;
             let facts = facts(&self.options, &part, ledgers, deliveries.wall);
             let facts = facts.filter(|_| parts.get(&part).is_some_and(|known| !known.may_have_lost));
-            let result = deliveries.letters.write(part.clone(), offset, letter, headers, facts);
+            let result = deliveries.dead_letters.write(part.clone(), offset, dead_letter, headers, facts);
             self.history.check(result);
         }
     }

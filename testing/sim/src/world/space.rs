@@ -44,7 +44,7 @@ impl World {
         let begun =
             moving(image).filter(|(.., known)| known.reassignment.as_ref().is_some_and(|one| is_new(one.epoch)));
         let receiver = begun.flat_map(|(.., known)| known.adding()).find_map(|id| self.place_of(id));
-        if let Some(at) = receiver.filter(|_| self.fault_dice.chance(50)) {
+        if let Some(at) = receiver.filter(|_| self.fault_rng.chance(50)) {
             self.fill_the_disk(at);
             self.read_disk_space();
         }

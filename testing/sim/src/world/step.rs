@@ -62,9 +62,9 @@ impl World {
                     self.broker(at, event);
                 }
             }
-            Happening::Knocking(process, event) => {
+            Happening::DiscoveryEvent(process, event) => {
                 if let Some(at) = self.machine_of(process) {
-                    self.knocking(at, *event);
+                    self.discovery_server(at, *event);
                 }
             }
             Happening::Net(net) => self.net(net),
@@ -94,7 +94,7 @@ impl World {
     fn defer_if_paused(&mut self, happening: Happening) -> Option<Happening> {
         let at = match &happening {
             Happening::Broker(process, _)
-            | Happening::Knocking(process, _)
+            | Happening::DiscoveryEvent(process, _)
             | Happening::Wire(Wire::Dialed { process, .. }) => self.machine_of(*process),
             Happening::Wire(
                 Wire::Frame { link, accepted, .. }
@@ -178,11 +178,11 @@ impl World {
             label: self.options.is_cluster().then_some(machine.broker),
             process: process.number(),
             queue: &mut self.queue,
-            dice: &mut self.port_dice,
+            rng: &mut self.port_rng,
             trace: &mut self.trace,
             channels: &mut machine.channels,
             notices: &mut machine.notices,
-            mail_delay: self.options.mail_delay,
+            mailbox_delay: self.options.mailbox_delay,
             flush_delay: self.options.flush_delay,
             echo_percent,
         };

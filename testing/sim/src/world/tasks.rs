@@ -85,7 +85,7 @@ impl Handle {
 
     /// Sleeps for a random time.
     pub(super) async fn pause(&self, longest: Micros) {
-        self.sleep(self.with(move |world| world.dice.between(1, longest)).await).await;
+        self.sleep(self.with(move |world| world.rng.between(1, longest)).await).await;
     }
 
     pub(super) async fn until(&self, holds: fn(&World) -> bool) {

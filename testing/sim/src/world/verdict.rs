@@ -63,7 +63,7 @@ impl World {
         for at in 0..self.brokers.len() {
             self.start_as_restored(at);
             let needs_restart = self.brokers[at].process.as_deref().is_some_and(Process::needs_restart);
-            if needs_restart && !self.has_only_corruption(at) && self.fault_dice.chance(10) {
+            if needs_restart && !self.has_only_corruption(at) && self.fault_rng.chance(10) {
                 self.crash(at, false);
             }
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::sessions::{LinkId, PeerEvent, SessionsEvent, SocketEffect, is_keepalive, keepalive_frame};
 use millrace_metadata::PeerAddress;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{BrokerId, Instant};
 
 use super::World;
@@ -95,7 +95,7 @@ impl Wires {
 impl World {
     pub(super) fn wire_delay(&mut self) -> Micros {
         let (low, high) = self.options.cluster.wire_delay;
-        self.net_dice.between(low, high)
+        self.net_rng.between(low, high)
     }
 
     pub(super) fn place_of(&self, broker: BrokerId) -> Option<usize> {
@@ -158,7 +158,7 @@ impl World {
     /// Sends the output of a process to other brokers.
     pub(super) fn send_wired(&mut self, at: usize, process: u64, effect: SocketEffect) {
         match effect {
-            SocketEffect::Dial { broker, shard, attempt } => self.dial(at, process, broker, shard, attempt),
+            SocketEffect::Dial { broker, channel, attempt } => self.dial(at, process, broker, channel, attempt),
             SocketEffect::Write { connection: link, frame } => {
                 if let Some(side) = self.wires.side(link, process) {
                     self.write_wire(link, side, frame.to_bytes().slice(4..));
@@ -184,27 +184,27 @@ impl World {
         }
     }
 
-    fn dial(&mut self, at: usize, process: u64, broker: BrokerId, shard: u8, attempt: u64) {
+    fn dial(&mut self, at: usize, process: u64, broker: BrokerId, channel: u8, attempt: u64) {
         let Some(to) = self.address_of(at, broker) else {
-            return self.dial_fails(process, broker, shard, attempt, true);
+            return self.dial_fails(process, broker, channel, attempt, true);
         };
         if self.wires.is_blocked(at, to) || self.wires.is_blocked(to, at) {
-            return self.dial_fails(process, broker, shard, attempt, false);
+            return self.dial_fails(process, broker, channel, attempt, false);
         }
         self.wires.next += 1;
         let (link, from) = (self.wires.next, (process, self.brokers[at].broker));
         let delay = self.wire_delay();
-        let dial = Dial { link, from, machines: (at, to), to: broker, shard, attempt };
+        let dial = Dial { link, from, machines: (at, to), to: broker, channel, attempt };
         self.after(delay, Happening::Wire(Wire::Dial(dial)));
     }
 
-    fn dial_fails(&mut self, process: u64, broker: BrokerId, shard: u8, attempt: u64, refused: bool) {
+    fn dial_fails(&mut self, process: u64, broker: BrokerId, channel: u8, attempt: u64, refused: bool) {
         // An unreachable machine sends no refusal. Half of such attempts hang forever, and the rest fail after a delay.
-        if !refused && self.net_dice.chance(50) {
+        if !refused && self.net_rng.chance(50) {
             return;
         }
-        let delay = if refused { self.wire_delay() } else { self.net_dice.between(1_000, 1_000_000) };
-        let event = SessionsEvent::Peer { broker, event: PeerEvent::DialFailed { shard, attempt, refused } };
+        let delay = if refused { self.wire_delay() } else { self.net_rng.between(1_000, 1_000_000) };
+        let event = SessionsEvent::Peer { broker, event: PeerEvent::DialFailed { channel, attempt, refused } };
         self.after(delay, Happening::Wire(Wire::Dialed { process, event: Box::new(event) }));
     }
 
@@ -218,7 +218,7 @@ impl World {
         // On a blocked route, `sockets_take` models a socket buffer with free space: the write still completes.
         // Otherwise, the write completes only after the route is unblocked.
         if !self.wires.is_blocked(own, to) || self.options.cluster.sockets_take {
-            let delay = self.net_dice.below(200) + on_the_way;
+            let delay = self.net_rng.below(200) + on_the_way;
             self.after(delay, Happening::Wire(written));
         } else {
             self.send_wire(link, !side, written);
@@ -265,11 +265,11 @@ impl World {
 
     /// Handles a connection attempt that has reached its target machine.
     fn dialed(&mut self, dial: Dial) {
-        let Dial { link, from, machines: (dialer, at), to: broker, shard, attempt } = dial;
+        let Dial { link, from, machines: (dialer, at), to: broker, channel, attempt } = dial;
         let machine = &self.brokers[at];
         if machine.process.is_none() {
             let refused = !machine.off;
-            return self.dial_fails(from.0, broker, shard, attempt, refused);
+            return self.dial_fails(from.0, broker, channel, attempt, refused);
         }
         let end = |at, process, broker| End {
             at,
@@ -283,7 +283,7 @@ impl World {
         };
         let ends = [end(dialer, from.0, from.1), end(at, machine.number(), broker)];
         self.wires.cables.insert(link, Cable { ends, greeted: false, dead: false });
-        let event = PeerEvent::Connected { shard, attempt, connection: link };
+        let event = PeerEvent::Connected { channel, attempt, connection: link };
         let event = Box::new(SessionsEvent::Peer { broker, event });
         self.send_wire(link, false, Wire::Dialed { process: from.0, event });
         if self.machine_of(from.0).is_none() {
@@ -388,25 +388,24 @@ impl World {
     /// Resets a random connection. Each end is notified after a random delay, or must detect the reset itself.
     pub(super) fn reset_a_wire(&mut self) {
         let count = self.wires.cables.len() as u64;
-        let chosen = usize::try_from(self.fault_dice.below(count)).unwrap_or(0);
+        let chosen = usize::try_from(self.fault_rng.below(count)).unwrap_or(0);
         let Some((link, cable)) = self.wires.cables.iter_mut().nth(chosen) else { return };
         let link = *link;
         cable.dead = true;
-        let notified =
-            self.fault_dice.pick(&[[true, true], [true, true], [true, false], [false, true], [false, false]]);
+        let notified = self.fault_rng.pick(&[[true, true], [true, true], [true, false], [false, true], [false, false]]);
         self.trace.line(self.now.instant.as_micros(), format_args!("wire {link} is reset, notified {notified:?}"));
         for (side, _) in notified.into_iter().enumerate().filter(|(_, notified)| *notified) {
-            let slow = self.net_dice.pick(&[0, 1_000, 300_000]);
-            let late = self.net_dice.below(slow + 1);
+            let slow = self.net_rng.pick(&[0, 1_000, 300_000]);
+            let late = self.net_rng.below(slow + 1);
             self.after(late, Happening::Wire(Wire::End { link, accepted: side == 1 }));
         }
     }
 
     /// Blocks routes between machines for a while.
     pub(super) fn block_routes(&mut self, at: usize) {
-        let (count, kind) = (self.brokers.len(), self.fault_dice.below(5));
+        let (count, kind) = (self.brokers.len(), self.fault_rng.below(5));
         let other = self.any_machine();
-        let group: Vec<bool> = (0..count).map(|_| self.fault_dice.chance(50)).collect();
+        let group: Vec<bool> = (0..count).map(|_| self.fault_rng.chance(50)).collect();
         let is_blocked = |from: usize, to: usize| match kind {
             // Block all traffic to one machine, from it, or both.
             0 => to == at,
@@ -416,9 +415,9 @@ impl World {
             3 => (from, to) == (at, other),
             _ => group[from] != group[to],
         };
-        self.block(is_blocked, |dice| {
-            let longest = dice.pick(&[10_000, 300_000, 1_000_000, 5_000_000]);
-            dice.between(1_000, longest)
+        self.block(is_blocked, |rng| {
+            let longest = rng.pick(&[10_000, 300_000, 1_000_000, 5_000_000]);
+            rng.between(1_000, longest)
         });
     }
 
@@ -426,7 +425,7 @@ impl World {
     pub(super) fn block(
         &mut self,
         is_blocked: impl Fn(usize, usize) -> bool,
-        length: impl FnOnce(&mut Dice) -> Micros,
+        length: impl FnOnce(&mut SeededRng) -> Micros,
     ) {
         self.wires.outages += 1;
         let (outage, count) = (self.wires.outages, self.brokers.len());
@@ -436,7 +435,7 @@ impl World {
             }
         }
         self.trace.line(self.now.instant.as_micros(), format_args!("outage {outage}: {:?}", self.wires.blocked));
-        let length = length(&mut self.fault_dice);
+        let length = length(&mut self.fault_rng);
         self.after(length, Happening::OutageEnded(outage));
     }
 

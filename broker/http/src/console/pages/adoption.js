@@ -1,4 +1,4 @@
-// The link to another cluster: the progress of its topics, its troubles, and its jobs.
+// The link to another cluster: the progress of its topics, its problems, and its jobs.
 
 import { h } from "../vendor/preact.mjs";
 import {

@@ -18,7 +18,7 @@ use utoipa::ToSchema;
 use super::parameters::{OfKey, OfPartition, open};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{BODY_MAX, Need, Route};
+use crate::route::{BODY_MAX, Route, RouteAccess};
 
 /// A committed change of a key.
 #[derive(Debug, Serialize, ToSchema)]
@@ -29,7 +29,7 @@ pub(crate) struct KeyWritten {
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    let (reads, writes) = (Need::Topic(Operation::Read), Need::Topic(Operation::Write));
+    let (reads, writes) = (RouteAccess::Topic(Operation::Read), RouteAccess::Topic(Operation::Write));
     vec![Route::new(get_key, reads), Route::new(put_key, writes), Route::new(delete_key, writes)]
 }
 

@@ -11,8 +11,8 @@ use utoipa::IntoParams;
 use super::parameters::{OfPartition, open};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::records::outlet::Outlet;
-use crate::route::{Need, Route};
+use crate::records::outlet::BodySender;
+use crate::route::{Route, RouteAccess};
 
 const LIMIT: i64 = 100;
 const LIMIT_MAX: i64 = 1_000;
@@ -32,7 +32,10 @@ struct OfList {
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::new(list_keys, Need::Topic(Operation::Read)), Route::new(list_locks, Need::Topic(Operation::Read))]
+    vec![
+        Route::new(list_keys, RouteAccess::Topic(Operation::Read)),
+        Route::new(list_locks, RouteAccess::Topic(Operation::Read)),
+    ]
 }
 
 /// The keys of a store with their values.
@@ -62,5 +65,5 @@ async fn list(caller: Caller, request: &HttpRequest, only_locks: bool) -> Result
         prefix: Some(parameters.bytes("prefix").unwrap_or_default()),
         limit: if only_locks { Page::MAX_ENTRIES } else { limit } as u32,
     };
-    Ok(Outlet::json(page(kv_store, query, limit, only_locks).await?))
+    Ok(BodySender::json(page(kv_store, query, limit, only_locks).await?))
 }

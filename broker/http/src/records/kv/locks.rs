@@ -20,7 +20,7 @@ use super::keys::{KeyWritten, value};
 use super::parameters::{OfKey, OfPartition, open};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 use crate::server::Connection;
 
 /// A lock that is acquired or renewed.
@@ -34,7 +34,7 @@ pub(crate) struct LockGrant {
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    let (reads, writes) = (Need::Topic(Operation::Read), Need::Topic(Operation::Write));
+    let (reads, writes) = (RouteAccess::Topic(Operation::Read), RouteAccess::Topic(Operation::Write));
     vec![Route::new(observe, reads), Route::new(hold, writes), Route::new(release, writes)]
 }
 

@@ -10,11 +10,11 @@ use super::parameters::{OfPartition, open};
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::records::events::{last_event_id, stream};
-use crate::route::{Need, Route};
+use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
 pub(super) fn routes() -> Vec<Route> {
-    vec![Route::new(watch, Need::Topic(Operation::Read))]
+    vec![Route::new(watch, RouteAccess::Topic(Operation::Read))]
 }
 
 /// The changes of keys and locks: server-sent events `change`, `notice` and `end`. `Last-Event-ID` resumes.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::model::{Field, Logical, Model, Primitive, Type, TypeId, Typed, split};
-use crate::format::datum::{Datum, Fitted};
+use crate::format::datum::{CheckedDatum, Datum};
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, ENCODED_BYTES, RECORD_DEPTH, STEPS};
 use crate::format::logical::{self, NANOS_PER_SECOND};
@@ -12,7 +12,7 @@ use crate::format::output::{put_varint, zigzag};
 /// The bytes that are read or written in one step. A union tries its branches one after the other.
 const BYTES_PER_STEP: usize = 64;
 
-pub(in crate::format) fn encode(model: &Model, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted {
+pub(in crate::format) fn encode(model: &Model, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
     let mut encoder = Encoder { bytes, budget: Budget::new(STEPS), is_default: false };
     if let Type::Primitive(Primitive::Bytes, logical) = model.types[model.root] {
         // Confluent's serializers write a record of this type without a length.
@@ -40,7 +40,7 @@ impl Encoder<'_> {
         self.bytes.extend(bytes);
     }
 
-    fn value(&mut self, typed: Typed<'_>, datum: &Datum<'_>, depth: usize) -> Fitted {
+    fn value(&mut self, typed: Typed<'_>, datum: &Datum<'_>, depth: usize) -> CheckedDatum {
         RECORD_DEPTH.check(depth)?;
         ENCODED_BYTES.check(self.bytes.len())?;
         self.budget.spend(1 + datum.digits().map_or(0, str::len) / BYTES_PER_STEP)?;
@@ -87,7 +87,7 @@ impl Encoder<'_> {
         fields: &[Field],
         members: &BTreeMap<String, Datum<'_>>,
         depth: usize,
-    ) -> Fitted {
+    ) -> CheckedDatum {
         self.budget.spend(fields.len())?;
         if !self.is_default && fields.iter().filter(|field| members.contains_key(&field.name)).count() < members.len() {
             let unknown = members.keys().find(|name| fields.iter().all(|field| field.name != **name));
@@ -111,7 +111,13 @@ impl Encoder<'_> {
     }
 
     /// Returns the bytes of `datum` in one branch, or the reason why it does not fit there.
-    fn attempt(&mut self, index: usize, branch: Typed<'_>, datum: &Datum<'_>, depth: usize) -> Fitted<Fitted<Vec<u8>>> {
+    fn attempt(
+        &mut self,
+        index: usize,
+        branch: Typed<'_>,
+        datum: &Datum<'_>,
+        depth: usize,
+    ) -> CheckedDatum<CheckedDatum<Vec<u8>>> {
         let start = self.bytes.len();
         self.long(index as i64);
         let (outcome, bytes) = (self.value(branch, datum, depth), self.bytes.split_off(start));
@@ -122,7 +128,7 @@ impl Encoder<'_> {
     }
 
     /// Takes `{"BRANCH": value}`, or the value alone if that does not leave the choice among several objects.
-    fn union(&mut self, own: Typed<'_>, branches: &[TypeId], datum: &Datum<'_>, depth: usize) -> Fitted {
+    fn union(&mut self, own: Typed<'_>, branches: &[TypeId], datum: &Datum<'_>, depth: usize) -> CheckedDatum {
         self.budget.spend(branches.len())?;
         let all = || branches.iter().map(|id| own.part(*id)).enumerate();
         let (mut fitting, mut faults, mut named) = (Vec::new(), Vec::new(), None);
@@ -160,7 +166,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn primitive(&mut self, primitive: Primitive, logical: Option<Logical>, datum: &Datum<'_>) -> Fitted {
+    fn primitive(&mut self, primitive: Primitive, logical: Option<Logical>, datum: &Datum<'_>) -> CheckedDatum {
         let wrong = || datum.is_no(Type::Primitive(primitive, None).describe());
         let is_float = self.is_default || datum.text().is_none_or(|text| text.ends_with(['N', 'y']));
         match (primitive, datum) {
@@ -198,7 +204,7 @@ impl Encoder<'_> {
     }
 
     /// Returns the contents of `bytes`, or of a `fixed` of `size` bytes.
-    fn binary(&mut self, datum: &Datum<'_>, logical: Option<Logical>, size: Option<usize>) -> Fitted<Vec<u8>> {
+    fn binary(&mut self, datum: &Datum<'_>, logical: Option<Logical>, size: Option<usize>) -> CheckedDatum<Vec<u8>> {
         match logical {
             _ if self.is_default => {
                 let letters = datum.text().and_then(|text| text.chars().map(|one| u8::try_from(one).ok()).collect());

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::containers::{self, Pairing};
+use super::containers::{self, SubschemaPair};
 use super::model::{ANY, ARRAY, BOOLEAN, Case, KINDS, Kinds, Model, NULL, Node, NodeId, OBJECT, STRING, kind_of};
-use super::sameness::Sameness;
+use super::sameness::SchemaEquality;
 use super::scalars;
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, Limit, STEPS};
@@ -35,14 +35,14 @@ type Checked = Result<(), SchemaError>;
 type Part<'a> = (Kinds, Option<(&'a str, &'a Value)>);
 type Found = Result<Violations, SchemaError>;
 /// Whether the sides are swapped, the reader's node, and the writer's nodes.
-type Question = (bool, NodeId, Vec<NodeId>);
+type ComparisonKey = (bool, NodeId, Vec<NodeId>);
 
 pub(in crate::format) fn compare(reader: &Model, writer: &Model, found: &mut Violations) -> Result<(), SchemaError> {
     let mut comparison = Comparison {
         readers: &reader.nodes,
         writers: &writer.nodes,
         swapped: false,
-        sameness: Sameness::new(&reader.nodes, &writer.nodes),
+        sameness: SchemaEquality::new(&reader.nodes, &writer.nodes),
         answers: BTreeMap::new(),
         assumed: Vec::new(),
         last_branch: BTreeMap::new(),
@@ -57,10 +57,10 @@ struct Comparison<'a> {
     writers: &'a [Node],
     /// Within `not`, the writer must accept the reader's values.
     swapped: bool,
-    sameness: Sameness<'a>,
-    answers: BTreeMap<Question, Violations>,
+    sameness: SchemaEquality<'a>,
+    answers: BTreeMap<ComparisonKey, Violations>,
     /// The questions without violations, in the order of their start. Each may rest on the earlier ones.
-    assumed: Vec<Question>,
+    assumed: Vec<ComparisonKey>,
     /// The branch that accepted the previous case, by the first branch of its choice.
     last_branch: BTreeMap<NodeId, usize>,
     budget: Budget,
@@ -209,7 +209,7 @@ impl<'a> Comparison<'a> {
             }
             containers::properties(reader, case, &mut self.budget, &mut found)?
         };
-        for Pairing { reader, writers, subject } in pairings {
+        for SubschemaPair { reader, writers, subject } in pairings {
             let is_open = writers.iter().all(|&writer| self.writers[writer].accepts_all());
             let inner = self.includes(reader, writers, depth + 1)?;
             let (path, is_closed) = (&self.readers[reader].path, self.readers[reader].kinds == 0);

@@ -10,21 +10,21 @@ use crate::format::limits::Budget;
 use crate::format::violation::Violations;
 
 /// A subschema of the reader that must accept each value that all the given subschemas of the writer allow.
-pub(super) struct Pairing {
+pub(super) struct SubschemaPair {
     pub(super) reader: NodeId,
     pub(super) writers: Vec<NodeId>,
     /// The property or item, for a message.
     pub(super) subject: String,
 }
 
-pub(super) fn items(reader: &Node, case: &Case<'_>, budget: &mut Budget) -> Result<Vec<Pairing>, SchemaError> {
+pub(super) fn items(reader: &Node, case: &Case<'_>, budget: &mut Budget) -> Result<Vec<SubschemaPair>, SchemaError> {
     let tuple = case.all().chain([reader]).map(|node| node.list("prefixItems").len()).max().unwrap_or(0);
     let most = case.all().filter_map(|node| node.number("maxItems")).fold(f64::INFINITY, f64::min);
     budget.spend((tuple + 1) * (case.nodes.len() + 1))?;
     let pairing = |index: usize| {
         let at = |node: &Node| node.list("prefixItems").get(index).map(|(_, id)| *id).or_else(|| node.child("items"));
         let subject = if index < tuple { format!("item {index}") } else { "further items".to_owned() };
-        Some(Pairing { reader: at(reader)?, writers: case.all().filter_map(at).collect(), subject })
+        Some(SubschemaPair { reader: at(reader)?, writers: case.all().filter_map(at).collect(), subject })
     };
     Ok((0..=tuple).filter(|&index| (index as f64) < most).filter_map(pairing).collect())
 }
@@ -34,7 +34,7 @@ pub(super) fn properties(
     case: &Case<'_>,
     budget: &mut Budget,
     found: &mut Violations,
-) -> Result<Vec<Pairing>, SchemaError> {
+) -> Result<Vec<SubschemaPair>, SchemaError> {
     let mut pairings = Vec::new();
     let declared = case.all().chain([reader]).flat_map(|node| node.list("properties"));
     for name in declared.map(|(name, _)| name.as_str()).collect::<BTreeSet<_>>() {
@@ -48,7 +48,7 @@ pub(super) fn properties(
         }
         let subject = format!("the property {name:?}");
         budget.spend(own.len() * writers.len())?;
-        pairings.extend(own.into_iter().map(|reader| Pairing {
+        pairings.extend(own.into_iter().map(|reader| SubschemaPair {
             reader,
             writers: writers.clone(),
             subject: subject.clone(),
@@ -60,7 +60,12 @@ pub(super) fn properties(
 
 /// Pairs the subschemas for the properties that neither side names. As in Confluent's registry, two different
 /// patterns that the reader both has are taken not to overlap.
-fn undeclared(reader: &Node, case: &Case<'_>, budget: &mut Budget, to: &mut Vec<Pairing>) -> Result<(), SchemaError> {
+fn undeclared(
+    reader: &Node,
+    case: &Case<'_>,
+    budget: &mut Budget,
+    to: &mut Vec<SubschemaPair>,
+) -> Result<(), SchemaError> {
     const PATTERNS: &str = "patternProperties";
     let written = case.all().flat_map(|node| node.list(PATTERNS));
     let dropped: Vec<_> = written.filter(|(pattern, _)| reader.named(PATTERNS, pattern).is_none()).collect();
@@ -70,7 +75,7 @@ fn undeclared(reader: &Node, case: &Case<'_>, budget: &mut Budget, to: &mut Vec<
         let mut pair = |writers, pattern: Option<&String>| {
             let subject =
                 pattern.map_or_else(|| "further properties".to_owned(), |text| format!("the pattern {text:?}"));
-            to.push(Pairing { reader: own, writers, subject });
+            to.push(SubschemaPair { reader: own, writers, subject });
         };
         match pattern.map(|pattern| case.named(PATTERNS, pattern)).filter(|kept| !kept.is_empty()) {
             Some(kept) => pair(kept, pattern),

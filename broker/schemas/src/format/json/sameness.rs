@@ -10,13 +10,13 @@ use crate::format::limits::Budget;
 
 const BYTES_PER_STEP: usize = 256;
 
-pub(super) struct Sameness<'a> {
+pub(super) struct SchemaEquality<'a> {
     first: &'a [Node],
     second: &'a [Node],
     known: BTreeMap<(NodeId, NodeId), bool>,
 }
 
-impl<'a> Sameness<'a> {
+impl<'a> SchemaEquality<'a> {
     pub(super) fn new(first: &'a [Node], second: &'a [Node]) -> Self {
         Self { first, second, known: BTreeMap::new() }
     }

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use super::keywords::{names, text};
 use super::model::{FRACTION, INTEGER, KINDS, Model, Node, NodeId, kind_of};
 use super::scalars::{divides, integer};
-use crate::format::datum::{Fitted, not_json};
+use crate::format::datum::{CheckedDatum, not_json};
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, Limit, STEPS};
 
@@ -34,7 +34,7 @@ impl Validator {
     }
 
     /// The caller has checked the limits of `json`.
-    pub(in crate::format) fn check(&self, json: &[u8]) -> Fitted {
+    pub(in crate::format) fn check(&self, json: &[u8]) -> CheckedDatum {
         let value = serde_json::from_slice(json).map_err(not_json)?;
         let patterns = &mut self.patterns.lock().unwrap_or_else(PoisonError::into_inner);
         Walk { nodes: &self.model.nodes, patterns, budget: Budget::new(STEPS) }
@@ -49,15 +49,15 @@ struct Walk<'a> {
     budget: Budget,
 }
 
-fn refuse<T>(cause: impl AsRef<str>) -> Fitted<T> {
+fn refuse<T>(cause: impl AsRef<str>) -> CheckedDatum<T> {
     Err(SchemaError::field(cause))
 }
 
-fn require(holds: bool, cause: impl FnOnce() -> String) -> Fitted {
+fn require(holds: bool, cause: impl FnOnce() -> String) -> CheckedDatum {
     if holds { Ok(()) } else { refuse(cause()) }
 }
 
-fn counts(node: &Node, [min, max]: [&str; 2], count: usize) -> Fitted {
+fn counts(node: &Node, [min, max]: [&str; 2], count: usize) -> CheckedDatum {
     for (keyword, excess) in [(min, Ordering::Less), (max, Ordering::Greater)] {
         if let Some(bound) = node.number(keyword).filter(|bound| (count as f64).partial_cmp(bound) == Some(excess)) {
             return refuse(format!("{keyword} is {bound}, found {count}"));
@@ -66,7 +66,7 @@ fn counts(node: &Node, [min, max]: [&str; 2], count: usize) -> Fitted {
     Ok(())
 }
 
-fn number(node: &Node, value: &Value) -> Fitted {
+fn number(node: &Node, value: &Value) -> CheckedDatum {
     use Ordering::{Equal, Greater, Less};
     let rules: [(_, &[_]); 4] = [
         ("minimum", &[Greater, Equal]),
@@ -87,7 +87,7 @@ fn number(node: &Node, value: &Value) -> Fitted {
         .map_or(Ok(()), |divisor| require(divides(divisor, value), || format!("{value} is no multiple of {divisor}")))
 }
 
-fn kind(node: &Node, value: &Value) -> Fitted {
+fn kind(node: &Node, value: &Value) -> CheckedDatum {
     if let Some(listed) = node.values.as_ref().filter(|listed| !listed.contains_key(&text(value))) {
         let some: Vec<&str> = listed.keys().take(12).map(String::as_str).collect();
         return refuse(format!("expected one of {}, found {:.60}", some.join(", "), value.to_string()));
@@ -120,7 +120,7 @@ fn from_ecma(pattern: &str) -> String {
 }
 
 impl Walk<'_> {
-    fn value(&mut self, id: NodeId, value: &Value, depth: usize) -> Fitted<Evaluated> {
+    fn value(&mut self, id: NodeId, value: &Value, depth: usize) -> CheckedDatum<Evaluated> {
         DEPTH.check(depth)?;
         let node = &self.nodes[id];
         self.budget.spend(1 + node.values.as_ref().map_or(0, |_| text(value).len() / BYTES_PER_STEP))?;
@@ -137,7 +137,7 @@ impl Walk<'_> {
     }
 
     /// Like [`Self::value`], but only a limit or a pattern that cannot be checked is an outer error.
-    fn attempt(&mut self, id: NodeId, value: &Value, depth: usize) -> Fitted<Fitted<Evaluated>> {
+    fn attempt(&mut self, id: NodeId, value: &Value, depth: usize) -> CheckedDatum<CheckedDatum<Evaluated>> {
         match self.value(id, value, depth) {
             Err(error) if error.reach().is_none() => Err(error),
             outcome => Ok(outcome),
@@ -145,7 +145,7 @@ impl Walk<'_> {
     }
 
     /// Applies the subschemas that concern the same value.
-    fn combined(&mut self, node: &Node, value: &Value, depth: usize) -> Fitted<Evaluated> {
+    fn combined(&mut self, node: &Node, value: &Value, depth: usize) -> CheckedDatum<Evaluated> {
         let mut evaluated = Evaluated::new();
         let dependent = node.list("dependentSchemas").iter().filter(|(name, _)| value.get(name).is_some());
         let others = node.list("$dynamicRef").iter().chain(node.list("$recursiveRef")).chain(dependent);
@@ -179,14 +179,14 @@ impl Walk<'_> {
         Ok(evaluated)
     }
 
-    fn string(&mut self, node: &Node, text: &str) -> Fitted {
+    fn string(&mut self, node: &Node, text: &str) -> CheckedDatum {
         self.budget.spend(text.len() / BYTES_PER_STEP / BYTES_PER_STEP)?;
         counts(node, ["minLength", "maxLength"], text.chars().count())?;
         let Some(pattern) = node.plain.get("pattern").and_then(Value::as_str) else { return Ok(()) };
         require(self.matches(pattern, text)?, || format!("it does not match the pattern {pattern}"))
     }
 
-    fn matches(&mut self, pattern: &str, text: &str) -> Fitted<bool> {
+    fn matches(&mut self, pattern: &str, text: &str) -> CheckedDatum<bool> {
         let weight = if pattern.contains('{') { 64 } else { 0 } + pattern.len();
         self.budget.spend(1 + text.len() * weight / (BYTES_PER_STEP * BYTES_PER_STEP))?;
         if let Some(regex) = self.patterns.get(pattern) {
@@ -202,7 +202,7 @@ impl Walk<'_> {
         Ok(self.patterns.entry(pattern.to_owned()).or_insert(regex).is_match(text))
     }
 
-    fn array(&mut self, node: &Node, items: &[Value], evaluated: &mut Evaluated, depth: usize) -> Fitted {
+    fn array(&mut self, node: &Node, items: &[Value], evaluated: &mut Evaluated, depth: usize) -> CheckedDatum {
         self.budget.spend(items.len())?;
         counts(node, ["minItems", "maxItems"], items.len())?;
         let (mut seen, mut contained) = (BTreeSet::new(), 0);
@@ -230,7 +230,13 @@ impl Walk<'_> {
         counts(node, ["minContains", "maxContains"], contained)
     }
 
-    fn object(&mut self, node: &Node, members: &Map<String, Value>, evaluated: &mut Evaluated, depth: usize) -> Fitted {
+    fn object(
+        &mut self,
+        node: &Node,
+        members: &Map<String, Value>,
+        evaluated: &mut Evaluated,
+        depth: usize,
+    ) -> CheckedDatum {
         self.budget.spend(members.len() + node.shape.len() / BYTES_PER_STEP / BYTES_PER_STEP)?;
         counts(node, ["minProperties", "maxProperties"], members.len())?;
         let dependent = node.plain.get("dependentRequired").and_then(Value::as_object).into_iter().flatten();

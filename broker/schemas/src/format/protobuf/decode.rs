@@ -8,7 +8,7 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 use super::model::{Field, File, Named};
-use super::wire::{self, Wire};
+use super::wire::{self, WireValue};
 use crate::format::error::SchemaError;
 use crate::format::input::{Input, unzigzag};
 use crate::format::limits::RECORD_DEPTH;
@@ -19,13 +19,13 @@ use crate::format::output::{Output, Written, utf8};
 const BYTES_PER_VALUE: usize = 8;
 
 /// The values of each field, in the order of their arrival.
-type Fields<'a> = BTreeMap<u32, Vec<Wire<'a>>>;
+type Fields<'a> = BTreeMap<u32, Vec<WireValue<'a>>>;
 
 pub(in crate::format) fn decode(file: &File, payload: &[u8]) -> Result<String, SchemaError> {
     let mut input = Input(payload);
     let message = indexed_message(file, &mut input)?;
     let mut decoder = Decoder { output: Output::for_record(payload) };
-    decoder.message(message, &[Wire::Bytes(input.0)], 0)?;
+    decoder.message(message, &[WireValue::Bytes(input.0)], 0)?;
     Ok(decoder.output.finish())
 }
 
@@ -51,16 +51,16 @@ struct Decoder {
 
 impl Decoder {
     /// A message that arrives in several parts is their concatenation.
-    fn gather<'a>(&mut self, message: Named<'_>, parts: &[Wire<'a>]) -> Result<Fields<'a>, SchemaError> {
+    fn gather<'a>(&mut self, message: Named<'_>, parts: &[WireValue<'a>]) -> Result<Fields<'a>, SchemaError> {
         let (mut fields, mut chosen) = (Fields::new(), BTreeMap::new());
         for part in parts {
-            let Wire::Bytes(bytes) = *part else { return Err(mismatch(message.name())) };
+            let WireValue::Bytes(bytes) = *part else { return Err(mismatch(message.name())) };
             let mut input = Input(bytes);
             while !input.0.is_empty() {
                 let (number, value) = wire::field(&mut input)?;
                 let field = message.field(number);
                 // Finding the end of a group reads all of it, once for each enclosing group.
-                let read = if let (Some(Type::Group), Wire::Bytes(inside)) = (field.map(|it| it.kind), value) {
+                let read = if let (Some(Type::Group), WireValue::Bytes(inside)) = (field.map(|it| it.kind), value) {
                     inside.len()
                 } else {
                     0
@@ -78,7 +78,7 @@ impl Decoder {
         Ok(fields)
     }
 
-    fn message(&mut self, message: Named<'_>, parts: &[Wire<'_>], depth: usize) -> Written {
+    fn message(&mut self, message: Named<'_>, parts: &[WireValue<'_>], depth: usize) -> Written {
         RECORD_DEPTH.check(depth)?;
         let fields = self.gather(message, parts)?;
         if let Some(text) = readable(message.name(), &fields) {
@@ -107,22 +107,22 @@ impl Decoder {
     }
 
     /// Shows an extension, or a field that the schema lacks, under its number.
-    fn unknown(&mut self, number: u32, values: &[Wire<'_>]) -> Written {
+    fn unknown(&mut self, number: u32, values: &[WireValue<'_>]) -> Written {
         self.output.key(&number.to_string())?;
         self.output.raw("[")?;
         for value in values {
             self.output.item()?;
             match *value {
-                Wire::Varint(number) => self.output.plain(number),
-                Wire::Fixed64(bytes) => self.output.plain(u64::from_le_bytes(bytes)),
-                Wire::Fixed32(bytes) => self.output.plain(u32::from_le_bytes(bytes)),
-                Wire::Bytes(bytes) => self.output.bytes(bytes),
+                WireValue::Varint(number) => self.output.plain(number),
+                WireValue::Fixed64(bytes) => self.output.plain(u64::from_le_bytes(bytes)),
+                WireValue::Fixed32(bytes) => self.output.plain(u32::from_le_bytes(bytes)),
+                WireValue::Bytes(bytes) => self.output.bytes(bytes),
             }?;
         }
         self.output.raw("]")
     }
 
-    fn field(&mut self, owner: Named<'_>, field: &Field, values: &[Wire<'_>], depth: usize) -> Written {
+    fn field(&mut self, owner: Named<'_>, field: &Field, values: &[WireValue<'_>], depth: usize) -> Written {
         if let Some(entry) = owner.entry(field) {
             return self.map(entry, values, depth);
         }
@@ -132,7 +132,7 @@ impl Decoder {
         self.output.raw("[")?;
         for value in values {
             match *value {
-                Wire::Bytes(packed) if field.wire_type() != WireType::LengthDelimited => {
+                WireValue::Bytes(packed) if field.wire_type() != WireType::LengthDelimited => {
                     let mut input = Input(packed);
                     while !input.0.is_empty() {
                         self.output.item()?;
@@ -148,7 +148,7 @@ impl Decoder {
         self.output.raw("]")
     }
 
-    fn map(&mut self, entry: Named<'_>, entries: &[Wire<'_>], depth: usize) -> Written {
+    fn map(&mut self, entry: Named<'_>, entries: &[WireValue<'_>], depth: usize) -> Written {
         let (key_field, value_field) = entry.field(1).zip(entry.field(2)).ok_or_else(|| mismatch(entry.name()))?;
         // The last entry of a key counts.
         let mut sorted = BTreeMap::new();
@@ -156,7 +156,7 @@ impl Decoder {
             self.output.charge(BYTES_PER_VALUE)?;
             let mut fields = self.gather(entry, &[*bytes])?;
             let key = match values(&fields, 1).last().copied().unwrap_or_else(|| zero(key_field)) {
-                Wire::Bytes(text) if key_field.kind == Type::String => utf8(text)?.to_owned(),
+                WireValue::Bytes(text) if key_field.kind == Type::String => utf8(text)?.to_owned(),
                 key => integer(key_field.kind, key).ok_or_else(|| mismatch(&entry.path(key_field)))?,
             };
             sorted.insert(key, fields.remove(&2).unwrap_or_default());
@@ -169,17 +169,17 @@ impl Decoder {
         self.output.raw("}")
     }
 
-    fn single(&mut self, owner: Named<'_>, field: &Field, values: &[Wire<'_>], depth: usize) -> Written {
+    fn single(&mut self, owner: Named<'_>, field: &Field, values: &[WireValue<'_>], depth: usize) -> Written {
         match (field.kind, owner.target(field), values.last().copied().unwrap_or_else(|| zero(field))) {
             (Type::Message | Type::Group, Some(message), _) => self.message(message, values, depth + 1),
-            (Type::Double, _, Wire::Fixed64(bytes)) => self.output.float(f64::from_le_bytes(bytes)),
-            (Type::Float, _, Wire::Fixed32(bytes)) => self.output.float(f32::from_le_bytes(bytes)),
-            (Type::String, _, Wire::Bytes(bytes)) => {
+            (Type::Double, _, WireValue::Fixed64(bytes)) => self.output.float(f64::from_le_bytes(bytes)),
+            (Type::Float, _, WireValue::Fixed32(bytes)) => self.output.float(f32::from_le_bytes(bytes)),
+            (Type::String, _, WireValue::Bytes(bytes)) => {
                 self.output.string(utf8(bytes).map_err(|error| error.in_member(&field.name))?)
             }
-            (Type::Bytes, _, Wire::Bytes(bytes)) => self.output.bytes(bytes),
+            (Type::Bytes, _, WireValue::Bytes(bytes)) => self.output.bytes(bytes),
             (Type::Enum, Some(null), _) if null.name() == "google.protobuf.NullValue" => self.output.raw("null"),
-            (Type::Enum, Some(enumeration), Wire::Varint(number)) => {
+            (Type::Enum, Some(enumeration), WireValue::Varint(number)) => {
                 let all = enumeration.get().values.as_deref().unwrap_or_default();
                 self.output.charge(all.len() / 64)?;
                 match all.iter().find(|(_, known)| *known == number as i32) {
@@ -196,41 +196,41 @@ fn mismatch(name: &str) -> SchemaError {
     SchemaError::record(format!("{name} has a value of another type"))
 }
 
-fn values<'a, 'b>(fields: &'a Fields<'b>, number: u32) -> &'a [Wire<'b>] {
+fn values<'a, 'b>(fields: &'a Fields<'b>, number: u32) -> &'a [WireValue<'b>] {
     fields.get(&number).map_or(&[], Vec::as_slice)
 }
 
-fn unpack<'a>(input: &mut Input<'a>, wire_type: WireType) -> Result<Wire<'a>, SchemaError> {
+fn unpack<'a>(input: &mut Input<'a>, wire_type: WireType) -> Result<WireValue<'a>, SchemaError> {
     match wire_type {
-        WireType::SixtyFourBit => input.array().map(Wire::Fixed64),
-        WireType::ThirtyTwoBit => input.array().map(Wire::Fixed32),
-        _ => input.varint().map(Wire::Varint),
+        WireType::SixtyFourBit => input.array().map(WireValue::Fixed64),
+        WireType::ThirtyTwoBit => input.array().map(WireValue::Fixed32),
+        _ => input.varint().map(WireValue::Varint),
     }
 }
 
-fn zero(field: &Field) -> Wire<'static> {
+fn zero(field: &Field) -> WireValue<'static> {
     match field.wire_type() {
-        WireType::Varint => Wire::Varint(0),
-        WireType::SixtyFourBit => Wire::Fixed64([0; 8]),
-        WireType::ThirtyTwoBit => Wire::Fixed32([0; 4]),
-        _ => Wire::Bytes(&[]),
+        WireType::Varint => WireValue::Varint(0),
+        WireType::SixtyFourBit => WireValue::Fixed64([0; 8]),
+        WireType::ThirtyTwoBit => WireValue::Fixed32([0; 4]),
+        _ => WireValue::Bytes(&[]),
     }
 }
 
 /// The text of an integer or a boolean. A number that is too wide is truncated, as the specification demands.
-fn integer(kind: Type, value: Wire<'_>) -> Option<String> {
+fn integer(kind: Type, value: WireValue<'_>) -> Option<String> {
     Some(match (kind, value) {
-        (Type::Bool, Wire::Varint(number)) => (number != 0).to_string(),
-        (Type::Int32, Wire::Varint(number)) => (number as i32).to_string(),
-        (Type::Int64, Wire::Varint(number)) => number.cast_signed().to_string(),
-        (Type::Uint32, Wire::Varint(number)) => (number as u32).to_string(),
-        (Type::Uint64, Wire::Varint(number)) => number.to_string(),
-        (Type::Sint32, Wire::Varint(number)) => unzigzag(u64::from(number as u32)).to_string(),
-        (Type::Sint64, Wire::Varint(number)) => unzigzag(number).to_string(),
-        (Type::Fixed32, Wire::Fixed32(bytes)) => u32::from_le_bytes(bytes).to_string(),
-        (Type::Sfixed32, Wire::Fixed32(bytes)) => i32::from_le_bytes(bytes).to_string(),
-        (Type::Fixed64, Wire::Fixed64(bytes)) => u64::from_le_bytes(bytes).to_string(),
-        (Type::Sfixed64, Wire::Fixed64(bytes)) => i64::from_le_bytes(bytes).to_string(),
+        (Type::Bool, WireValue::Varint(number)) => (number != 0).to_string(),
+        (Type::Int32, WireValue::Varint(number)) => (number as i32).to_string(),
+        (Type::Int64, WireValue::Varint(number)) => number.cast_signed().to_string(),
+        (Type::Uint32, WireValue::Varint(number)) => (number as u32).to_string(),
+        (Type::Uint64, WireValue::Varint(number)) => number.to_string(),
+        (Type::Sint32, WireValue::Varint(number)) => unzigzag(u64::from(number as u32)).to_string(),
+        (Type::Sint64, WireValue::Varint(number)) => unzigzag(number).to_string(),
+        (Type::Fixed32, WireValue::Fixed32(bytes)) => u32::from_le_bytes(bytes).to_string(),
+        (Type::Sfixed32, WireValue::Fixed32(bytes)) => i32::from_le_bytes(bytes).to_string(),
+        (Type::Fixed64, WireValue::Fixed64(bytes)) => u64::from_le_bytes(bytes).to_string(),
+        (Type::Sfixed64, WireValue::Fixed64(bytes)) => i64::from_le_bytes(bytes).to_string(),
         _ => return None,
     })
 }
@@ -238,7 +238,7 @@ fn integer(kind: Type, value: Wire<'_>) -> Option<String> {
 /// The text of a time, a duration or a decimal.
 fn readable(message: &str, fields: &Fields<'_>) -> Option<Result<String, SchemaError>> {
     let number = |field| match values(fields, field).last() {
-        Some(Wire::Varint(number)) => Some(number.cast_signed()),
+        Some(WireValue::Varint(number)) => Some(number.cast_signed()),
         Some(_) => None,
         None => Some(0),
     };
@@ -250,8 +250,8 @@ fn readable(message: &str, fields: &Fields<'_>) -> Option<Result<String, SchemaE
             let seconds = logical::decimal(&total()?.to_be_bytes(), 9);
             Some(seconds.map(|seconds| format!("{}s", seconds.trim_end_matches('0').trim_end_matches('.'))))
         }
-        "confluent.type.Decimal" => match values(fields, 1).last().unwrap_or(&Wire::Bytes(&[])) {
-            Wire::Bytes(unscaled) => Some(logical::decimal(unscaled, number(3)?)),
+        "confluent.type.Decimal" => match values(fields, 1).last().unwrap_or(&WireValue::Bytes(&[])) {
+            WireValue::Bytes(unscaled) => Some(logical::decimal(unscaled, number(3)?)),
             _ => None,
         },
         _ => None,

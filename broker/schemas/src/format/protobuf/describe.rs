@@ -11,7 +11,7 @@ use prost_reflect::{DescriptorError, DescriptorPool};
 
 use super::foreign::{Choice, Remover};
 use super::guard::Guard;
-use super::read::{Unlinked, uses_meta};
+use super::read::{UnresolvedFile, uses_meta};
 use super::resolve::Resolved;
 use super::{print, stubs, wire};
 use crate::format::error::SchemaError;
@@ -50,7 +50,7 @@ pub(in crate::format) struct Described {
     pub(super) is_flawed: bool,
 }
 
-pub(super) fn file(unlinked: &Unlinked, resolved: &Resolved) -> Result<Described, SchemaError> {
+pub(super) fn file(unlinked: &UnresolvedFile, resolved: &Resolved) -> Result<Described, SchemaError> {
     let (own, mut guard, mut pool) = (&unlinked.file, Guard::new(), DescriptorPool::new());
     let has_defaults = own.message_type.iter().any(has_defaults) || !own.extension.is_empty();
     let stubs = stubs::of(&resolved.file, &resolved.used, has_defaults);

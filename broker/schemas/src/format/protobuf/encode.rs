@@ -6,7 +6,7 @@ use prost_reflect::prost::encoding::WireType;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 
 use super::model::{Field, File, Named, camel_case};
-use crate::format::datum::{Datum, Fitted};
+use crate::format::datum::{CheckedDatum, Datum};
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, STEPS};
 use crate::format::logical::{self, NANOS_PER_SECOND};
@@ -17,7 +17,7 @@ const NULL: &str = "google.protobuf.NullValue";
 const NAMES_PER_STEP: usize = 16;
 
 /// Finds the message `name`, or else the first one, and appends the indexes by which a record names it.
-pub(in crate::format) fn choose(file: &File, name: Option<&str>, indexes: &mut Vec<u8>) -> Fitted<usize> {
+pub(in crate::format) fn choose(file: &File, name: Option<&str>, indexes: &mut Vec<u8>) -> CheckedDatum<usize> {
     let is_named = |one: &Named<'_>, name: &str| one.name() == name.trim_start_matches('.') || one.local_name() == name;
     let Some(chosen) = file.messages().find(|one| name.is_none_or(|name| is_named(one, name))) else {
         let some: Vec<&str> = file.messages().take(12).map(Named::local_name).collect();
@@ -34,7 +34,7 @@ pub(in crate::format) fn choose(file: &File, name: Option<&str>, indexes: &mut V
     Ok(chosen.index)
 }
 
-pub(in crate::format) fn encode(file: &File, message: usize, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted {
+pub(in crate::format) fn encode(file: &File, message: usize, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
     Encoder(Budget::new(STEPS)).message(file.at(message), datum, bytes)
 }
 
@@ -59,7 +59,7 @@ fn varints(bytes: &mut Vec<u8>, fields: [(u32, i64); 2]) {
 }
 
 /// Writes a time, a duration or a decimal that is not given as an object. Returns whether it is one.
-fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted<bool> {
+fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum<bool> {
     let (seconds, nanos) = match message {
         _ if matches!(datum, Datum::Object(_)) => return Ok(false),
         "google.protobuf.Timestamp" => {
@@ -87,7 +87,7 @@ fn readable(message: &str, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted<boo
 }
 
 impl Encoder {
-    fn message(&mut self, message: Named<'_>, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted {
+    fn message(&mut self, message: Named<'_>, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
         let choice = match datum {
             Datum::Null => 1,
             Datum::Number(_) => 2,
@@ -104,7 +104,12 @@ impl Encoder {
         }
     }
 
-    fn members(&mut self, message: Named<'_>, members: &BTreeMap<String, Datum<'_>>, bytes: &mut Vec<u8>) -> Fitted {
+    fn members(
+        &mut self,
+        message: Named<'_>,
+        members: &BTreeMap<String, Datum<'_>>,
+        bytes: &mut Vec<u8>,
+    ) -> CheckedDatum {
         let (fields, mut known, mut chosen) = (&message.get().fields, BTreeSet::new(), BTreeMap::new());
         self.0.spend(1 + fields.len() / 4)?;
         let plain = fields.iter().filter(|field| members.contains_key(&field.name)).count();
@@ -133,7 +138,7 @@ impl Encoder {
         }
     }
 
-    fn field(&mut self, owner: Named<'_>, field: &Field, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted {
+    fn field(&mut self, owner: Named<'_>, field: &Field, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
         match (owner.entry(field), datum) {
             (Some(entry), Datum::Object(members)) => members.iter().try_for_each(|(name, value)| {
                 delimited(bytes, field.number, &self.entry(entry, name, value).map_err(|error| error.in_member(name))?);
@@ -161,7 +166,7 @@ impl Encoder {
         }
     }
 
-    fn entry(&mut self, entry: Named<'_>, name: &str, value: &Datum<'_>) -> Fitted<Vec<u8>> {
+    fn entry(&mut self, entry: Named<'_>, name: &str, value: &Datum<'_>) -> CheckedDatum<Vec<u8>> {
         let mut bytes = Vec::new();
         let key = match (entry.field(1).map(|field| field.kind), name.parse()) {
             (Some(Type::Bool), Ok(truth)) => Datum::Boolean(truth),
@@ -179,7 +184,7 @@ impl Encoder {
         Ok(bytes)
     }
 
-    fn single(&mut self, owner: Named<'_>, field: &Field, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted {
+    fn single(&mut self, owner: Named<'_>, field: &Field, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
         let mut inside = Vec::new();
         match owner.target(field).filter(|_| field.is_message()) {
             Some(message) => self.message(message, datum, &mut inside)?,
@@ -204,7 +209,7 @@ impl Encoder {
     }
 
     /// Writes a value without its tag and its length.
-    fn scalar(&mut self, owner: Named<'_>, field: &Field, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> Fitted {
+    fn scalar(&mut self, owner: Named<'_>, field: &Field, datum: &Datum<'_>, bytes: &mut Vec<u8>) -> CheckedDatum {
         let wrong = || datum.is_no(field.keyword());
         let bits = match (field.kind, datum, owner.target(field)) {
             (Type::String | Type::Bytes, Datum::Text(text), _) => {

@@ -8,7 +8,7 @@ use prost_reflect::DescriptorPool;
 use super::built_in;
 use super::describe::{self, Described};
 use super::model::{File, Import};
-use super::read::{Unlinked, is_base64};
+use super::read::{UnresolvedFile, is_base64};
 use super::resolve::{Resolved, resolve};
 use crate::format::error::SchemaError;
 use crate::format::limits::{NAME_BYTES, SCHEMA_BYTES};
@@ -26,8 +26,8 @@ pub(in crate::format) struct Model {
 }
 
 /// A file that is read, with its names resolved.
-struct Opened {
-    unlinked: Unlinked,
+struct ResolvedFile {
+    unlinked: UnresolvedFile,
     resolved: Resolved,
     /// The first import that nothing provides.
     missing: Option<SchemaError>,
@@ -40,7 +40,7 @@ pub(in crate::format) fn is_well_known(path: &str) -> bool {
 
 /// Without `is_strict`, only a field of an unknown type makes a file that can be read invalid.
 pub(in crate::format) fn parse(text: &str, references: &[Referenced<'_>], is_strict: bool) -> Linked<Model> {
-    let opened = open(Unlinked::read(text)?, references)?;
+    let opened = open(UnresolvedFile::read(text)?, references)?;
     if let Some(missing) = opened.missing.clone().filter(|_| is_strict || opened.resolved.undefined.is_some()) {
         return Err(missing);
     }
@@ -54,26 +54,28 @@ pub(in crate::format) fn parse(text: &str, references: &[Referenced<'_>], is_str
 impl Model {
     /// Takes the arguments with which the model was parsed.
     pub(in crate::format) fn described(&self, text: &str, references: &[Referenced<'_>]) -> &Described {
-        self.described.get_or_init(|| match Unlinked::read(text).and_then(|unlinked| open(unlinked, references)) {
-            Ok(opened) => validate(&opened, text, references)
-                .unwrap_or_else(|_| Described::of_flawed(text, Some(opened.resolved.plain))),
-            Err(_) => Described::of_flawed(text, None),
+        self.described.get_or_init(|| {
+            match UnresolvedFile::read(text).and_then(|unlinked| open(unlinked, references)) {
+                Ok(opened) => validate(&opened, text, references)
+                    .unwrap_or_else(|_| Described::of_flawed(text, Some(opened.resolved.plain))),
+                Err(_) => Described::of_flawed(text, None),
+            }
         })
     }
 }
 
-fn validate(opened: &Opened, text: &str, references: &[Referenced<'_>]) -> Linked<Described> {
+fn validate(opened: &ResolvedFile, text: &str, references: &[Referenced<'_>]) -> Linked<Described> {
     let described = describe::file(&opened.unlinked, &opened.resolved)?;
     if !is_base64(text) {
         return Ok(described);
     }
     // The registry stores the text, so it must be valid. A descriptor can state things that the language forbids.
     SCHEMA_BYTES.check(described.canonical.len())?;
-    let again = open(Unlinked::read(&described.canonical)?, references)?;
+    let again = open(UnresolvedFile::read(&described.canonical)?, references)?;
     Ok(Described { serialized: described.serialized, ..describe::file(&again.unlinked, &again.resolved)? })
 }
 
-fn open(unlinked: Unlinked, references: &[Referenced<'_>]) -> Linked<Opened> {
+fn open(unlinked: UnresolvedFile, references: &[Referenced<'_>]) -> Linked<ResolvedFile> {
     let (mut imports, mut missing) = (Vec::new(), None);
     for (index, path) in (0..).zip(&unlinked.file.dependency) {
         NAME_BYTES.check(path.len())?;
@@ -94,7 +96,7 @@ fn open(unlinked: Unlinked, references: &[Referenced<'_>]) -> Linked<Opened> {
     }
     let mut resolved = resolve(unlinked.file.clone(), imports)?;
     resolved.file.is_well_known = unlinked.is_well_known;
-    Ok(Opened { unlinked, resolved, missing })
+    Ok(ResolvedFile { unlinked, resolved, missing })
 }
 
 /// Each of these few files is read once in a process.
@@ -104,7 +106,7 @@ fn built_in(path: &str) -> Option<Arc<File>> {
     if let Some(file) = known().get(path) {
         return Some(Arc::clone(file));
     }
-    let unlinked = Unlinked::well_known(path).or_else(|| Unlinked::read(&built_in::text(path)?).ok())?;
+    let unlinked = UnresolvedFile::well_known(path).or_else(|| UnresolvedFile::read(&built_in::text(path)?).ok())?;
     let file = Arc::new(open(unlinked, &[]).ok()?.resolved.file);
     Some(Arc::clone(known().entry(path.to_owned()).or_insert(file)))
 }

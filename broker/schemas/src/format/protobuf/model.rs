@@ -20,7 +20,7 @@ pub(in crate::format) struct File {
     /// The messages outside of others, in their order.
     pub(super) roots: Vec<usize>,
     /// The messages and enums outside of others, from which an importer gets its stubs.
-    pub(super) outlines: Vec<Outline>,
+    pub(super) outlines: Vec<TypeOutline>,
     /// The extensions outside of messages, with full names.
     pub(super) extensions: Vec<FieldDescriptorProto>,
     /// The simple names of all its extensions.
@@ -36,7 +36,7 @@ pub(super) struct Import {
 
 /// The descriptor of a message or enum, with full names and without options.
 #[derive(Debug)]
-pub(super) struct Outline {
+pub(super) struct TypeOutline {
     pub(super) is_enum: bool,
     pub(super) has_extensions: bool,
     pub(super) bytes: Vec<u8>,

@@ -17,7 +17,7 @@ const IMPORTS: Limit = Limit(1000, "imports");
 const SOURCE_LOCATIONS: u32 = 9;
 
 /// A file whose names are not yet resolved.
-pub(super) struct Unlinked {
+pub(super) struct UnresolvedFile {
     pub(super) file: FileDescriptorProto,
     /// The file as it came, if that was a descriptor. Decoding has lost its custom options.
     pub(super) bytes: Option<Vec<u8>>,
@@ -68,7 +68,7 @@ fn drop_repeated_imports(file: &mut FileDescriptorProto) -> Result<(), SchemaErr
     Ok(())
 }
 
-impl Unlinked {
+impl UnresolvedFile {
     pub(super) fn well_known(path: &str) -> Option<Self> {
         let file = DescriptorPool::global().get_file_by_name(path)?;
         Some(Self {

@@ -12,7 +12,7 @@ use prost_reflect::prost_types::{
 };
 
 use super::guard::is_map_entry;
-use super::model::{Definition, Field, File, Import, Outline, camel_case};
+use super::model::{Definition, Field, File, Import, TypeOutline, camel_case};
 use crate::format::error::SchemaError;
 use crate::format::limits::{Budget, STEPS};
 
@@ -51,11 +51,11 @@ pub(super) fn resolve(mut plain: FileDescriptorProto, imports: Vec<Import>) -> R
     }
     for (message, index) in plain.message_type.iter_mut().zip(&roots) {
         let has_extensions = resolver.message(message, *index)?;
-        resolver.file.outlines.push(Outline { is_enum: false, has_extensions, bytes: message.encode_to_vec() });
+        resolver.file.outlines.push(TypeOutline { is_enum: false, has_extensions, bytes: message.encode_to_vec() });
     }
     for enumeration in &mut plain.enum_type {
         strip_enum(enumeration);
-        resolver.file.outlines.push(Outline {
+        resolver.file.outlines.push(TypeOutline {
             is_enum: true,
             has_extensions: false,
             bytes: enumeration.encode_to_vec(),

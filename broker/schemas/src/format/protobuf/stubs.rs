@@ -11,7 +11,7 @@ use prost_reflect::prost_types::{
 use super::model::{File, Import};
 
 /// An import, and one of its outlines.
-type Place = (usize, usize);
+type OutlineIndex = (usize, usize);
 
 /// Returns a descriptor for each import of `file`, each after those that it needs.
 ///
@@ -23,7 +23,7 @@ pub(super) fn of<'a>(
     has_defaults: bool,
 ) -> Vec<(&'a Import, FileDescriptorProto)> {
     let imports = file.all_imports();
-    let places = |name: &str| -> Vec<Place> {
+    let places = |name: &str| -> Vec<OutlineIndex> {
         let outline = |file: &File| Some(file.types[*file.names.get(name.trim_start_matches('.'))?].outline);
         imports.iter().enumerate().filter_map(|(at, import)| Some((at, outline(&import.file)?))).collect()
     };
@@ -34,7 +34,7 @@ pub(super) fn of<'a>(
         import.file.extensions.iter().for_each(|extension| add_names(extension, &mut names));
     }
     // The file's own options may have such a type. The library reads all options through well-known types.
-    let is_whole = |place: &Place| !file.extension_names.is_empty() || imports[place.0].file.is_well_known;
+    let is_whole = |place: &OutlineIndex| !file.extension_names.is_empty() || imports[place.0].file.is_well_known;
     open.extend(used.iter().flat_map(|name| places(name)).filter(is_whole));
     // The value tells whether the outline is needed whole.
     let mut wanted = BTreeMap::new();

@@ -8,7 +8,7 @@ const DESCRIPTOR_DEPTH: Limit = Limit(64, "levels of nesting in a descriptor");
 
 /// The value of a field.
 #[derive(Clone, Copy)]
-pub(super) enum Wire<'a> {
+pub(super) enum WireValue<'a> {
     Varint(u64),
     Fixed64([u8; 8]),
     Fixed32([u8; 4]),
@@ -17,7 +17,7 @@ pub(super) enum Wire<'a> {
 }
 
 enum Token<'a> {
-    Value(Wire<'a>),
+    Value(WireValue<'a>),
     StartGroup,
     EndGroup,
 }
@@ -27,22 +27,22 @@ fn token<'a>(input: &mut Input<'a>) -> Result<(u32, Token<'a>), SchemaError> {
     let number = u32::try_from(tag >> 3).ok().filter(|&number| number > 0);
     let number = number.ok_or_else(|| SchemaError::record(format!("a field has the number {}", tag >> 3)))?;
     let token = match tag & 7 {
-        0 => Token::Value(Wire::Varint(input.varint()?)),
-        1 => Token::Value(Wire::Fixed64(input.array()?)),
+        0 => Token::Value(WireValue::Varint(input.varint()?)),
+        1 => Token::Value(WireValue::Fixed64(input.array()?)),
         2 => {
             let length = usize::try_from(input.varint()?).unwrap_or(usize::MAX);
-            Token::Value(Wire::Bytes(input.take(length)?))
+            Token::Value(WireValue::Bytes(input.take(length)?))
         }
         3 => Token::StartGroup,
         4 => Token::EndGroup,
-        5 => Token::Value(Wire::Fixed32(input.array()?)),
+        5 => Token::Value(WireValue::Fixed32(input.array()?)),
         other => return Err(SchemaError::record(format!("field {number} has the wire type {other}"))),
     };
     Ok((number, token))
 }
 
 /// Reads the next field: its number and its value.
-pub(super) fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Wire<'a>), SchemaError> {
+pub(super) fn field<'a>(input: &mut Input<'a>) -> Result<(u32, WireValue<'a>), SchemaError> {
     match token(input)? {
         (number, Token::Value(value)) => Ok((number, value)),
         (number, Token::EndGroup) => Err(SchemaError::record(format!("group {number} ends without a start"))),
@@ -52,7 +52,7 @@ pub(super) fn field<'a>(input: &mut Input<'a>) -> Result<(u32, Wire<'a>), Schema
                 let inside = &start[..start.len() - input.0.len()];
                 match token(input)?.1 {
                     Token::StartGroup => open += 1,
-                    Token::EndGroup if open == 1 => return Ok((number, Wire::Bytes(inside))),
+                    Token::EndGroup if open == 1 => return Ok((number, WireValue::Bytes(inside))),
                     Token::EndGroup => open -= 1,
                     Token::Value(_) => {}
                 }
@@ -82,7 +82,7 @@ pub(super) fn check_nesting(message: &[u8], outer: usize, tokens: &mut Budget) -
     {
         DESCRIPTOR_DEPTH.check(depth)?;
         match token {
-            Token::Value(Wire::Bytes(inside)) => {
+            Token::Value(WireValue::Bytes(inside)) => {
                 tokens.spend(1)?;
                 check_nesting(inside, depth + 1, tokens)?;
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::format::{Encoder, Format, Library, Schema, SchemaError, Text};
+use crate::format::{Encoder, Format, Schema, SchemaCache, SchemaError, SchemaText};
 
 /// In the tests, JSON has single quotes.
 pub(super) fn quoted(text: &str) -> String {
@@ -12,7 +12,7 @@ pub(super) fn quoted(text: &str) -> String {
 /// One of some named texts. It references those whose names it mentions.
 struct Named<'a>(&'a [(&'a str, String)], usize);
 
-impl Text for Named<'_> {
+impl SchemaText for Named<'_> {
     type Error = SchemaError;
 
     fn key(&self) -> u64 {
@@ -33,7 +33,7 @@ impl Text for Named<'_> {
 pub(super) fn parse(format: Format, text: &str, references: &[(&str, &str)]) -> Result<Schema, SchemaError> {
     let all: Vec<_> = references.iter().map(|(name, text)| (*name, quoted(text))).collect();
     let direct = all.iter().enumerate().map(|(at, (name, _))| ((*name).to_owned(), Named(&all, at)));
-    Schema::parse(format, &quoted(text), &Library::default().sources(format, direct.collect())?)
+    Schema::parse(format, &quoted(text), &SchemaCache::default().sources(format, direct.collect())?)
 }
 
 /// The payload of JSON in single quotes, or the error.

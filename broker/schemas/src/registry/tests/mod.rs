@@ -13,7 +13,7 @@ use millrace_types::acl::Operation;
 use serde_json::{Value, json};
 
 use self::log::Log;
-use super::{Access, Change, Code, Deleted, Draft, Query, Reference, Registry, RegistryError, Selector};
+use super::{Access, Change, Code, DeletedFilter, Draft, Query, Reference, Registry, RegistryError, Selector};
 
 type Outcome = Result<Value, RegistryError>;
 
@@ -23,12 +23,12 @@ fn everything(_: Operation, _: Option<&str>) -> bool {
 
 /// One registry, whose changes are committed at once.
 #[derive(Default)]
-struct Scene {
+struct Fixture {
     registry: Registry,
     log: Log,
 }
 
-impl Scene {
+impl Fixture {
     fn change_as(&mut self, access: Access<'_>, change: &Change) -> Outcome {
         self.log.follow(&mut self.registry);
         let plan = self.registry.view().plan(change, access)?;
@@ -101,10 +101,10 @@ fn delete(subject: &str, version: Option<i32>, is_permanent: bool) -> Change {
 }
 
 fn version(subject: &str, number: i32) -> Query {
-    Query::Version(subject.to_owned(), Selector::Number(number), Deleted::Without)
+    Query::Version(subject.to_owned(), Selector::Number(number), DeletedFilter::Without)
 }
 
-fn subjects(deleted: Deleted) -> Query {
+fn subjects(deleted: DeletedFilter) -> Query {
     Query::Subjects(String::new(), deleted)
 }
 

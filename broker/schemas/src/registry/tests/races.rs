@@ -19,7 +19,7 @@ enum Broken {
 }
 
 struct Walk {
-    dice: u64,
+    rng: u64,
     broken: Option<Broken>,
     log: Log,
     registries: [Registry; 3],
@@ -31,8 +31,8 @@ struct Walk {
 
 impl Walk {
     fn roll(&mut self, sides: usize) -> usize {
-        self.dice = self.dice.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.dice >> 33) as usize % sides
+        self.rng = self.rng.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.rng >> 33) as usize % sides
     }
 
     fn name(&mut self, id: &Value, schema: &Value) -> Result<(), String> {
@@ -115,18 +115,18 @@ impl Walk {
 /// Everything that a registry tells.
 fn view(registry: &mut Registry, highest: i64) -> Vec<Outcome> {
     let versions = |deleted| ["a", "b"].map(|subject| Query::Versions(subject.to_owned(), deleted));
-    let ids =
-        (1..=highest as i32).flat_map(|id| [Query::Schema(id.into()), Query::VersionsOf(id.into(), Deleted::With)]);
-    let queries = ids.chain(versions(Deleted::With)).chain(versions(Deleted::Without));
+    let ids = (1..=highest as i32)
+        .flat_map(|id| [Query::Schema(id.into()), Query::VersionsOf(id.into(), DeletedFilter::With)]);
+    let queries = ids.chain(versions(DeletedFilter::With)).chain(versions(DeletedFilter::Without));
     queries.map(|query| registry.view().read(&query, Default::default(), &everything)).collect()
 }
 
 /// Returns the number of ids that the walk has used.
 fn walk(seed: u64, broken: Option<Broken>) -> Result<usize, String> {
-    let mut scene = Scene::default();
-    scene.change(&Change::Level(None, Some(Level::None))).unwrap();
-    let (log, registries) = (scene.log, Default::default());
-    let mut walk = Walk { dice: seed, broken, log, registries, travelling: Vec::new(), named: BTreeMap::new() };
+    let mut fixture = Fixture::default();
+    fixture.change(&Change::Level(None, Some(Level::None))).unwrap();
+    let (log, registries) = (fixture.log, Default::default());
+    let mut walk = Walk { rng: seed, broken, log, registries, travelling: Vec::new(), named: BTreeMap::new() };
     (0..STEPS).try_for_each(|_| walk.step())?;
     walk.commit()?;
     let (mut fresh, highest) = (Registry::default(), walk.named.keys().copied().max().unwrap_or(0));
@@ -157,29 +157,29 @@ fn the_walk_notices_a_missing_rule() {
 
 #[test]
 fn a_registry_that_has_missed_a_tombstone_starts_over() {
-    let (mut scene, mut absent) = (Scene::default(), Registry::default());
-    scene.register("a", record("x")).unwrap();
-    scene.log.follow(&mut absent);
-    scene.change(&delete("a", None, false)).unwrap();
-    scene.change(&delete("a", None, true)).unwrap();
-    scene.restart();
-    scene.log.follow(&mut absent);
-    assert_eq!(absent.view().read(&subjects(Deleted::With), Default::default(), &everything), Ok(json!([])));
+    let (mut fixture, mut absent) = (Fixture::default(), Registry::default());
+    fixture.register("a", record("x")).unwrap();
+    fixture.log.follow(&mut absent);
+    fixture.change(&delete("a", None, false)).unwrap();
+    fixture.change(&delete("a", None, true)).unwrap();
+    fixture.restart();
+    fixture.log.follow(&mut absent);
+    assert_eq!(absent.view().read(&subjects(DeletedFilter::With), Default::default(), &everything), Ok(json!([])));
 }
 
 #[test]
 fn ids_go_on_after_the_log_is_replaced() {
-    let mut scene = Scene::default();
-    scene.register("a", record("x")).unwrap();
-    scene.register("b", record("y")).unwrap();
-    scene.log.follow(&mut scene.registry);
+    let mut fixture = Fixture::default();
+    fixture.register("a", record("x")).unwrap();
+    fixture.register("b", record("y")).unwrap();
+    fixture.log.follow(&mut fixture.registry);
     for _ in 0..2 {
-        scene.log = Log::default();
-        scene.registry.reload();
-        assert_eq!(code(scene.read(&Query::Schema(2.into()))), Code::SchemaNotFound);
+        fixture.log = Log::default();
+        fixture.registry.reload();
+        assert_eq!(code(fixture.read(&Query::Schema(2.into()))), Code::SchemaNotFound);
     }
     // Any change records the lost ids, so a broker that has never seen them avoids them too.
-    scene.change(&Change::Level(None, Some(Level::None))).unwrap();
-    scene.restart();
-    assert_eq!(scene.register("c", record("z")), placed(3, 1));
+    fixture.change(&Change::Level(None, Some(Level::None))).unwrap();
+    fixture.restart();
+    assert_eq!(fixture.register("c", record("z")), placed(3, 1));
 }

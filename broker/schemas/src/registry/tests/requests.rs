@@ -5,20 +5,20 @@ use crate::registry::{Level, Mode, subject};
 
 #[test]
 fn a_schema_has_one_id_in_any_spelling_and_under_any_subject() {
-    let mut scene = Scene::default();
+    let mut fixture = Fixture::default();
     let text = r#"{ "name": "R", "fields": [{"type": "int", "name": "x"}], "type": "record" }"#;
     let respelled = Draft { schema: Some(text.to_owned()), schema_type: Some("avro".to_owned()), ..Draft::default() };
-    assert_eq!(scene.register("a", record("x")), placed(1, 1));
-    assert_eq!(scene.register("a", record("x y?")), placed(2, 2));
-    assert_eq!(scene.register("a", respelled.clone()), placed(1, 1));
-    assert_eq!(scene.register("b", respelled.clone()), placed(1, 1));
-    assert_eq!(scene.log.end(), 3);
-    let found = scene.read(&Query::Lookup("b".to_owned(), respelled, Deleted::Without));
+    assert_eq!(fixture.register("a", record("x")), placed(1, 1));
+    assert_eq!(fixture.register("a", record("x y?")), placed(2, 2));
+    assert_eq!(fixture.register("a", respelled.clone()), placed(1, 1));
+    assert_eq!(fixture.register("b", respelled.clone()), placed(1, 1));
+    assert_eq!(fixture.log.end(), 3);
+    let found = fixture.read(&Query::Lookup("b".to_owned(), respelled, DeletedFilter::Without));
     assert_eq!(found, Ok(json!({"subject": "b", "version": 1, "id": 1, "schema": record("x").schema})));
-    assert_eq!(scene.read(&Query::SubjectsOf(1.into(), Deleted::Without)), Ok(json!(["a", "b"])));
-    let lookup = |subject: &str| Query::Lookup(subject.to_owned(), record("z"), Deleted::Without);
+    assert_eq!(fixture.read(&Query::SubjectsOf(1.into(), DeletedFilter::Without)), Ok(json!(["a", "b"])));
+    let lookup = |subject: &str| Query::Lookup(subject.to_owned(), record("z"), DeletedFilter::Without);
     let missing =
-        [lookup("c"), lookup("a"), version("a", 3), Query::Schema(3.into())].map(|one| code(scene.read(&one)) as u32);
+        [lookup("c"), lookup("a"), version("a", 3), Query::Schema(3.into())].map(|one| code(fixture.read(&one)) as u32);
     assert_eq!(missing, [40401, 40403, 40402, 40403]);
 }
 
@@ -37,12 +37,12 @@ fn each_level_compares_in_its_direction_and_depth() {
         ("full_transitive", [false, false, false, false]),
     ];
     let accepts = |level: &str, versions: [&str; 2], new: &str| {
-        let mut scene = Scene::default();
-        scene.change(&Change::Level(None, Some(Level::None))).unwrap();
-        versions.into_iter().for_each(|fields| _ = scene.register("s", record(fields)).unwrap());
-        scene.change(&Change::Level(Some("s".to_owned()), Some(Level::parse(level).unwrap()))).unwrap();
-        let checked = scene.read(&Query::Compatibility("s".to_owned(), None, record(new))).unwrap();
-        let registered = scene.register("s", record(new));
+        let mut fixture = Fixture::default();
+        fixture.change(&Change::Level(None, Some(Level::None))).unwrap();
+        versions.into_iter().for_each(|fields| _ = fixture.register("s", record(fields)).unwrap());
+        fixture.change(&Change::Level(Some("s".to_owned()), Some(Level::parse(level).unwrap()))).unwrap();
+        let checked = fixture.read(&Query::Compatibility("s".to_owned(), None, record(new))).unwrap();
+        let registered = fixture.register("s", record(new));
         assert_eq!(checked["is_compatible"], registered.is_ok(), "{level} {new}");
         registered.is_ok() || code(registered) != Code::Incompatible
     };
@@ -53,77 +53,78 @@ fn each_level_compares_in_its_direction_and_depth() {
 
 #[test]
 fn a_deletion_is_soft_before_it_is_permanent() {
-    let mut scene = Scene::default();
-    ["x", "x y?", "x z?"].into_iter().for_each(|fields| _ = scene.register("a", record(fields)).unwrap());
-    scene.change(&Change::Level(Some("a".to_owned()), Some(Level::Full))).unwrap();
-    assert_eq!(code(scene.change(&delete("a", Some(3), true))), Code::VersionNotSoftDeleted);
-    assert_eq!(scene.change(&delete("a", Some(3), false)), Ok(json!(3)));
-    assert_eq!(code(scene.change(&delete("a", Some(3), false))), Code::VersionSoftDeleted);
-    assert_eq!(code(scene.read(&version("a", 3))), Code::VersionNotFound);
-    assert_eq!(code(scene.change(&delete("a", None, true))), Code::SubjectNotSoftDeleted);
-    assert_eq!(scene.change(&delete("a", None, false)), Ok(json!([1, 2])));
-    scene.restart();
-    assert_eq!(code(scene.change(&delete("a", None, false))), Code::SubjectSoftDeleted);
-    assert_eq!(code(scene.read(&Query::Level(Some("a".to_owned()), false))), Code::LevelNotSet);
-    let lists = [Deleted::Without, Deleted::With, Deleted::Only].map(|deleted| scene.read(&subjects(deleted)).unwrap());
+    let mut fixture = Fixture::default();
+    ["x", "x y?", "x z?"].into_iter().for_each(|fields| _ = fixture.register("a", record(fields)).unwrap());
+    fixture.change(&Change::Level(Some("a".to_owned()), Some(Level::Full))).unwrap();
+    assert_eq!(code(fixture.change(&delete("a", Some(3), true))), Code::VersionNotSoftDeleted);
+    assert_eq!(fixture.change(&delete("a", Some(3), false)), Ok(json!(3)));
+    assert_eq!(code(fixture.change(&delete("a", Some(3), false))), Code::VersionSoftDeleted);
+    assert_eq!(code(fixture.read(&version("a", 3))), Code::VersionNotFound);
+    assert_eq!(code(fixture.change(&delete("a", None, true))), Code::SubjectNotSoftDeleted);
+    assert_eq!(fixture.change(&delete("a", None, false)), Ok(json!([1, 2])));
+    fixture.restart();
+    assert_eq!(code(fixture.change(&delete("a", None, false))), Code::SubjectSoftDeleted);
+    assert_eq!(code(fixture.read(&Query::Level(Some("a".to_owned()), false))), Code::LevelNotSet);
+    let lists = [DeletedFilter::Without, DeletedFilter::With, DeletedFilter::Only]
+        .map(|deleted| fixture.read(&subjects(deleted)).unwrap());
     assert_eq!(lists, [json!([]), json!(["a"]), json!(["a"])]);
-    assert!(scene.read(&Query::Schema(3.into())).is_ok(), "old records stay readable");
-    assert_eq!(scene.change(&delete("a", None, true)), Ok(json!([1, 2, 3])));
-    scene.restart();
-    assert_eq!(code(scene.read(&Query::Schema(3.into()))), Code::SchemaNotFound);
-    assert_eq!(scene.register("a", record("x")), placed(4, 1));
+    assert!(fixture.read(&Query::Schema(3.into())).is_ok(), "old records stay readable");
+    assert_eq!(fixture.change(&delete("a", None, true)), Ok(json!([1, 2, 3])));
+    fixture.restart();
+    assert_eq!(code(fixture.read(&Query::Schema(3.into()))), Code::SchemaNotFound);
+    assert_eq!(fixture.register("a", record("x")), placed(4, 1));
 }
 
 #[test]
 fn a_referenced_version_stays_as_long_as_its_referrer() {
-    let mut scene = Scene::default();
-    assert_eq!(code(scene.register("outer", referring("inner", 1))), Code::InvalidSchema);
-    scene.register("inner", record("x")).unwrap();
-    assert_eq!(scene.register("outer", referring("inner", -1)), placed(2, 1));
-    assert_eq!(scene.read(&Query::Schema(2.into())).unwrap()["references"][0]["version"], 1);
-    scene.register("inner", record("x y?")).unwrap();
-    assert_eq!(scene.register("outer", referring("inner", 2)), placed(4, 2), "the same text with another reference");
-    assert_eq!(scene.read(&Query::ReferencedBy("inner".to_owned(), Selector::Number(1))), Ok(json!([2])));
-    assert_eq!(code(scene.change(&delete("inner", Some(1), false))), Code::ReferenceExists);
-    scene.change(&delete("outer", None, false)).unwrap();
-    scene.change(&delete("inner", None, false)).unwrap();
-    assert_eq!(code(scene.register("other", referring("inner", 1))), Code::InvalidSchema);
-    assert_eq!(code(scene.change(&delete("inner", None, true))), Code::ReferenceExists);
-    scene.change(&delete("outer", None, true)).unwrap();
-    assert_eq!(scene.change(&delete("inner", None, true)), Ok(json!([1, 2])));
+    let mut fixture = Fixture::default();
+    assert_eq!(code(fixture.register("outer", referring("inner", 1))), Code::InvalidSchema);
+    fixture.register("inner", record("x")).unwrap();
+    assert_eq!(fixture.register("outer", referring("inner", -1)), placed(2, 1));
+    assert_eq!(fixture.read(&Query::Schema(2.into())).unwrap()["references"][0]["version"], 1);
+    fixture.register("inner", record("x y?")).unwrap();
+    assert_eq!(fixture.register("outer", referring("inner", 2)), placed(4, 2), "the same text with another reference");
+    assert_eq!(fixture.read(&Query::ReferencedBy("inner".to_owned(), Selector::Number(1))), Ok(json!([2])));
+    assert_eq!(code(fixture.change(&delete("inner", Some(1), false))), Code::ReferenceExists);
+    fixture.change(&delete("outer", None, false)).unwrap();
+    fixture.change(&delete("inner", None, false)).unwrap();
+    assert_eq!(code(fixture.register("other", referring("inner", 1))), Code::InvalidSchema);
+    assert_eq!(code(fixture.change(&delete("inner", None, true))), Code::ReferenceExists);
+    fixture.change(&delete("outer", None, true)).unwrap();
+    assert_eq!(fixture.change(&delete("inner", None, true)), Ok(json!([1, 2])));
 }
 
 #[test]
 fn an_import_chooses_ids_but_cannot_give_one_to_another_schema() {
-    let mut scene = Scene::default();
+    let mut fixture = Fixture::default();
     let with = |id, version, fields| Draft { id: Some(id), version: Some(version), ..record(fields) };
     let mode = |mode, is_forced| Change::Mode(None, Some(mode), is_forced);
-    assert_eq!(scene.register("a", with(-1, 0, "x")), placed(1, 1));
-    assert_eq!(code(scene.register("b", with(7, 1, "y"))), Code::NotPermitted);
-    assert_eq!(code(scene.change(&mode(Mode::Import, false))), Code::NotPermitted);
-    scene.change(&mode(Mode::Import, true)).unwrap();
-    assert_eq!(scene.register("a", with(7, 5, "y")), placed(7, 5));
-    scene.change(&delete("a", Some(5), false)).unwrap();
-    scene.change(&delete("a", Some(5), true)).unwrap();
-    scene.restart();
+    assert_eq!(fixture.register("a", with(-1, 0, "x")), placed(1, 1));
+    assert_eq!(code(fixture.register("b", with(7, 1, "y"))), Code::NotPermitted);
+    assert_eq!(code(fixture.change(&mode(Mode::Import, false))), Code::NotPermitted);
+    fixture.change(&mode(Mode::Import, true)).unwrap();
+    assert_eq!(fixture.register("a", with(7, 5, "y")), placed(7, 5));
+    fixture.change(&delete("a", Some(5), false)).unwrap();
+    fixture.change(&delete("a", Some(5), true)).unwrap();
+    fixture.restart();
     for refused in [record("z"), with(1, 6, "z"), with(7, 6, "z"), with(8, 1, "z")] {
-        assert_eq!(code(scene.register("a", refused)), Code::NotPermitted);
+        assert_eq!(code(fixture.register("a", refused)), Code::NotPermitted);
     }
-    assert_eq!(scene.register("a", with(7, 5, "y")), placed(7, 5), "an import can be repeated");
-    scene.change(&mode(Mode::ReadOnly, false)).unwrap();
-    assert_eq!(scene.register("a", record("x")), placed(1, 1), "producers go on");
+    assert_eq!(fixture.register("a", with(7, 5, "y")), placed(7, 5), "an import can be repeated");
+    fixture.change(&mode(Mode::ReadOnly, false)).unwrap();
+    assert_eq!(fixture.register("a", record("x")), placed(1, 1), "producers go on");
     for refused in [Change::Register("b".to_owned(), record("z")), delete("a", None, false)] {
-        assert_eq!(code(scene.change(&refused)), Code::NotPermitted);
+        assert_eq!(code(fixture.change(&refused)), Code::NotPermitted);
     }
-    scene.change(&Change::Mode(Some("b".to_owned()), Some(Mode::ReadWrite), false)).unwrap();
-    assert_eq!(scene.register("b", record("z")), placed(8, 1));
-    scene.change(&mode(Mode::ReadOnlyOverride, false)).unwrap();
-    assert_eq!(code(scene.register("b", record("z w?"))), Code::NotPermitted);
+    fixture.change(&Change::Mode(Some("b".to_owned()), Some(Mode::ReadWrite), false)).unwrap();
+    assert_eq!(fixture.register("b", record("z")), placed(8, 1));
+    fixture.change(&mode(Mode::ReadOnlyOverride, false)).unwrap();
+    assert_eq!(code(fixture.register("b", record("z w?"))), Code::NotPermitted);
 }
 
 #[test]
 fn bad_input_is_refused_by_name() {
-    let mut scene = Scene::default();
+    let mut fixture = Fixture::default();
     let text = |text: String| Draft { schema: Some(text), ..Draft::default() };
     let cases = [
         (Draft::default(), 42201, "Empty"),
@@ -133,7 +134,7 @@ fn bad_input_is_refused_by_name() {
         (Draft { rule_set: Some(json!({"domainRules": [{"name": "r"}]})), ..record("x") }, 42201, "ruleSet"),
     ];
     for (draft, expected, word) in cases {
-        let refusal = scene.register("a", draft);
+        let refusal = fixture.register("a", draft);
         assert!(refusal.as_ref().unwrap_err().to_string().contains(word), "{refusal:?}");
         assert_eq!(code(refusal) as u32, expected);
     }

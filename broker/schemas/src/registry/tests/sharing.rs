@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::format::Schema;
-use crate::registry::{Spelling, Wishes};
+use crate::registry::{ResponseOptions, TextFormat};
 
 fn protobuf(text: &str) -> Draft {
     Draft {
@@ -14,8 +14,8 @@ fn protobuf(text: &str) -> Draft {
     }
 }
 
-fn lend(scene: &Scene, id: i32) -> Result<Arc<Schema>, RegistryError> {
-    scene.registry.view().schema(&id.into(), &everything).map(|(_, schema)| schema)
+fn lend(fixture: &Fixture, id: i32) -> Result<Arc<Schema>, RegistryError> {
+    fixture.registry.view().schema(&id.into(), &everything).map(|(_, schema)| schema)
 }
 
 #[test]
@@ -33,22 +33,23 @@ fn a_hundred_schemas_hold_one_copy_of_their_import_in_each_format() {
             b"\0\x0a\x02\x08\x01",
         ),
     ] {
-        let (mut scene, references) = (Scene::default(), json!([{"name": "common", "subject": "s1", "version": 1}]));
+        let (mut fixture, references) =
+            (Fixture::default(), json!([{"name": "common", "subject": "s1", "version": 1}]));
         let one = |id: i32, text: &str| json!({"subject": format!("s{id}"), "version": 1, "id": id, "schemaType": kind, "schema": text});
-        scene.copy([one(1, &shared)]);
-        scene.copy((2..102).map(|id| one(id, own)).map(|mut version| {
+        fixture.copy([one(1, &shared)]);
+        fixture.copy((2..102).map(|id| one(id, own)).map(|mut version| {
             version["references"] = references.clone();
             version
         }));
         // The import alone exceeds this budget.
-        scene.registry.within(1);
-        let lent: Vec<_> = (2..102).map(|id| lend(&scene, id).unwrap()).collect();
+        fixture.registry.within(1);
+        let lent: Vec<_> = (2..102).map(|id| lend(&fixture, id).unwrap()).collect();
         assert!(
             lent.iter().all(|schema| schema.memory() < 4_000 && schema.decode(payload).unwrap().contains(r#""a":1"#)),
             "{kind}"
         );
         assert_eq!(
-            Arc::strong_count(&lend(&scene, 1).unwrap()),
+            Arc::strong_count(&lend(&fixture, 1).unwrap()),
             102,
             "{kind}: the referrers, the library and this test"
         );
@@ -57,61 +58,61 @@ fn a_hundred_schemas_hold_one_copy_of_their_import_in_each_format() {
 
 #[test]
 fn schemas_in_use_count_against_the_budget() {
-    let (mut scene, text) = (Scene::default(), format!(r#"{{"type":"int","doc":"{}"}}"#, "d".repeat(500_000)));
-    scene.copy((1..=4).map(|id| json!({"subject": "s", "version": id, "id": id, "schema": text})));
-    scene.registry.within(1);
-    let lent = [1, 2].map(|id| lend(&scene, id).unwrap());
-    assert_eq!((lend(&scene, 3).err(), lend(&scene, 2).err()), (Some(RegistryError::NoMemory), None));
+    let (mut fixture, text) = (Fixture::default(), format!(r#"{{"type":"int","doc":"{}"}}"#, "d".repeat(500_000)));
+    fixture.copy((1..=4).map(|id| json!({"subject": "s", "version": id, "id": id, "schema": text})));
+    fixture.registry.within(1);
+    let lent = [1, 2].map(|id| lend(&fixture, id).unwrap());
+    assert_eq!((lend(&fixture, 3).err(), lend(&fixture, 2).err()), (Some(RegistryError::NoMemory), None));
     drop(lent);
-    assert!(lend(&scene, 3).is_ok());
+    assert!(lend(&fixture, 3).is_ok());
 }
 
 #[test]
 fn reads_and_lookups_of_the_stored_text_need_no_parser() {
-    let (mut scene, draft) = (Scene::default(), protobuf("message M { }"));
-    scene.register("a", draft.clone()).unwrap();
-    scene.log.follow(&mut scene.registry);
-    let (quick, by_id) = (scene.registry.view().without_parser(), Query::Schema(1.into()));
-    for query in [by_id.clone(), version("a", 1), Query::Lookup("a".to_owned(), draft, Deleted::Without)] {
-        assert!(quick.read(&query, Wishes::default(), &everything).is_ok(), "{query:?}");
+    let (mut fixture, draft) = (Fixture::default(), protobuf("message M { }"));
+    fixture.register("a", draft.clone()).unwrap();
+    fixture.log.follow(&mut fixture.registry);
+    let (quick, by_id) = (fixture.registry.view().without_parser(), Query::Schema(1.into()));
+    for query in [by_id.clone(), version("a", 1), Query::Lookup("a".to_owned(), draft, DeletedFilter::Without)] {
+        assert!(quick.read(&query, ResponseOptions::default(), &everything).is_ok(), "{query:?}");
     }
-    let wishes = Wishes { spelling: Spelling::Descriptor, ..Wishes::default() };
-    assert_eq!(quick.read(&by_id, wishes, &everything), Err(RegistryError::NeedsParser));
-    assert_eq!(scene.registry.view().read(&by_id, wishes, &everything), quick.read(&by_id, wishes, &everything));
-    scene.register("b", record("x")).unwrap();
-    assert!(scene.read(&Query::Schema(2.into())).is_ok(), "replay goes on beside an older view");
+    let options = ResponseOptions { spelling: TextFormat::Descriptor, ..ResponseOptions::default() };
+    assert_eq!(quick.read(&by_id, options, &everything), Err(RegistryError::NeedsParser));
+    assert_eq!(fixture.registry.view().read(&by_id, options, &everything), quick.read(&by_id, options, &everything));
+    fixture.register("b", record("x")).unwrap();
+    assert!(fixture.read(&Query::Schema(2.into())).is_ok(), "replay goes on beside an older view");
 }
 
 #[test]
 fn a_registration_after_a_start_finds_its_id_without_parsing_all_others() {
-    let mut scene = Scene::default();
-    scene.copy((1..=300).map(
+    let mut fixture = Fixture::default();
+    fixture.copy((1..=300).map(
         |id| json!({"subject": format!("s{id}"), "version": 1, "id": id, "schema": record(&format!("f{id}x")).schema}),
     ));
     let respelled = |id: i32| Draft {
         schema: record(&format!("f{id}x")).schema.map(|text| text.replace(':', " : ")),
         ..Draft::default()
     };
-    assert_eq!(scene.register("late", respelled(299)), placed(299, 1));
-    let view = scene.registry.view();
+    assert_eq!(fixture.register("late", respelled(299)), placed(299, 1));
+    let view = fixture.registry.view();
     assert!(view.catalog.arrivals.values().filter(|stored| stored.identity.get().is_some()).count() < 50);
     (0..3).for_each(|_| view.prepare());
-    assert_eq!(scene.register("indexed", respelled(200)), placed(200, 1));
+    assert_eq!(fixture.register("indexed", respelled(200)), placed(200, 1));
 }
 
 #[test]
 fn a_lookup_finds_the_forms_that_java_sends() {
-    let mut scene = Scene::default();
-    scene.register("inner", record("x")).unwrap();
-    scene.register("outer", referring("inner", 1)).unwrap();
+    let mut fixture = Fixture::default();
+    fixture.register("inner", record("x")).unwrap();
+    fixture.register("outer", referring("inner", 1)).unwrap();
     let inlined = referring("", 1).schema.unwrap().replace(r#""R""#, &record("x").schema.unwrap());
-    assert_eq!(scene.register("outer", Draft { schema: Some(inlined), ..Draft::default() }), placed(2, 1));
+    assert_eq!(fixture.register("outer", Draft { schema: Some(inlined), ..Draft::default() }), placed(2, 1));
     let [written, sorted] =
         ["bool b = 2; bool a = 1;", "bool a = 1; bool b = 2;"].map(|all| protobuf(&format!("message M {{ {all} }}")));
-    scene.register("p", written.clone()).unwrap();
-    assert_eq!(scene.register("p", Draft { normalize: true, ..sorted.clone() }), placed(3, 1));
-    assert_eq!(scene.register("p", sorted), placed(4, 2));
-    scene.set("p", json!({"normalize": true})).unwrap();
+    fixture.register("p", written.clone()).unwrap();
+    assert_eq!(fixture.register("p", Draft { normalize: true, ..sorted.clone() }), placed(3, 1));
+    assert_eq!(fixture.register("p", sorted), placed(4, 2));
+    fixture.set("p", json!({"normalize": true})).unwrap();
     let respelled = Draft { schema: written.schema.clone().map(|text| text + " "), ..written };
-    assert_eq!(scene.register("p", respelled), placed(3, 1), "the closest version counts");
+    assert_eq!(fixture.register("p", respelled), placed(3, 1), "the closest version counts");
 }

@@ -3,7 +3,7 @@
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use rustls::ConnectionTrafficSecrets;
 
-use super::{ALERT, APPLICATION_DATA, HEADER, MAX_CONTENT, RecordError};
+use super::{ALERT, APPLICATION_DATA, HEADER_LEN, MAX_CONTENT, RecordError};
 
 /// The length of the authentication tag at the end of a record.
 const TAG: usize = 16;
@@ -77,7 +77,7 @@ impl Cipher {
     ) -> Result<(), RecordError> {
         let (sequence, nonce) = self.next()?;
         let start = out.len();
-        out.extend_from_slice(&[0; HEADER]);
+        out.extend_from_slice(&[0; HEADER_LEN]);
         if self.layout == Layout::Tls12Gcm {
             out.extend_from_slice(&nonce[4..]);
         }
@@ -88,8 +88,8 @@ impl Cipher {
         if self.is_13() {
             out.push(kind);
         }
-        let header = header(if self.is_13() { APPLICATION_DATA } else { kind }, out.len() - start - HEADER + TAG)?;
-        out[start..start + HEADER].copy_from_slice(&header);
+        let header = header(if self.is_13() { APPLICATION_DATA } else { kind }, out.len() - start - HEADER_LEN + TAG)?;
+        out[start..start + HEADER_LEN].copy_from_slice(&header);
         let older = tls12_aad(sequence, kind, length)?;
         let aad = Aad::from(if self.is_13() { &header[..] } else { &older[..] });
         let tag = self.key.seal_in_place_separate_tag(Nonce::assume_unique_for_key(nonce), aad, &mut out[content..]);
@@ -103,7 +103,7 @@ impl Cipher {
     /// are joined without a copy.
     pub(super) fn open(&mut self, buffer: &mut [u8], start: usize) -> Result<(u8, usize), RecordError> {
         let (sequence, mut nonce) = self.next()?;
-        let record = buffer.get(start..).and_then(<[u8]>::split_first_chunk::<HEADER>);
+        let record = buffer.get(start..).and_then(<[u8]>::split_first_chunk::<HEADER_LEN>);
         let (&header, rest) = record.ok_or(RecordError::Corrupt)?;
         // TLS 1.3 authenticates the version in the header and ignores its value. TLS 1.2 authenticates `VERSION`.
         let kinds = if self.is_13() { APPLICATION_DATA..=APPLICATION_DATA } else { ALERT..=APPLICATION_DATA };
@@ -112,7 +112,7 @@ impl Cipher {
         } else if !self.is_13() && header[1..3] != VERSION {
             return Err(RecordError::Corrupt);
         }
-        let mut content = start + HEADER;
+        let mut content = start + HEADER_LEN;
         if self.layout == Layout::Tls12Gcm {
             nonce[4..].copy_from_slice(rest.first_chunk::<8>().ok_or(RecordError::Corrupt)?);
             content += 8;
@@ -134,14 +134,14 @@ impl Cipher {
     }
 }
 
-fn header(kind: u8, length: usize) -> Result<[u8; HEADER], RecordError> {
+fn header(kind: u8, length: usize) -> Result<[u8; HEADER_LEN], RecordError> {
     let [high, low] = u16::try_from(length).map_err(|_| RecordError::TooLarge)?.to_be_bytes();
     Ok([kind, VERSION[0], VERSION[1], high, low])
 }
 
 /// Returns the additional data that TLS 1.2 authenticates with a content of `length` bytes.
-fn tls12_aad(sequence: u64, kind: u8, length: usize) -> Result<[u8; 8 + HEADER], RecordError> {
-    let mut aad = [0; 8 + HEADER];
+fn tls12_aad(sequence: u64, kind: u8, length: usize) -> Result<[u8; 8 + HEADER_LEN], RecordError> {
+    let mut aad = [0; 8 + HEADER_LEN];
     aad[..8].copy_from_slice(&sequence.to_be_bytes());
     aad[8..].copy_from_slice(&header(kind, length)?);
     Ok(aad)

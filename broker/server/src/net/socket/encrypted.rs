@@ -9,7 +9,7 @@ use std::io;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use millrace_client::certificates::in_words;
 
-use super::{Incoming, Socket};
+use super::{ReadOutcome, Socket};
 use crate::net::frame::{FrameError, FrameReader};
 use crate::net::records::{MAX_RECORD, ReadEnd, Records};
 
@@ -36,7 +36,7 @@ thread_local! {
 
 /// The TLS state of a socket.
 #[derive(Debug)]
-pub(super) struct Encrypted {
+pub(super) struct TlsState {
     records: Records,
     /// Encrypted bytes that the kernel has not taken yet. They precede all queued responses.
     unsent: Bytes,
@@ -44,12 +44,12 @@ pub(super) struct Encrypted {
     write_size: usize,
 }
 
-impl Encrypted {
+impl TlsState {
     /// Returns the result of a read if the client has closed the TLS connection or broken its rules.
-    pub(super) fn end(&self) -> Option<Incoming> {
+    pub(super) fn end(&self) -> Option<ReadOutcome> {
         self.records.end().map(|end| match end {
-            ReadEnd::Closed | ReadEnd::Aborted(_) => Incoming::Ended,
-            ReadEnd::Failed(error) => Incoming::Invalid(FrameError::Tls(error)),
+            ReadEnd::Closed | ReadEnd::Aborted(_) => ReadOutcome::Ended,
+            ReadEnd::Failed(error) => ReadOutcome::Invalid(FrameError::Tls(error)),
         })
     }
 
@@ -64,7 +64,7 @@ impl Socket {
     /// Makes the socket speak TLS, before its first read. `received` has the bytes that arrived after the handshake.
     pub(crate) fn encrypt(&self, records: Records, received: &[u8]) {
         let (mut tls, mut reader) =
-            (Encrypted { records, unsent: Bytes::new(), write_size: MIN_WRITE }, self.reader.borrow_mut());
+            (TlsState { records, unsent: Bytes::new(), write_size: MIN_WRITE }, self.reader.borrow_mut());
         reader.expect_records(received, MAX_RECORD);
         tls.decrypt(&mut reader, received.len());
         self.tls.get_or_init(|| Box::new(RefCell::new(tls)));
@@ -80,7 +80,7 @@ impl Socket {
     }
 
     /// Encrypts one turn's share of the queued responses, and writes it with one system call if the kernel has room.
-    pub(super) fn flush_encrypted(&self, tls: &mut Encrypted) {
+    pub(super) fn flush_encrypted(&self, tls: &mut TlsState) {
         // Requests from before a fatal alert are still handled, but their responses may not be sent.
         if matches!(tls.records.end(), Some(ReadEnd::Aborted(_))) {
             tls.unsent = Bytes::new();

@@ -22,7 +22,7 @@ const FREE_BYTES: usize = 8 << 10;
 
 /// The reservations of one socket.
 #[derive(Debug)]
-pub(super) struct Reserved {
+pub(super) struct SocketMemory {
     all: Arc<ClientMemory>,
     /// That of the reader's buffer. The smallest buffers have none.
     current: Option<Reservation>,
@@ -49,7 +49,7 @@ pub(super) struct Reserved {
 
 /// The next steps that a connection's memory asks for.
 #[derive(Debug, Default)]
-pub(crate) struct Settled {
+pub(crate) struct MemoryActions {
     /// Reading can go on, although no byte has arrived.
     pub(crate) may_read: bool,
     /// The waiting fetch must be answered.
@@ -74,7 +74,7 @@ impl Drop for Wait {
     }
 }
 
-impl Reserved {
+impl SocketMemory {
     pub(super) fn new(all: Arc<ClientMemory>) -> Self {
         Self {
             all,
@@ -184,7 +184,11 @@ impl Reserved {
 
 impl Socket {
     /// Gives `reader` room for the next read, or returns `false` and wakes the actor later.
-    pub(super) fn make_room(self: &Rc<Self>, reader: &mut FrameReader, own: &mut Reserved) -> Result<bool, FrameError> {
+    pub(super) fn make_room(
+        self: &Rc<Self>,
+        reader: &mut FrameReader,
+        own: &mut SocketMemory,
+    ) -> Result<bool, FrameError> {
         own.end_wait(reader);
         if own.is_waiting() {
             return Ok(false);
@@ -197,7 +201,7 @@ impl Socket {
             own.replace(reader, wanted, None);
         } else if let Some(spare) = own.all.main.try_spare(wanted) {
             own.replace(reader, wanted, Some(spare));
-        } else if reader.has_room() {
+        } else if reader.has_capacity() {
             // An announced length alone must not reserve memory.
         } else if least <= smallest {
             own.awaits_response = !has_free;
@@ -233,9 +237,9 @@ impl Socket {
     /// Frees and reserves memory after a turn, which has left the requests of `load` unanswered.
     ///
     /// The socket fails if its responses do not fit, or if its client is too slow with memory that others need.
-    pub(crate) fn settle(&self, load: &ConnectionLoad) -> Settled {
+    pub(crate) fn settle(&self, load: &ConnectionLoad) -> MemoryActions {
         if self.restricted.get() {
-            return Settled::default();
+            return MemoryActions::default();
         }
         let is_clients_turn = self.starved.get() || self.is_congested();
         let (reader, own) = (&mut *self.reader.borrow_mut(), &mut *self.reserved.borrow_mut());
@@ -271,11 +275,11 @@ impl Socket {
         if !self.is_measured.replace(is_measured) && is_measured {
             self.interest_changed.notify_one();
         }
-        Settled { may_read, ends_fetch }
+        MemoryActions { may_read, ends_fetch }
     }
 
     /// Returns the reason to close the connection, if there is one.
-    fn reserve_responses(&self, own: &mut Reserved) -> Option<&'static str> {
+    fn reserve_responses(&self, own: &mut SocketMemory) -> Option<&'static str> {
         let is_blocked = self.blocked.get() && !self.is_drained();
         let queued = || self.out.borrow().iter().map(owned_bytes).sum();
         let unsent = if is_blocked { *own.queued.get_or_insert_with(queued) + self.unsent_records() } else { 0 };

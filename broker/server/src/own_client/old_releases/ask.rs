@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::sync::Semaphore;
 
-use crate::inbox::parcel::Requester;
+use crate::inbox::message::Requester;
 use crate::own_client::error::RemoteError;
 use crate::peer::control::address_of;
 use crate::peer::stream::PeerStream;
@@ -26,7 +26,7 @@ use crate::peer::tls::advice::{OTHER_BROKER, advice};
 use crate::state::ServerState;
 
 /// The maximum number of concurrent requests. Further requests wait, and the wait counts toward their timeout.
-const CONCURRENT: usize = 16;
+const MAX_CONCURRENCY: usize = 16;
 
 /// How long to wait for a response, including the time to connect.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub(crate) struct OldBrokers {
 
 impl OldBrokers {
     pub(crate) fn new(shared: Arc<ServerState>) -> Self {
-        Self { shared, permits: Semaphore::new(CONCURRENT) }
+        Self { shared, permits: Semaphore::new(MAX_CONCURRENCY) }
     }
 
     /// Sends `broker` an encoded request with the API key `key`. Neither it nor the response has a length prefix.

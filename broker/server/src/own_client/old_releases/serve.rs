@@ -10,18 +10,18 @@ use std::time::Duration;
 use millrace_cluster::trust::{MAX_RELAYED_REQUEST, Relay};
 use tokio::time::timeout;
 
-use crate::inbox::parcel::Requester;
+use crate::inbox::message::Requester;
 use crate::own_client::frames::is_guarded;
 use crate::own_client::local::LocalClient;
-use crate::peer::reception::Visitor;
+use crate::peer::peer_acceptor::InboundConnection;
 use crate::state::ServerState;
 
 /// The time limit for reading the request, serving it and writing the response. The sender has given up by then.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers the request that follows `relay`, the first frame of the connection. A refused request gets no response.
-pub(crate) async fn serve(shared: &ServerState, client: &LocalClient, visitor: Visitor, relay: Relay) {
-    let Visitor { mut stream, from, .. } = visitor;
+pub(crate) async fn serve(shared: &ServerState, client: &LocalClient, inbound: InboundConnection, relay: Relay) {
+    let InboundConnection { mut stream, from, .. } = inbound;
     let principal = match relay.check(&shared.node.directory.image(), shared.node.settings.broker_id, stream.name()) {
         Ok(principal) => principal,
         Err(why) => return tracing::warn!(%from, %why, "refused a request that another broker has relayed"),

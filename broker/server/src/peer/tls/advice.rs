@@ -1,7 +1,7 @@
 //! Turns the failure of a TLS handshake into advice for the operator. In the texts, "it" is the other end.
 //!
-//! The texts are constants, so a stranger cannot write into the log. For the same reason the log can count repeated
-//! lines instead of writing them.
+//! The texts are constants, so an unauthenticated client cannot write into the log. For the same reason the log can
+//! count repeated lines instead of writing them.
 
 use std::io;
 

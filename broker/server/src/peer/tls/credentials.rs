@@ -51,7 +51,7 @@ impl Credentials {
         let trust = Arc::new(Trust::of(derived::authorities(&sources.ring).map_err(io::Error::other)?));
         let hints: Vec<DistinguishedName> = trust.issuers().iter().take(1).cloned().collect();
         let (certificate, key) = derived::issue(&sources.ring, &sources.name).map_err(io::Error::other)?;
-        let shown = Arc::new(Shown {
+        let shown = Arc::new(OwnCertificates {
             derived: Arc::new(CertifiedKey::from_der(vec![certificate], key, &provider).map_err(io::Error::other)?),
             derived_issuers: hints.clone(),
             keystore: sources.keystore.clone(),
@@ -81,13 +81,13 @@ impl Credentials {
 
 /// The certificates that this broker can show.
 #[derive(Debug)]
-struct Shown {
+struct OwnCertificates {
     derived: Arc<CertifiedKey>,
     derived_issuers: Vec<DistinguishedName>,
     keystore: Option<Arc<CertifiedKey>>,
 }
 
-impl Shown {
+impl OwnCertificates {
     /// Chooses the certificate for a broker that trusts the CAs with the subjects `trusted`.
     ///
     /// A broker without a truststore gets the derived one. So a running cluster can change to the operator's CA: first
@@ -98,13 +98,13 @@ impl Shown {
     }
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for OwnCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(self.choose(hello.certificate_authorities().unwrap_or_default().iter().map(AsRef::as_ref)))
     }
 }
 
-impl ResolvesClientCert for Shown {
+impl ResolvesClientCert for OwnCertificates {
     fn resolve(&self, trusted: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(self.choose(trusted.iter().copied()))
     }

@@ -10,4 +10,4 @@ mod secured;
 mod tests;
 mod verifier;
 
-pub(crate) use secured::{Certified, PeerTls, TlsSocket};
+pub(crate) use secured::{PeerCertificate, PeerTls, TlsSocket};

@@ -39,7 +39,7 @@ struct Shared {
 
 /// The verified certificate of the other end of a connection.
 #[derive(Debug, Clone)]
-pub(crate) struct Certified {
+pub(crate) struct PeerCertificate {
     pub(crate) name: CertifiedName,
     chain: Vec<CertificateDer<'static>>,
     /// The time of the handshake. Later checks use it too, so a connection does not end when its certificate expires.
@@ -113,14 +113,14 @@ impl PeerTls {
     }
 
     /// Runs the handshake of the dialing end. The other end may still refuse this broker, which the first read reports.
-    pub(crate) async fn connect(self, stream: TcpStream) -> io::Result<(TlsSocket, Certified)> {
+    pub(crate) async fn connect(self, stream: TcpStream) -> io::Result<(TlsSocket, PeerCertificate)> {
         let (credentials, host) = (self.current()?, stream.peer_addr()?.ip().into());
         let connector = TlsConnector::from(Arc::clone(&credentials.dialing));
         certified(connector.connect(host, BufReader::with_capacity(READ_BUFFER, stream)).await?.into(), credentials)
     }
 
     /// Runs the handshake of the accepting end.
-    pub(crate) async fn accept(self, stream: TcpStream) -> io::Result<(TlsSocket, Certified)> {
+    pub(crate) async fn accept(self, stream: TcpStream) -> io::Result<(TlsSocket, PeerCertificate)> {
         let credentials = self.current()?;
         let acceptor = TlsAcceptor::from(Arc::clone(&credentials.accepting));
         certified(acceptor.accept(BufReader::with_capacity(READ_BUFFER, stream)).await?.into(), credentials)
@@ -128,7 +128,7 @@ impl PeerTls {
 
     /// Verifies a certificate again if the keys or files have changed since it was last verified. Returns `None` if
     /// they have not, and else whether its CA is still trusted.
-    pub(crate) fn verify_again(&self, certified: &mut Certified) -> Option<bool> {
+    pub(crate) fn verify_again(&self, certified: &mut PeerCertificate) -> Option<bool> {
         let Ok(current) = self.current() else { return Some(false) };
         if Arc::ptr_eq(&current, &certified.verified_by) {
             return None;
@@ -140,8 +140,8 @@ impl PeerTls {
     }
 }
 
-fn certified(socket: TlsSocket, verified_by: Arc<Credentials>) -> io::Result<(TlsSocket, Certified)> {
+fn certified(socket: TlsSocket, verified_by: Arc<Credentials>) -> io::Result<(TlsSocket, PeerCertificate)> {
     let chain = socket.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let name = chain.first().and_then(broker_in).ok_or_else(|| io::Error::other("its certificate names no broker"))?;
-    Ok((socket, Certified { name, chain, at: UnixTime::now(), verified_by }))
+    Ok((socket, PeerCertificate { name, chain, at: UnixTime::now(), verified_by }))
 }

@@ -9,7 +9,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsa
 use tokio::net::{TcpListener, TcpStream};
 
 use super::advice::advice;
-use super::{Certified, PeerTls};
+use super::{PeerCertificate, PeerTls};
 use crate::config::{Config, Flags};
 
 const KEYS: &str = "cluster.key.file";
@@ -37,7 +37,7 @@ fn keyed(bytes: &[&str]) -> PeerTls {
 }
 
 /// Returns the certificates that the dialing and the accepting end have seen, or the advice of the end that refuses.
-fn meet(dialing: &PeerTls, accepting: &PeerTls) -> Result<(Certified, Certified), &'static str> {
+fn meet(dialing: &PeerTls, accepting: &PeerTls) -> Result<(PeerCertificate, PeerCertificate), &'static str> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (dialed, accepted) = runtime.block_on(async {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -105,7 +105,7 @@ fn a_cluster_changes_to_its_own_ca_in_two_rounds() {
 }
 
 #[test]
-fn an_unfit_certificate_of_the_own_ca_is_refused_by_both_ends_with_the_reason() {
+fn an_ineligible_certificate_of_the_own_ca_is_refused_by_both_ends_with_the_reason() {
     let ca = Ca::new();
     let good = ca.broker(|_| ());
     for (bad, reason) in [

@@ -9,7 +9,7 @@ use super::partition::KvPartition;
 use crate::error::{ServiceError, StatusCode};
 use crate::records::reading::cursor::Cursor;
 use crate::records::reading::report::Stopped;
-use crate::records::reading::scan::Found;
+use crate::records::reading::scan::ScanResult;
 
 /// The part of a tail that makes it a watch.
 pub(crate) struct Watch {
@@ -30,7 +30,7 @@ impl Watch {
         &self,
         cursor: &Cursor,
         epoch: Option<LeaderEpoch>,
-        found: &mut Found,
+        found: &mut ScanResult,
     ) -> Result<(), ServiceError> {
         if let Some(skipped) = found.skipped.first() {
             return Err(gone(format!("changes are missing, so list the keys again: {}", skipped.reason)));

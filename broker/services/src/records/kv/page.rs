@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::partition::KvPartition;
-use crate::capacity::Rendered;
+use crate::capacity::RenderedBody;
 use crate::error::Reply;
 use crate::records::form::key_document;
 
@@ -31,7 +31,7 @@ pub struct KeyPage {
 }
 
 /// Returns a [`KeyPage`] with at most `limit` of the entries that `query` finds.
-pub fn page(kv_store: KvPartition, query: Query, limit: usize, only_locks: bool) -> Reply<'static, Rendered> {
+pub fn page(kv_store: KvPartition, query: Query, limit: usize, only_locks: bool) -> Reply<'static, RenderedBody> {
     Box::pin(async move {
         let place = kv_store.topic.caller.records.lists.take().await?;
         let Page { end, keys, bytes, has_more, entries, .. } = kv_store.read(&query).await?;
@@ -44,7 +44,7 @@ pub fn page(kv_store: KvPartition, query: Query, limit: usize, only_locks: bool)
             let cursor = next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key));
             serde_json::to_string(&KeyPage { entries: shown, cursor, next_revision: end, keys, bytes, max_bytes })
         });
-        Ok(Rendered { json: answer.await?.unwrap_or_default(), place })
+        Ok(RenderedBody { json: answer.await?.unwrap_or_default(), place })
     })
 }
 

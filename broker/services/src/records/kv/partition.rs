@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::Patience;
+use millrace_ask::RetryBudget;
 use millrace_client::core::kv::{self, Write};
 use millrace_client::record::ProducerStamp;
 use millrace_client::{ClientError, TopicPartition};
@@ -13,7 +13,7 @@ use millrace_types::{ErrorCode, Offset};
 use crate::caller::Caller;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::records::conditional::{append, refusal};
-use crate::records::topic::{PATIENCE, REPLICA_WAIT, Topic};
+use crate::records::topic::{REPLICA_WAIT, TIMEOUT, Topic};
 
 /// A key-value store, with the user who asks for it.
 pub struct KvPartition {
@@ -48,15 +48,15 @@ impl KvPartition {
     /// Reads linearizably. A read changes nothing, so it is repeated during an election.
     pub(crate) async fn read(&self, query: &Query) -> Result<Page, ServiceError> {
         let (topic, request) = (&self.topic, kv::read_request(&self.place(), query));
-        let (mutes, patience) = (&topic.caller.records.reads, Patience::new(&topic.caller, PATIENCE));
-        topic.wait_for_quota(mutes, topic.now().after(PATIENCE)).await?;
+        let (mutes, retry_budget) = (&topic.caller.records.reads, RetryBudget::new(&topic.caller, TIMEOUT));
+        topic.wait_for_quota(mutes, topic.now().after(TIMEOUT)).await?;
         let attempt = async || {
-            let leader = topic.wait_for_leader(self.partition, Patience::NONE).await?;
+            let leader = topic.wait_for_leader(self.partition, RetryBudget::NONE).await?;
             let response = topic.caller.ask(leader, &request, 7).await?;
             topic.throttle(mutes, response.throttle_time_ms);
             kv::read_outcome(&response).map_err(|error| refusal(&error))
         };
-        patience.read(attempt).await
+        retry_budget.read(attempt).await
     }
 
     /// Reads one key.

@@ -5,12 +5,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use kafka_protocol::messages::fetch_response::PartitionData;
-use millrace_ask::{Ask, EARLIEST, Failure, FetchLimits, Fetched, Patience, Read, backoff};
+use millrace_ask::{EARLIEST, Failure, FetchLimits, Fetched, LeaderClient, Read, RetryBudget, backoff};
 use millrace_types::{BrokerId, ErrorCode, Instant, Offset, ProducerId};
 
 use super::cursor::Order;
-use super::lane::{FETCH_BYTES, Lane};
-use super::piece::{Piece, batches};
+use super::lane::{FETCH_BYTES, PartitionCursor};
+use super::piece::{RecordRange, batches};
 use super::report::Reasons;
 use super::source::Source;
 use crate::error::ServiceError;
@@ -22,7 +22,7 @@ const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The partitions that are still to be fetched.
 pub(super) struct Fetcher<'a> {
     source: &'a Source,
-    pub(super) lanes: BTreeMap<i32, Lane>,
+    pub(super) lanes: BTreeMap<i32, PartitionCursor>,
     /// The partitions that come before all others.
     preferred: Vec<i32>,
     /// For each partition that fails: since when, and the moment of the next attempt.
@@ -40,24 +40,25 @@ impl<'a> Fetcher<'a> {
         order: Order,
         preferred: Vec<i32>,
     ) -> Self {
-        let lanes = ranges.iter().map(|(partition, range)| (*partition, Lane::new(order, range.clone()))).collect();
+        let lanes =
+            ranges.iter().map(|(partition, range)| (*partition, PartitionCursor::new(order, range.clone()))).collect();
         let (failing, pauses, unreachable) = Default::default();
         Self { source, lanes, preferred, failing, pauses, unreachable }
     }
 
     /// Returns the next pieces. The list is empty when nothing is left to fetch, or at `deadline`.
-    pub(super) async fn next(&mut self, deadline: Instant) -> Result<Vec<Piece>, ServiceError> {
+    pub(super) async fn next(&mut self, deadline: Instant) -> Result<Vec<RecordRange>, ServiceError> {
         let time = deadline.since(self.source.topic.now());
         self.source.topic.caller.host.within(time, self.find_pieces()).await.unwrap_or_else(|| Ok(Vec::new()))
     }
 
-    async fn find_pieces(&mut self) -> Result<Vec<Piece>, ServiceError> {
+    async fn find_pieces(&mut self) -> Result<Vec<RecordRange>, ServiceError> {
         loop {
-            let deleted = |(partition, lane): (&i32, &mut Lane)| {
+            let deleted = |(partition, lane): (&i32, &mut PartitionCursor)| {
                 let offsets = lane.skip_deleted()?;
-                Some(Piece { partition: *partition, offsets, batches: None, aborted: Vec::new(), decided: None })
+                Some(RecordRange { partition: *partition, offsets, batches: None, aborted: Vec::new(), decided: None })
             };
-            let mut pieces: Vec<Piece> = self.lanes.iter_mut().filter_map(deleted).collect();
+            let mut pieces: Vec<RecordRange> = self.lanes.iter_mut().filter_map(deleted).collect();
             self.lanes.retain(|_, lane| !lane.unfetched.is_empty());
             if pieces.is_empty() && !self.lanes.is_empty() {
                 match self.plan() {
@@ -76,7 +77,7 @@ impl<'a> Fetcher<'a> {
     /// Chooses the lane that is furthest behind, and further ones of its leader as far as they fit into the response.
     /// If every lane must wait, returns the end of the shortest wait.
     fn plan(&mut self) -> Result<(BrokerId, Vec<i32>), Instant> {
-        let place = |(partition, lane): (&i32, &Lane)| {
+        let place = |(partition, lane): (&i32, &PartitionCursor)| {
             (!self.preferred.contains(partition), lane.frontier, *partition, lane.bytes)
         };
         let mut queue: Vec<_> = self.lanes.iter().map(place).collect();
@@ -101,7 +102,7 @@ impl<'a> Fetcher<'a> {
         broker.map(|broker| (broker, chosen)).ok_or(ready)
     }
 
-    async fn fetch(&mut self, leader: BrokerId, partitions: &[i32]) -> Result<Vec<Piece>, ServiceError> {
+    async fn fetch(&mut self, leader: BrokerId, partitions: &[i32]) -> Result<Vec<RecordRange>, ServiceError> {
         let read = |&partition: &i32| {
             let lane = self.lanes.get(&partition)?;
             Some(Read { partition, offset: lane.offset(), last_epoch: -1, max_bytes: lane.bytes as i32 })
@@ -153,18 +154,18 @@ impl<'a> Fetcher<'a> {
     async fn request(&self, leader: BrokerId, reads: &[Read], is_committed: bool) -> Fetched {
         let topic = &self.source.topic;
         let limits = FetchLimits { max_bytes: FETCH_BYTES as i32, wait: Duration::ZERO, is_committed };
-        let (brokers, leaders) = (&self.source.brokers(), &|_: &str, _| Some(topic.at(leader)));
-        Ask { brokers, leaders, patience: Patience::NONE }.fetch(&topic.name, reads, limits).await
+        let (brokers, leaders) = (&self.source.client(), &|_: &str, _| Some(topic.at(leader)));
+        LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }.fetch(&topic.name, reads, limits).await
     }
 
-    fn accept(&mut self, partition: i32, answer: PartitionData) -> Option<Piece> {
+    fn accept(&mut self, partition: i32, answer: PartitionData) -> Option<RecordRange> {
         let (aborted, batches) = (aborted(&answer), answer.records.unwrap_or_default());
         let lane = self.lanes.get_mut(&partition)?;
         // The first batch may still hold records that are deleted.
         lane.log_start = lane.log_start.max(answer.log_start_offset.min(lane.offset()));
         let offsets = lane.accept(&batches)?;
         self.failing.remove(&partition);
-        Some(Piece { partition, offsets, batches: Some(batches), aborted, decided: None })
+        Some(RecordRange { partition, offsets, batches: Some(batches), aborted, decided: None })
     }
 
     /// Handles partitions that do not have the fetched offset. Usually, retention has deleted it.
@@ -185,7 +186,7 @@ impl<'a> Fetcher<'a> {
         let now = self.source.topic.now();
         let (since, next) = self.failing.entry(partition).or_insert((now, now));
         *next = now.after(backoff(now.since(*since)));
-        if is_final || now.since(*since) >= self.source.patience {
+        if is_final || now.since(*since) >= self.source.retry_budget {
             self.lanes.remove(&partition);
             self.unreachable.insert(partition, reason);
         }

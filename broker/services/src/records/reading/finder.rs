@@ -16,7 +16,7 @@ use millrace_types::{Instant, Offset};
 use super::cursor::Order;
 use super::decoding::{Decoding, Missing};
 use super::hit::{Hit, headers};
-use super::piece::Piece;
+use super::piece::RecordRange;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use crate::host::Host;
 use crate::records::form::Filter;
@@ -26,7 +26,7 @@ use crate::registry::{Decoder, Name, name_of, parts_of};
 const DECODING_TIME: Duration = Duration::from_secs(1);
 
 /// A record may be this many times larger than an answer. It is then the answer's only record. A larger one is cut.
-const WHOLE_FACTOR: usize = 4;
+const MAX_RECORD_FACTOR: usize = 4;
 
 /// After this many bytes, the worker lets waiting threads run. Its low priority alone leaves it a whole time slice.
 const YIELD_BYTES: u64 = 256 << 10;
@@ -42,7 +42,7 @@ type Rank = (i64, i32, i64);
 
 /// What to find, and when to stop.
 #[derive(Debug, Clone)]
-pub(crate) struct Goal {
+pub(crate) struct SearchGoal {
     pub(crate) filter: Arc<Filter>,
     pub(crate) order: Order,
     pub(crate) records: usize,
@@ -86,7 +86,7 @@ struct Selection<'a> {
 /// The state of one request's search.
 pub(super) struct Finder {
     topic: Arc<str>,
-    goal: Goal,
+    goal: SearchGoal,
     host: Arc<dyn Host>,
     partitions: BTreeMap<i32, Progress>,
     hits: BTreeMap<Rank, Hit>,
@@ -116,7 +116,12 @@ pub(super) struct Finder {
 }
 
 impl Finder {
-    pub(super) fn new(topic: Arc<str>, ranges: &BTreeMap<i32, Range<Offset>>, goal: Goal, host: Arc<dyn Host>) -> Self {
+    pub(super) fn new(
+        topic: Arc<str>,
+        ranges: &BTreeMap<i32, Range<Offset>>,
+        goal: SearchGoal,
+        host: Arc<dyn Host>,
+    ) -> Self {
         let progress = |unread: &Range<Offset>| Progress { unread: unread.clone(), time: i64::MIN, is_closed: false };
         let partitions = ranges.iter().map(|(partition, range)| (*partition, progress(range))).collect();
         let (hits, skipped) = Default::default();
@@ -157,7 +162,7 @@ impl Finder {
     }
 
     /// Reads and removes pieces, until the goal allows no more or schemas are [`Self::missing`].
-    pub(super) fn read_all(&mut self, pieces: &mut VecDeque<Piece>) {
+    pub(super) fn read_all(&mut self, pieces: &mut VecDeque<RecordRange>) {
         while let Some(piece) = pieces.front().filter(|_| !self.is_spent()) {
             self.read(piece);
             if self.missing.is_some() {
@@ -181,7 +186,7 @@ impl Finder {
     }
 
     /// Reads the unread part of a piece, or as much of it as the goal allows.
-    pub(super) fn read(&mut self, piece: &Piece) {
+    pub(super) fn read(&mut self, piece: &RecordRange) {
         let partition = piece.partition;
         let mut batches = piece.visible();
         if self.goal.order == Order::Newest {
@@ -349,7 +354,7 @@ impl Finder {
         if self.bar.is_some_and(|bar| rank > bar) {
             return self.close_at(partition, offset);
         }
-        let mut hit = Hit::new(&self.topic, partition, header, record, WHOLE_FACTOR * self.goal.answer_bytes);
+        let mut hit = Hit::new(&self.topic, partition, header, record, MAX_RECORD_FACTOR * self.goal.answer_bytes);
         hit.transaction = self.transaction;
         self.hit_bytes += hit.bytes;
         self.hits.insert(rank, hit);
@@ -415,7 +420,7 @@ impl Finder {
             let json = if self.goal.as_changes {
                 hit.change()
             } else {
-                hit.json(decoder, WHOLE_FACTOR * self.goal.answer_bytes)
+                hit.json(decoder, MAX_RECORD_FACTOR * self.goal.answer_bytes)
             };
             bytes += json.len();
             if bytes > self.goal.answer_bytes && !answer.is_empty() {

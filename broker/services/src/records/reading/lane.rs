@@ -22,7 +22,7 @@ const FIRST_WINDOW: i64 = 64;
 
 /// The progress of fetching one partition.
 #[derive(Debug)]
-pub(super) struct Lane {
+pub(super) struct PartitionCursor {
     order: Order,
     /// The offsets that are not fetched yet.
     pub(super) unfetched: Range<Offset>,
@@ -36,7 +36,7 @@ pub(super) struct Lane {
     pub(super) frontier: i64,
 }
 
-impl Lane {
+impl PartitionCursor {
     pub(super) const fn new(order: Order, unfetched: Range<Offset>) -> Self {
         Self { order, unfetched, log_start: 0, bytes: FIRST_BYTES, window: FIRST_WINDOW, frontier: i64::MIN }
     }

@@ -9,7 +9,7 @@ use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 /// All records that a partition has at some offsets.
 #[derive(Debug)]
-pub(super) struct Piece {
+pub(super) struct RecordRange {
     pub(super) partition: i32,
     /// The offsets. They adjoin those of the partition's previous piece. The batches may reach beyond them.
     pub(super) offsets: Range<Offset>,
@@ -31,7 +31,7 @@ pub(super) fn batches(mut bytes: &[u8]) -> impl Iterator<Item = (BatchHeader, &[
     })
 }
 
-impl Piece {
+impl RecordRange {
     /// Returns the batches whose records a consumer would see, oldest first. Each has the state of its transaction,
     /// unless that is committed.
     pub(super) fn visible<'a>(&'a self) -> Vec<(BatchHeader, &'a [u8], Option<&'static str>)> {

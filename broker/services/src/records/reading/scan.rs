@@ -12,18 +12,18 @@ use millrace_types::Offset;
 use super::decoding::Decoding;
 use super::fetcher::Fetcher;
 use super::finder::Finder;
-use super::piece::Piece;
+use super::piece::RecordRange;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use super::source::Source;
 use crate::capacity::Capacity;
 use crate::error::ServiceError;
 use crate::registry::Lookup;
 
-pub(crate) use super::finder::Goal;
+pub(crate) use super::finder::SearchGoal;
 
 /// The result of a scan.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct ScanResult {
     /// The partition, the offset and the JSON of each record.
     pub(crate) hits: Vec<(i32, Offset, String)>,
     /// The rest of each range.
@@ -40,8 +40,8 @@ pub(crate) struct Found {
 pub(crate) async fn scan(
     source: &Source,
     ranges: &BTreeMap<i32, Range<Offset>>,
-    goal: Goal,
-) -> Result<Found, ServiceError> {
+    goal: SearchGoal,
+) -> Result<ScanResult, ServiceError> {
     let (topic, deadline) = (&source.topic, goal.deadline);
     let workers = &topic.caller.records;
     let mut fetcher = Fetcher::new(source, ranges, goal.order, likely(goal.filter.key.as_deref(), topic.partitions()?));
@@ -71,7 +71,7 @@ pub(crate) async fn scan(
     let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));
     let stopped = if is_end { Stopped::End } else { finder.stopped(hits.len()) };
     let Finder { records, bytes, skipped, .. } = finder;
-    Ok(Found { hits, unread, stopped, records, bytes, skipped, unreachable })
+    Ok(ScanResult { hits, unread, stopped, records, bytes, skipped, unreachable })
 }
 
 /// Reads `pieces` on a worker, and looks up the schemas that the filter needs for them.
@@ -79,7 +79,7 @@ async fn read(
     workers: &Capacity,
     lookup: &mut Lookup<'_>,
     mut finder: Finder,
-    mut pieces: VecDeque<Piece>,
+    mut pieces: VecDeque<RecordRange>,
 ) -> Result<Finder, ServiceError> {
     loop {
         let reading = workers.work(move || {

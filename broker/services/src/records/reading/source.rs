@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use millrace_ask::{Ask, EARLIEST, Failure, LATEST, Patience};
+use millrace_ask::{EARLIEST, Failure, LATEST, LeaderClient, RetryBudget};
 use millrace_types::{ErrorCode, Offset, Timestamp};
 
 use super::cursor::Cursor;
 use super::report::Reasons;
+use crate::caller_client::CallerClient;
 use crate::error::ServiceError;
-use crate::ours::Ours;
 use crate::records::form::Start;
 use crate::records::topic::Topic;
 
@@ -18,10 +18,10 @@ use crate::records::topic::Topic;
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// How long a partition is tried again. That covers an election, and the move of a leader.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The offset and the timestamp of a record, by partition. Both are -1 if there is no such record.
-pub(crate) type Listed = BTreeMap<i32, (Offset, Timestamp)>;
+pub(crate) type ListedOffsets = BTreeMap<i32, (Offset, Timestamp)>;
 
 /// A topic to read from.
 pub(crate) struct Source {
@@ -29,16 +29,16 @@ pub(crate) struct Source {
     /// Whether records of open and aborted transactions are hidden.
     pub(crate) is_committed: bool,
     /// How long a partition is tried again before it counts as unreachable.
-    pub(crate) patience: Duration,
+    pub(crate) retry_budget: Duration,
 }
 
 impl Source {
     pub(crate) const fn new(topic: Topic, is_committed: bool) -> Self {
-        Self { topic, is_committed, patience: PATIENCE }
+        Self { topic, is_committed, retry_budget: TIMEOUT }
     }
 
-    pub(super) const fn brokers(&self) -> Ours<'_> {
-        Ours { caller: &self.topic.caller, timeout: Some(ANSWER_WAIT) }
+    pub(super) const fn client(&self) -> CallerClient<'_> {
+        CallerClient { caller: &self.topic.caller, timeout: Some(ANSWER_WAIT) }
     }
 
     /// Words the failure of a partition. The whole request fails if the permission or the topic is gone.
@@ -55,10 +55,14 @@ impl Source {
         partitions: Vec<i32>,
         timestamp: Timestamp,
         unreachable: &mut Reasons,
-    ) -> Result<Listed, ServiceError> {
-        let (topic, mut listed) = (&self.topic, Listed::new());
+    ) -> Result<ListedOffsets, ServiceError> {
+        let (topic, mut listed) = (&self.topic, ListedOffsets::new());
         let leaders = &|_: &str, partition| Some(topic.at(topic.leader(partition)?));
-        let ask = Ask { brokers: &self.brokers(), leaders, patience: Patience::new(&topic.caller, self.patience) };
+        let ask = LeaderClient {
+            brokers: &self.client(),
+            leaders,
+            retry_budget: RetryBudget::new(&topic.caller, self.retry_budget),
+        };
         let places = Vec::from_iter(partitions.iter().map(|partition| (&*topic.name, *partition)));
         for (partition, answer) in
             partitions.into_iter().zip(ask.list_offsets(&places, timestamp, self.is_committed).await)
@@ -130,7 +134,7 @@ impl Source {
     ) -> Result<BTreeMap<i32, Offset>, ServiceError> {
         let by_time = match position {
             Start::Time(time) => self.list(logs.keys().copied().collect(), time, unreachable).await?,
-            _ => Listed::new(),
+            _ => ListedOffsets::new(),
         };
         let locate = |(partition, log): (&i32, &Range<Offset>)| {
             let offset = match position {

@@ -13,9 +13,9 @@ use serde_json::Value;
 
 use super::cursor::Order;
 use super::decoding::Decoding;
-use super::finder::{Finder, Goal};
-use super::lane::Lane;
-use super::piece::Piece;
+use super::finder::{Finder, SearchGoal};
+use super::lane::PartitionCursor;
+use super::piece::RecordRange;
 use super::report::Stopped;
 use crate::records::form::Filter;
 use crate::registry::Decoder;
@@ -80,15 +80,19 @@ impl Log {
     }
 }
 
-fn goal(order: Order) -> Goal {
+fn goal(order: Order) -> SearchGoal {
     let (filter, deadline) = (Arc::default(), Instant::NEVER);
-    Goal { filter, order, records: 500, answer_bytes: 1 << 20, read_bytes: u64::MAX, deadline, as_changes: false }
+    SearchGoal { filter, order, records: 500, answer_bytes: 1 << 20, read_bytes: u64::MAX, deadline, as_changes: false }
 }
 
 /// Does one request's work, and shortens `unread` by it.
-fn page(logs: &[Log], unread: &mut BTreeMap<i32, Range<Offset>>, goal: &Goal) -> (Vec<(i32, Offset, String)>, Finder) {
+fn page(
+    logs: &[Log],
+    unread: &mut BTreeMap<i32, Range<Offset>>,
+    goal: &SearchGoal,
+) -> (Vec<(i32, Offset, String)>, Finder) {
     let mut finder = Finder::new("t".into(), unread, goal.clone(), Fake::new());
-    let mut lanes: Vec<_> = unread.values().map(|range| Lane::new(goal.order, range.clone())).collect();
+    let mut lanes: Vec<_> = unread.values().map(|range| PartitionCursor::new(goal.order, range.clone())).collect();
     for turn in 0.. {
         assert!(turn < 1_000, "the windows make no progress: {lanes:?}");
         let wanted = (0..).zip(&mut lanes).filter(|(partition, _)| finder.wants(*partition) && !finder.is_done());
@@ -97,7 +101,7 @@ fn page(logs: &[Log], unread: &mut BTreeMap<i32, Range<Offset>>, goal: &Goal) ->
         let batches = log.fetch(from, lane.bytes);
         let aborted = log.aborted.iter().filter(|it| it.end > from).map(|it| (it.start, 1)).collect();
         if let Some(offsets) = lane.accept(&batches) {
-            finder.read(&Piece { partition, offsets, batches: Some(batches), aborted, decided: None });
+            finder.read(&RecordRange { partition, offsets, batches: Some(batches), aborted, decided: None });
         }
     }
     let hits = finder.answer(&Decoder::default());
@@ -122,7 +126,7 @@ fn pages_have_each_visible_record_once_and_in_order() {
             let hits = log.visible.iter().filter(|it| unread[&partition].contains(&it.0) && (it.2 || key.is_none()));
             expected.extend(hits.map(|(offset, time, _)| (order.rank(*time), partition, order.rank(*offset))));
         }
-        let goal = Goal {
+        let goal = SearchGoal {
             filter: Arc::new(Filter { key, ..Filter::default() }),
             records: [1, 7, 500][random.below(3)],
             answer_bytes: [20_000, 1 << 20][random.below(2)],
@@ -160,7 +164,7 @@ fn a_bomb_and_a_corrupt_batch_are_skipped_and_a_huge_record_is_cut() {
     many.append(0, &RecordFields { key: None, value: None, headers: std::iter::repeat_n((&b""[..], None), 20_000) });
     log.push(0, &many.build().unwrap());
     let (logs, mut unread) = ([log], BTreeMap::from([(0, 0..4)]));
-    let goal = Goal { answer_bytes: 30_000, read_bytes: 32 << 20, ..goal(Order::Oldest) };
+    let goal = SearchGoal { answer_bytes: 30_000, read_bytes: 32 << 20, ..goal(Order::Oldest) };
     let mut next = || {
         let (hits, finder) = page(&logs, &mut unread, &goal);
         let record = hits.first().map_or(Value::Null, |hit| serde_json::from_str(&hit.2).unwrap());
@@ -185,10 +189,11 @@ fn decoded_text_counts_towards_the_size_of_an_answer() {
         [((Part::Value, SchemaId::Number(1)), (1, Arc::new(Schema::parse(Format::Avro, &schema, &[]).unwrap())))];
     let decoder = Decoder { schemas: schemas.into(), ..Decoder::default() };
     let batch = (0..5).fold(BatchBuilder::new(0, Codec::None), |batch, _| batch.push(None, Some(&[0, 0, 0, 0, 1, 0])));
-    let piece = Piece { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new(), decided: None };
+    let piece =
+        RecordRange { partition: 0, offsets: 0..5, batches: batch.build().ok(), aborted: Vec::new(), decided: None };
     // A record that decodes to more than four answers is shown without its decoded form.
     for (answer_bytes, count, is_decoded) in [(3_000, 2, true), (300, 1, false)] {
-        let goal = Goal { answer_bytes, ..goal(Order::Oldest) };
+        let goal = SearchGoal { answer_bytes, ..goal(Order::Oldest) };
         let mut finder = Finder::new("t".into(), &[(0, 0..5)].into(), goal, Fake::new());
         finder.read(&piece);
         let hits = finder.answer(&decoder);
@@ -200,18 +205,19 @@ fn decoded_text_counts_towards_the_size_of_an_answer() {
 
 /// Searches one batch for the text `SHIPPED`. Each value is the id of a schema and the index of a symbol. The user may
 /// read the schemas below 1,000, where the index 1 means that text. Returns the offsets found, and the last finder.
-fn shipped(values: &[(i32, u8)], goal: Goal, is_certain: bool) -> (Vec<Offset>, Finder) {
+fn shipped(values: &[(i32, u8)], goal: SearchGoal, is_certain: bool) -> (Vec<Offset>, Finder) {
     let text = format!(r#"{{"type": "enum", "name": "E", "symbols": ["{}", "SHIPPED"]}}"#, "A".repeat(1_000));
     let schema = Arc::new(Schema::parse(Format::Avro, &text, &[]).unwrap());
     let value = |(id, index): &(i32, u8)| [&[0][..], &id.to_be_bytes()[..], &[index * 2][..]].concat();
     let batch = values.iter().fold(BatchBuilder::new(0, Codec::None), |batch, it| batch.push(None, Some(&value(it))));
     let (batches, end) = (batch.build().ok(), values.len() as i64);
-    let goal = Goal { filter: Arc::new(Filter { contains: vec!["SHIPPED".into()], ..Filter::default() }), ..goal };
+    let goal =
+        SearchGoal { filter: Arc::new(Filter { contains: vec!["SHIPPED".into()], ..Filter::default() }), ..goal };
     let (mut unread, mut found) = (BTreeMap::from([(0, 0..end)]), Vec::new());
     loop {
         let mut finder = Finder::new("t".into(), &unread, goal.clone(), Fake::new());
         finder.decoding = Decoding::of(&goal.filter);
-        let piece = Piece {
+        let piece = RecordRange {
             partition: 0,
             offsets: unread[&0].clone(),
             batches: batches.clone(),
@@ -245,13 +251,13 @@ fn a_filter_finds_decoded_text_once_with_any_number_of_schemas_and_within_its_bo
     for order in [Order::Oldest, Order::Newest] {
         let mut expected: Vec<Offset> = (0..4_500).filter(|at| at % 7 > 0 && at % 10 > 0).collect();
         expected.sort_by_key(|offset| order.rank(*offset));
-        let whole = Goal { records: 4_000, answer_bytes: 4 << 20, ..goal(order) };
+        let whole = SearchGoal { records: 4_000, answer_bytes: 4 << 20, ..goal(order) };
         let (found, finder) = shipped(&values, whole.clone(), true);
         assert_eq!((&found, finder.records), (&expected, 4_500));
         assert!(finder.bytes > 385 * 1_002, "decoded bytes count as read");
         assert_eq!(shipped(&values, goal(order), true).0, expected);
-        assert_eq!(shipped(&values, Goal { read_bytes: 200_000, ..whole }, true).0, expected);
-        let (found, finder) = shipped(&[(1, 1); 3], Goal { deadline: Instant::ZERO, ..goal(order) }, true);
+        assert_eq!(shipped(&values, SearchGoal { read_bytes: 200_000, ..whole }, true).0, expected);
+        let (found, finder) = shipped(&[(1, 1); 3], SearchGoal { deadline: Instant::ZERO, ..goal(order) }, true);
         assert_eq!((found.len(), finder.records), (3, 1), "a late request decodes one record");
     }
 }

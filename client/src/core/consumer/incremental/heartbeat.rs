@@ -21,13 +21,13 @@ use crate::wire::text;
 const API: &str = "ConsumerGroupHeartbeat";
 
 /// The member epoch of a heartbeat that joins the group.
-const JOIN: i32 = 0;
+const JOIN_EPOCH: i32 = 0;
 
 /// The member epoch of a heartbeat that leaves the group.
-const LEAVE: i32 = -1;
+const LEAVE_EPOCH: i32 = -1;
 
 /// The member epoch with which a static member leaves. Its partitions are kept for the next member of its instance id.
-const LEAVE_STATIC: i32 = -2;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 impl ConsumerCore {
     /// Sends the heartbeat that joins the group. The member owns no partitions at this point.
@@ -45,7 +45,7 @@ impl ConsumerCore {
             group.member_id = Uuid::from_u64_pair(random.number(), random.number()).to_string();
         }
         let target = Target::Coordinator(Arc::clone(&group.id));
-        let Some(request) = self.member_heartbeat(JOIN) else { return };
+        let Some(request) = self.member_heartbeat(JOIN_EPOCH) else { return };
         let request = self.cluster.send(now, target, request, self.config.client.request_timeout);
         if let Some(group) = &mut self.group {
             group.phase = Phase::Joining(request);
@@ -71,7 +71,7 @@ impl ConsumerCore {
 
     /// Builds the heartbeat that leaves the group. Returns `None` for a member of the classic protocol.
     pub(in crate::core::consumer) fn last_heartbeat(&self) -> Option<RequestKind> {
-        let epoch = if self.config.group_instance_id.is_some() { LEAVE_STATIC } else { LEAVE };
+        let epoch = if self.config.group_instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
         self.bare_heartbeat(epoch).map(RequestKind::ConsumerGroupHeartbeat)
     }
 
@@ -92,7 +92,7 @@ impl ConsumerCore {
                 return Err(ClientError::protocol(API, "a response to another request"));
             };
             match ErrorCode::from_code(response.error_code) {
-                ErrorCode::None if response.member_epoch > JOIN => Ok(response),
+                ErrorCode::None if response.member_epoch > JOIN_EPOCH => Ok(response),
                 ErrorCode::None => Err(ClientError::protocol(API, "no member epoch")),
                 code => Err(ClientError::broker_with(API, code, response.error_message.as_deref())),
             }
@@ -125,7 +125,7 @@ impl ConsumerCore {
             let topics = assignment.topic_partitions.into_iter();
             let target: Partitions =
                 topics.flat_map(|topic| topic.partitions.into_iter().map(move |at| (topic.topic_id, at))).collect();
-            member.has_news |= target != member.target;
+            member.has_changes |= target != member.target;
             member.target = target;
         }
     }

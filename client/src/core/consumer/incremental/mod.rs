@@ -35,7 +35,7 @@ pub(super) struct Incremental {
     /// The last assignment that the member has applied completely.
     owned: Partitions,
     /// Whether the target, or the name of one of its topics, is new since the member last compared it with `owned`.
-    pub(super) has_news: bool,
+    pub(super) has_changes: bool,
     /// Whether the next heartbeat must repeat the subscription. The coordinator answers such a heartbeat with the
     /// assignment, even if that has not changed.
     pub(super) needs_full_heartbeat: bool,

@@ -46,8 +46,8 @@ impl ConsumerCore {
 
     /// Starts to change to the target. Topics whose name is unknown are left for later, so that they delay no others.
     fn start_applying(&mut self, now: Instant) {
-        let Some(member) = self.incremental().filter(|member| member.has_news) else { return };
-        member.has_news = false;
+        let Some(member) = self.incremental().filter(|member| member.has_changes) else { return };
+        member.has_changes = false;
         let named =
             |entry: &(Uuid, i32)| Some((*entry, TopicPartition::new(member.names.get(&entry.0)?.clone(), entry.1)));
         let (applying, mut partitions): (Partitions, Vec<_>) = member.target.iter().filter_map(named).unzip();
@@ -83,7 +83,7 @@ impl ConsumerCore {
     fn look_up_names(&mut self, now: Instant) {
         let Some(member) = self.group.as_mut().and_then(|group| group.incremental.as_mut()) else { return };
         let is_due = member.next_name_lookup.take_if(|at| *at <= now).is_some();
-        if !member.has_news && !is_due {
+        if !member.has_changes && !is_due {
             return;
         }
         let mut unknown: BTreeSet<Uuid> = member.target.iter().map(|(topic, _)| *topic).collect();
@@ -91,7 +91,7 @@ impl ConsumerCore {
         for (name, topic) in &self.cluster.metadata.topics {
             if unknown.remove(&topic.id) {
                 member.names.insert(topic.id, Arc::clone(name));
-                member.has_news = true;
+                member.has_changes = true;
             }
         }
         if unknown.is_empty() || member.name_lookup.is_some() || member.next_name_lookup.is_some() {
@@ -125,7 +125,7 @@ impl ConsumerCore {
             for topic in response.topics {
                 let Some(name) = topic.name.filter(|name| !name.is_empty()) else { continue };
                 member.names.insert(topic.topic_id, Arc::from(name.as_str()));
-                member.has_news = true;
+                member.has_changes = true;
             }
         }
         None

@@ -29,8 +29,8 @@ fn a_fetch_is_not_left_with_a_leader_that_is_stopped() {
     net.stopped = vec![9001];
     net.topics = vec![("t", vec![(2, 2)])];
     let (fetch, took) = sent_to_the_next(&mut core, &mut net, ApiKey::Fetch);
-    let patience = core.config.fetch_max_wait + core.config.client.silence_timeout;
-    assert!(took >= patience && took < patience + 200 * MILLI, "{took:?}");
+    let timeout = core.config.fetch_max_wait + core.config.client.silence_timeout;
+    assert!(took >= timeout && took < timeout + 200 * MILLI, "{took:?}");
     assert_eq!(fetch_offsets(&fetch), [(0, 10)]);
 }
 

@@ -54,7 +54,7 @@ fn join_one_that_saw(seen: usize, leader: bool) -> Vec<(i32, i64)> {
     let mut config = group(Assignor::Range);
     config.offset_reset = OffsetReset::Latest;
     let mut core = subscribed(config, &mut net);
-    let seen = protocol::Seen::from([(Arc::from("t"), seen)]);
+    let seen = protocol::FirstPartitionCounts::from([(Arc::from("t"), seen)]);
     let (sent, request) = join_request(&mut net);
     let own = request.protocols[0].metadata.clone();
     let older = protocol::Subscription { topics: vec![Arc::from("t")], ..protocol::Subscription::default() };

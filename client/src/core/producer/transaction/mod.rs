@@ -21,7 +21,7 @@ use std::sync::Arc;
 use millrace_types::{TransactionFlow, TransactionOutcome};
 use uuid::Uuid;
 
-use super::accumulator::Place;
+use super::accumulator::QueueIndex;
 use crate::config::TransactionConfig;
 use crate::core::call::CallId;
 use crate::error::ClientError;
@@ -56,7 +56,7 @@ pub enum TransactionState {
 #[derive(Debug)]
 enum Step {
     Init,
-    AddPartitions(Vec<Place>),
+    AddPartitions(Vec<QueueIndex>),
     AddGroup(String),
     CommitOffsets,
     /// TxnOffsetCommit names topics, so their ids are compared after it.
@@ -68,7 +68,7 @@ enum Step {
 #[derive(Debug, Default)]
 struct Progress {
     /// The partitions that the coordinator has added to the transaction. Only version 1 of the protocol needs them.
-    partitions: BTreeSet<Place>,
+    partitions: BTreeSet<QueueIndex>,
     /// The groups that the coordinator has added to the transaction. Only version 1 of the protocol needs them.
     groups: BTreeSet<String>,
     /// Offsets that the group coordinator has not accepted yet, oldest first.
@@ -111,9 +111,9 @@ impl Transactions {
         }
     }
 
-    /// Whether the batches of the partition at `place` may be sent now.
-    pub(super) fn may_write(&self, place: Place) -> bool {
-        self.is_writing() && (self.flow == TransactionFlow::V2 || self.progress.partitions.contains(&place))
+    /// Whether the batches of the partition at `queue_index` may be sent now.
+    pub(super) fn may_write(&self, queue_index: QueueIndex) -> bool {
+        self.is_writing() && (self.flow == TransactionFlow::V2 || self.progress.partitions.contains(&queue_index))
     }
 
     fn is_writing(&self) -> bool {

@@ -11,7 +11,7 @@ use millrace_types::{Instant, TransactionFlow, TransactionOutcome};
 use super::{Step, TransactionState, Transactions};
 use crate::core::cluster::Target;
 use crate::core::producer::ProducerCore;
-use crate::core::producer::accumulator::Place;
+use crate::core::producer::accumulator::QueueIndex;
 use crate::error::ClientError;
 use crate::model::GroupOffsets;
 use crate::wire::text;
@@ -59,8 +59,8 @@ impl ProducerCore {
             transactions.progress.needs_new_epoch = true;
             self.calls.cancel(call);
         }
-        for place in self.active() {
-            for batch in self.accumulator.queue(place).map(|queue| queue.drain()).unwrap_or_default() {
+        for queue_index in self.active() {
+            for batch in self.accumulator.queue(queue_index).map(|queue| queue.drain()).unwrap_or_default() {
                 self.give_up(batch, error.clone());
             }
         }
@@ -82,9 +82,9 @@ impl ProducerCore {
 
     /// Returns the next step that adds partitions or offsets to the transaction, if one is needed.
     fn next_part(&self, transactions: &Transactions) -> Option<Step> {
-        let places: Vec<Place> = self.schedule.unadded.iter().copied().collect();
-        if !places.is_empty() {
-            return Some(Step::AddPartitions(places));
+        let queue_indexes: Vec<QueueIndex> = self.schedule.unadded.iter().copied().collect();
+        if !queue_indexes.is_empty() {
+            return Some(Step::AddPartitions(queue_indexes));
         }
         if !transactions.progress.unchecked.is_empty() {
             return Some(Step::CheckTopics);
@@ -106,12 +106,12 @@ impl ProducerCore {
                     .with_producer_id(producer.into())
                     .with_producer_epoch(epoch),
             ),
-            Step::AddPartitions(places) => RequestKind::AddPartitionsToTxn(
+            Step::AddPartitions(queue_indexes) => RequestKind::AddPartitionsToTxn(
                 m::AddPartitionsToTxnRequest::default()
                     .with_v3_and_below_transactional_id(id)
                     .with_v3_and_below_producer_id(producer.into())
                     .with_v3_and_below_producer_epoch(epoch)
-                    .with_v3_and_below_topics(self.topics_to_add(places)),
+                    .with_v3_and_below_topics(self.topics_to_add(queue_indexes)),
             ),
             Step::AddGroup(group) => RequestKind::AddOffsetsToTxn(
                 m::AddOffsetsToTxnRequest::default()
@@ -146,10 +146,13 @@ impl ProducerCore {
         Some((Target::TransactionCoordinator(Arc::clone(&transactions.id)), request))
     }
 
-    fn topics_to_add(&self, places: &[Place]) -> Vec<m::add_partitions_to_txn_request::AddPartitionsToTxnTopic> {
+    fn topics_to_add(
+        &self,
+        queue_indexes: &[QueueIndex],
+    ) -> Vec<m::add_partitions_to_txn_request::AddPartitionsToTxnTopic> {
         let mut topics: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
-        for place in places {
-            topics.entry(self.accumulator.topic(*place)).or_default().push(place.1);
+        for queue_index in queue_indexes {
+            topics.entry(self.accumulator.topic(*queue_index)).or_default().push(queue_index.1);
         }
         let row = |(name, partitions): (Arc<str>, Vec<i32>)| {
             m::add_partitions_to_txn_request::AddPartitionsToTxnTopic::default()

@@ -48,7 +48,7 @@ impl ProducerCore {
                 self.cluster.transaction_flow = transactions.flow;
                 transactions.state = TransactionState::Ready;
             }
-            Step::AddPartitions(places) => progress.partitions.extend(places),
+            Step::AddPartitions(queue_indexes) => progress.partitions.extend(queue_indexes),
             Step::AddGroup(group) => drop(progress.groups.insert(group)),
             Step::CommitOffsets => {
                 progress.unchecked.extend(progress.offsets.pop_front().into_iter().flat_map(|it| it.topic_ids))
@@ -70,8 +70,8 @@ impl ProducerCore {
         self.identities.set(identity);
         // No batch is left at this point. A queue may still wait for a restart of its sequence, or for the response to
         // a batch that has timed out.
-        for place in self.active() {
-            if let Some(queue) = self.accumulator.queue(place) {
+        for queue_index in self.active() {
+            if let Some(queue) = self.accumulator.queue(queue_index) {
                 *queue = PartitionQueue::default();
             }
         }

@@ -6,11 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use millrace_metadata::{Image, TopicIds, apply, plan};
 use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
-use millrace_storage::joining::{self, Affiliation, Blank, Joined};
+use millrace_storage::joining::{self, Affiliation, Joined, Unformatted};
 use millrace_storage::{CrashKind, DiskError, FaultPlan, SimDisk};
 use millrace_types::{BrokerId, DirectoryId, Random};
 
-use super::super::{Answers, Binding, JoinEffect, JoinEvent, JoinOptions, Joiner, Knock, Member, Reply, Wait};
+use super::super::{
+    Answers, Binding, DiscoveryRequest, JoinBlocker, JoinEffect, JoinEvent, JoinOptions, Joiner, Member, Reply,
+};
 use super::model::open_clusters;
 use super::{address, directory, founded};
 use crate::directory::{Contact, Directory};
@@ -24,13 +26,14 @@ enum Event {
     Wipe,
     /// An event for a `Joiner`. The number identifies the process start; events for an earlier start are dropped.
     Core(u64, JoinEvent),
-    /// A knock arrives. The fields are the sender's machine, the sender's process start, its token, and the knock.
-    Knock(usize, u64, u64, Knock),
+    /// A discovery request arrives. The fields are the sender's machine, the sender's process start, its token, and the
+    /// discovery request.
+    DiscoveryRequest(usize, u64, u64, DiscoveryRequest),
 }
 
 enum Process {
     Down,
-    Blank(Box<Joiner>, DirectoryId),
+    Unformatted(Box<Joiner>, DirectoryId),
     Bound(Member),
 }
 
@@ -50,7 +53,7 @@ struct World {
     images: BTreeMap<String, Image>,
     /// Each data directory that has ever joined or founded a cluster.
     bound: BTreeMap<DirectoryId, Member>,
-    reports: Vec<(u64, Wait)>,
+    reports: Vec<(u64, JoinBlocker)>,
 }
 
 impl World {
@@ -98,10 +101,10 @@ impl World {
                 self.machines[place].disk = SimDisk::new(self.now, FaultPlan::default());
                 self.crash(place);
             }
-            Event::Knock(from, start, token, knock) => {
+            Event::DiscoveryRequest(from, start, token, discovery) => {
                 let is_lost = self.now < CALM && self.random.below(20) == 0;
                 let answers =
-                    self.answer(place, &knock).and_then(|all| if is_lost { Err("lost".into()) } else { Ok(all) });
+                    self.answer(place, &discovery).and_then(|all| if is_lost { Err("lost".into()) } else { Ok(all) });
                 self.send(from, Event::Core(start, JoinEvent::Answered { token, answers }));
             }
         }
@@ -117,9 +120,9 @@ impl World {
 
     fn start(&mut self, place: usize) -> Result<(), DiskError> {
         let disk = self.machines[place].disk.clone();
-        let blank = match joining::affiliation(&disk).unwrap() {
-            Affiliation::Empty => Blank { directory_id: directory(self.random.number().into()), names: None },
-            Affiliation::Blank(blank) => blank,
+        let unformatted = match joining::affiliation(&disk).unwrap() {
+            Affiliation::Empty => Unformatted { directory_id: directory(self.random.number().into()), names: None },
+            Affiliation::Unformatted(unformatted) => unformatted,
             Affiliation::Removed(_) => panic!("nobody is removed"),
             Affiliation::Bound(identity) => {
                 let Joined { broker_id: broker, founder, .. } = identity.joined.unwrap();
@@ -132,30 +135,32 @@ impl World {
                 return Ok(());
             }
         };
-        assert!(!self.bound.contains_key(&blank.directory_id), "I25: a bound directory is blank again");
+        assert!(!self.bound.contains_key(&unformatted.directory_id), "I25: a bound directory is unformatted again");
         if self.now < CALM && self.random.below(4) == 0 {
             disk.set_power_off_after(Some(self.random.number() % 25));
         }
-        joining::store_blank(&disk, blank)?;
+        joining::store_unformatted(&disk, unformatted)?;
         let (seeds, new_cluster_id) = ((0..5).map(address).collect(), self.random.number().to_string());
-        let Blank { directory_id: directory, names } = blank;
+        let Unformatted { directory_id: directory, names } = unformatted;
         let options = JoinOptions { directory, names, address: address(place), id: None, seeds, new_cluster_id };
-        self.machines[place].process = Process::Blank(Box::new(Joiner::new(options)), directory);
+        self.machines[place].process = Process::Unformatted(Box::new(Joiner::new(options)), directory);
         self.step(place, JoinEvent::Start)
     }
 
     fn step(&mut self, place: usize, event: JoinEvent) -> Result<(), DiskError> {
-        let Machine { disk, process: Process::Blank(joiner, id), start } = &mut self.machines[place] else {
+        let Machine { disk, process: Process::Unformatted(joiner, id), start } = &mut self.machines[place] else {
             return Ok(());
         };
         let (disk, directory_id, start, mut effects) = (disk.clone(), *id, *start, Vec::new());
         joiner.step(at_ms(self.now), event, &mut effects);
         for effect in effects {
             match effect {
-                JoinEffect::Knock { token, to, knock } => {
-                    self.send(to.port.into(), Event::Knock(place, start, token, knock))
+                JoinEffect::DiscoveryRequest { token, to, discovery } => {
+                    self.send(to.port.into(), Event::DiscoveryRequest(place, start, token, discovery))
                 }
-                JoinEffect::Name(founder) => joining::store_blank(&disk, Blank { directory_id, names: Some(founder) })?,
+                JoinEffect::Name(founder) => {
+                    joining::store_unformatted(&disk, Unformatted { directory_id, names: Some(founder) })?
+                }
                 JoinEffect::Bind(Binding { cluster_id, broker: broker_id, founder, founders, .. }) => {
                     assert_eq!(founders.len(), if founder == directory_id { 5 } else { 0 });
                     joining::bind(
@@ -178,15 +183,15 @@ impl World {
         Ok(())
     }
 
-    fn answer(&mut self, place: usize, knock: &Knock) -> Answers {
+    fn answer(&mut self, place: usize, discovery: &DiscoveryRequest) -> Answers {
         let me = match &mut self.machines[place].process {
             Process::Down => return Err("down".to_owned()),
-            Process::Blank(joiner, _) => return Ok(vec![joiner.answer(knock).unwrap()]),
+            Process::Unformatted(joiner, _) => return Ok(vec![joiner.answer(discovery).unwrap()]),
             Process::Bound(me) => me,
         };
         let image = self.images.get_mut(&me.cluster_id).unwrap();
         let directory = Directory::new(image.clone());
-        Ok(vec![match me.answer(&directory, knock) {
+        Ok(vec![match me.answer(&directory, discovery) {
             Reply::Answer { answer, .. } => answer,
             Reply::Submit(command) => {
                 let planned = plan(image, &mut TopicIds::new(1), *command);
@@ -244,7 +249,7 @@ fn a_seed_that_never_starts_is_named_after_three_seconds_and_then_rarely() {
     world.now = CALM;
     (0..4).for_each(|place| world.at(CALM, place, Event::Start));
     world.run(CALM + 40_000);
-    let expected = Wait::Silent(vec![(address(4), "down".to_owned())]);
+    let expected = JoinBlocker::Silent(vec![(address(4), "down".to_owned())]);
     assert!(world.images.is_empty() && world.reports.iter().all(|(_, wait)| *wait == expected));
     let seconds: Vec<u64> = world.reports.iter().map(|(at, _)| (at - CALM) / 1_000).collect();
     assert_eq!(seconds, [3, 3, 3, 3, 33, 33, 33, 33]);

@@ -6,21 +6,22 @@ use std::sync::Arc;
 
 use millrace_metadata::membership::{MembershipChange, MembershipResult};
 use millrace_metadata::{
-    Change, Command, CommandResult, CreateTopics, Entry, Image, ItemError, Local, NewTopic, TopicIds, apply, plan,
+    Change, Command, CommandResult, CreateTopics, Entry, Image, ItemError, LocalState, NewTopic, TopicIds, apply, plan,
 };
 use millrace_replica::Core;
 use millrace_replica::testing::at_ms;
 use millrace_types::{BrokerId, ErrorCode};
 
 use super::super::{
-    Answer, BlankAnswer, Greeted, Greeter, Knock, Loner, LonerDecision, Member, Purpose, Reply, Verdict, Wait,
+    AddressFinder, Answer, DiscoveryOutcome, DiscoveryRequest, JoinBlocker, JoinDecision, Member, Purpose, Reply,
+    SoleBroker, SoleBrokerDecision, UnformattedAnswer,
 };
 use super::{address, directory, founded, member, registration};
 use crate::directory::{Contact, Directory};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::sessions::{
     Hello, LENGTH_LEN, LocalBroker, PROTOCOL, PeerSettings, Sessions, SessionsEffect, SessionsEvent, SocketEffect,
-    Start, hello_frame,
+    StartId, hello_frame,
 };
 
 /// Returns a `Directory` whose metadata has registered the brokers 1 to `count`, and has then applied `changes`.
@@ -28,7 +29,7 @@ fn knowing(count: u16, changes: Vec<Change>) -> Directory {
     let mut image = founded(&member(1));
     let all = (1..=count).map(|id| registration(&member(id))).chain(changes).collect();
     apply(&mut image, &Entry::new(all)).unwrap();
-    let known = Directory::new(Image::new(Local::default()));
+    let known = Directory::new(Image::new(LocalState::default()));
     known.publish_image(Arc::new(image));
     known
 }
@@ -37,14 +38,14 @@ fn moved(id: u16, place: usize) -> Member {
     Member { contact: Contact { incarnation: 2, address: address(place), ..member(id).contact }, ..member(id) }
 }
 
-fn answer(by: &Member, known: &Directory, knock: &Knock) -> (Answer, bool) {
-    match by.answer(known, knock) {
-        Reply::Answer { answer, has_news } => (answer, has_news),
+fn answer(by: &Member, known: &Directory, discovery: &DiscoveryRequest) -> (Answer, bool) {
+    match by.answer(known, discovery) {
+        Reply::Answer { answer, has_changes } => (answer, has_changes),
         Reply::Submit(command) => panic!("{command:?}"),
     }
 }
 
-fn verdict(answer: &Answer) -> (Verdict, usize) {
+fn verdict(answer: &Answer) -> (JoinDecision, usize) {
     answer.bound().map(|bound| (bound.verdict.clone(), bound.contacts.len())).unwrap()
 }
 
@@ -52,9 +53,11 @@ fn verdict(answer: &Answer) -> (Verdict, usize) {
 fn only_an_unreachable_broker_moves() {
     let known = knowing(2, Vec::new());
     known.hints().set_reachable(BrokerId(2), true);
-    let (refused, has_news) = answer(&member(1), &known, &moved(2, 7).greeting());
-    assert!(!has_news && matches!(verdict(&refused), (Verdict::Duplicate(why), 0) if why.contains("is a copy")));
-    assert_eq!(verdict(&answer(&member(1), &known, &member(2).greeting()).0), (Verdict::Noted, 2));
+    let (refused, has_changes) = answer(&member(1), &known, &moved(2, 7).greeting());
+    assert!(
+        !has_changes && matches!(verdict(&refused), (JoinDecision::Duplicate(why), 0) if why.contains("is a copy"))
+    );
+    assert_eq!(verdict(&answer(&member(1), &known, &member(2).greeting()).0), (JoinDecision::Noted, 2));
     assert!(!answer(&member(1), &known, &moved(1, 7).greeting()).1, "a copy of the receiver");
 
     known.hints().set_reachable(BrokerId(2), false);
@@ -63,15 +66,15 @@ fn only_an_unreachable_broker_moves() {
 }
 
 #[test]
-fn strangers_and_removed_brokers_learn_no_address() {
+fn unauthenticated_clients_and_removed_brokers_learn_no_address() {
     let known = knowing(3, vec![Change::Membership(MembershipChange::RemoveBroker(BrokerId(3)))]);
-    let ask = |knock: &Knock| verdict(&answer(&member(1), &known, knock).0);
-    let stranger = Member { cluster_id: "other".to_owned(), ..moved(2, 7) }.greeting();
-    assert!(matches!(ask(&stranger), (Verdict::Later(_), 0)));
-    assert_eq!(ask(&Knock { purpose: Purpose::Ask, ..stranger }), (Verdict::Noted, 0));
-    assert_eq!(ask(&member(3).greeting()), (Verdict::Removed, 0));
-    let earlier_disk = Knock { directory: directory(9), ..member(3).greeting() };
-    assert!(matches!(ask(&earlier_disk), (Verdict::Later(why), 0) if why.contains("was removed")));
+    let ask = |discovery: &DiscoveryRequest| verdict(&answer(&member(1), &known, discovery).0);
+    let outsider = Member { cluster_id: "other".to_owned(), ..moved(2, 7) }.greeting();
+    assert!(matches!(ask(&outsider), (JoinDecision::Later(_), 0)));
+    assert_eq!(ask(&DiscoveryRequest { purpose: Purpose::Ask, ..outsider }), (JoinDecision::Noted, 0));
+    assert_eq!(ask(&member(3).greeting()), (JoinDecision::Removed, 0));
+    let earlier_disk = DiscoveryRequest { directory: directory(9), ..member(3).greeting() };
+    assert!(matches!(ask(&earlier_disk), (JoinDecision::Later(why), 0) if why.contains("was removed")));
     assert_eq!(known.contacts().all(), [member(1).contact, member(2).contact]);
 }
 
@@ -81,55 +84,56 @@ fn an_applicant_hears_whether_to_try_again() {
     let after = |result| verdict(&member(1).admitted(&known, &result));
     let failed = |code| after(CommandResult::Failed(ItemError::new(code, "why")));
     let admitted = CommandResult::Membership(MembershipResult::Admitted(BrokerId(3)));
-    assert_eq!(after(admitted), (Verdict::Admitted(BrokerId(3)), 2));
-    assert_eq!(failed(ErrorCode::DuplicateBrokerRegistration), (Verdict::Later("why".into()), 0));
-    assert_eq!(failed(ErrorCode::InvalidRegistration), (Verdict::Refused("why".into()), 0));
-    let join = Knock { purpose: Purpose::Join { cluster_id: "c".into(), id: None }, ..member(3).greeting() };
-    let unfounded = Directory::new(Image::new(Local::default()));
-    assert!(matches!(verdict(&answer(&member(1), &unfounded, &join).0), (Verdict::Later(_), 0)));
+    assert_eq!(after(admitted), (JoinDecision::Admitted(BrokerId(3)), 2));
+    assert_eq!(failed(ErrorCode::DuplicateBrokerRegistration), (JoinDecision::Later("why".into()), 0));
+    assert_eq!(failed(ErrorCode::InvalidRegistration), (JoinDecision::Refused("why".into()), 0));
+    let join = DiscoveryRequest { purpose: Purpose::Join { cluster_id: "c".into(), id: None }, ..member(3).greeting() };
+    let unfounded = Directory::new(Image::new(LocalState::default()));
+    assert!(matches!(verdict(&answer(&member(1), &unfounded, &join).0), (JoinDecision::Later(_), 0)));
 }
 
 #[test]
-fn a_broker_learns_a_new_address_from_a_third_one_and_then_stops_knocking() {
+fn a_broker_learns_a_new_address_from_a_third_one_and_then_stops_discovery_server() {
     let (own, third) = (knowing(3, Vec::new()), knowing(3, Vec::new()));
     third.contacts().introduce(moved(3, 7).contact);
     own.hints().set_reachable(BrokerId(2), true);
-    let mut greeter = Greeter::new(member(1), vec![address(9)]);
-    assert_eq!(greeter.due(at_ms(0).instant, &own), [2, 3, 9].map(address));
-    assert_eq!(greeter.due(at_ms(5_000).instant, &own), [], "the knocks have not ended");
-    let answers = Ok(vec![answer(&member(2), &third, &greeter.knock()).0]);
-    assert!(greeter.answered(at_ms(5_000).instant, &own, &address(2), &answers).has_news);
-    assert_eq!(greeter.due(at_ms(5_100).instant, &own), [], "the pause has doubled");
-    assert_eq!(greeter.due(at_ms(5_200).instant, &own), [2, 7].map(address));
-    greeter.answered(at_ms(5_200).instant, &own, &address(2), &answers);
+    let mut address_finder = AddressFinder::new(member(1), vec![address(9)]);
+    assert_eq!(address_finder.due(at_ms(0).instant, &own), [2, 3, 9].map(address));
+    assert_eq!(address_finder.due(at_ms(5_000).instant, &own), [], "the requests have not ended");
+    let answers = Ok(vec![answer(&member(2), &third, &address_finder.discovery()).0]);
+    assert!(address_finder.answered(at_ms(5_000).instant, &own, &address(2), &answers).has_changes);
+    assert_eq!(address_finder.due(at_ms(5_100).instant, &own), [], "the pause has doubled");
+    assert_eq!(address_finder.due(at_ms(5_200).instant, &own), [2, 7].map(address));
+    address_finder.answered(at_ms(5_200).instant, &own, &address(2), &answers);
     own.hints().set_reachable(BrokerId(3), true);
-    assert_eq!(greeter.due(at_ms(60_000).instant, &own), []);
+    assert_eq!(address_finder.due(at_ms(60_000).instant, &own), []);
 }
 
 #[test]
-fn a_broker_does_not_knock_before_the_upgrade_is_finalized() {
+fn a_broker_does_not_discovery_before_the_upgrade_is_finalized() {
     let own = knowing(2, vec![Change::Membership(MembershipChange::SetFeature(0))]);
-    assert_eq!(Greeter::new(member(1), vec![address(9)]).due(at_ms(0).instant, &own), []);
-    let empty = Directory::new(Image::new(Local::default()));
-    assert_eq!(Greeter::new(member(1), vec![address(9)]).due(at_ms(0).instant, &empty), [address(9)]);
+    assert_eq!(AddressFinder::new(member(1), vec![address(9)]).due(at_ms(0).instant, &own), []);
+    let empty = Directory::new(Image::new(LocalState::default()));
+    assert_eq!(AddressFinder::new(member(1), vec![address(9)]).due(at_ms(0).instant, &empty), [address(9)]);
 }
 
 #[test]
 fn a_lasting_refusal_is_reported_once_a_minute() {
     let own = knowing(2, Vec::new());
-    let mut greeter = Greeter::new(member(1), Vec::new());
-    let stranger = Member { cluster_id: "other".to_owned(), ..member(2) };
-    let answers = Ok(vec![Answer::Bound(stranger.stated(Verdict::Removed))]);
-    let greeted = [0, 1_000, 2_000, 61_000].map(|ms| greeter.answered(at_ms(ms).instant, &own, &address(2), &answers));
+    let mut address_finder = AddressFinder::new(member(1), Vec::new());
+    let outsider = Member { cluster_id: "other".to_owned(), ..member(2) };
+    let answers = Ok(vec![Answer::Bound(outsider.stated(JoinDecision::Removed))]);
+    let greeted =
+        [0, 1_000, 2_000, 61_000].map(|ms| address_finder.answered(at_ms(ms).instant, &own, &address(2), &answers));
     let refusal = Some("it belongs to cluster other, and this broker to c".to_owned());
-    let (quiet, reported) = (Greeted::default(), Greeted { refusal, ..Greeted::default() });
+    let (quiet, reported) = (DiscoveryOutcome::default(), DiscoveryOutcome { refusal, ..DiscoveryOutcome::default() });
     assert_eq!(greeted, [quiet.clone(), reported.clone(), quiet, reported]);
 }
 
 #[test]
 fn a_broker_that_has_not_read_the_log_yet_refuses_no_member() {
     let is_refused = |known: Directory, cluster_id: &str| {
-        let (starts, reported) = (vec![Start { incarnation: 1, nonce: 1 }], BTreeMap::new());
+        let (starts, reported) = (vec![StartId { incarnation: 1, nonce: 1 }], BTreeMap::new());
         let (broker, to, generation) = (BrokerId(3), BrokerId(4), 0);
         let local = LocalBroker {
             cluster_id: "c".to_owned(),
@@ -141,69 +145,78 @@ fn a_broker_that_has_not_read_the_log_yet_refuses_no_member() {
         };
         let mut sessions = Sessions::new(&local, [], &[], &PeerSettings::default(), Arc::new(known), 1);
         let (cluster_id, protocol, directory) = (cluster_id.to_owned(), PROTOCOL, directory(3));
-        let (shard, shards, attempt) = (0, 2, 1);
-        let hello = Hello { cluster_id, protocol, broker, to, directory, starts, generation, shard, shards, attempt };
+        let (channel, channels, attempt) = (0, 2, 1);
+        let hello =
+            Hello { cluster_id, protocol, broker, to, directory, starts, generation, channel, channels, attempt };
         let (frame, mut effects) = (hello_frame(&hello).slice(LENGTH_LEN..), Vec::new());
         sessions.step(at_ms(0), SessionsEvent::Accepted { connection: 1, frame }, &mut effects);
         effects.iter().any(|effect| matches!(effect, SessionsEffect::Socket(SocketEffect::Write { .. })))
     };
-    let empty = || Directory::new(Image::new(Local::default()));
+    let empty = || Directory::new(Image::new(LocalState::default()));
     assert!(!is_refused(empty(), "c"));
     assert!(is_refused(empty(), "other") && is_refused(knowing(2, Vec::new()), "c"));
 }
 
-fn loner(id: u16, has_topic: bool) -> Loner {
+fn sole_broker(id: u16, has_topic: bool) -> SoleBroker {
     let me = Member { cluster_id: id.to_string(), ..member(id) };
     let mut image = founded(&me);
     let (assignments, configs) = (Vec::new(), Vec::new());
     let topic = NewTopic { name: "t".to_owned(), partitions: 1, replication_factor: 1, assignments, configs };
     let create = Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: !has_topic });
     plan(&image, &mut TopicIds::new(1), create).entry.iter().for_each(|entry| apply(&mut image, entry).unwrap());
-    Loner::of(&image, &me.cluster_id, me.contact.directory, me.contact.address).unwrap()
+    SoleBroker::of(&image, &me.cluster_id, me.contact.directory, me.contact.address).unwrap()
 }
 
 #[test]
 fn of_two_empty_clusters_the_greater_id_yields_and_one_with_topics_never_does() {
-    let decide = |me: &Loner, others: &[Option<Answer>]| {
+    let decide = |me: &SoleBroker, others: &[Option<Answer>]| {
         let result = |answer: &Option<Answer>| answer.clone().map(|one| vec![one]).ok_or_else(|| "down".to_owned());
         let results: BTreeMap<_, _> = (7..).map(address).zip(others.iter().map(result)).collect();
         me.decide(&[(address(0), Ok(vec![me.answer()]))].into_iter().chain(results).collect::<Vec<_>>())
     };
-    let (low, high, full) = (loner(1, false), loner(2, false), loner(3, true));
-    let running = Some(Answer::Bound(member(4).stated(Verdict::Noted)));
-    assert_eq!(decide(&full, &[running.clone(), None]), LonerDecision::Refuse(address(7), "c".to_owned()));
-    assert_eq!(decide(&full, &[Some(low.answer()), None]), LonerDecision::Start);
-    assert_eq!(decide(&high, &[Some(low.answer())]), LonerDecision::Yield);
-    assert_eq!(decide(&low, &[Some(high.answer())]), LonerDecision::Wait(Wait::Undecided(address(7))));
-    assert_eq!(decide(&low, &[Some(full.answer())]), LonerDecision::Yield);
-    assert_eq!(decide(&low, &[None, running]), LonerDecision::Yield);
-    assert!(matches!(decide(&low, &[None]), LonerDecision::Wait(Wait::EmptyCluster(_))));
-    let blank = BlankAnswer { directory: directory(5), address: address(5), names: None, seeds: Vec::new() };
-    let blank = Some(Answer::Blank(blank));
-    assert!(matches!(decide(&low, &[blank.clone(), None]), LonerDecision::Wait(Wait::EmptyCluster(_))));
-    assert_eq!(decide(&low, &[blank]), LonerDecision::Start);
-    assert_eq!(Loner::of(&knowing(2, Vec::new()).image(), "c", directory(1), address(1)), None);
+    let (low, high, full) = (sole_broker(1, false), sole_broker(2, false), sole_broker(3, true));
+    let running = Some(Answer::Bound(member(4).stated(JoinDecision::Noted)));
+    assert_eq!(decide(&full, &[running.clone(), None]), SoleBrokerDecision::Refuse(address(7), "c".to_owned()));
+    assert_eq!(decide(&full, &[Some(low.answer()), None]), SoleBrokerDecision::Start);
+    assert_eq!(decide(&high, &[Some(low.answer())]), SoleBrokerDecision::Yield);
+    assert_eq!(decide(&low, &[Some(high.answer())]), SoleBrokerDecision::Wait(JoinBlocker::Undecided(address(7))));
+    assert_eq!(decide(&low, &[Some(full.answer())]), SoleBrokerDecision::Yield);
+    assert_eq!(decide(&low, &[None, running]), SoleBrokerDecision::Yield);
+    assert!(matches!(decide(&low, &[None]), SoleBrokerDecision::Wait(JoinBlocker::EmptyCluster(_))));
+    let unformatted =
+        UnformattedAnswer { directory: directory(5), address: address(5), names: None, seeds: Vec::new() };
+    let unformatted = Some(Answer::Unformatted(unformatted));
+    assert!(matches!(
+        decide(&low, &[unformatted.clone(), None]),
+        SoleBrokerDecision::Wait(JoinBlocker::EmptyCluster(_))
+    ));
+    assert_eq!(decide(&low, &[unformatted]), SoleBrokerDecision::Start);
+    assert_eq!(SoleBroker::of(&knowing(2, Vec::new()).image(), "c", directory(1), address(1)), None);
 }
 
 #[test]
 fn a_copy_of_a_broker_that_is_alone_yields_or_is_refused() {
-    let decide = |me: &Loner, other: Answer| me.decide(&[(address(7), Ok(vec![me.answer(), other]))]);
-    let answer_at = |place, loner: &Loner| {
-        let mut other = loner.answer().bound().cloned().unwrap();
+    let decide = |me: &SoleBroker, other: Answer| me.decide(&[(address(7), Ok(vec![me.answer(), other]))]);
+    let answer_at = |place, sole_broker: &SoleBroker| {
+        let mut other = sole_broker.answer().bound().cloned().unwrap();
         other.contacts[0].address = address(place);
         Answer::Bound(other)
     };
-    let (empty, full, refused) = (loner(2, false), loner(2, true), LonerDecision::RefuseCopy(address(7)));
+    let (empty, full, refused) =
+        (sole_broker(2, false), sole_broker(2, true), SoleBrokerDecision::RefuseCopy(address(7)));
     let cluster_id = empty.answer().bound().unwrap().cluster_id.clone();
     for running in [2, 4] {
         let running =
-            Answer::Bound(Member { cluster_id: cluster_id.clone(), ..member(running) }.stated(Verdict::Noted));
-        assert_eq!([decide(&empty, running.clone()), decide(&full, running)], [LonerDecision::Yield, refused.clone()]);
+            Answer::Bound(Member { cluster_id: cluster_id.clone(), ..member(running) }.stated(JoinDecision::Noted));
+        assert_eq!(
+            [decide(&empty, running.clone()), decide(&full, running)],
+            [SoleBrokerDecision::Yield, refused.clone()]
+        );
     }
-    assert_eq!(decide(&empty, answer_at(1, &empty)), LonerDecision::Yield);
-    assert_eq!(decide(&empty, answer_at(3, &empty)), LonerDecision::Start);
-    assert_eq!(decide(&empty, answer_at(3, &full)), LonerDecision::Yield);
-    assert_eq!(decide(&full, answer_at(1, &empty)), LonerDecision::Start);
+    assert_eq!(decide(&empty, answer_at(1, &empty)), SoleBrokerDecision::Yield);
+    assert_eq!(decide(&empty, answer_at(3, &empty)), SoleBrokerDecision::Start);
+    assert_eq!(decide(&empty, answer_at(3, &full)), SoleBrokerDecision::Yield);
+    assert_eq!(decide(&full, answer_at(1, &empty)), SoleBrokerDecision::Start);
     assert_eq!(decide(&full, answer_at(3, &full)), refused);
 }
 

@@ -8,7 +8,7 @@ mod search;
 mod wire;
 
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange};
-use millrace_metadata::{Broker, BrokerRole, Change, Entry, Image, Local, PeerAddress, apply};
+use millrace_metadata::{Broker, BrokerRole, Change, Entry, Image, LocalState, PeerAddress, apply};
 use millrace_types::{BrokerId, DirectoryId};
 use uuid::Uuid;
 
@@ -51,7 +51,7 @@ fn registration(member: &Member) -> Change {
 pub(crate) fn founded(founder: &Member) -> Image {
     let genesis = Change::Genesis { cluster_id: founder.cluster_id.clone(), acceptors: Vec::new(), level: 0 };
     let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
-    let mut image = Image::new(Local::default());
+    let mut image = Image::new(LocalState::default());
     apply(&mut image, &Entry::new(vec![genesis, registration(founder), level])).unwrap();
     image
 }

@@ -1,5 +1,5 @@
-//! A model of brokers without a clock, for the state search and the scripted races. Blank brokers (those without a
-//! cluster) run the real rules.
+//! A model of brokers without a clock, for the state search and the scripted races. Unformatted brokers (those without
+//! a cluster) run the real rules.
 //!
 //! A broker that has a cluster admits every broker that asks to join. A cluster is *open* once a majority of its
 //! founding brokers has joined it, as in the real metadata log (membership J8). A broker keeps an answer until the next
@@ -7,14 +7,14 @@
 
 use millrace_types::{BrokerId, DirectoryId};
 
-use super::super::blank::{Blank, Decision};
-use super::super::{Answer, BoundAnswer, JoinOptions, Knock, Purpose, Verdict};
+use super::super::unformatted::{Decision, Unformatted};
+use super::super::{Answer, BoundAnswer, DiscoveryRequest, JoinDecision, JoinOptions, Purpose};
 use super::{address, directory};
 
 #[derive(Debug, Clone)]
 pub(super) enum Node {
-    Blank {
-        rules: Box<Blank>,
+    Unformatted {
+        rules: Box<Unformatted>,
         /// The options of the next start, which hold the durable state.
         stored: Box<JoinOptions>,
     },
@@ -31,13 +31,13 @@ impl Node {
         let (directory, seeds) = (directory(id), seeds.into_iter().map(address).collect());
         let (address, new_cluster_id) = (address(place), directory.to_string());
         let stored = JoinOptions { directory, names: None, address, id: None, seeds, new_cluster_id };
-        Self::Blank { rules: Box::new(Blank::new(stored.clone())), stored: Box::new(stored) }
+        Self::Unformatted { rules: Box::new(Unformatted::new(stored.clone())), stored: Box::new(stored) }
     }
 
     /// The founder of the broker's cluster; `None` if it has no cluster.
     pub(super) const fn founder(&self) -> Option<DirectoryId> {
         match self {
-            Self::Blank { .. } => None,
+            Self::Unformatted { .. } => None,
             Self::Bound { founder, .. } => Some(*founder),
         }
     }
@@ -45,35 +45,35 @@ impl Node {
     /// The number that serves as the broker's address; `None` once the broker has a cluster.
     pub(super) fn place(&self) -> Option<usize> {
         match self {
-            Self::Blank { stored, .. } => Some(stored.address.port.into()),
+            Self::Unformatted { stored, .. } => Some(stored.address.port.into()),
             Self::Bound { .. } => None,
         }
     }
 
-    pub(super) fn rules(&mut self) -> Option<&mut Blank> {
+    pub(super) fn rules(&mut self) -> Option<&mut Unformatted> {
         match self {
-            Self::Blank { rules, .. } => Some(rules),
+            Self::Unformatted { rules, .. } => Some(rules),
             Self::Bound { .. } => None,
         }
     }
 
-    pub(super) fn answer(&mut self, knock: &Knock) -> Answer {
+    pub(super) fn answer(&mut self, discovery: &DiscoveryRequest) -> Answer {
         match self {
-            Self::Blank { rules, .. } => rules.answer(knock),
+            Self::Unformatted { rules, .. } => rules.answer(discovery),
             &mut Self::Bound { directory, founder } => {
                 let cluster_id = founder.to_string();
-                let admits = knock.purpose == Purpose::Join { cluster_id: cluster_id.clone(), id: None };
-                let verdict = if admits { Verdict::Admitted(BrokerId(2)) } else { Verdict::Noted };
+                let admits = discovery.purpose == Purpose::Join { cluster_id: cluster_id.clone(), id: None };
+                let verdict = if admits { JoinDecision::Admitted(BrokerId(2)) } else { JoinDecision::Noted };
                 let contacts = Vec::new();
                 Answer::Bound(BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts })
             }
         }
     }
 
-    /// Lets a blank broker take its next step. A broker that has a cluster takes none, so no directory joins twice
-    /// (I25).
+    /// Lets an unformatted broker take its next step. A broker that has a cluster takes none, so no directory joins
+    /// twice (I25).
     pub(super) fn decide(&mut self) -> Option<Decision> {
-        let Self::Blank { rules, stored } = self else { return None };
+        let Self::Unformatted { rules, stored } = self else { return None };
         let decision = rules.decide();
         match &decision {
             Decision::Name(founder) => stored.names = Some(*founder),
@@ -89,8 +89,8 @@ impl Node {
     }
 
     pub(super) fn crash(&mut self) {
-        if let Self::Blank { rules, stored } = self {
-            **rules = Blank::new((**stored).clone());
+        if let Self::Unformatted { rules, stored } = self {
+            **rules = Unformatted::new((**stored).clone());
         }
     }
 }

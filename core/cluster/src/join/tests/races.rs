@@ -1,7 +1,7 @@
 //! One scripted test for each race that could found two clusters without the founding rules (membership J5 to J8).
 
-use super::super::blank::Decision;
-use super::super::{Knock, Purpose, Wait};
+use super::super::unformatted::Decision;
+use super::super::{DiscoveryRequest, JoinBlocker, Purpose};
 use super::model::{Node, open_clusters};
 use super::{address, directory, member};
 use crate::mutation::{Mutation, assert_noticed};
@@ -16,28 +16,28 @@ impl Places {
         Self((0..count).zip(1..).map(|(place, id)| Node::new(place, id * 10, 0..count)).collect())
     }
 
-    /// Lets the broker at place `from` send a knock to the address `to`. The brokers at the places in `answering`
-    /// answer it, as if that address resolved to all of them.
-    fn knock_by(&mut self, from: usize, to: usize, answering: &[usize]) {
-        let Some(knock) = self.0[from].rules().map(|rules| rules.knock()) else { return };
-        let answers: Vec<_> = answering.iter().map(|place| self.0[*place].answer(&knock)).collect();
+    /// Lets the broker at place `from` send a discovery request to the address `to`. The brokers at the places in
+    /// `answering` answer it, as if that address resolved to all of them.
+    fn request_by(&mut self, from: usize, to: usize, answering: &[usize]) {
+        let Some(discovery) = self.0[from].rules().map(|rules| rules.discovery()) else { return };
+        let answers: Vec<_> = answering.iter().map(|place| self.0[*place].answer(&discovery)).collect();
         let answers = if answers.is_empty() { Err("no route".to_owned()) } else { Ok(answers) };
         self.0[from].rules().unwrap().note(address(to), answers);
     }
 
-    /// Lets the broker at `from` knock wherever it wants to. Only the places in `reachable` answer.
-    fn knock_around(&mut self, from: usize, reachable: &[usize]) {
+    /// Lets the broker at `from` send its discovery requests. Only the places in `reachable` answer.
+    fn discover_all(&mut self, from: usize, reachable: &[usize]) {
         let Some(rules) = self.0[from].rules() else { return };
         let targets: Vec<usize> = rules.targets().iter().map(|to| to.port.into()).collect();
         for to in targets {
-            self.knock_by(from, to, &reachable.iter().copied().filter(|place| *place == to).collect::<Vec<_>>());
+            self.request_by(from, to, &reachable.iter().copied().filter(|place| *place == to).collect::<Vec<_>>());
         }
     }
 
-    /// Lets each broker of `group` knock at the others twice. In the second round, the answers also tell which
+    /// Lets each broker of `group` ask the others twice. In the second round, the answers also tell which
     /// directory each broker has found at each of its seeds.
     fn exchange(&mut self, group: &[usize]) {
-        group.iter().chain(group).for_each(|from| self.knock_around(*from, group));
+        group.iter().chain(group).for_each(|from| self.discover_all(*from, group));
     }
 
     fn decide(&mut self, group: &[usize]) {
@@ -59,8 +59,8 @@ impl Places {
 
     /// Lets the member at `from` greet the broker at `to`.
     fn greet(&mut self, from: usize, to: usize) {
-        let knock = Knock { address: address(from), ..member(1).greeting() };
-        self.0[to].answer(&knock);
+        let discovery = DiscoveryRequest { address: address(from), ..member(1).greeting() };
+        self.0[to].answer(&discovery);
     }
 
     fn founders(&self) -> Vec<Option<u128>> {
@@ -71,7 +71,7 @@ impl Places {
         open_clusters(&self.0.iter().map(Node::founder).collect::<Vec<_>>(), size)
     }
 
-    fn waits(&mut self, place: usize) -> Wait {
+    fn waits(&mut self, place: usize) -> JoinBlocker {
         match self.0[place].decide() {
             Some(Decision::Wait(wait)) => wait,
             other => panic!("it does not wait: {other:?}"),
@@ -86,7 +86,7 @@ fn two_majorities_with_a_wiped_broker_in_common_do_not_found_twice() {
     places.replace(1, 40, 0..3);
     places.settle(&[1, 2]);
     assert!(places.open(3) <= 1, "{:?}", places.founders());
-    assert_eq!(places.waits(2), Wait::Silent(vec![(address(0), "no route".to_owned())]));
+    assert_eq!(places.waits(2), JoinBlocker::Silent(vec![(address(0), "no route".to_owned())]));
     places.settle(&[0, 1, 2]);
     assert_eq!(places.founders(), [Some(10), Some(10), Some(10), None]);
 }
@@ -112,8 +112,8 @@ fn with_a_founder_that_moved_away() -> Places {
 #[test]
 fn a_founder_that_nobody_has_joined_may_be_followed_by_another() {
     let mut places = with_a_founder_that_moved_away();
-    places.knock_by(1, 0, &[3]);
-    places.knock_by(1, 0, &[3]);
+    places.request_by(1, 0, &[3]);
+    places.request_by(1, 0, &[3]);
     assert!(matches!(places.0[1].clone().decide(), Some(Decision::Bind(_))), "the first founder has admitted it");
     places.0[1].crash();
     places.settle(&[0, 1, 2]);
@@ -122,14 +122,14 @@ fn a_founder_that_nobody_has_joined_may_be_followed_by_another() {
 }
 
 #[test]
-fn a_broker_that_has_named_a_founder_does_not_follow_another_one_that_knocks() {
+fn a_broker_that_has_named_a_founder_does_not_follow_another_one_that_discoveries() {
     let mut places = with_a_founder_that_moved_away();
     places.exchange(&[0, 1, 2]);
     places.decide(&[0, 1, 2]);
     places.exchange(&[0, 1, 2]);
     places.greet(3, 2);
     for _ in 0..4 {
-        places.knock_around(2, &[2, 3]);
+        places.discover_all(2, &[2, 3]);
         places.decide(&[2]);
     }
     places.decide(&[1]);
@@ -138,11 +138,11 @@ fn a_broker_that_has_named_a_founder_does_not_follow_another_one_that_knocks() {
 }
 
 #[test]
-fn a_wiped_broker_that_is_its_own_seed_waits_for_a_member_to_knock() {
+fn a_wiped_broker_that_is_its_own_seed_waits_for_a_member_to_discovery() {
     let mut places =
         Places(vec![Node::new(0, 40, [0]), Node::Bound { directory: directory(20), founder: directory(10) }]);
     places.settle(&[0]);
-    assert_eq!(places.waits(0), Wait::OnlyItself);
+    assert_eq!(places.waits(0), JoinBlocker::OnlyItself);
     places.greet(1, 0);
     places.settle(&[0, 1]);
     assert_eq!(places.founders(), [Some(10), Some(10)]);
@@ -152,18 +152,18 @@ fn a_wiped_broker_that_is_its_own_seed_waits_for_a_member_to_knock() {
 fn a_name_for_several_brokers_serves_to_join_and_not_to_found() {
     let mut places = Places::new(3);
     places.exchange(&[0, 1, 2]);
-    places.knock_by(0, 2, &[1, 2]);
-    assert_eq!(places.waits(0), Wait::Ambiguous(address(2)));
-    places.knock_by(0, 2, &[2]);
-    places.knock_by(1, 2, &[0]);
-    places.knock_by(0, 1, &[1]);
-    assert_eq!(places.waits(0), Wait::Ambiguous(address(2)), "the name leads the second broker elsewhere");
+    places.request_by(0, 2, &[1, 2]);
+    assert_eq!(places.waits(0), JoinBlocker::Ambiguous(address(2)));
+    places.request_by(0, 2, &[2]);
+    places.request_by(1, 2, &[0]);
+    places.request_by(0, 1, &[1]);
+    assert_eq!(places.waits(0), JoinBlocker::Ambiguous(address(2)), "the name leads the second broker elsewhere");
 
     places.0[2] = Node::Bound { directory: directory(30), founder: directory(30) };
     for _ in 0..3 {
-        places.knock_by(0, 0, &[0]);
-        places.knock_by(0, 1, &[1]);
-        places.knock_by(0, 2, &[0, 1, 2]);
+        places.request_by(0, 0, &[0]);
+        places.request_by(0, 1, &[1]);
+        places.request_by(0, 2, &[0, 1, 2]);
         places.decide(&[0]);
     }
     assert_eq!(places.founders()[0], Some(30));
@@ -174,12 +174,12 @@ fn the_faster_of_two_clusters_is_joined_only_if_the_other_seed_fails() {
     let founder = |id| Node::Bound { directory: directory(id), founder: directory(id) };
     let mut places = Places(vec![founder(10), founder(20), Node::new(2, 30, [0, 1])]);
     for _ in 0..4 {
-        places.knock_by(2, 0, &[0]);
+        places.request_by(2, 0, &[0]);
         places.decide(&[2]);
     }
     assert_eq!(places.founders()[2], None);
-    places.knock_by(2, 1, &[1]);
-    assert!(matches!(places.waits(2), Wait::Clusters(_)));
+    places.request_by(2, 1, &[1]);
+    assert!(matches!(places.waits(2), JoinBlocker::Clusters(_)));
     places.settle(&[0, 2]);
     assert_eq!(places.founders()[2], Some(10));
 }
@@ -191,8 +191,8 @@ fn a_founder_waits_until_all_name_it() {
         places.exchange(&[0, 1, 2]);
         places.decide(&[0, 1]);
     }
-    assert_eq!(places.waits(0), Wait::Undecided(address(2)));
-    assert_eq!(places.waits(1), Wait::Founder(address(0)));
+    assert_eq!(places.waits(0), JoinBlocker::Undecided(address(2)));
+    assert_eq!(places.waits(1), JoinBlocker::Founder(address(0)));
 }
 
 #[test]
@@ -202,8 +202,8 @@ fn a_founder_needs_answers_that_are_newer_than_its_own_name() {
     places.decide(&[1]);
     places.exchange(&[0, 1]);
     assert_eq!(places.0[0].decide(), Some(Decision::Name(directory(10))));
-    assert!(matches!(places.waits(0), Wait::Silent(_)));
-    assert_eq!(places.0[0].rules().unwrap().knock().purpose, Purpose::Ask);
+    assert!(matches!(places.waits(0), JoinBlocker::Silent(_)));
+    assert_eq!(places.0[0].rules().unwrap().discovery().purpose, Purpose::Ask);
 }
 
 #[test]
@@ -211,7 +211,7 @@ fn seeds_of_seeds_found_together_and_an_outsider_joins_them() {
     let seeds = [1, 2, 0, 0];
     let mut places = Places((0..4).zip([20, 30, 40, 10]).map(|(at, id)| Node::new(at, id, [seeds[at]])).collect());
     (0..2).for_each(|_| places.exchange(&[0, 1, 2, 3]));
-    assert_eq!(places.waits(3), Wait::Outside(address(0)));
+    assert_eq!(places.waits(3), JoinBlocker::Outside(address(0)));
     (0..2).for_each(|_| places.settle(&[0, 1, 2, 3]));
     assert_eq!(places.founders(), [Some(20); 4], "the lowest directory is outside of the founding set");
 }
@@ -219,8 +219,8 @@ fn seeds_of_seeds_found_together_and_an_outsider_joins_them() {
 #[test]
 fn a_chain_of_seeds_has_a_bound() {
     let mut places = Places((0..70).zip(1..).map(|(place, id)| Node::new(place, id, [(place + 1) % 70])).collect());
-    (0..70).for_each(|to| places.knock_by(0, to, &[to]));
-    assert_eq!(places.waits(0), Wait::TooMany);
+    (0..70).for_each(|to| places.request_by(0, to, &[to]));
+    assert_eq!(places.waits(0), JoinBlocker::TooMany);
 }
 
 #[test]
@@ -229,8 +229,8 @@ fn breaking_a_rule_of_founding_is_noticed() {
         "breaking_a_rule_of_founding_is_noticed",
         &[
             (Mutation::FoundWithMostSeeds, two_majorities_with_a_wiped_broker_in_common_do_not_found_twice),
-            (Mutation::JoinUnnamed, a_broker_that_has_named_a_founder_does_not_follow_another_one_that_knocks),
-            (Mutation::FoundAsOwnSeed, a_wiped_broker_that_is_its_own_seed_waits_for_a_member_to_knock),
+            (Mutation::JoinUnnamed, a_broker_that_has_named_a_founder_does_not_follow_another_one_that_discoveries),
+            (Mutation::FoundAsOwnSeed, a_wiped_broker_that_is_its_own_seed_waits_for_a_member_to_discovery),
             (Mutation::FoundByAnyName, a_name_for_several_brokers_serves_to_join_and_not_to_found),
             (Mutation::FoundUnnamed, a_founder_waits_until_all_name_it),
             (Mutation::KeepAnswers, a_founder_needs_answers_that_are_newer_than_its_own_name),

@@ -1,7 +1,7 @@
-//! A breadth-first search over all orders of knocks, decisions and crashes, with one replaced data directory. It checks
-//! that at most one cluster opens, and that no directory joins twice (I24, I25).
+//! A breadth-first search over all orders of discovery requests, decisions and crashes, with one replaced data
+//! directory. It checks that at most one cluster opens, and that no directory joins twice (I24, I25).
 //!
-//! The broker on the replaced directory keeps running at another address: it still knocks and decides, but no seed
+//! The broker on the replaced directory keeps running at another address: it still asks and decides, but no seed
 //! leads to it. This also covers a destroyed disk, because the search includes the orders in which that broker takes no
 //! further step.
 
@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use millrace_types::DirectoryId;
 
-use super::super::{Answer, Knock};
+use super::super::{Answer, DiscoveryRequest};
 use super::address;
 use super::model::{Node, open_clusters};
 
@@ -26,8 +26,8 @@ const NOBODY: u32 = u32::MAX;
 enum Step {
     Decide,
     Crash,
-    /// A knock. The fields are the address (place) knocked at, and the index of the node that answers there.
-    Knock(usize, u32),
+    /// A discovery request. The fields are the address (place) asked, and the index of the node that answers there.
+    DiscoveryRequest(usize, u32),
 }
 
 /// The distinct states of single brokers, and the steps between them. Each step is computed once.
@@ -37,21 +37,21 @@ struct Steps {
     known: HashMap<String, u32>,
     answers: HashMap<(u32, String), (u32, Answer)>,
     answer_ids: HashMap<String, u32>,
-    /// The asking node's state after an answer. The key is its state before, the place knocked at, and the answer's id.
+    /// The asking node's state after an answer. The key is its state before, the place asked, and the answer's id.
     noted: HashMap<(u32, usize, u32), u32>,
     taken: HashMap<(u32, Step), u32>,
 }
 
 impl Steps {
     fn add(&mut self, mut node: Node) -> u32 {
-        // A broker's knock at itself has only one possible result. Apply it here, instead of making it a step of the
-        // search.
+        // A broker's discovery request to itself has only one possible result. Apply it here, instead of making it a
+        // step of the search.
         if let Some(rules) = node.rules() {
-            let knock = rules.knock();
-            let own = rules.answer(&knock);
-            rules.note(knock.address, Ok(vec![vague(own, true)]));
-            // A knock can fail at any time, and a failure allows more than a pending knock. So count each pending one
-            // as failed.
+            let discovery = rules.discovery();
+            let own = rules.answer(&discovery);
+            rules.note(discovery.address, Ok(vec![vague(own, true)]));
+            // A discovery request can fail at any time, and a failure allows more than a pending discovery request. So
+            // count each pending one as failed.
             let pending: Vec<_> = rules.targets().into_iter().filter(|to| !rules.has_result(to)).cloned().collect();
             pending.into_iter().for_each(|to| rules.note(to, Err(String::new())));
         }
@@ -75,15 +75,15 @@ impl Steps {
                 node.crash();
                 self.add(node)
             }
-            Step::Knock(place, other) => self.knock(from, node, place, other),
+            Step::DiscoveryRequest(place, other) => self.discovery(from, node, place, other),
         };
         self.taken.insert((from, step), to);
         to
     }
 
-    fn knock(&mut self, from: u32, mut node: Node, place: usize, other: u32) -> u32 {
+    fn discovery(&mut self, from: u32, mut node: Node, place: usize, other: u32) -> u32 {
         let Some(rules) = node.rules() else { return from };
-        let (id, answer) = self.answer(other, &rules.knock());
+        let (id, answer) = self.answer(other, &rules.discovery());
         if let Some(known) = self.noted.get(&(from, place, id)) {
             return *known;
         }
@@ -93,9 +93,9 @@ impl Steps {
         to
     }
 
-    fn answer(&mut self, by: u32, knock: &Knock) -> (u32, Answer) {
-        let answer = self.answers.entry((by, format!("{:?}", knock.purpose))).or_insert_with(|| {
-            let answer = vague(self.nodes[by as usize].clone().answer(knock), false);
+    fn answer(&mut self, by: u32, discovery: &DiscoveryRequest) -> (u32, Answer) {
+        let answer = self.answers.entry((by, format!("{:?}", discovery.purpose))).or_insert_with(|| {
+            let answer = vague(self.nodes[by as usize].clone().answer(discovery), false);
             let next = u32::try_from(self.answer_ids.len()).unwrap();
             (*self.answer_ids.entry(format!("{answer:?}")).or_insert(next), answer)
         });
@@ -106,11 +106,11 @@ impl Steps {
 /// Shrinks the search by erasing details of an answer that affect no decision. This applies to a broker's answer to
 /// itself, and to the answer of a broker that has not reached all its seeds.
 fn vague(mut answer: Answer, is_own: bool) -> Answer {
-    if let Answer::Blank(blank) = &mut answer
-        && (is_own || blank.seeds.iter().any(|seed| seed.leads_to.is_none()))
+    if let Answer::Unformatted(unformatted) = &mut answer
+        && (is_own || unformatted.seeds.iter().any(|seed| seed.leads_to.is_none()))
     {
-        blank.names = None;
-        blank.seeds.iter_mut().for_each(|seed| seed.leads_to = None);
+        unformatted.names = None;
+        unformatted.seeds.iter_mut().for_each(|seed| seed.leads_to = None);
     }
     answer
 }
@@ -127,11 +127,12 @@ struct Found {
 fn successors(steps: &mut Steps, state: State, size: usize, spares: &[Vec<u32>]) -> Vec<State> {
     let mut next = Vec::new();
     for at in (0..state.len()).filter(|at| state[*at] != NOBODY) {
-        // Skip a broker's knock at its own address. For the replaced broker, skip its original address: it has already
-        // received its own answer from there.
+        // Skip a broker's discovery request to its own address. For the replaced broker, skip its original address: it
+        // has already received its own answer from there.
         let own = steps.nodes[state[at] as usize].place();
-        let knocks = (0..size).filter(|place| Some(*place) != own).map(|place| Step::Knock(place, state[place]));
-        for step in [Step::Decide, Step::Crash].into_iter().chain(knocks) {
+        let discoveries =
+            (0..size).filter(|place| Some(*place) != own).map(|place| Step::DiscoveryRequest(place, state[place]));
+        for step in [Step::Decide, Step::Crash].into_iter().chain(discoveries) {
             let mut after = state;
             after[at] = steps.take(state[at], step);
             next.push(after);

@@ -108,6 +108,6 @@ fn a_random_nonce_is_accepted_once_and_only_until_its_broker_restarts() {
     assert_eq!([0, 0].map(|number| check(number, process(old, 1), 1)), [Freshness::Fresh, Freshness::Replayed]);
     assert_eq!(check(1, process(old, 1), 2), Freshness::Replayed);
     assert_eq!(check(2, Process { start: 1, ..process(old, 2) }, 2), Freshness::Fresh, "it has yet to learn its start");
-    assert!((3..2 * REMEMBERED).all(|number| check(number, process(old, 2), 2) == Freshness::Fresh));
-    assert_eq!((guard.random.0.len(), guard.random.1.len()), (REMEMBERED, REMEMBERED));
+    assert!((3..2 * MAX_NONCES).all(|number| check(number, process(old, 2), 2) == Freshness::Fresh));
+    assert_eq!((guard.random.0.len(), guard.random.1.len()), (MAX_NONCES, MAX_NONCES));
 }

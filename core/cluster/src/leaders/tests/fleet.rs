@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_metadata::{Broker, BrokerRole, Change, Command, Entry as Record, Image, Local, TopicIds, apply, plan};
+use millrace_metadata::{
+    Broker, BrokerRole, Change, Command, Entry as Record, Image, LocalState, TopicIds, apply, plan,
+};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::testing::{Cluster, batch};
 use millrace_replica::{Acks, Core, PartitionAnswer, ReplicaEvent};
@@ -25,7 +27,7 @@ fn peer(at: usize) -> ReplicaInstance {
 }
 
 fn image(at: usize) -> Image {
-    let mut image = Image::new(Local { broker: Some(id(at)), ..Local::default() });
+    let mut image = Image::new(LocalState { broker: Some(id(at)), ..LocalState::default() });
     apply(
         &mut image,
         &Record::new(vec![Change::Genesis { cluster_id: "test".to_owned(), acceptors: Vec::new(), level: 0 }]),
@@ -62,7 +64,7 @@ struct Fleet {
     cluster: Cluster,
     sides: Vec<Side>,
     /// Messages in flight, as (sender, receiver, body). Each takes one millisecond to arrive.
-    mail: VecDeque<(usize, usize, Bytes)>,
+    mailbox: VecDeque<(usize, usize, Bytes)>,
     elected: Vec<(u64, ErrorCode)>,
     partition: TopicPartition,
 }
@@ -78,7 +80,7 @@ impl Fleet {
             Side { core, directory, seen: u64::MAX, timer: Instant::NEVER, runs: true }
         };
         let sides = (0..3).map(side).collect();
-        let mut fleet = Self { cluster, sides, mail: VecDeque::new(), elected: Vec::new(), partition };
+        let mut fleet = Self { cluster, sides, mailbox: VecDeque::new(), elected: Vec::new(), partition };
         for at in 0..3 {
             for of in (0..3).filter(|of| *of != at) {
                 fleet.step(at, LeadersEvent::Reachable(peer(of)));
@@ -95,7 +97,7 @@ impl Fleet {
             match effect {
                 LeadersEffect::Send { to, message } => {
                     let to = usize::try_from(to.0).expect("an index");
-                    self.mail.push_back((at, to, message.body));
+                    self.mailbox.push_back((at, to, message.body));
                 }
                 LeadersEffect::Hint { leader, epoch, .. } => {
                     self.cluster.step(at, ReplicaEvent::Hint { leader, epoch });
@@ -110,9 +112,9 @@ impl Fleet {
     fn run(&mut self, ms: u64) {
         for _ in 0..ms {
             self.cluster.run(1);
-            for (from, to, body) in std::mem::take(&mut self.mail) {
+            for (from, to, body) in std::mem::take(&mut self.mailbox) {
                 if self.sides[from].runs && self.sides[to].runs {
-                    self.step(to, LeadersEvent::Plane { from: peer(from), body });
+                    self.step(to, LeadersEvent::Subsystem { from: peer(from), body });
                 }
             }
             for at in 0..3 {

@@ -8,8 +8,8 @@ use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::{FEATURE_LEVEL, MembershipChange, MembershipCommand, OperationKind};
 use millrace_metadata::moves::{MAX_MOVES_PER_BROKER, Traffic, moving};
 use millrace_metadata::{
-    Assignment, Broker, BrokerRole, Change, Command, CommandResult, Entry, FinishReassignment, Image, Local, TopicIds,
-    TopicRecord, apply, plan,
+    Assignment, Broker, BrokerRole, Change, Command, CommandResult, Entry, FinishReassignment, Image, LocalState,
+    TopicIds, TopicRecord, apply, plan,
 };
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Core, SpaceReport};
@@ -90,7 +90,7 @@ impl World {
             partitions,
             overrides: BTreeMap::new(),
         }));
-        let mut image = Image::new(Local::default());
+        let mut image = Image::new(LocalState::default());
         apply(&mut image, &Entry::new(changes)).unwrap();
         let config = BrokerConfig::new([("broker.lost.timeout", LOST_MS.to_string())]).unwrap();
         let side = |id: &BrokerId| {
@@ -198,7 +198,7 @@ impl World {
                     Message::Ask { token, partitions } => return self.answer(to, at, token, partitions),
                     _ => message.body,
                 };
-                self.events.push_back((to.0, OperationsEvent::Plane { from: BrokerId(at), body }));
+                self.events.push_back((to.0, OperationsEvent::Subsystem { from: BrokerId(at), body }));
             }
             OperationsEffect::Propose(command) if self.has_majority && self.is_up(at) => {
                 self.command(at, Command::Membership(command));
@@ -217,7 +217,7 @@ impl World {
         let size = |partition| Size { partition, bytes: self.partition_bytes, skipped: self.skipped, start: 0, end: 1 };
         let (sizes, space) = (partitions.into_iter().map(size).collect(), self.space.get(&from.0).cloned());
         let body = Message::Sizes { token, sizes, space }.encode().body;
-        self.events.push_back((to, OperationsEvent::Plane { from, body }));
+        self.events.push_back((to, OperationsEvent::Subsystem { from, body }));
     }
 
     pub(super) fn side(&mut self, id: i32) -> &mut Side {

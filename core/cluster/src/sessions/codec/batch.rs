@@ -41,7 +41,7 @@ impl Batch {
             *place = byte;
         }
         let length = self.heads.len() + self.records_len - LENGTH_LEN;
-        let sum = checksum(self.parts());
+        let sum = checksum(self.checksummed_bytes());
         seal(&mut self.heads, length, sum);
         let mut heads = self.heads.freeze();
         let mut frame = Frame::new();
@@ -56,7 +56,7 @@ impl Batch {
     }
 
     /// The bytes that the checksum covers, in wire order.
-    fn parts(&self) -> impl Iterator<Item = &[u8]> {
+    fn checksummed_bytes(&self) -> impl Iterator<Item = &[u8]> {
         let begins = std::iter::once(CRC_END).chain(self.records.iter().map(|(end, _)| *end));
         let ends = self.records.iter().map(|(end, _)| *end).chain(std::iter::once(self.heads.len()));
         let heads = begins.zip(ends).map(|(begin, end)| self.heads.get(begin..end).unwrap_or_default());

@@ -46,12 +46,12 @@ pub enum PeerFrame {
     /// Messages of replicas of many partitions, in the order they were sent.
     Messages(Vec<PeerMessage>),
     /// A message for the metadata core or the leader table.
-    Plane(PlaneMessage),
+    Subsystem(SubsystemMessage),
 }
 
-/// The subsystem that receives a [`PlaneMessage`].
+/// The subsystem that receives a [`SubsystemMessage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Plane {
+pub enum Subsystem {
     /// The metadata log.
     Metadata,
     /// The leader table.
@@ -60,41 +60,42 @@ pub enum Plane {
     Operations,
     /// Routed calls: requests to the leader of a partition, and their answers.
     Calls,
-    /// The beats, by which brokers notice a restored data directory.
-    Beats,
-    /// Routed calls to a named broker, and their answers. Unlike all other planes, it stays off the control connection.
+    /// The WAL heartbeats, by which brokers notice a restored data directory.
+    WalHeartbeats,
+    /// Routed calls to a named broker, and their answers. Unlike all other subsystems, it stays off the control
+    /// connection.
     BrokerCalls,
 }
 
-kinds!(PeerFormat, Plane { 1 => Metadata, 2 => Leaders, 3 => Operations, 4 => Calls, 5 => Beats, 6 => BrokerCalls });
+kinds!(PeerFormat, Subsystem { 1 => Metadata, 2 => Leaders, 3 => Operations, 4 => Calls, 5 => WalHeartbeats, 6 => BrokerCalls });
 
-impl Plane {
+impl Subsystem {
     /// The first protocol version in which brokers understand messages for this subsystem.
     #[must_use]
     pub const fn first_protocol(self) -> u16 {
         match self {
             Self::Metadata | Self::Leaders => OLDEST_PROTOCOL,
             Self::Operations | Self::Calls => 3,
-            Self::Beats | Self::BrokerCalls => 4,
+            Self::WalHeartbeats | Self::BrokerCalls => 4,
         }
     }
 }
 
 /// A message for the metadata core or the leader table rather than a replica. It uses the control connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PlaneMessage {
+pub struct SubsystemMessage {
     /// The receiving subsystem.
-    pub plane: Plane,
+    pub subsystem: Subsystem,
     /// The payload, in the format of that subsystem.
     pub body: Bytes,
 }
 
-impl PlaneMessage {
+impl SubsystemMessage {
     /// Encodes the message as a frame with its length prefix.
     #[must_use]
     pub fn frame(&self) -> Bytes {
-        let mut out = begin(Kind::PLANE);
-        Writer::<PeerFormat>(&mut out).put(&self.plane).raw(&self.body);
+        let mut out = begin(Kind::SUBSYSTEM);
+        Writer::<PeerFormat>(&mut out).put(&self.subsystem).raw(&self.body);
         finish(out)
     }
 }
@@ -165,7 +166,9 @@ pub fn decode(frame: Bytes) -> Result<PeerFrame, PeerWireError> {
         Kind::REFUSED => PeerFrame::HelloRefused(Refusal::read(from)?),
         Kind::KEEPALIVE => PeerFrame::Keepalive { tick: from.get("tick")? },
         Kind::MESSAGES => PeerFrame::Messages(read_messages(from)?),
-        Kind::PLANE => PeerFrame::Plane(PlaneMessage { plane: from.get("a plane")?, body: from.share_rest() }),
+        Kind::SUBSYSTEM => {
+            PeerFrame::Subsystem(SubsystemMessage { subsystem: from.get("a subsystem")?, body: from.share_rest() })
+        }
         kind => return Err(FieldError::Kind("a frame", kind).into()),
     };
     from.finish()?;
@@ -202,24 +205,24 @@ pub fn is_keepalive(frame: &Bytes) -> bool {
     frame.len() == HEADER_LEN + size_of::<u64>() && matches!(decode(frame.clone()), Ok(PeerFrame::Keepalive { .. }))
 }
 
-/// Encodes one piece of a message of [`Plane::BrokerCalls`], with its length prefix.
+/// Encodes one piece of a message of [`Subsystem::BrokerCalls`], with its length prefix.
 pub(crate) fn piece_frame(head: &[u8], piece: &[u8]) -> Bytes {
-    let mut out = begin(Kind::PLANE);
-    Writer::<PeerFormat>(&mut out).put(&Plane::BrokerCalls).raw(head).raw(piece);
+    let mut out = begin(Kind::SUBSYSTEM);
+    Writer::<PeerFormat>(&mut out).put(&Subsystem::BrokerCalls).raw(head).raw(piece);
     finish(out)
 }
 
-/// Encodes one frame of a knock (a request between brokers without a session), with its length prefix. A knock uses a
+/// Encodes one frame of a discovery request, with its length prefix. A discovery request uses a
 /// connection of its own.
-pub(crate) fn knock_frame(body: &[&[u8]]) -> Bytes {
-    let mut out = begin(Kind::KNOCK);
+pub(crate) fn discovery_frame(body: &[&[u8]]) -> Bytes {
+    let mut out = begin(Kind::DISCOVERY);
     body.iter().for_each(|part| out.put_slice(part));
     finish(out)
 }
 
-/// Returns the body of a frame, given without its length prefix, if it is a valid frame of a knock.
-pub(crate) fn knock_body(frame: Bytes) -> Option<Bytes> {
-    body_of(Kind::KNOCK, frame)
+/// Returns the body of a frame, given without its length prefix, if it is a valid frame of a discovery request.
+pub(crate) fn discovery_body(frame: Bytes) -> Option<Bytes> {
+    body_of(Kind::DISCOVERY, frame)
 }
 
 /// Encodes the first frame of a relayed request (a Kafka request on behalf of a user), with its length prefix.
@@ -248,8 +251,8 @@ impl Kind {
     const REFUSED: u8 = 2;
     const KEEPALIVE: u8 = 3;
     pub(super) const MESSAGES: u8 = 4;
-    const PLANE: u8 = 5;
-    const KNOCK: u8 = 6;
+    const SUBSYSTEM: u8 = 5;
+    const DISCOVERY: u8 = 6;
     const RELAY: u8 = 7;
 }
 

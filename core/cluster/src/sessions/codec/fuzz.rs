@@ -18,7 +18,7 @@ fn read(frame: Bytes) {
             messages.into_iter().for_each(|message| batch.push(encode_message(&mut scratch, message)));
             batch.finish().to_bytes()
         }
-        Ok(PeerFrame::Plane(message)) => message.frame(),
+        Ok(PeerFrame::Subsystem(message)) => message.frame(),
         Err(_) => return,
     };
     assert_eq!(written.slice(LENGTH_LEN..), frame, "the encoding is canonical");

@@ -15,14 +15,14 @@ const START_LEN: usize = 16;
 
 /// One start of a broker process on a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Start {
+pub struct StartId {
     /// The sequence number of the start.
     pub incarnation: Incarnation,
     /// A random number that distinguishes copies of the directory.
     pub nonce: u64,
 }
 
-fields!(PeerFormat, Start { incarnation, nonce });
+fields!(PeerFormat, StartId { incarnation, nonce });
 
 /// The first frame in each direction. It identifies the sender of all later frames on the connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,16 +39,16 @@ pub struct Hello {
     pub directory: DirectoryId,
     /// The most recent process starts on the sender's data directory, oldest first. The last one is the sending
     /// process.
-    pub starts: Vec<Start>,
+    pub starts: Vec<StartId>,
     /// The generation of the sender's metadata log. A hello is refused if the receiver has a different one.
     pub generation: u32,
-    /// The number of this connection (shard) within the session. Shard 0 is for control messages. The partition shards
-    /// follow, and the last shard is for followers that catch up.
-    pub shard: u8,
-    /// The number of connections (shards) that carry partitions, not counting the control and catch-up connections. The
+    /// The number of this channel within the session. Channel 0 is for control messages. The partition channels
+    /// follow, and the last channel is for followers that catch up.
+    pub channel: u8,
+    /// The number of channels that carry partitions, without the control and catch-up channels. The
     /// dialing broker chooses it.
-    pub shards: u8,
-    /// The number of this connection attempt. The dialing process counts its attempts per shard, and the accepting
+    pub channels: u8,
+    /// The number of this connection attempt. The dialing process counts its attempts per channel, and the accepting
     /// broker echoes the number in its own hello.
     pub attempt: u64,
 }
@@ -91,16 +91,16 @@ pub enum Refusal {
 impl Hello {
     /// Returns the start of the sending process, which is the last one listed.
     #[must_use]
-    pub fn start(&self) -> Option<Start> {
+    pub fn start(&self) -> Option<StartId> {
         self.starts.last().copied()
     }
 
-    /// Whether `starts` is non-empty with ascending incarnations, `shards` is at least 1, and `shard` is at most
-    /// `shards + 1` (the catch-up shard).
+    /// Whether `starts` is non-empty with ascending incarnations, `channels` is at least 1, and `channel` is at most
+    /// `channels + 1` (the catch-up channel).
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         let grow = self.starts.is_sorted_by(|one, next| one.incarnation < next.incarnation);
-        grow && !self.starts.is_empty() && self.shards > 0 && u16::from(self.shard) <= u16::from(self.shards) + 1
+        grow && !self.starts.is_empty() && self.channels > 0 && u16::from(self.channel) <= u16::from(self.channels) + 1
     }
 
     pub(crate) fn write(&self, out: &mut Writer<'_, PeerFormat>) {
@@ -109,7 +109,7 @@ impl Hello {
         let starts = self.starts.get(self.starts.len().saturating_sub(MAX_STARTS)..).unwrap_or_default();
         out.put(&self.protocol).put(&u8::try_from(id.len()).unwrap_or(u8::MAX)).raw(id);
         out.put(&self.broker).put(&self.to).put(&self.directory).list(starts);
-        out.put(&self.generation).put(&self.shard).put(&self.shards).put(&self.attempt);
+        out.put(&self.generation).put(&self.channel).put(&self.channels).put(&self.attempt);
     }
 
     pub(crate) fn read(from: &mut Reader<'_, PeerFormat>) -> Result<Self, FieldError> {
@@ -120,9 +120,9 @@ impl Hello {
             count @ ..=MAX_STARTS => from.repeat(count, "start")?,
             _ => return Err(FieldError::Invalid("starts")),
         };
-        let (generation, (shard, shards), attempt) =
+        let (generation, (channel, channels), attempt) =
             (from.get("generation")?, from.get("shard")?, from.get("attempt")?);
-        Ok(Self { cluster_id, protocol, broker, to, directory, starts, generation, shard, shards, attempt })
+        Ok(Self { cluster_id, protocol, broker, to, directory, starts, generation, channel, channels, attempt })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::frame::Frame;
 /// The minimum size of an encoded message: topic id, partition, directory id and kind.
 const MIN_MESSAGE_LEN: usize = 16 + 4 + 16 + 1;
 /// Fetches and their responses take fewer bytes than this, without the records.
-const USUAL_HEAD: usize = 256;
+const TYPICAL_HEADER_BYTES: usize = 256;
 
 /// A message between two replicas of a partition on different brokers.
 #[derive(Debug, Clone)]
@@ -43,7 +43,7 @@ impl PeerMessage {
             Message::Fetch(request) => (request.prefix, request.keeps_tombstones, request.nonce) = (None, None, 0),
             Message::FetchResponse(response) => {
                 (response.compacted.cleaned, response.keeps_tombstones) = (0, false);
-                response.body.markers_mut().iter_mut().for_each(|marker| marker.nonce = 0);
+                response.body.epoch_markers_mut().iter_mut().for_each(|epoch_marker| epoch_marker.nonce = 0);
             }
             _ => {}
         }
@@ -66,8 +66,8 @@ impl Encoded {
 
 /// Encodes a message. The caller reuses `scratch`, so that many messages share an allocation.
 pub(crate) fn encode_message(scratch: &mut BytesMut, mut message: PeerMessage) -> Encoded {
-    if scratch.capacity() < USUAL_HEAD {
-        scratch.reserve(16 * USUAL_HEAD);
+    if scratch.capacity() < TYPICAL_HEADER_BYTES {
+        scratch.reserve(16 * TYPICAL_HEADER_BYTES);
     }
     let out = &mut Writer::<PeerFormat>(scratch);
     let stream = stream_of(&mut message.message).filter(|stream| **stream != 0).map(|stream| (Kind::STREAM, *stream));

@@ -18,11 +18,11 @@ mod tests;
 pub(crate) use batch::Batch;
 pub(crate) use fields::PeerFormat;
 pub use frame::{
-    LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, OLDEST_PROTOCOL, PROTOCOL, PeerFrame, PeerWireError, Plane,
-    PlaneMessage, decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,
+    LENGTH_LEN, MAX_FIRST_FRAME, MAX_FRAME, MAX_MESSAGES, OLDEST_PROTOCOL, PROTOCOL, PeerFrame, PeerWireError,
+    Subsystem, SubsystemMessage, decode, frame_size, hello_frame, is_keepalive, keepalive_frame, refused_frame,
 };
-pub(crate) use frame::{knock_body, knock_frame, piece_frame, relay_body, relay_frame};
-pub use hello::{Hello, MAX_STARTS, Refusal, Start};
+pub(crate) use frame::{discovery_body, discovery_frame, piece_frame, relay_body, relay_frame};
+pub use hello::{Hello, MAX_STARTS, Refusal, StartId};
 pub use message::PeerMessage;
 pub(crate) use message::{Encoded, encode_message};
 #[cfg(test)]

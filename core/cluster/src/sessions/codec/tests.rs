@@ -6,7 +6,7 @@ use millrace_raft::{
     FetchBody, FetchRequest, FetchResponse, Message, Position, Probe, RepairRequest, RepairResponse, ReplicaKey,
     VoteRequest, VoteResponse, Voter, VoterRole,
 };
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::field::FieldError;
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 use uuid::Uuid;
@@ -52,8 +52,8 @@ fn round_trip(messages: &[PeerMessage]) {
 #[test]
 fn every_kind_of_message_is_read_as_it_was_written() {
     proptest::proptest!(|(seed in proptest::prelude::any::<u64>())| {
-        let mut dice = Dice::congruential(seed);
-        let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut dice, kind)).collect();
+        let mut rng = SeededRng::congruential(seed);
+        let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut rng, kind)).collect();
         for message in &messages {
             round_trip(std::slice::from_ref(message));
         }
@@ -64,8 +64,8 @@ fn every_kind_of_message_is_read_as_it_was_written() {
 #[test]
 fn hello_and_refusal_are_read_as_they_were_written() {
     proptest::proptest!(|(seed in proptest::prelude::any::<u64>())| {
-        let mut dice = Dice::congruential(seed);
-        let (hello, refusal) = (generate::hello(&mut dice), generate::refusal(&mut dice));
+        let mut rng = SeededRng::congruential(seed);
+        let (hello, refusal) = (generate::hello(&mut rng), generate::refusal(&mut rng));
         let PeerFrame::Hello(read) = decode(body(&hello_frame(&hello).into())).expect("a hello") else {
             panic!("no hello")
         };
@@ -84,7 +84,7 @@ fn hello_and_refusal_are_read_as_they_were_written() {
 #[test]
 fn records_are_neither_copied_out_nor_in() {
     let records = Bytes::from(vec![7; 10_000]);
-    let mut message = generate::message(&mut Dice::congruential(1), 7);
+    let mut message = generate::message(&mut SeededRng::congruential(1), 7);
     message.records = Frame::from(records.clone());
     let frame = frame_of(&[message]);
     assert!(frame.chunks().iter().any(|chunk| chunk.as_ptr() == records.as_ptr()), "the mapping itself is sent");
@@ -97,8 +97,8 @@ fn records_are_neither_copied_out_nor_in() {
 
 #[test]
 fn every_truncation_and_every_flipped_bit_is_detected() {
-    let mut dice = Dice::congruential(3);
-    let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut dice, kind)).collect();
+    let mut rng = SeededRng::congruential(3);
+    let messages: Vec<_> = (0..generate::KINDS).map(|kind| generate::message(&mut rng, kind)).collect();
     let whole = body(&frame_of(&messages));
     for length in 0..whole.len() {
         assert!(decode(whole.slice(..length)).is_err(), "{length}");
@@ -124,9 +124,9 @@ pub(crate) fn sealed(layout: u8, kind: u8, fields: &[u8]) -> Bytes {
 fn invalid_lengths_are_refused_before_anything_is_allocated() {
     let many = sealed(1, 4, &[0xff; 4]);
     assert_eq!(decode(many).unwrap_err(), FieldError::Truncated("messages").into());
-    let mut crowd = 65_537_u32.to_be_bytes().to_vec();
-    crowd.extend(vec![0; 65_537 * 37]);
-    assert_eq!(decode(sealed(1, 4, &crowd)).unwrap_err(), FieldError::Invalid("messages").into());
+    let mut many = 65_537_u32.to_be_bytes().to_vec();
+    many.extend(vec![0; 65_537 * 37]);
+    assert_eq!(decode(sealed(1, 4, &many)).unwrap_err(), FieldError::Invalid("messages").into());
     let limits = |length: u32, greeted| frame_size(length.to_be_bytes(), greeted).is_ok();
     assert!(limits(4_096, false) && !limits(4_097, false), "the first frame has a small limit");
     assert!(limits(128 << 20, true) && !limits((128 << 20) + 1, true) && !limits(5, true));
@@ -197,7 +197,7 @@ fn samples() -> Vec<(&'static str, Message)> {
         position,
         acknowledged,
         recovering: false,
-        unfit: false,
+        ineligible: false,
         configuration: configuration().id,
         high_watermark: 37,
         log_start: 7,
@@ -211,8 +211,11 @@ fn samples() -> Vec<(&'static str, Message)> {
     };
     let compacted = Compacted { cleaned: 0, compared: 60, purged: 50, removals: 2 };
     let Message::FetchResponse(reset) = response(FetchBody::Reset { start: 7, below: None }) else { unreachable!() };
-    let records =
-        FetchBody::Records { upto: 42, markers: vec![EpochStart { epoch: 5, start: 40, nonce: 0 }], spans: Vec::new() };
+    let records = FetchBody::Records {
+        upto: 42,
+        epoch_markers: vec![EpochStart { epoch: 5, start: 40, nonce: 0 }],
+        spans: Vec::new(),
+    };
     vec![
         ("vote", Message::Vote(vote)),
         ("vote_response", Message::VoteResponse(vote_response)),
@@ -238,7 +241,7 @@ fn samples() -> Vec<(&'static str, Message)> {
 }
 
 fn golden() -> Vec<(&'static str, Bytes)> {
-    let starts = vec![Start { incarnation: 6, nonce: 0xaa }, Start { incarnation: 7, nonce: 0xbb }];
+    let starts = vec![StartId { incarnation: 6, nonce: 0xaa }, StartId { incarnation: 7, nonce: 0xbb }];
     let hello = Hello {
         cluster_id: "millrace".to_owned(),
         protocol: 1,
@@ -247,8 +250,8 @@ fn golden() -> Vec<(&'static str, Bytes)> {
         directory: DirectoryId::from_u128(0xd1),
         starts,
         generation: 1,
-        shard: 0,
-        shards: 2,
+        channel: 0,
+        channels: 2,
         attempt: 3,
     };
     let mut frames = vec![
@@ -256,8 +259,8 @@ fn golden() -> Vec<(&'static str, Bytes)> {
         ("refused", refused_frame(Refusal::History { known: 6 })),
         ("keepalive", keepalive_frame(0x0102_0304_0506_0708)),
     ];
-    for (name, plane) in [("plane_metadata", Plane::Metadata), ("plane_leaders", Plane::Leaders)] {
-        frames.push((name, PlaneMessage { plane, body: Bytes::from_static(b"body") }.frame()));
+    for (name, subsystem) in [("plane_metadata", Subsystem::Metadata), ("plane_leaders", Subsystem::Leaders)] {
+        frames.push((name, SubsystemMessage { subsystem, body: Bytes::from_static(b"body") }.frame()));
     }
     let partition = TopicPartition::new(TopicId(Uuid::from_u128(0x70)), 3);
     for (name, message) in samples() {
@@ -292,7 +295,7 @@ fn a_broker_of_protocol_3_gets_no_field_of_protocol_4() {
                 Message::Fetch(FetchRequest { prefix, keeps_tombstones: Some(false), nonce: 9, ..fetch })
             }
             Message::FetchResponse(mut response) => {
-                response.body.markers_mut().iter_mut().for_each(|marker| marker.nonce = 9);
+                response.body.epoch_markers_mut().iter_mut().for_each(|epoch_marker| epoch_marker.nonce = 9);
                 let compacted = Compacted { cleaned: 55, ..response.compacted };
                 Message::FetchResponse(FetchResponse { compacted, keeps_tombstones: true, ..response })
             }
@@ -331,9 +334,9 @@ fn only_a_broker_of_protocol_5_gets_the_number_of_a_stream() {
 #[test]
 fn the_format_is_that_of_earlier_releases() {
     // The drawn messages have the optional fields. A change of `generate` changes the samples, and so the hash.
-    let mut dice = Dice::congruential(1);
+    let mut rng = SeededRng::congruential(1);
     let drawn = (0..6 * generate::KINDS)
-        .map(|kind| frame_of(&[generate::message(&mut dice, kind % generate::KINDS)]).to_bytes());
+        .map(|kind| frame_of(&[generate::message(&mut rng, kind % generate::KINDS)]).to_bytes());
     let frames = golden().into_iter().map(|(_, frame)| frame).chain(drawn.filter(|frame| frame.len() < 400));
     let samples = frames.map(|frame| frame.slice(9..));
     let recode = |bytes: &[u8]| {
@@ -342,7 +345,7 @@ fn the_format_is_that_of_earlier_releases() {
             PeerFrame::HelloRefused(refusal) => refused_frame(refusal),
             PeerFrame::Keepalive { tick } => keepalive_frame(tick),
             PeerFrame::Messages(messages) => frame_of(&messages).to_bytes(),
-            PeerFrame::Plane(message) => message.frame(),
+            PeerFrame::Subsystem(message) => message.frame(),
         };
         Some(frame.slice(9..))
     };

@@ -3,41 +3,41 @@
 use millrace_mutation::mutation;
 use millrace_types::Instant;
 
+use super::channel::{CONTROL, MAX_CHANNELS};
 use super::known_starts::is_restored_since;
 use super::link::LinkState;
 use super::output::Output;
-use super::shard::{CONTROL, MAX_SHARDS};
 use super::state::{Peer, Remote};
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, OLDEST_PROTOCOL, PROTOCOL, Refusal, hello_frame, refused_frame};
-use crate::sessions::event::{LinkId, Remembered, SessionsEffect, SocketEffect};
+use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect, StoredStart};
 
 impl Peer {
     /// Sends the hello after a successful dial.
     pub(super) fn connected(
         &mut self,
         now: Instant,
-        shard: u8,
+        channel: u8,
         attempt: u64,
         connection: LinkId,
         out: &mut Output<'_>,
     ) {
         let until = now.after(self.settings.handshake_timeout);
-        match self.link(shard) {
+        match self.link(channel) {
             Some(link) if link.attempt == attempt && matches!(link.state, LinkState::Dialing { .. }) => {
                 link.state = LinkState::Greeting { connection, until };
-                self.send_hello(shard, out);
+                self.send_hello(channel, out);
             }
             _ => out.push(SocketEffect::Close { connection, why: "the dial was abandoned" }.into()),
         }
     }
 
-    pub(super) fn dial_failed(&mut self, now: Instant, shard: u8, attempt: u64, refused: bool, out: &mut Output<'_>) {
-        let Some(link) = self.link(shard) else { return };
+    pub(super) fn dial_failed(&mut self, now: Instant, channel: u8, attempt: u64, refused: bool, out: &mut Output<'_>) {
+        let Some(link) = self.link(channel) else { return };
         if link.attempt != attempt || !matches!(link.state, LinkState::Dialing { .. }) {
             return;
         }
-        self.lose(now, shard, "the dial failed", false, out);
+        self.lose(now, channel, "the dial failed", false, out);
         if refused && self.up {
             self.lose(now, CONTROL, "the peer refuses connections", true, out);
         }
@@ -50,64 +50,64 @@ impl Peer {
             Ok(remote) => remote,
             Err(reason) => return self.refuse(now, connection, hello, reason, out),
         };
-        if self.shards() != hello.shards {
-            self.resize(hello.shards);
+        if self.channels() != hello.channels {
+            self.resize(hello.channels);
         }
         let until = now.after(self.settings.handshake_timeout);
         if self.has_later_connection(hello) {
-            out.push(SocketEffect::Close { connection, why: "the shard has a later connection" }.into());
+            out.push(SocketEffect::Close { connection, why: "the channel has a later connection" }.into());
             return;
         }
-        self.lose(now, hello.shard, "replaced by a later connection", true, out);
+        self.lose(now, hello.channel, "replaced by a later connection", true, out);
         self.remember(remote, out);
-        if let Some(link) = self.link(hello.shard) {
+        if let Some(link) = self.link(hello.channel) {
             link.attempt = hello.attempt;
             link.unwritten = 0;
             link.state = LinkState::Waiting { connection, until };
         }
     }
 
-    /// Whether an attempt with the same or a higher number has already connected for the hello's shard (connection
+    /// Whether an attempt with the same or a higher number has already connected for the hello's channel (connection
     /// slot).
     ///
     /// An older connection must never replace a newer one (rule N3 in `docs/peer_protocol.md`).
     #[mutation(AcceptOldConnection => false)]
     fn has_later_connection(&self, hello: &Hello) -> bool {
-        let latest = self.links.get(usize::from(hello.shard)).map_or(u64::MAX, |link| link.attempt);
+        let latest = self.links.get(usize::from(hello.channel)).map_or(u64::MAX, |link| link.attempt);
         hello.attempt <= latest
     }
 
     /// Handles the peer's hello on a connection that this broker has dialed.
-    pub(super) fn answered(&mut self, now: Instant, shard: u8, hello: &Hello, out: &mut Output<'_>) {
-        let shards = self.shards();
-        let Some(link) = self.links.get(usize::from(shard)) else { return };
+    pub(super) fn answered(&mut self, now: Instant, channel: u8, hello: &Hello, out: &mut Output<'_>) {
+        let channels = self.channels();
+        let Some(link) = self.links.get(usize::from(channel)) else { return };
         let LinkState::Greeting { connection, until } = link.state else { return };
-        let ours = (hello.shard, hello.shards, hello.attempt) == (shard, shards, link.attempt);
+        let ours = (hello.channel, hello.channels, hello.attempt) == (channel, channels, link.attempt);
         let checked = if ours { self.validate(hello) } else { Err(Refusal::Malformed) };
         match checked.and_then(|()| self.admit(now, hello, out)) {
             Ok(remote) => {
                 self.remember(remote, out);
                 // Check that the link still has this connection. When `admit` finds that the peer has restarted, it
                 // closes all connections except the control connection.
-                if let Some(link) = self.link(shard).filter(|link| link.connection() == Some(connection)) {
+                if let Some(link) = self.link(channel).filter(|link| link.connection() == Some(connection)) {
                     link.state = LinkState::Waiting { connection, until };
                 }
             }
             Err(reason) => {
                 out.push(SocketEffect::Write { connection, frame: Frame::from(refused_frame(reason)) }.into());
                 self.note_refusal(false, reason, out);
-                self.lose(now, shard, "the peer's hello was refused", true, out);
+                self.lose(now, channel, "the peer's hello was refused", true, out);
                 self.end_cloned(now, hello, reason, out);
-                self.pause(now, shard);
+                self.pause(now, channel);
             }
         }
     }
 
     /// Handles the peer's refusal of this broker's hello.
-    pub(super) fn refused(&mut self, now: Instant, shard: u8, reason: Refusal, out: &mut Output<'_>) {
+    pub(super) fn refused(&mut self, now: Instant, channel: u8, reason: Refusal, out: &mut Output<'_>) {
         self.note_refusal(true, reason, out);
-        self.lose(now, shard, "the hello was refused", true, out);
-        self.pause(now, shard);
+        self.lose(now, channel, "the hello was refused", true, out);
+        self.pause(now, channel);
     }
 
     /// Checks that the hello is well-formed, compatible, and meant for this broker.
@@ -124,7 +124,7 @@ impl Peer {
         if hello.generation != self.local.generation {
             return Err(Refusal::Generation);
         }
-        if !hello.is_well_formed() || hello.shards > MAX_SHARDS {
+        if !hello.is_well_formed() || hello.channels > MAX_CHANNELS {
             return Err(Refusal::Malformed);
         }
         Ok(())
@@ -146,7 +146,7 @@ impl Peer {
             if !self.dials() {
                 self.links.iter_mut().for_each(|link| link.attempt = 0);
             }
-        } else if busy && hello.shards != self.shards() {
+        } else if busy && hello.channels != self.channels() {
             return Err(Refusal::Malformed);
         }
         (self.remote, self.protocol) = (Some(remote), hello.protocol);
@@ -155,7 +155,12 @@ impl Peer {
 
     fn remember(&mut self, remote: Remote, out: &mut Output<'_>) {
         if let Some(token) = self.known_starts.note(remote.directory, remote.start) {
-            let seen = Remembered { broker: self.broker, directory: remote.directory, start: remote.start, beats: 0 };
+            let seen = StoredStart {
+                broker: self.broker,
+                directory: remote.directory,
+                start: remote.start,
+                wal_heartbeats: 0,
+            };
             out.push(SessionsEffect::Remember { token, seen });
         }
     }
@@ -182,9 +187,10 @@ impl Peer {
         out.push(SessionsEffect::Refused { broker: self.broker, by_remote, reason });
     }
 
-    /// Sends this broker's hello on a shard's connection, either to begin the handshake or to answer the peer's hello.
-    pub(super) fn send_hello(&mut self, shard: u8, out: &mut Output<'_>) {
-        let Some(link) = self.links.get(usize::from(shard)) else { return };
+    /// Sends this broker's hello on a channel's connection, either to begin the handshake or to answer the peer's
+    /// hello.
+    pub(super) fn send_hello(&mut self, channel: u8, out: &mut Output<'_>) {
+        let Some(link) = self.links.get(usize::from(channel)) else { return };
         let Some(connection) = link.connection() else { return };
         let hello = Hello {
             cluster_id: self.local.cluster_id.clone(),
@@ -194,11 +200,11 @@ impl Peer {
             directory: self.local.directory,
             starts: self.local.starts.clone(),
             generation: self.local.generation,
-            shard,
-            shards: self.shards(),
+            channel,
+            channels: self.channels(),
             attempt: link.attempt,
         };
-        self.write(shard, connection, Frame::from(hello_frame(&hello)), out);
+        self.write(channel, connection, Frame::from(hello_frame(&hello)), out);
     }
 }
 

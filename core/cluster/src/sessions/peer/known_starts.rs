@@ -9,39 +9,43 @@ use std::collections::BTreeMap;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, restoration_of};
 
-use crate::sessions::codec::{Hello, Plane, Refusal, Start};
-use crate::sessions::event::Remembered;
+use crate::sessions::codec::{Hello, Refusal, StartId, Subsystem};
+use crate::sessions::event::StoredStart;
 
 #[derive(Debug, Clone, Copy)]
-struct Known {
-    start: Start,
+struct KnownStart {
+    start: StartId,
     /// The token of the WAL write that stores this process start. `None` once the write is durable.
     pending: Option<u64>,
     /// Whether two processes have presented this incarnation with different nonces, which means a copied disk.
     cloned: bool,
-    /// The last beat heard of this process.
-    beats: u32,
+    /// The last WAL heartbeat heard of this process.
+    wal_heartbeats: u32,
 }
 
 /// The newest process start seen on each data directory of one peer.
 #[derive(Debug, Default)]
 pub(crate) struct KnownStarts {
-    known: BTreeMap<DirectoryId, Known>,
+    known: BTreeMap<DirectoryId, KnownStart>,
     tokens: u64,
 }
 
 impl KnownStarts {
     /// Loads the process starts of `broker` from `seen`, the starts stored in the write-ahead log.
-    pub(crate) fn new(broker: BrokerId, seen: impl IntoIterator<Item = Remembered>) -> Self {
+    pub(crate) fn new(broker: BrokerId, seen: impl IntoIterator<Item = StoredStart>) -> Self {
         let mine = seen.into_iter().filter(|seen| seen.broker == broker);
-        let known = mine
-            .map(|seen| (seen.directory, Known { start: seen.start, pending: None, cloned: false, beats: seen.beats }));
+        let known = mine.map(|seen| {
+            (
+                seen.directory,
+                KnownStart { start: seen.start, pending: None, cloned: false, wal_heartbeats: seen.wal_heartbeats },
+            )
+        });
         Self { known: known.collect(), tokens: 0 }
     }
 
     /// Returns the sender's process start, unless the hello comes from a stale process or from a copied or restored
     /// disk. A sender that knows of its restoration is accepted, since it relies on no earlier promise.
-    pub(crate) fn verify(&mut self, hello: &Hello) -> Result<Start, Refusal> {
+    pub(crate) fn verify(&mut self, hello: &Hello) -> Result<StartId, Refusal> {
         let start = hello.start().ok_or(Refusal::Malformed)?;
         let Some(known) = self.known.get_mut(&hello.directory) else { return Ok(start) };
         if is_restored_since(start, known.start) {
@@ -52,8 +56,8 @@ impl KnownStarts {
         }
         let has_known = contains_start(hello, known.start);
         if start.incarnation == known.start.incarnation && !has_known {
-            // A process with beats has been the broker for a while, and the newcomer lacks its promises.
-            if known.beats > 0 {
+            // A process with WAL heartbeats has been the broker for a while, and the newcomer lacks its promises.
+            if known.wal_heartbeats > 0 {
                 return Err(Refusal::History { known: known.start.incarnation });
             }
             known.cloned = true;
@@ -61,31 +65,32 @@ impl KnownStarts {
         if known.cloned && start.incarnation == known.start.incarnation {
             return Err(Refusal::Cloned);
         }
-        if start.incarnation > known.start.incarnation && (!has_known || lacks_beats(hello, known)) {
+        if start.incarnation > known.start.incarnation && (!has_known || lacks_wal_heartbeats(hello, known)) {
             return Err(Refusal::History { known: known.start.incarnation });
         }
         Ok(start)
     }
 
     /// Records an accepted process start. If the start is new, returns the token for the write that must store it.
-    pub(crate) fn note(&mut self, directory: DirectoryId, start: Start) -> Option<u64> {
+    pub(crate) fn note(&mut self, directory: DirectoryId, start: StartId) -> Option<u64> {
         if self.known.get(&directory).is_some_and(|known| known.start == start) {
             return None;
         }
         self.tokens += 1;
-        self.known.insert(directory, Known { start, pending: Some(self.tokens), cloned: false, beats: 0 });
+        self.known
+            .insert(directory, KnownStart { start, pending: Some(self.tokens), cloned: false, wal_heartbeats: 0 });
         Some(self.tokens)
     }
 
-    pub(crate) fn hear_beat(&mut self, directory: DirectoryId, incarnation: Incarnation, count: u32) {
+    pub(crate) fn hear_wal_heartbeat(&mut self, directory: DirectoryId, incarnation: Incarnation, count: u32) {
         if let Some(known) = self.known.get_mut(&directory).filter(|known| known.start.incarnation == incarnation) {
-            known.beats = known.beats.max(count);
+            known.wal_heartbeats = known.wal_heartbeats.max(count);
         }
     }
 
-    /// The last beat heard of the newest process on `directory`.
-    pub(crate) fn beats(&self, directory: DirectoryId) -> u32 {
-        self.known.get(&directory).map_or(0, |known| known.beats)
+    /// The last WAL heartbeat heard of the newest process on `directory`.
+    pub(crate) fn wal_heartbeats(&self, directory: DirectoryId) -> u32 {
+        self.known.get(&directory).map_or(0, |known| known.wal_heartbeats)
     }
 
     /// Marks the write `token` and all earlier writes as durable.
@@ -100,37 +105,37 @@ impl KnownStarts {
     /// A session must wait for that. Otherwise a crash could make this broker forget the start, and then accept an
     /// older copy of the peer's disk.
     #[mutation(UpBeforeDurable => true)]
-    pub(crate) fn is_durable(&self, directory: DirectoryId, start: Start) -> bool {
-        let durable = |known: &Known| known.start == start && known.pending.is_none();
+    pub(crate) fn is_durable(&self, directory: DirectoryId, start: StartId) -> bool {
+        let durable = |known: &KnownStart| known.start == start && known.pending.is_none();
         self.known.get(&directory).is_some_and(durable)
     }
 }
 
 /// Whether `start` belongs to a later restoration of the data directory than the `known` start.
-pub(super) const fn is_restored_since(start: Start, known: Start) -> bool {
+pub(super) const fn is_restored_since(start: StartId, known: StartId) -> bool {
     restoration_of(start.incarnation) > restoration_of(known.incarnation)
 }
 
 /// Whether `start` is older than the known process start of the same data directory.
 #[mutation(AcceptStale => false)]
-fn is_stale(start: Start, known: Start) -> bool {
+fn is_stale(start: StartId, known: StartId) -> bool {
     start.incarnation < known.incarnation
 }
 
 /// Whether the hello lists the `known` process start, including its nonce. A disk that was not copied or restored
 /// always lists it, after any number of restarts.
 #[mutation(IgnoreHistory => true)]
-fn contains_start(hello: &Hello, known: Start) -> bool {
+fn contains_start(hello: &Hello, known: StartId) -> bool {
     hello.starts.contains(&known)
 }
 
-/// Whether the start after the `known` one has found fewer beats on the disk than this broker has heard. It names them
-/// in the lower half of its nonce. A release without beats fills that half at random.
-#[mutation(IgnoreBeats => false)]
-fn lacks_beats(hello: &Hello, known: &Known) -> bool {
+/// Whether the start after the `known` one has found fewer WAL heartbeats on the disk than this broker has heard. It
+/// names them in the lower half of its nonce. A release without WAL heartbeats fills that half at random.
+#[mutation(IgnoreWalHeartbeats => false)]
+fn lacks_wal_heartbeats(hello: &Hello, known: &KnownStart) -> bool {
     let next = hello.starts.iter().find(|start| start.incarnation.checked_sub(1) == Some(known.start.incarnation));
-    let is_behind = |next: &Start| next.nonce & u64::from(u32::MAX) < u64::from(known.beats);
-    hello.protocol >= Plane::Beats.first_protocol() && next.is_some_and(is_behind)
+    let is_behind = |next: &StartId| next.nonce & u64::from(u32::MAX) < u64::from(known.wal_heartbeats);
+    hello.protocol >= Subsystem::WalHeartbeats.first_protocol() && next.is_some_and(is_behind)
 }
 
 #[cfg(test)]
@@ -148,18 +153,21 @@ mod tests {
             directory: DIRECTORY,
             starts: starts
                 .iter()
-                .map(|(incarnation, nonce)| Start { incarnation: *incarnation, nonce: *nonce })
+                .map(|(incarnation, nonce)| StartId { incarnation: *incarnation, nonce: *nonce })
                 .collect(),
             generation: 0,
-            shard: 0,
-            shards: 1,
+            channel: 0,
+            channels: 1,
             attempt: 1,
         }
     }
 
     fn known_starts(incarnation: u64, nonce: u64) -> KnownStarts {
-        let start = Start { incarnation, nonce };
-        KnownStarts::new(BrokerId(2), [Remembered { broker: BrokerId(2), directory: DIRECTORY, start, beats: 0 }])
+        let start = StartId { incarnation, nonce };
+        KnownStarts::new(
+            BrokerId(2),
+            [StoredStart { broker: BrokerId(2), directory: DIRECTORY, start, wal_heartbeats: 0 }],
+        )
     }
 
     #[test]
@@ -196,8 +204,8 @@ mod tests {
     #[test]
     fn a_snapshot_of_the_running_process_is_refused_until_it_knows_that_it_is_restored() {
         let mut known_starts = known_starts(5, 50);
-        known_starts.hear_beat(DIRECTORY, 5, 9);
-        known_starts.hear_beat(DIRECTORY, 4, 99);
+        known_starts.hear_wal_heartbeat(DIRECTORY, 5, 9);
+        known_starts.hear_wal_heartbeat(DIRECTORY, 4, 99);
         let mut verdict =
             |protocol, starts: &[(u64, u64)]| known_starts.verify(&Hello { protocol, ..hello(starts) }).err();
         let (refused, restored) = (Some(Refusal::History { known: 5 }), 7 << millrace_types::START_BITS);
@@ -205,16 +213,19 @@ mod tests {
         assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 8), (7, 100)]), refused);
         assert_eq!(verdict(4, &[(5, 50), (6, 1 << 32 | 9), (7, 0)]), None, "the original");
         assert_eq!((verdict(4, &[(5, 51)]), verdict(4, &[(5, 50)])), (refused, None), "a twin does not displace it");
-        assert_eq!(verdict(3, &[(5, 50), (6, 8)]), None, "a release without beats");
+        assert_eq!(verdict(3, &[(5, 50), (6, 8)]), None, "a release without WAL heartbeats");
         assert_eq!(verdict(4, &[(3, 30), (restored, 0)]), None);
         assert_eq!(refused.and_then(|refused| refused.later_state(6)), Some(5));
         assert_eq!(refused.and_then(|refused| refused.later_state(restored)), None, "an earlier release says so");
     }
 
     #[test]
-    fn ignored_beats_are_noticed() {
+    fn ignored_wal_heartbeats_are_noticed() {
         let test = a_snapshot_of_the_running_process_is_refused_until_it_knows_that_it_is_restored;
-        crate::mutation::assert_noticed("ignored_beats_are_noticed", &[(crate::mutation::Mutation::IgnoreBeats, test)]);
+        crate::mutation::assert_noticed(
+            "ignored_wal_heartbeats_are_noticed",
+            &[(crate::mutation::Mutation::IgnoreWalHeartbeats, test)],
+        );
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! One shard of a session. A session has several connections, called shards, each with its own send queue.
+//! One channel of a session. A session has several connections, called channels, each with its own send queue.
 
 use millrace_types::Instant;
 
@@ -6,7 +6,7 @@ use super::queue::Queue;
 use super::responses::Responses;
 use crate::sessions::event::LinkId;
 
-/// The state of a shard's connection.
+/// The state of a channel's connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkState {
     /// There is no connection. The dialing broker retries at `again`; the accepting broker waits.
@@ -24,7 +24,7 @@ pub(crate) enum LinkState {
     Open { connection: LinkId },
 }
 
-/// The local end of one shard of a session: its connection state and its send queue.
+/// The local end of one channel of a session: its connection state and its send queue.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) state: LinkState,
@@ -39,7 +39,7 @@ pub(crate) struct Link {
     pub(crate) unwritten: usize,
     /// The time at which the last bytes arrived on the open connection.
     pub(crate) last_received: Instant,
-    /// When this shard lost its connection, or when the session began if the shard has not connected since.
+    /// When this channel lost its connection, or when the session began if the channel has not connected since.
     pub(crate) missing_since: Instant,
     /// Whether messages may have been lost since replicas were last asked to fetch again.
     pub(crate) lost: bool,

@@ -1,5 +1,6 @@
 //! The state and logic of the session with one peer: connections, handshake, send queues and timeouts.
 
+mod channel;
 mod frames_out;
 mod handshake;
 mod known_starts;
@@ -10,13 +11,12 @@ mod pieces;
 mod queue;
 mod responses;
 mod session;
-mod shard;
 mod state;
 #[cfg(test)]
 mod tests;
 
+pub use channel::{MAX_CHANNELS, channel_of};
 pub(super) use output::Output;
 pub use responses::UNREPORTED_BYTES;
-pub use shard::{MAX_SHARDS, shard_of};
 pub(super) use state::Peer;
 pub use state::PeerStatus;

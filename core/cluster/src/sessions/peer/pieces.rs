@@ -1,4 +1,4 @@
-//! Carries the messages of calls to a broker in pieces, on the first shard of records (N11).
+//! Carries the messages of calls to a broker in pieces, on the first channel of records (N11).
 //!
 //! Such a message can hold megabytes of records, so it stays off the control connection. Its pieces take turns with
 //! those of other messages and with the frames of replicas. So a long message delays none of them for long.
@@ -10,11 +10,11 @@ use millrace_types::field::{FieldError, Reader, Writer};
 
 use crate::sessions::codec::{MAX_FRAME, PeerFormat, piece_frame};
 
-/// The shard that carries the pieces. Every session has it.
-pub(super) const PIECE_SHARD: u8 = 1;
+/// The channel that carries the pieces. Every session has it.
+pub(super) const PIECE_CHANNEL: u8 = 1;
 
 /// The most bytes of a message in one frame.
-const PIECE: usize = 256 << 10;
+const MAX_PIECE_BYTES: usize = 256 << 10;
 
 /// The most bytes of unfinished messages in each direction.
 const MAX_BYTES: usize = 256 << 20;
@@ -24,7 +24,7 @@ const MAX_MESSAGES: usize = 8_192;
 
 /// The unfinished messages to and from one peer. They are lost with their connection.
 #[derive(Debug, Default)]
-pub(crate) struct Pieces {
+pub(crate) struct Fragments {
     /// The number, the length and the unsent rest of each message, in the order of their next pieces.
     sending: VecDeque<(u64, usize, Bytes)>,
     /// The sum of the lengths in `sending`.
@@ -38,16 +38,16 @@ pub(crate) struct Pieces {
     is_used: bool,
 }
 
-impl Pieces {
+impl Fragments {
     /// Queues a message. Returns `false` if there is no room for it.
     pub(super) fn push(&mut self, message: Bytes) -> bool {
-        let has_room = fits(message.len(), self.sending.len(), self.sending_bytes);
-        if has_room {
+        let has_capacity = fits(message.len(), self.sending.len(), self.sending_bytes);
+        if has_capacity {
             (self.last_number, self.is_used) = (self.last_number + 1, true);
             self.sending_bytes += message.len();
             self.sending.push_back((self.last_number, message.len(), message));
         }
-        has_room
+        has_capacity
     }
 
     /// Returns the next piece as a frame.
@@ -55,7 +55,7 @@ impl Pieces {
         let (number, length, mut rest) = self.sending.pop_front()?;
         let mut head = BytesMut::with_capacity(12);
         Writer::<PeerFormat>(&mut head).put(&number).count(length);
-        let frame = piece_frame(&head, &rest.split_to(rest.len().min(PIECE)));
+        let frame = piece_frame(&head, &rest.split_to(rest.len().min(MAX_PIECE_BYTES)));
         if rest.is_empty() {
             self.sending_bytes -= length;
         } else {
@@ -116,12 +116,14 @@ mod tests {
 
     #[test]
     fn a_short_message_overtakes_a_long_one_and_both_arrive_whole() {
-        let long: Bytes = (0..3 * PIECE + 1).map(|at| u8::try_from(at % 251).unwrap()).collect();
-        let (mut sender, mut receiver, mut arrived) = (Pieces::default(), Pieces::default(), Vec::new());
+        let long: Bytes = (0..3 * MAX_PIECE_BYTES + 1).map(|at| u8::try_from(at % 251).unwrap()).collect();
+        let (mut sender, mut receiver, mut arrived) = (Fragments::default(), Fragments::default(), Vec::new());
         assert!(sender.push(long.clone()) && sender.push(Bytes::from_static(b"short")));
         while let Some(frame) = sender.pop() {
-            assert!(frame.len() < PIECE + 32);
-            let Ok(PeerFrame::Plane(message)) = decode(frame.slice(LENGTH_LEN..)) else { panic!("no plane") };
+            assert!(frame.len() < MAX_PIECE_BYTES + 32);
+            let Ok(PeerFrame::Subsystem(message)) = decode(frame.slice(LENGTH_LEN..)) else {
+                panic!("no message of a subsystem")
+            };
             arrived.push(receiver.receive(message.body).unwrap());
         }
         assert!(arrived == [None, Some(Bytes::from_static(b"short")), None, None, Some(long)]);
@@ -130,7 +132,7 @@ mod tests {
 
     #[test]
     fn unfinished_messages_are_bounded() {
-        let (mut pieces, longest) = (Pieces::default(), u32::try_from(MAX_FRAME).unwrap());
+        let (mut pieces, longest) = (Fragments::default(), u32::try_from(MAX_FRAME).unwrap());
         assert!(pieces.receive(piece(1, longest + 1, b"x")).is_err());
         assert!(pieces.receive(piece(2, 1, b"xy")).is_err());
         assert_eq!([3, 4, 5].map(|number| pieces.receive(piece(number, longest, b"x")).is_ok()), [true, true, false]);
@@ -141,7 +143,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_pieces_cause_a_panic(pieces in prop::collection::vec((0..3_u64, 0..9_u32, 0..6_usize), 0..20)) {
-            let mut receiver = Pieces::default();
+            let mut receiver = Fragments::default();
             for (number, length, bytes) in pieces {
                 if let Ok(Some(message)) = receiver.receive(piece(number, length, &vec![7; bytes])) {
                     prop_assert_eq!(message.len(), length as usize);

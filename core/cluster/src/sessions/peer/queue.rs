@@ -17,7 +17,7 @@ use crate::sessions::codec::{Batch, Encoded, MAX_FRAME};
 use crate::sessions::settings::PeerSettings;
 
 /// The memory overhead of a queued message: its queue slot and its allocation, rounded up.
-const ENTRY: usize = 256;
+const ENTRY_OVERHEAD: usize = 256;
 /// The bytes that a frame needs in addition to its messages.
 const FRAME_OVERHEAD: usize = 64;
 
@@ -25,7 +25,7 @@ const FRAME_OVERHEAD: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
     /// Complete frames of the metadata core and the leader table. They are sent before `messages`.
-    planes: VecDeque<Bytes>,
+    subsystems: VecDeque<Bytes>,
     messages: VecDeque<Encoded>,
     bytes: usize,
 }
@@ -46,14 +46,14 @@ impl Queue {
         Ok(())
     }
 
-    pub(crate) fn push_plane(&mut self, frame: Bytes, settings: &PeerSettings) -> Result<(), Overflow> {
+    pub(crate) fn push_subsystem_message(&mut self, frame: Bytes, settings: &PeerSettings) -> Result<(), Overflow> {
         self.reserve(frame.len(), settings)?;
-        self.planes.push_back(frame);
+        self.subsystems.push_back(frame);
         Ok(())
     }
 
-    pub(crate) fn pop_plane(&mut self) -> Option<Bytes> {
-        let frame = self.planes.pop_front()?;
+    pub(crate) fn pop_subsystem_message(&mut self) -> Option<Bytes> {
+        let frame = self.subsystems.pop_front()?;
         self.bytes -= frame.len();
         Some(frame)
     }
@@ -74,7 +74,7 @@ impl Queue {
     #[mutation(QueueWithoutBound => false)]
     #[mutation(BoundByNumber => self.len() >= 65_536)]
     fn is_full_for(&self, length: usize, settings: &PeerSettings) -> bool {
-        let takes = self.memory().saturating_add(ENTRY).saturating_add(length);
+        let takes = self.memory().saturating_add(ENTRY_OVERHEAD).saturating_add(length);
         !self.is_empty() && takes > settings.queue_bytes
     }
 
@@ -104,7 +104,7 @@ impl Queue {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.planes.len() + self.messages.len()
+        self.subsystems.len() + self.messages.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -117,6 +117,6 @@ impl Queue {
 
     /// The memory of the queued messages, including overhead.
     fn memory(&self) -> usize {
-        self.bytes + self.len() * ENTRY
+        self.bytes + self.len() * ENTRY_OVERHEAD
     }
 }

@@ -6,31 +6,31 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant};
 
+use super::channel::{CONTROL, MessageLoss};
 use super::link::{Link, LinkState};
 use super::output::Output;
-use super::pieces::PIECE_SHARD;
+use super::pieces::PIECE_CHANNEL;
 use super::responses::Responses;
-use super::shard::{CONTROL, Lost};
 use super::state::Peer;
-use crate::sessions::codec::{PeerFrame, Plane, PlaneMessage, decode};
+use crate::sessions::codec::{PeerFrame, Subsystem, SubsystemMessage, decode};
 use crate::sessions::event::{LinkId, SessionsEffect, SocketEffect};
 
 impl Peer {
     /// Starts the dials that are due. Also resumes each handshake in state `Waiting` whose wait is over (see
     /// `may_answer`).
     pub(super) fn proceed(&mut self, now: Instant, out: &mut Output<'_>) {
-        for shard in 0..=self.catch_up_shard() {
-            let Some(link) = self.links.get(usize::from(shard)) else { continue };
+        for channel in 0..=self.catch_up_channel() {
+            let Some(link) = self.links.get(usize::from(channel)) else { continue };
             match link.state {
-                LinkState::Idle { again } if self.due(shard, again) <= now => self.dial(now, shard, out),
-                LinkState::Waiting { connection, until } if self.may_answer(shard) => {
+                LinkState::Idle { again } if self.due(channel, again) <= now => self.dial(now, channel, out),
+                LinkState::Waiting { connection, until } if self.may_answer(channel) => {
                     if self.dials() {
-                        self.open(now, shard, connection, out);
+                        self.open(now, channel, connection, out);
                     } else {
-                        if let Some(link) = self.link(shard) {
+                        if let Some(link) = self.link(channel) {
                             link.state = LinkState::Confirming { connection, until };
                         }
-                        self.send_hello(shard, out);
+                        self.send_hello(channel, out);
                     }
                 }
                 _ => {}
@@ -38,41 +38,41 @@ impl Peer {
         }
     }
 
-    /// Whether the handshake may continue. The peer's process start must be stored durably, and shards other than the
-    /// control shard also need the session to be up.
-    fn may_answer(&self, shard: u8) -> bool {
+    /// Whether the handshake may continue. The peer's process start must be stored durably, and channels other than the
+    /// control channel also need the session to be up.
+    fn may_answer(&self, channel: u8) -> bool {
         let durable = |remote: super::state::Remote| self.known_starts.is_durable(remote.directory, remote.start);
-        self.remote.is_some_and(durable) && (shard == CONTROL || self.up)
+        self.remote.is_some_and(durable) && (channel == CONTROL || self.up)
     }
 
-    fn dial(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
+    fn dial(&mut self, now: Instant, channel: u8, out: &mut Output<'_>) {
         let until = now.after(self.settings.handshake_timeout);
-        let Some(link) = self.link(shard) else { return };
+        let Some(link) = self.link(channel) else { return };
         link.attempt += 1;
         (link.unwritten, link.responses) = (0, Responses::default());
         link.state = LinkState::Dialing { until };
         let attempt = link.attempt;
-        out.push(SocketEffect::Dial { broker: self.broker, shard, attempt }.into());
+        out.push(SocketEffect::Dial { broker: self.broker, channel, attempt }.into());
     }
 
-    /// Completes the handshake of a shard. For the control shard, this begins the session.
-    fn open(&mut self, now: Instant, shard: u8, connection: LinkId, out: &mut Output<'_>) {
+    /// Completes the handshake of a channel. For the control channel, this begins the session.
+    fn open(&mut self, now: Instant, channel: u8, connection: LinkId, out: &mut Output<'_>) {
         let every = self.settings.keepalive;
-        let lost = Lost { shard, shards: self.shards() };
-        let Some(link) = self.link(shard) else { return };
+        let lost = MessageLoss { channel, channels: self.channels() };
+        let Some(link) = self.link(channel) else { return };
         link.state = LinkState::Open { connection };
         (link.last_received, link.failures, link.missing_since) = (now, 0, Instant::NEVER);
         let has_lost = std::mem::take(&mut link.lost);
         out.push(SocketEffect::Keepalives { connection, every }.into());
-        if shard == CONTROL {
+        if channel == CONTROL {
             self.begin_session(now, out);
         }
         // Messages lost on the control connection need no report. Opening that connection begins a new session, and
         // then all replicas fetch again anyway.
-        if has_lost && shard != CONTROL {
+        if has_lost && channel != CONTROL {
             report_loss(self.broker, lost, out);
         }
-        self.write_queued(now, shard, out);
+        self.write_queued(now, channel, out);
     }
 
     /// Notes in the write-ahead log that the peer has stored this broker's current process start (incarnation and
@@ -100,12 +100,12 @@ impl Peer {
         self.record_reported_start(out);
     }
 
-    /// Handles the loss of the session's connection number `shard`: drops its queued messages if it was open, and
+    /// Handles the loss of the session's channel `channel`: drops its queued messages if it was open, and
     /// schedules a redial if this side dials. `close` asks the host to close the socket. Losing the control connection
     /// ends the session.
-    pub(super) fn lose(&mut self, now: Instant, shard: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
+    pub(super) fn lose(&mut self, now: Instant, channel: u8, why: &'static str, close: bool, out: &mut Output<'_>) {
         let dials = self.dials();
-        let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
+        let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
         if let Some(connection) = link.connection().filter(|_| close) {
             out.push(SocketEffect::Close { connection, why }.into());
         }
@@ -113,7 +113,7 @@ impl Peer {
         // Messages can be lost in state `Confirming` too: this broker has sent none yet, but the peer may have.
         link.lost |= matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
         // Calls that wait for a connection are not lost yet.
-        if shard == PIECE_SHARD && link.open().is_some() && self.pieces.clear() {
+        if channel == PIECE_CHANNEL && link.open().is_some() && self.pieces.clear() {
             out.push(SessionsEffect::CallsLost(self.broker));
         }
         if link.open().is_some() {
@@ -126,13 +126,13 @@ impl Peer {
             link.failures = link.failures.saturating_add(1);
             link.state = LinkState::Idle { again: if dials { now.after(pause) } else { Instant::NEVER } };
         }
-        if shard == CONTROL && self.up {
+        if channel == CONTROL && self.up {
             self.end_session(now, why, None, out);
         }
     }
 
-    /// Ends the session and closes all connections. The connection of shard `keep` is spared if it is still waiting for
-    /// the peer's hello.
+    /// Ends the session and closes all connections. The connection of channel `keep` is spared if it is still waiting
+    /// for the peer's hello.
     pub(super) fn end_session(&mut self, now: Instant, why: &'static str, keep: Option<u8>, out: &mut Output<'_>) {
         if std::mem::take(&mut self.up) {
             tracing::info!(broker = %self.broker, why, "session ended");
@@ -141,13 +141,13 @@ impl Peer {
         if self.pieces.clear() {
             out.push(SessionsEffect::CallsLost(self.broker));
         }
-        for shard in 0..=self.catch_up_shard() {
+        for channel in 0..=self.catch_up_channel() {
             let greets = |link: &Link| matches!(link.state, LinkState::Greeting { .. });
-            if Some(shard) == keep && self.links.get(usize::from(shard)).is_some_and(greets) {
+            if Some(channel) == keep && self.links.get(usize::from(channel)).is_some_and(greets) {
                 continue;
             }
-            self.lose(now, shard, why, true, out);
-            if let Some(link) = self.link(shard) {
+            self.lose(now, channel, why, true, out);
+            if let Some(link) = self.link(channel) {
                 // Drop the queued messages. Do not report the loss to the replicas now: they fetch again anyway when
                 // the next session begins.
                 link.lost |= !link.queue.is_empty();
@@ -160,9 +160,9 @@ impl Peer {
 
     /// Delays the next dial after a refused hello. The delay is longer than the normal backoff, because the cause of a
     /// refusal usually persists.
-    pub(super) fn pause(&mut self, now: Instant, shard: u8) {
+    pub(super) fn pause(&mut self, now: Instant, channel: u8) {
         let pause = self.jitter.refused(&self.settings);
-        if let Some(link) = self.link(shard)
+        if let Some(link) = self.link(channel)
             && let LinkState::Idle { again } = &mut link.state
             && *again != Instant::NEVER
         {
@@ -174,8 +174,8 @@ impl Peer {
     /// the timeout.
     #[mutation(IgnorePartialFrames)]
     pub(super) fn progress(&mut self, connection: LinkId, at: Instant) {
-        let Some(shard) = self.shard_of_connection(connection) else { return };
-        if let Some(link) = self.link(shard).filter(|link| link.open().is_some()) {
+        let Some(channel) = self.channel_of_connection(connection) else { return };
+        if let Some(link) = self.link(channel).filter(|link| link.open().is_some()) {
             link.last_received = link.last_received.max(at);
             self.last_received = self.last_received.max(at);
         }
@@ -183,54 +183,56 @@ impl Peer {
 
     /// Handles a received frame. Frames of a replaced or closed connection are dropped.
     pub(super) fn frame(&mut self, now: Instant, connection: LinkId, frame: Bytes, out: &mut Output<'_>) {
-        let Some(shard) = self.shard_of_connection(connection) else { return };
+        let Some(channel) = self.channel_of_connection(connection) else { return };
         let frame = match decode(frame) {
             Ok(frame) => frame,
             Err(error) => {
-                tracing::warn!(broker = %self.broker, shard, %error, "closing a peer connection: malformed frame");
-                return self.lose(now, shard, "a malformed frame", true, out);
+                tracing::warn!(broker = %self.broker, shard = channel, %error, "closing a peer connection: malformed frame");
+                return self.lose(now, channel, "a malformed frame", true, out);
             }
         };
-        let Some(link) = self.link(shard) else { return };
+        let Some(link) = self.link(channel) else { return };
         link.last_received = now;
         match (link.state, frame) {
-            (LinkState::Greeting { .. }, PeerFrame::Hello(hello)) => self.answered(now, shard, &hello, out),
-            (_, PeerFrame::HelloRefused(reason)) => self.refused(now, shard, reason, out),
+            (LinkState::Greeting { .. }, PeerFrame::Hello(hello)) => self.answered(now, channel, &hello, out),
+            (_, PeerFrame::HelloRefused(reason)) => self.refused(now, channel, reason, out),
             (
                 LinkState::Confirming { .. },
-                frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Plane(_)),
+                frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Subsystem(_)),
             ) => {
-                self.open(now, shard, connection, out);
-                self.deliver(now, shard, frame, out);
+                self.open(now, channel, connection, out);
+                self.deliver(now, channel, frame, out);
             }
             (
                 LinkState::Open { .. },
-                frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Plane(_)),
+                frame @ (PeerFrame::Keepalive { .. } | PeerFrame::Messages(_) | PeerFrame::Subsystem(_)),
             ) => {
-                self.deliver(now, shard, frame, out);
+                self.deliver(now, channel, frame, out);
             }
-            _ => self.lose(now, shard, "an unexpected frame", true, out),
+            _ => self.lose(now, channel, "an unexpected frame", true, out),
         }
     }
 
     /// Delivers the messages of a frame that arrived on an open connection.
-    fn deliver(&mut self, now: Instant, shard: u8, frame: PeerFrame, out: &mut Output<'_>) {
+    fn deliver(&mut self, now: Instant, channel: u8, frame: PeerFrame, out: &mut Output<'_>) {
         self.last_received = now;
         let Some(from) = self.remote.map(|remote| self.replica(remote)) else { return };
         match frame {
             PeerFrame::Messages(messages) if messages.is_empty() => {}
             PeerFrame::Messages(messages) => out.push(SessionsEffect::Deliver { from, messages }),
-            PeerFrame::Plane(PlaneMessage { plane: plane @ Plane::BrokerCalls, body }) => {
+            PeerFrame::Subsystem(SubsystemMessage { subsystem: subsystem @ Subsystem::BrokerCalls, body }) => {
                 match self.pieces.receive(body) {
-                    Ok(Some(body)) => out.push(SessionsEffect::Plane { from, message: PlaneMessage { plane, body } }),
+                    Ok(Some(body)) => {
+                        out.push(SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem, body } })
+                    }
                     Ok(None) => {}
                     Err(error) => {
-                        tracing::warn!(broker = %self.broker, shard, %error, "closing a peer connection: malformed piece");
-                        self.lose(now, shard, "a malformed frame", true, out);
+                        tracing::warn!(broker = %self.broker, shard = channel, %error, "closing a peer connection: malformed piece");
+                        self.lose(now, channel, "a malformed frame", true, out);
                     }
                 }
             }
-            PeerFrame::Plane(message) => out.push(SessionsEffect::Plane { from, message }),
+            PeerFrame::Subsystem(message) => out.push(SessionsEffect::Subsystem { from, message }),
             PeerFrame::Hello(_) | PeerFrame::HelloRefused(_) | PeerFrame::Keepalive { .. } => {}
         }
     }
@@ -239,23 +241,23 @@ impl Peer {
     /// because the host may not yet have delivered input that arrived later.
     pub(super) fn expire(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
         let timeout = self.health.timeout(&self.settings);
-        for shard in 0..=self.catch_up_shard() {
-            let Some(link) = self.links.get(usize::from(shard)) else { continue };
+        for channel in 0..=self.catch_up_channel() {
+            let Some(link) = self.links.get(usize::from(channel)) else { continue };
             if is_silent(link, timeout, delivered_until) {
-                self.lose(now, shard, "silent for too long", true, out);
+                self.lose(now, channel, "silent for too long", true, out);
             } else if link.until() <= delivered_until {
-                self.lose(now, shard, "the handshake timed out", true, out);
+                self.lose(now, channel, "the handshake timed out", true, out);
             }
-            if self.missing_until(shard) <= delivered_until {
-                self.lose(now, CONTROL, "a shard was disconnected for too long", true, out);
+            if self.missing_until(channel) <= delivered_until {
+                self.lose(now, CONTROL, "a channel was disconnected for too long", true, out);
             }
         }
     }
 }
 
-/// Makes the affected replicas fetch again, after messages were lost with a shard's previous connection.
+/// Makes the affected replicas fetch again, after messages were lost with a channel's previous connection.
 #[mutation(ForgetQueued)]
-fn report_loss(broker: BrokerId, lost: Lost, out: &mut Output<'_>) {
+fn report_loss(broker: BrokerId, lost: MessageLoss, out: &mut Output<'_>) {
     out.replicas.refetch(broker, |partition| lost.covers(partition), out.effects);
 }
 

@@ -7,23 +7,23 @@ use millrace_mutation::mutation;
 use millrace_raft::{Message, ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId, Instant};
 
+use super::channel::{CONTROL, MAX_CHANNELS, channel_of};
 use super::known_starts::KnownStarts;
 use super::link::{Link, LinkState};
 use super::output::Output;
 use super::pace::{Health, Jitter, Quota};
-use super::pieces::Pieces;
+use super::pieces::Fragments;
 use super::queue::is_response;
 use super::responses::fetch_key;
-use super::shard::{CONTROL, MAX_SHARDS, shard_of};
-use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, Plane, PlaneMessage, Start};
-use crate::sessions::event::{PeerEvent, Remembered, SessionsEffect};
+use crate::sessions::codec::{MAX_MESSAGES, PeerMessage, StartId, Subsystem, SubsystemMessage};
+use crate::sessions::event::{PeerEvent, SessionsEffect, StoredStart};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
 
 /// The identity of the peer's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Remote {
     pub(super) directory: DirectoryId,
-    pub(super) start: Start,
+    pub(super) start: StartId,
 }
 
 /// The metrics of one peer. Counters count from the start of this process.
@@ -63,7 +63,7 @@ pub(crate) struct Peer {
     pub(super) broker: BrokerId,
     pub(super) settings: PeerSettings,
     pub(super) known_starts: KnownStarts,
-    /// The control shard, the shards that carry partitions, and the catch-up shard.
+    /// The control channel, the channels that carry partitions, and the catch-up channel.
     pub(super) links: Vec<Link>,
     /// The sender of the last accepted hello.
     pub(super) remote: Option<Remote>,
@@ -76,8 +76,8 @@ pub(crate) struct Peer {
     pub(super) jitter: Jitter,
     pub(super) health: Health,
     pub(super) quota: Quota,
-    pub(super) pieces: Pieces,
-    /// Whether replicas have sent the last frame on the shard that they share with `pieces`.
+    pub(super) pieces: Fragments,
+    /// Whether replicas have sent the last frame on the channel that they share with `pieces`.
     pub(super) is_turn_of_calls: bool,
     pub(super) counters: PeerStatus,
     pub(super) scratch: BytesMut,
@@ -91,11 +91,11 @@ impl Peer {
     pub(crate) fn new(
         mut local: LocalBroker,
         broker: BrokerId,
-        seen: impl IntoIterator<Item = Remembered>,
+        seen: impl IntoIterator<Item = StoredStart>,
         mut settings: PeerSettings,
         seed: u64,
     ) -> Self {
-        settings.shards = settings.shards.clamp(1, MAX_SHARDS);
+        settings.channels = settings.channels.clamp(1, MAX_CHANNELS);
         settings.frame_messages = settings.frame_messages.min(MAX_MESSAGES);
         prepend_reported_start(&mut local, broker);
         let mut peer = Self {
@@ -110,14 +110,14 @@ impl Peer {
             jitter: Jitter::new(seed),
             health: Health::default(),
             quota: Quota::default(),
-            pieces: Pieces::default(),
+            pieces: Fragments::default(),
             is_turn_of_calls: false,
             counters: PeerStatus::default(),
             scratch: BytesMut::new(),
             timer: Instant::NEVER,
             settings,
         };
-        peer.resize(peer.settings.shards);
+        peer.resize(peer.settings.channels);
         peer
     }
 
@@ -137,14 +137,18 @@ impl Peer {
 
     pub(crate) fn handle(&mut self, now: Instant, event: PeerEvent, out: &mut Output<'_>) {
         match event {
-            PeerEvent::Connected { shard, attempt, connection } => self.connected(now, shard, attempt, connection, out),
-            PeerEvent::DialFailed { shard, attempt, refused } => self.dial_failed(now, shard, attempt, refused, out),
+            PeerEvent::Connected { channel, attempt, connection } => {
+                self.connected(now, channel, attempt, connection, out)
+            }
+            PeerEvent::DialFailed { channel, attempt, refused } => {
+                self.dial_failed(now, channel, attempt, refused, out)
+            }
             PeerEvent::Frame { connection, frame } => self.frame(now, connection, frame, out),
             PeerEvent::Progress { connection, at } => self.progress(connection, at),
             PeerEvent::Written { connection, bytes } => self.written(now, connection, bytes, out),
             PeerEvent::Closed { connection } => {
-                if let Some(shard) = self.shard_of_connection(connection) {
-                    self.lose(now, shard, "closed by the other end", false, out);
+                if let Some(channel) = self.channel_of_connection(connection) {
+                    self.lose(now, channel, "closed by the other end", false, out);
                 }
             }
             PeerEvent::Remembered { token } => self.known_starts.durable_up_to(token),
@@ -157,7 +161,7 @@ impl Peer {
     }
 
     pub(crate) fn end_turn(&mut self, now: Instant, out: &mut Output<'_>) {
-        (0..=self.catch_up_shard()).for_each(|shard| self.write_queued(now, shard, out));
+        (0..=self.catch_up_channel()).for_each(|channel| self.write_queued(now, channel, out));
     }
 
     pub(crate) fn observe_lag(&mut self, lag: Duration) {
@@ -167,7 +171,7 @@ impl Peer {
     pub(crate) fn timer_fired(&mut self, now: Instant, delivered_until: Instant, out: &mut Output<'_>) {
         self.timer = Instant::NEVER;
         self.expire(now, delivered_until, out);
-        self.write_queued(now, self.catch_up_shard(), out);
+        self.write_queued(now, self.catch_up_channel(), out);
     }
 
     pub(crate) const fn timer(&self) -> Instant {
@@ -196,27 +200,28 @@ impl Peer {
         }
     }
 
-    /// The number of partition shards, which excludes the control and catch-up shards.
-    pub(super) fn shards(&self) -> u8 {
-        u8::try_from(self.links.len().saturating_sub(2)).unwrap_or(MAX_SHARDS)
+    /// The number of partition channels, which excludes the control and catch-up channels.
+    pub(super) fn channels(&self) -> u8 {
+        u8::try_from(self.links.len().saturating_sub(2)).unwrap_or(MAX_CHANNELS)
     }
 
-    pub(super) fn catch_up_shard(&self) -> u8 {
-        self.shards() + 1
+    pub(super) fn catch_up_channel(&self) -> u8 {
+        self.channels() + 1
     }
 
-    /// Replaces all links, creating one per shard: control (0), the partition shards (1 to `shards`), and catch-up.
-    pub(super) fn resize(&mut self, shards: u8) {
+    /// Replaces all links, creating one per channel: control (0), the partition channels (1 to `channels`), and
+    /// catch-up.
+    pub(super) fn resize(&mut self, channels: u8) {
         let again = if self.dials() { Instant::ZERO } else { Instant::NEVER };
-        self.links = (0..=shards + 1).map(|_| Link::new(again)).collect();
+        self.links = (0..=channels + 1).map(|_| Link::new(again)).collect();
     }
 
-    pub(super) fn link(&mut self, shard: u8) -> Option<&mut Link> {
-        self.links.get_mut(usize::from(shard))
+    pub(super) fn link(&mut self, channel: u8) -> Option<&mut Link> {
+        self.links.get_mut(usize::from(channel))
     }
 
-    /// The shard of a connection, or `None` if the connection was replaced or closed.
-    pub(super) fn shard_of_connection(&self, connection: u64) -> Option<u8> {
+    /// The channel of a connection, or `None` if the connection was replaced or closed.
+    pub(super) fn channel_of_connection(&self, connection: u64) -> Option<u8> {
         let at = self.links.iter().position(|link| link.connection() == Some(connection))?;
         u8::try_from(at).ok()
     }
@@ -226,7 +231,7 @@ impl Peer {
         ReplicaInstance { key, incarnation: remote.start.incarnation }
     }
 
-    /// Queues a message on the connection (shard) for its kind and partition. `catch_up` marks a response to a follower
+    /// Queues a message on the channel for its kind and partition. `catch_up` marks a response to a follower
     /// that is far behind.
     pub(crate) fn send(&mut self, now: Instant, mut message: PeerMessage, catch_up: bool, out: &mut Output<'_>) {
         if !self.up {
@@ -235,15 +240,15 @@ impl Peer {
         }
         // Repair responses use the rate-limited catch-up connection, because they are not urgent and may be large.
         let catch_up = catch_up || matches!(message.message, Message::RepairResponse(_));
-        let shard = if uses_control(&message.message) {
+        let channel = if uses_control(&message.message) {
             CONTROL
         } else if catch_up {
-            self.catch_up_shard()
+            self.catch_up_channel()
         } else {
-            shard_of(message.partition, self.shards())
+            channel_of(message.partition, self.channels())
         };
         let answer = fetch_key(&message);
-        let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
+        let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
         link.responses.settle(now, link.unwritten, self.settings.session_timeout);
         if answer.is_some_and(|(follower, fetch_key)| link.responses.is_in_flight(&follower, fetch_key)) {
             self.counters.repeated += 1;
@@ -253,15 +258,15 @@ impl Peer {
         message.limit_to(self.protocol);
         let encoded = crate::sessions::codec::encode_message(&mut self.scratch, message);
         if link.queue.push(encoded, &self.settings).is_err() {
-            self.update(now, out, |peer, out| peer.overflow(now, shard, out));
+            self.update(now, out, |peer, out| peer.overflow(now, channel, out));
         }
     }
 
     /// Queues a message for the peer's metadata core or leader table on the control connection, or a call to
-    /// the peer on a shard of records.
-    pub(crate) fn send_plane(&mut self, now: Instant, message: &PlaneMessage, out: &mut Output<'_>) {
-        let may_send = self.up && is_known_plane(message.plane, self.protocol);
-        if message.plane == Plane::BrokerCalls {
+    /// the peer on a channel of records.
+    pub(crate) fn send_to_subsystem(&mut self, now: Instant, message: &SubsystemMessage, out: &mut Output<'_>) {
+        let may_send = self.up && is_known_subsystem(message.subsystem, self.protocol);
+        if message.subsystem == Subsystem::BrokerCalls {
             if !(may_send && self.pieces.push(message.body.clone())) {
                 self.counters.dropped += 1;
                 out.push(SessionsEffect::CallsLost(self.broker));
@@ -272,81 +277,81 @@ impl Peer {
             self.counters.dropped += 1;
             return;
         };
-        if link.queue.push_plane(message.frame(), &self.settings).is_err() {
+        if link.queue.push_subsystem_message(message.frame(), &self.settings).is_err() {
             self.overflow(now, CONTROL, out);
         }
     }
 
-    /// Sends a beat at once, if the peer is reachable and knows beats.
-    pub(crate) fn send_beat(&mut self, now: Instant, beat: &PlaneMessage, out: &mut Output<'_>) {
-        if self.up && is_known_plane(beat.plane, self.protocol) {
-            self.send_plane(now, beat, out);
+    /// Sends a WAL heartbeat at once, if the peer is reachable and knows WAL heartbeats.
+    pub(crate) fn send_wal_heartbeat(&mut self, now: Instant, wal_heartbeat: &SubsystemMessage, out: &mut Output<'_>) {
+        if self.up && is_known_subsystem(wal_heartbeat.subsystem, self.protocol) {
+            self.send_to_subsystem(now, wal_heartbeat, out);
             self.write_queued(now, CONTROL, out);
         }
     }
 
-    pub(crate) fn hear_beat(&mut self, from: ReplicaInstance, count: u32) {
-        self.known_starts.hear_beat(from.key.directory, from.incarnation, count);
+    pub(crate) fn hear_wal_heartbeat(&mut self, from: ReplicaInstance, count: u32) {
+        self.known_starts.hear_wal_heartbeat(from.key.directory, from.incarnation, count);
     }
 
-    /// The peer's process with its last beat, while a session is up.
-    pub(crate) fn last_beat(&self) -> Option<(ReplicaInstance, u32)> {
-        self.session().map(|peer| (peer, self.known_starts.beats(peer.key.directory)))
+    /// The peer's process with its last WAL heartbeat, while a session is up.
+    pub(crate) fn last_wal_heartbeat(&self) -> Option<(ReplicaInstance, u32)> {
+        self.session().map(|peer| (peer, self.known_starts.wal_heartbeats(peer.key.directory)))
     }
 
     /// Drops all messages of a full queue, and closes a connection so that both brokers notice the loss.
-    fn overflow(&mut self, now: Instant, shard: u8, out: &mut Output<'_>) {
-        let Some(link) = self.links.get_mut(usize::from(shard)) else { return };
-        tracing::warn!(broker = %self.broker, shard, "the send queue to a peer is full: dropping its messages");
+    fn overflow(&mut self, now: Instant, channel: u8, out: &mut Output<'_>) {
+        let Some(link) = self.links.get_mut(usize::from(channel)) else { return };
+        tracing::warn!(broker = %self.broker, shard = channel, "the send queue to a peer is full: dropping its messages");
         self.counters.overflows += 1;
         self.counters.dropped += 1 + link.queue.clear() as u64;
-        // The peer learns of the loss from a closed connection. If this shard has no connection, close the control
+        // The peer learns of the loss from a closed connection. If this channel has no connection, close the control
         // connection instead, which ends the session.
         let is_connected = matches!(link.state, LinkState::Open { .. } | LinkState::Confirming { .. });
-        self.lose(now, if is_connected { shard } else { CONTROL }, "the queue is full", true, out);
+        self.lose(now, if is_connected { channel } else { CONTROL }, "the queue is full", true, out);
     }
 
     fn written(&mut self, now: Instant, connection: u64, bytes: usize, out: &mut Output<'_>) {
-        let Some(shard) = self.shard_of_connection(connection) else { return };
+        let Some(channel) = self.channel_of_connection(connection) else { return };
         let timeout = self.settings.session_timeout;
-        if let Some(link) = self.link(shard) {
+        if let Some(link) = self.link(channel) {
             link.unwritten = link.unwritten.saturating_sub(bytes);
             link.responses.settle(now, link.unwritten, timeout);
         }
-        self.write_queued(now, shard, out);
+        self.write_queued(now, channel, out);
     }
 
     /// The earliest time at which a timeout, a dial or a rate-limited write is due.
     fn deadline(&self, now: Instant) -> Instant {
         let timeout = self.health.timeout(&self.settings);
-        let links = self.links.iter().zip(0_u8..).map(|(link, shard)| match link.state {
+        let links = self.links.iter().zip(0_u8..).map(|(link, channel)| match link.state {
             LinkState::Open { .. } => {
                 // Set a timer only if the rate limit delays the next write. Otherwise `end_turn` does the write.
-                let ready = Some(self.quota_ready(shard)).filter(|ready| *ready > now);
+                let ready = Some(self.quota_ready(channel)).filter(|ready| *ready > now);
                 link.last_received.after(timeout).min(ready.unwrap_or(Instant::NEVER))
             }
-            LinkState::Idle { again } => self.due(shard, again).min(self.missing_until(shard)),
-            _ => link.until().min(self.missing_until(shard)),
+            LinkState::Idle { again } => self.due(channel, again).min(self.missing_until(channel)),
+            _ => link.until().min(self.missing_until(channel)),
         });
         links.min().unwrap_or(Instant::NEVER)
     }
 
-    /// Returns when to dial the shard: at `again`, the end of its backoff. Returns `NEVER` if the peer is the dialer,
-    /// or if the session is down and this is not the control shard.
-    pub(super) fn due(&self, shard: u8, again: Instant) -> Instant {
-        if self.dials() && (shard == CONTROL || self.up) { again } else { Instant::NEVER }
+    /// Returns when to dial the channel: at `again`, the end of its backoff. Returns `NEVER` if the peer is the dialer,
+    /// or if the session is down and this is not the control channel.
+    pub(super) fn due(&self, channel: u8, again: Instant) -> Instant {
+        if self.dials() && (channel == CONTROL || self.up) { again } else { Instant::NEVER }
     }
 
-    /// The time at which the session ends if this shard stays disconnected.
-    pub(super) fn missing_until(&self, shard: u8) -> Instant {
-        match self.links.get(usize::from(shard)) {
+    /// The time at which the session ends if this channel stays disconnected.
+    pub(super) fn missing_until(&self, channel: u8) -> Instant {
+        match self.links.get(usize::from(channel)) {
             Some(link) if self.up && link.open().is_none() => link.missing_since.after(self.settings.handshake_timeout),
             _ => Instant::NEVER,
         }
     }
 
     fn check(&self) {
-        debug_assert!(self.links.len() >= 3, "control, a shard and the catch-up shard");
+        debug_assert!(self.links.len() >= 3, "control, one of records and one to catch up");
         let control = self.links.first().and_then(Link::open);
         debug_assert_eq!(self.up, control.is_some(), "the session is up exactly while control is open");
         debug_assert!(self.up || self.links.iter().all(|link| link.open().is_none() && link.queue.is_empty()));
@@ -354,13 +359,13 @@ impl Peer {
     }
 }
 
-/// Whether a peer with this `protocol` version understands messages for the subsystem `plane`.
+/// Whether a peer with this `protocol` version understands messages for `subsystem`.
 ///
 /// A peer ends the session when it gets a message that it does not understand, and that would start elections
 /// (membership U2).
-#[mutation(SendUnknownPlane => true)]
-fn is_known_plane(plane: Plane, protocol: u16) -> bool {
-    plane.first_protocol() <= protocol
+#[mutation(SendUnknownSubsystem => true)]
+fn is_known_subsystem(subsystem: Subsystem, protocol: u16) -> bool {
+    subsystem.first_protocol() <= protocol
 }
 
 /// Whether the message goes on the control connection. All but fetch and repair responses do, so that votes, fetches

@@ -1,6 +1,6 @@
 //! The order and the pace of the news.
 
-use millrace_metadata::{Image, Local};
+use millrace_metadata::{Image, LocalState};
 use millrace_replica::{Leadership, PartitionView};
 
 use super::*;
@@ -13,7 +13,7 @@ struct Broker(LocalReplicas);
 
 impl Broker {
     fn new() -> Self {
-        let image = Image::new(Local { broker: Some(BrokerId(1)), ..Local::default() });
+        let image = Image::new(LocalState { broker: Some(BrokerId(1)), ..LocalState::default() });
         let settings = PeerSettings { elections: 2, ..PeerSettings::default() };
         Self(LocalReplicas::new(Arc::new(Directory::new(image)), &settings))
     }
@@ -31,13 +31,13 @@ impl Broker {
         let mut out = Vec::new();
         act(&mut self.0, &mut out);
         let shown = out.into_iter().filter_map(|effect| {
-            let SessionsEffect::Notify { partitions, news } = effect else { return None };
+            let SessionsEffect::Notify { partitions, notices } = effect else { return None };
             let numbers: String = partitions.iter().map(|one| one.partition.to_string()).collect();
-            Some(match news {
-                News::Up(peer) => format!("{numbers}: {} up", peer.key.broker),
-                News::Down { broker, .. } => format!("{numbers}: {broker} down"),
-                News::Refetch => format!("{numbers}: refetch"),
-                News::Permit => format!("{numbers}: permit"),
+            Some(match notices {
+                SessionNotice::Up(peer) => format!("{numbers}: {} up", peer.key.broker),
+                SessionNotice::Down { broker, .. } => format!("{numbers}: {broker} down"),
+                SessionNotice::Refetch => format!("{numbers}: refetch"),
+                SessionNotice::Permit => format!("{numbers}: permit"),
             })
         });
         shown.collect::<Vec<_>>().join(", ")

@@ -38,10 +38,10 @@ fn hello(from: i32, to: i32, protocol: u16) -> SessionsEvent {
         broker: BrokerId(from),
         to: BrokerId(to),
         directory: directory_of(from),
-        starts: vec![Start { incarnation: 1, nonce: 1 }],
+        starts: vec![StartId { incarnation: 1, nonce: 1 }],
         generation: 0,
-        shard: 0,
-        shards: 2,
+        channel: 0,
+        channels: 2,
         attempt: 1,
     };
     SessionsEvent::Accepted { connection: 9, frame: hello_frame(&hello).slice(LENGTH_LEN..) }
@@ -99,10 +99,10 @@ fn the_newest_process_start_decides_the_address() {
         address: address(host),
     };
     let host = || directory.contacts().get(BrokerId(2)).expect("known").address.host;
-    assert!(directory.contacts().introduce(contact(3, "knocked")));
+    assert!(directory.contacts().introduce(contact(3, "announced")));
     publish(&directory, vec![registration(2, 2, "logged")]);
     assert!(!directory.contacts().hear_of(contact(1, "rumoured")));
-    assert_eq!(host(), "knocked");
+    assert_eq!(host(), "announced");
     publish(&directory, vec![registration(2, 4, "moved")]);
     assert_eq!(host(), "moved");
     let wiped = Contact { directory: directory_of(9), ..contact(1, "wiped") };
@@ -127,42 +127,42 @@ fn a_copy_of_a_disk_does_not_keep_the_address_of_the_original() {
     publish(&directory, vec![registration(2, 3, "original")]);
     assert_eq!(host(), "original", "the log decides about a start that both have stated");
     assert!(directory.contacts().introduce(contact(9, "copy")));
-    assert!(directory.contacts().introduce(contact(3, "original")), "its own knock counts");
+    assert!(directory.contacts().introduce(contact(3, "original")), "its own request counts");
     assert!(directory.contacts().introduce(contact(9, "copy")));
     directory.contacts().confirm(&directory.image(), millrace_raft::ReplicaInstance { key, incarnation: 3 });
     assert_eq!(host(), "original", "its session counts");
     assert!(directory.contacts().introduce(contact(4, "moved")));
     directory.contacts().confirm(&directory.image(), millrace_raft::ReplicaInstance { key, incarnation: 4 });
-    assert_eq!(host(), "moved", "the session is with the process that has knocked");
+    assert_eq!(host(), "moved", "the session is with the process that has asked");
 }
 
 #[test]
-fn a_call_is_lost_at_once_if_the_peer_does_not_know_its_plane() {
+fn a_call_is_lost_at_once_if_the_peer_does_not_know_its_subsystem() {
     let is_lost = |protocol| {
-        let message = PlaneMessage { plane: Plane::BrokerCalls, body: Bytes::from_static(b"body") };
-        let effects = step(&mut greeted(protocol), SessionsEvent::SendPlane { to: BrokerId(1), message });
+        let message = SubsystemMessage { subsystem: Subsystem::BrokerCalls, body: Bytes::from_static(b"body") };
+        let effects = step(&mut greeted(protocol), SessionsEvent::SendToSubsystem { to: BrokerId(1), message });
         effects.iter().any(|effect| matches!(effect, SessionsEffect::CallsLost(BrokerId(1))))
     };
     assert_eq!([3, PROTOCOL].map(is_lost), [true, false]);
 }
 
-fn the_first_release_gets_only_planes_that_it_knows() {
-    let is_sent = |protocol, plane| {
+fn the_first_release_gets_only_subsystems_that_it_knows() {
+    let is_sent = |protocol, subsystem| {
         let mut side = greeted(protocol);
-        let message = PlaneMessage { plane, body: Bytes::from_static(b"body") };
-        let mut effects = step(&mut side, SessionsEvent::SendPlane { to: BrokerId(1), message });
+        let message = SubsystemMessage { subsystem, body: Bytes::from_static(b"body") };
+        let mut effects = step(&mut side, SessionsEvent::SendToSubsystem { to: BrokerId(1), message });
         effects.extend(step(&mut side, SessionsEvent::TurnEnded));
         effects.iter().any(|effect| matches!(effect, SessionsEffect::Socket(SocketEffect::Write { .. })))
     };
-    assert!(is_sent(OLDEST_PROTOCOL, Plane::Metadata) && is_sent(PROTOCOL, Plane::Operations));
-    assert!(!is_sent(OLDEST_PROTOCOL, Plane::Operations) && !is_sent(OLDEST_PROTOCOL, Plane::Calls));
+    assert!(is_sent(OLDEST_PROTOCOL, Subsystem::Metadata) && is_sent(PROTOCOL, Subsystem::Operations));
+    assert!(!is_sent(OLDEST_PROTOCOL, Subsystem::Operations) && !is_sent(OLDEST_PROTOCOL, Subsystem::Calls));
 }
 
 #[test]
-fn a_new_plane_is_not_sent_to_the_first_release() {
-    the_first_release_gets_only_planes_that_it_knows();
-    let scenario: fn() = the_first_release_gets_only_planes_that_it_knows;
-    assert_noticed("sessions/tests/membership.rs", &[(Mutation::SendUnknownPlane, scenario)]);
+fn a_new_subsystem_is_not_sent_to_the_first_release() {
+    the_first_release_gets_only_subsystems_that_it_knows();
+    let scenario: fn() = the_first_release_gets_only_subsystems_that_it_knows;
+    assert_noticed("sessions/tests/membership.rs", &[(Mutation::SendUnknownSubsystem, scenario)]);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_restored_copy_does_not_end_the_session_of_its_original() {
     let original = side.core.peer().session();
     let SessionsEvent::Accepted { frame, .. } = hello(1, 2, PROTOCOL) else { unreachable!("a hello") };
     let Ok(crate::sessions::PeerFrame::Hello(hello)) = crate::sessions::decode(frame) else { unreachable!("a hello") };
-    let copy = Hello { starts: vec![Start { incarnation: 1 << millrace_types::START_BITS, nonce: 2 }], ..hello };
+    let copy = Hello { starts: vec![StartId { incarnation: 1 << millrace_types::START_BITS, nonce: 2 }], ..hello };
     step(&mut side, SessionsEvent::Accepted { connection: 10, frame: hello_frame(&copy).slice(LENGTH_LEN..) });
     assert_eq!(side.core.peer().session(), original);
 }

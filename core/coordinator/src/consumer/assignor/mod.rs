@@ -17,13 +17,13 @@ const MAX_POOL_MEMBERS: usize = 1 << 18;
 
 /// The input of an assignor. Members and topic lists are identified by their positions.
 #[derive(Debug, Default)]
-pub(super) struct Problem<'a> {
+pub(super) struct AssignorInput<'a> {
     /// The members, in the order in which the range assignor serves them.
     pub(super) members: Vec<Candidate<'a>>,
     /// The number of topic lists. A list holds the names of a subscription or the matches of a pattern. Members share
     /// lists, so a pattern with thousands of matches is expanded only once.
     pub(super) lists: usize,
-    pub(super) topics: BTreeMap<TopicId, Subscribed>,
+    pub(super) topics: BTreeMap<TopicId, SubscribedTopic>,
 }
 
 /// A member, as an assignor sees it. No topic is in both of its lists.
@@ -45,7 +45,7 @@ impl Candidate<'_> {
 
 /// A topic to which at least one member subscribes.
 #[derive(Debug, Default)]
-pub(super) struct Subscribed {
+pub(super) struct SubscribedTopic {
     pub(super) partitions: i32,
     /// The topic lists that include the topic, ascending.
     pub(super) lists: Vec<usize>,
@@ -60,7 +60,7 @@ struct Pool {
     topics: Vec<(TopicId, i32)>,
 }
 
-impl Problem<'_> {
+impl AssignorInput<'_> {
     /// Returns the partitions of each member. Every partition goes to exactly one subscriber of its topic.
     pub(super) fn solve(&self, assignor: Assignor) -> Vec<Partitions> {
         match assignor {

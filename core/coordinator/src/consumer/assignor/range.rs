@@ -4,10 +4,10 @@
 
 use millrace_types::TopicPartition;
 
-use super::Problem;
+use super::AssignorInput;
 use crate::record::Partitions;
 
-pub(super) fn assign(problem: &Problem<'_>) -> Vec<Partitions> {
+pub(super) fn assign(problem: &AssignorInput<'_>) -> Vec<Partitions> {
     let mut targets = vec![Partitions::new(); problem.members.len()];
     for pool in problem.pools() {
         for (topic, count) in pool.topics {

@@ -8,10 +8,10 @@ use super::*;
 
 /// Assigns topics with these partition counts. Bit `t` of a member's mask subscribes it to the topic `t`.
 fn solve(assignor: Assignor, counts: &[i32], masks: &[u8], previous: &[Partitions]) -> Vec<Partitions> {
-    let mut problem = Problem { lists: 16, ..Problem::default() };
+    let mut problem = AssignorInput { lists: 16, ..AssignorInput::default() };
     for (topic, partitions) in counts.iter().copied().enumerate() {
         let lists = (0..16).filter(|mask| mask >> topic & 1 == 1).collect();
-        problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), Subscribed { partitions, lists });
+        problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), SubscribedTopic { partitions, lists });
     }
     let candidate =
         |(at, mask): (usize, &u8)| Candidate { names: usize::from(*mask), pattern: None, previous: previous.get(at) };
@@ -69,9 +69,9 @@ fn range_splits_topics_of_equal_size_in_the_same_way() {
 fn many_large_pools_are_narrowed_and_their_partitions_stay_with_their_owners() {
     // 1,000 members subscribe to all topics by a pattern. Each topic has one more subscriber, and so a pool of its own.
     let (topics, pattern) = (400, 401);
-    let mut problem = Problem { lists: pattern + 1, ..Problem::default() };
+    let mut problem = AssignorInput { lists: pattern + 1, ..AssignorInput::default() };
     for topic in 0..topics {
-        let subscribed = Subscribed { partitions: 7, lists: vec![topic, pattern] };
+        let subscribed = SubscribedTopic { partitions: 7, lists: vec![topic, pattern] };
         problem.topics.insert(TopicId(Uuid::from_u128(topic as u128)), subscribed);
         problem.members.push(Candidate { names: topic, pattern: None, previous: None });
     }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::{TopicId, TopicPartition};
 
-use super::{Pool, Problem};
+use super::{AssignorInput, Pool};
 use crate::record::Partitions;
 
 /// Limits how often step 3 visits all topics. Equal subscriptions need one visit. With unequal ones, a move can make
@@ -20,7 +20,7 @@ const MAX_ROUNDS: usize = 32;
 /// The partitions of one pool by their owner. Each list ends with the partitions that its member received last.
 type Shares = BTreeMap<usize, Vec<TopicPartition>>;
 
-pub(super) fn assign(problem: &Problem<'_>) -> Vec<Partitions> {
+pub(super) fn assign(problem: &AssignorInput<'_>) -> Vec<Partitions> {
     let mut pools = problem.pools();
     // Topics with few subscribers come first, because the other topics can even out the imbalance that they cause.
     pools.sort_by_key(|pool| pool.members.len());
@@ -43,7 +43,7 @@ pub(super) fn assign(problem: &Problem<'_>) -> Vec<Partitions> {
 }
 
 /// Step 1. Returns the shares of each pool, and all partitions in them.
-fn keep(problem: &Problem<'_>, pools: &[Pool], loads: &mut [usize]) -> (Vec<Shares>, Partitions) {
+fn keep(problem: &AssignorInput<'_>, pools: &[Pool], loads: &mut [usize]) -> (Vec<Shares>, Partitions) {
     let mut places = BTreeMap::<TopicId, (usize, i32)>::new();
     for (at, pool) in pools.iter().enumerate() {
         places.extend(pool.topics.iter().map(|(topic, count)| (*topic, (at, *count))));

@@ -78,7 +78,10 @@ fn a_pattern_gives_each_member_only_the_topics_that_it_may_describe() {
 }
 
 /// Ann tries out patterns with two members, in a cluster with `others` further topics. Returns all that she is told.
-fn answers_to_patterns(has_secret: bool, others: u32) -> Vec<(ConsumerBeat, Option<DescribedConsumerGroup>)> {
+fn answers_to_patterns(
+    has_secret: bool,
+    others: u32,
+) -> Vec<(ConsumerHeartbeatResult, Option<DescribedConsumerGroup>)> {
     let mut stage = Stage::new(|_| {});
     stage.topics.denied = vec![("ann", "secret")];
     stage.topics.topics.extend((0..others).map(|at| (format!("t{at}").into(), (u128::from(at) + 100, 1))));

@@ -134,7 +134,7 @@ impl Stage {
         self.run(GroupShard::loaded);
     }
 
-    pub(super) fn beat(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerBeat, ErrorCode> {
+    pub(super) fn beat(&mut self, request: ConsumerHeartbeat) -> Result<ConsumerHeartbeatResult, ErrorCode> {
         let token = self.send(GroupRequest::ConsumerHeartbeat(Box::new(request)));
         let Some(GroupResponse::ConsumerHeartbeat(result)) = self.replies.remove(&token) else { panic!("no reply") };
         result.map_err(|refusal| refusal.error)

@@ -11,7 +11,7 @@ use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
 /// The epoch and the partition numbers of a response.
-fn told(result: Result<ConsumerBeat, ErrorCode>) -> (i32, Option<Vec<i32>>) {
+fn told(result: Result<ConsumerHeartbeatResult, ErrorCode>) -> (i32, Option<Vec<i32>>) {
     let beat = result.expect("the heartbeat is accepted");
     (beat.epoch, beat.assignment.map(|topics| partitions(topics).iter().map(|at| at.partition).collect()))
 }

@@ -116,11 +116,11 @@ impl Stage {
     }
 
     /// Handles the oldest queued write. `written` is the result if it belongs to a transaction.
-    fn write(&mut self, written: Written) {
+    fn write(&mut self, written: WriteResult) {
         match self.queue.pop_front() {
             None => return,
             Some(Ok(record)) => return self.log.push(Logged::Record(None, record)),
-            Some(Err(_)) if written != Written::Committed => {}
+            Some(Err(_)) if written != WriteResult::Committed => {}
             Some(Err(TransactionalWrite::Offsets { producer, records, .. })) => {
                 self.log.extend(records.into_iter().map(|record| Logged::Record(Some(producer.id), record)));
             }
@@ -134,7 +134,7 @@ impl Stage {
     /// Writes everything, and returns the stable offsets.
     fn settle(&mut self) -> Vec<i64> {
         while !self.queue.is_empty() {
-            self.write(Written::Committed);
+            self.write(WriteResult::Committed);
         }
         offsets(&mut self.shard, true)
     }
@@ -192,7 +192,7 @@ fn a_repeated_marker_does_not_end_the_next_transaction() {
     stage.stage(7, commit(&[(0, 1)]));
     stage.settle();
     stage.end(7, Commit);
-    stage.write(Written::Repeated);
+    stage.write(WriteResult::Repeated);
     assert_eq!(stage.replies.last(), Some(&GroupResponse::MarkerWritten));
     assert_eq!(stage.settle(), [UNSTABLE, -1, -1]);
 }
@@ -287,8 +287,8 @@ fn a_running_shard_a_replay_and_a_replay_after_compaction_agree() {
                     stage.act(|shard, now, out| shard.forget_topics(now, &["t".into()].into(), out))
                 }
                 12 => stage.expire(),
-                13..15 => stage.write(Written::Refused(ErrorCode::InvalidProducerEpoch)),
-                15..21 => stage.write(Written::Committed),
+                13..15 => stage.write(WriteResult::Refused(ErrorCode::InvalidProducerEpoch)),
+                15..21 => stage.write(WriteResult::Committed),
                 _ => {
                     stage.settle();
                     let mut loaded = replayed(&stage.log);

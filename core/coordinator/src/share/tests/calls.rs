@@ -7,15 +7,15 @@ use super::stage::{ACCEPT, RELEASE, Stage, plain, thirty};
 #[test]
 pub(super) fn acknowledgements_whose_answer_was_lost_succeed_again() {
     let mut stage = Stage::new(|_| {});
-    let verdicts = [(0, 4, ACCEPT), (5, 9, RELEASE)];
+    let acks = [(0, 4, ACCEPT), (5, 9, RELEASE)];
     stage.fetch("a", 1, thirty());
-    assert_eq!(stage.acknowledge("a", &verdicts), ErrorCode::None);
+    assert_eq!(stage.acknowledge("a", &acks), ErrorCode::None);
     stage.restart();
-    assert_eq!(stage.acknowledge("a", &verdicts), ErrorCode::None);
+    assert_eq!(stage.acknowledge("a", &acks), ErrorCode::None);
     assert_eq!(stage.fetch("b", 1, thirty()), [(5, 9, 2)]);
-    assert_eq!(stage.acknowledge("a", &verdicts), ErrorCode::InvalidRecordState);
+    assert_eq!(stage.acknowledge("a", &acks), ErrorCode::InvalidRecordState);
     stage.origin.is_repeat = true;
-    assert_eq!(stage.acknowledge("a", &verdicts), ErrorCode::None);
+    assert_eq!(stage.acknowledge("a", &acks), ErrorCode::None);
     assert_eq!(stage.fetch("a", 1, thirty()), [(10, 19, 1)], "the other member keeps its locks");
 }
 

@@ -78,7 +78,7 @@ impl Stage {
         let before = self.log.len();
         match self.ask(GroupRequest::Import(group.into(), Import::decode(&import.encode()).unwrap())) {
             GroupResponse::Import(done) => {
-                Ok((self.log.len() - before, Imported::decode(&done.encode()).unwrap().kept.len()))
+                Ok((self.log.len() - before, ImportResult::decode(&done.encode()).unwrap().kept.len()))
             }
             GroupResponse::Failed(error) => Err(error),
             other => panic!("{other:?}"),
@@ -181,7 +181,7 @@ fn an_open_transaction_keeps_its_offset() {
             [(GroupRequest::CommitInTransaction(staged), (0, 1)), (GroupRequest::WriteMarker(marker, None), afterwards)]
         {
             stage.run(|shard, now, out| shard.handle(now, 0, request, out));
-            stage.run(|shard, _, out| shard.on_written(Written::Committed, out));
+            stage.run(|shard, _, out| shard.on_written(WriteResult::Committed, out));
             assert_eq!(stage.import("c", 6, 5), Ok(expected));
         }
     }

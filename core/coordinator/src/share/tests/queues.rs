@@ -9,7 +9,7 @@ use super::stage::{ACCEPT, Metadata, PARTITION, RELEASE, Stage, plain};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::*;
 
-const REJECT: Verdict = Verdict::Reject;
+const REJECT: AckType = AckType::Reject;
 
 /// A stage, and the key and the delay in milliseconds of each record of its partition.
 struct Queue {
@@ -41,7 +41,7 @@ impl Queue {
         let batches = kept.chunk_by(|one, next| one + 1 == *next).map(|it| it[0]..=it[it.len() - 1]).collect();
         let jobs =
             kept.iter().filter(|offset| **offset >= plan.inspect_from).map(|at| self.jobs[*at as usize]).collect();
-        let planned = Some(Planned { unread, inspected_from: plan.inspect_from, has_keys: plan.needs_keys, jobs });
+        let planned = Some(QueueOffer { unread, inspected_from: plan.inspect_from, has_keys: plan.needs_keys, jobs });
         Some(Offer { from: *wanted.first()?, to: wanted.last()? + 1, batches, planned })
     }
 
@@ -72,8 +72,8 @@ impl Queue {
         self.stage.pass(ms);
     }
 
-    fn decide(&mut self, member: &str, offset: Offset, verdict: Verdict) {
-        assert_eq!(self.stage.acknowledge(member, &[(offset, offset, verdict)]), ErrorCode::None);
+    fn decide(&mut self, member: &str, offset: Offset, ack: AckType) {
+        assert_eq!(self.stage.acknowledge(member, &[(offset, offset, ack)]), ErrorCode::None);
     }
 
     fn counts(&mut self) -> JobCounts {
@@ -82,16 +82,16 @@ impl Queue {
         JobCounts::decode(&JobCounts::encode(&all)).unwrap().remove(0)
     }
 
-    /// Composes the letters that the shard asks for, and answers their append with `result`.
+    /// Composes the dead letters that the shard asks for, and answers their append with `result`.
     fn post(&mut self, result: Result<(), ErrorCode>) -> Vec<DeadJob> {
-        let Some((token, _, call)) = self.stage.shard.next_letter_call() else { return Vec::new() };
-        let Ok(LetterCall::Compose(_, jobs)) = LetterCall::decode(&call.encode()) else { panic!("{call:?}") };
+        let Some((token, _, call)) = self.stage.shard.next_dead_letter_call() else { return Vec::new() };
+        let Ok(DeadLetterCall::Compose(_, jobs)) = DeadLetterCall::decode(&call.encode()) else { panic!("{call:?}") };
         let batch = Some((PARTITION, Bytes::from_static(b"batch"), jobs.iter().map(|job| job.offset).collect()));
-        let composed = Letters { batch, problem: None }.encode();
-        self.stage.run(|shard, now, out| shard.on_letter_answer(now, token, Ok(composed), out));
-        let (token, _, call) = self.stage.shard.next_letter_call().expect("an append");
-        assert_eq!(LetterCall::decode(&call.encode()), Ok(LetterCall::Append(Bytes::from_static(b"batch"))));
-        self.stage.run(|shard, now, out| shard.on_letter_answer(now, token, result.map(|()| Bytes::new()), out));
+        let composed = DeadLetters { batch, problem: None }.encode();
+        self.stage.run(|shard, now, out| shard.on_dead_letter_answer(now, token, Ok(composed), out));
+        let (token, _, call) = self.stage.shard.next_dead_letter_call().expect("an append");
+        assert_eq!(DeadLetterCall::decode(&call.encode()), Ok(DeadLetterCall::Append(Bytes::from_static(b"batch"))));
+        self.stage.run(|shard, now, out| shard.on_dead_letter_answer(now, token, result.map(|()| Bytes::new()), out));
         jobs
     }
 }
@@ -221,7 +221,7 @@ fn a_removed_job_keeps_its_key_also_behind_a_new_leader() {
 
 #[test]
 fn a_deleted_job_keeps_its_key_while_it_runs() {
-    for (restarts, verdict) in [(false, ACCEPT), (true, ACCEPT), (false, RELEASE), (true, RELEASE)] {
+    for (restarts, ack) in [(false, ACCEPT), (true, ACCEPT), (false, RELEASE), (true, RELEASE)] {
         let mut queue = Queue::new([(1, 0); 2], |it| it.is_ordered = true);
         assert_eq!(queue.fetch("a", 9), [0]);
         queue.log_start = 1;
@@ -229,7 +229,7 @@ fn a_deleted_job_keeps_its_key_while_it_runs() {
             queue.stage.restart();
         }
         assert_eq!(queue.fetch("b", 9), []);
-        queue.decide("a", 0, verdict);
+        queue.decide("a", 0, ack);
         assert_eq!(queue.fetch("b", 9), [1]);
     }
 }
@@ -281,9 +281,10 @@ fn later_jobs_of_a_key_wait_with_its_delayed_one() {
 }
 
 #[test]
-fn a_job_that_is_given_up_waits_for_its_letter_and_so_does_its_key() {
-    let mut queue =
-        Queue::new([(1, 0), (2, 0), (1, 0)], |it| (it.is_ordered, it.has_letters, it.delivery_limit) = (true, true, 2));
+fn a_job_that_is_given_up_waits_for_its_dead_letter_and_so_does_its_key() {
+    let mut queue = Queue::new([(1, 0), (2, 0), (1, 0)], |it| {
+        (it.is_ordered, it.has_dead_letters, it.delivery_limit) = (true, true, 2)
+    });
     assert_eq!(queue.fetch("a", 9), [0, 1]);
     queue.decide("a", 0, REJECT);
     queue.decide("a", 0, REJECT);
@@ -303,17 +304,17 @@ fn a_job_that_is_given_up_waits_for_its_letter_and_so_does_its_key() {
     queue.stage.call("a", 0, false, PartitionExchange { log_start: 1, ..plain() });
     assert_eq!(queue.post(Ok(())), dead, "a deleted record gets its letter too");
     assert_eq!(
-        (queue.post(Ok(())), queue.fetch("a", 9), queue.stage.shard.queue_stats().letters),
+        (queue.post(Ok(())), queue.fetch("a", 9), queue.stage.shard.queue_stats().dead_letters),
         (vec![], vec![2], 2)
     );
 }
 
 #[test]
-fn only_newer_metadata_switch_the_letters_off() {
-    let mut queue = Queue::new([(0, 0)], |it| it.has_letters = true);
+fn only_newer_metadata_switch_the_dead_letters_off() {
+    let mut queue = Queue::new([(0, 0)], |it| it.has_dead_letters = true);
     assert_eq!(queue.fetch("a", 9), [0]);
     queue.decide("a", 0, REJECT);
-    queue.stage.config.share.has_letters = false;
+    queue.stage.config.share.has_dead_letters = false;
     for (version, dead) in [(4, 1), (6, 0)] {
         queue.stage.set_metadata(Metadata(version, 3));
         queue.stage.restart();
@@ -325,20 +326,23 @@ fn only_newer_metadata_switch_the_letters_off() {
 fn without_memory_only_a_large_queue_stops_and_only_until_its_next_job_is_due() {
     let delays = [9_000; 300].into_iter().chain([0]).chain([9_000; 212]).chain([900, 0]);
     let mut queue = Queue::new(delays.map(|delay| (0, delay)), |_| {});
-    queue.stage.shard.set_delay_room(DelayRoom::Full);
-    assert_eq!((queue.fetch("a", 9), queue.fetch("a", 9), queue.counts().room), (vec![300], vec![], DelayRoom::Full));
+    queue.stage.shard.set_delay_capacity(DelayCapacity::Full);
+    assert_eq!(
+        (queue.fetch("a", 9), queue.fetch("a", 9), queue.counts().room),
+        (vec![300], vec![], DelayCapacity::Full)
+    );
     queue.pass(900);
-    assert_eq!((queue.fetch("a", 9), queue.counts().room), (vec![513, 514], DelayRoom::Scarce));
+    assert_eq!((queue.fetch("a", 9), queue.counts().room), (vec![513, 514], DelayCapacity::Scarce));
 }
 
 #[test]
-fn a_letter_that_cannot_be_written_holds_up_no_other() {
-    let mut queue = Queue::new([(0, 0); 2], |it| it.has_letters = true);
+fn a_dead_letter_that_cannot_be_written_holds_up_no_other() {
+    let mut queue = Queue::new([(0, 0); 2], |it| it.has_dead_letters = true);
     assert_eq!(queue.fetch("a", 9), [0, 1]);
     assert_eq!(queue.stage.acknowledge("a", &[(0, 1, REJECT)]), ErrorCode::None);
-    let (token, ..) = queue.stage.shard.next_letter_call().expect("a call");
-    let refusal = Letters { batch: None, problem: Some("It is too large.".into()) }.encode();
-    queue.stage.run(|shard, now, out| shard.on_letter_answer(now, token, Ok(refusal), out));
+    let (token, ..) = queue.stage.shard.next_dead_letter_call().expect("a call");
+    let refusal = DeadLetters { batch: None, problem: Some("It is too large.".into()) }.encode();
+    queue.stage.run(|shard, now, out| shard.on_dead_letter_answer(now, token, Ok(refusal), out));
     queue.pass(1_000);
     assert_eq!([queue.post(Ok(())), queue.post(Ok(()))].map(|jobs| jobs[0].offset), [1, 0]);
 }
@@ -368,8 +372,8 @@ fn the_bytes_that_are_written_grow_with_the_jobs_and_no_faster() {
         let mut done = queue.fetch("a", 100);
         queue.pass(1_000);
         for _ in 0..count {
-            let verdicts: Vec<_> = done.iter().map(|offset| (*offset, *offset, ACCEPT)).collect();
-            assert_eq!(queue.stage.acknowledge("a", &verdicts), ErrorCode::None);
+            let acks: Vec<_> = done.iter().map(|offset| (*offset, *offset, ACCEPT)).collect();
+            assert_eq!(queue.stage.acknowledge("a", &acks), ErrorCode::None);
             done = queue.fetch("a", 100);
         }
         assert_eq!((queue.stage.start(), queue.stage.shard.queue_stats().delayed_bytes), (count, 0));
@@ -385,15 +389,15 @@ fn broken_rules_of_queues_are_noticed() {
     assert_noticed(
         "broken_rules_of_queues_are_noticed",
         &[
-            (Mutation::DropDeadJob, a_job_that_is_given_up_waits_for_its_letter_and_so_does_its_key),
-            (Mutation::TrustFailedLetter, a_job_that_is_given_up_waits_for_its_letter_and_so_does_its_key),
+            (Mutation::DropDeadJob, a_job_that_is_given_up_waits_for_its_dead_letter_and_so_does_its_key),
+            (Mutation::TrustFailedDeadLetter, a_job_that_is_given_up_waits_for_its_dead_letter_and_so_does_its_key),
             (Mutation::RetryAtOnce, the_back_off_doubles_up_to_its_maximum_and_outlasts_the_coordinator),
             (Mutation::DeliverWholePage, a_delayed_job_holds_up_no_other_and_takes_no_place_in_flight),
             (Mutation::KeepDelayedInMemory, a_delayed_job_holds_up_no_other_and_takes_no_place_in_flight),
             (Mutation::OvertakeKey, a_key_runs_one_job_at_a_time_also_with_a_new_coordinator),
             (Mutation::OvertakeDelayed, later_jobs_of_a_key_wait_with_its_delayed_one),
             (Mutation::ForgetKeys, a_key_runs_one_job_at_a_time_also_with_a_new_coordinator),
-            (Mutation::TrustOldSettings, only_newer_metadata_switch_the_letters_off),
+            (Mutation::TrustOldSettings, only_newer_metadata_switch_the_dead_letters_off),
             (Mutation::OvertakeLostWorker, a_key_waits_for_a_worker_that_is_out_of_reach),
         ],
     );

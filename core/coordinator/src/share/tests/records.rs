@@ -10,7 +10,7 @@ use crate::*;
 fn members_get_different_batches_and_only_released_records_again() {
     let mut stage = Stage::new(|_| {});
     assert_eq!(stage.fetch("a", 15, thirty()), [(0, 19, 1)]);
-    assert_eq!(stage.fetch("stranger", 15, thirty()), []);
+    assert_eq!(stage.fetch("outsider", 15, thirty()), []);
     assert_eq!(stage.fetch("b", 15, thirty()), [(20, 29, 1)]);
     assert_eq!(stage.acknowledge("a", &[(0, 2, ACCEPT), (3, 4, RELEASE), (5, 19, ACCEPT)]), ErrorCode::None);
     stage.restart();
@@ -102,10 +102,10 @@ fn a_wait_ends_with_a_release_its_timeout_or_the_next_wait() {
     stage.acknowledge("a", &[(0, 9, ACCEPT)]);
     assert!(stage.replies.keys().eq(&[first]));
     stage.acknowledge("a", &[(10, 19, RELEASE)]);
-    let (late, stranger) = (stage.wait("b", SharePosition::At(30)), stage.wait("stranger", SharePosition::Blocked));
+    let (late, outsider) = (stage.wait("b", SharePosition::At(30)), stage.wait("outsider", SharePosition::Blocked));
     assert!(stage.replies.keys().eq(&[first, second, late]));
     stage.pass(1_000);
-    assert!(stage.replies.contains_key(&stranger));
+    assert!(stage.replies.contains_key(&outsider));
 }
 
 #[test]
@@ -168,8 +168,8 @@ fn a_renewed_lock_has_its_full_time_again() {
     let mut stage = Stage::new(|config| config.share.session_timeout *= 10);
     stage.fetch("a", 1, thirty());
     stage.pass(20_000);
-    assert_eq!(stage.acknowledge("b", &[(0, 4, Verdict::Renew)]), ErrorCode::InvalidRecordState);
-    assert_eq!(stage.acknowledge("a", &[(0, 4, Verdict::Renew), (5, 5, ACCEPT)]), ErrorCode::None);
+    assert_eq!(stage.acknowledge("b", &[(0, 4, AckType::Renew)]), ErrorCode::InvalidRecordState);
+    assert_eq!(stage.acknowledge("a", &[(0, 4, AckType::Renew), (5, 5, ACCEPT)]), ErrorCode::None);
     stage.pass(29_999);
     assert_eq!(stage.fetch("b", 1, thirty()), [(6, 9, 2)]);
     stage.pass(1);

@@ -10,8 +10,8 @@ use uuid::Uuid;
 
 use crate::*;
 
-pub(super) const ACCEPT: Verdict = Verdict::Finish;
-pub(super) const RELEASE: Verdict = Verdict::Release;
+pub(super) const ACCEPT: AckType = AckType::Finish;
+pub(super) const RELEASE: AckType = AckType::Release;
 
 pub(super) const TOPIC: TopicId = TopicId(Uuid::from_u128(1));
 pub(super) const PARTITION: TopicPartition = TopicPartition { topic: TOPIC, partition: 0 };
@@ -184,9 +184,9 @@ impl Stage {
         acquired.map(|(offsets, count)| (*offsets.start(), *offsets.end(), count)).collect()
     }
 
-    pub(super) fn acknowledge(&mut self, member: &str, verdicts: &[(Offset, Offset, Verdict)]) -> ErrorCode {
-        let verdict = |&(first, last, verdict)| Acknowledgement { offsets: first..=last, verdict };
-        let one = PartitionExchange { acknowledgements: verdicts.iter().map(verdict).collect(), ..plain() };
+    pub(super) fn acknowledge(&mut self, member: &str, acks: &[(Offset, Offset, AckType)]) -> ErrorCode {
+        let ack = |&(first, last, ack)| Acknowledgement { offsets: first..=last, ack };
+        let one = PartitionExchange { acknowledgements: acks.iter().map(ack).collect(), ..plain() };
         self.call(member, 0, false, one).acknowledged
     }
 

@@ -94,8 +94,8 @@ impl Walk {
         let is_own = |state: &State| matches!(state, State::Locked(_, owner, _) if *owner == member);
         let is_done = |state: &State| *state == State::Finished || (releases && matches!(state, State::Waiting(_)));
         let is_valid = states.iter().all(|state| is_own(state) || is_done(state));
-        let verdict = if releases { RELEASE } else { ACCEPT };
-        let error = self.stage.acknowledge(member, &[(first as Offset, last as Offset, verdict)]);
+        let ack = if releases { RELEASE } else { ACCEPT };
+        let error = self.stage.acknowledge(member, &[(first as Offset, last as Offset, ack)]);
         assert_eq!(error, if is_valid { ErrorCode::None } else { ErrorCode::InvalidRecordState });
         for state in states.iter_mut().filter(|_| is_valid) {
             *state = match *state {

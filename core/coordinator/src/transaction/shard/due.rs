@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, Instant, Now, TransactionFlow, TransactionOutcome};
 
-use super::{Parked, TransactionShard};
+use super::{ParkedRequest, TransactionShard};
 use crate::transaction::Out;
 use crate::transaction::response::TransactionResponse;
 use crate::transaction::state::TransactionState;
@@ -91,7 +91,7 @@ impl TransactionShard {
     }
 
     /// Lets a request wait until the decided transaction of `id` is complete.
-    pub(super) fn park(&mut self, id: Arc<str>, waiting: Parked, out: &mut Out) {
+    pub(super) fn park(&mut self, id: Arc<str>, waiting: ParkedRequest, out: &mut Out) {
         let queue = self.parked.entry(Arc::clone(&id)).or_default();
         if queue.len() >= MAX_PARKED {
             return out.reply(waiting.token, TransactionResponse::Failed(ErrorCode::ConcurrentTransactions));

@@ -16,7 +16,7 @@ use super::config::{ProducerIdSource, TransactionConfig};
 use super::markers::Markers;
 use super::request::{NamedPartition, TransactionRequest};
 use super::state::TransactionState;
-use super::stored::Stored;
+use super::stored::TransactionMetadata;
 use super::{Out, record};
 use crate::connections::Connections;
 use crate::outcome::Record;
@@ -31,12 +31,12 @@ pub struct TransactionShard {
     config: TransactionConfig,
     ids: Arc<dyn ProducerIdSource>,
     coordinator_epoch: LeaderEpoch,
-    entries: BTreeMap<Arc<str>, Stored>,
+    entries: BTreeMap<Arc<str>, TransactionMetadata>,
     counts: TransactionCounts,
     /// The decided transactions whose markers are being written, each with the partitions that still lack theirs.
     completing: BTreeMap<Arc<str>, BTreeSet<NamedPartition>>,
     /// The requests that wait for the markers of their id's previous transaction, in the order of their arrival.
-    parked: BTreeMap<Arc<str>, VecDeque<Parked>>,
+    parked: BTreeMap<Arc<str>, VecDeque<ParkedRequest>>,
     /// The newest connection on which each id's producer has sent a request of the old flow.
     connections: Connections<Arc<str>>,
     timers: Timers<Timer>,
@@ -57,7 +57,7 @@ pub struct TransactionShard {
 
 /// A request that waits, with its token and the time at which it fails.
 #[derive(Debug)]
-struct Parked {
+struct ParkedRequest {
     token: u64,
     until: Instant,
     request: TransactionRequest,
@@ -113,7 +113,7 @@ impl TransactionShard {
         Ok(())
     }
 
-    fn apply(&mut self, id: &Arc<str>, stored: Option<Stored>) {
+    fn apply(&mut self, id: &Arc<str>, stored: Option<TransactionMetadata>) {
         stored.iter().for_each(|stored| self.counts.add(id, stored));
         let before = match stored {
             Some(stored) => self.entries.insert(Arc::clone(id), stored),
@@ -123,7 +123,7 @@ impl TransactionShard {
     }
 
     /// Changes the state of `id`, and returns its record in `out`.
-    fn write(&mut self, now: Now, id: &Arc<str>, mut stored: Stored, out: &mut Out) {
+    fn write(&mut self, now: Now, id: &Arc<str>, mut stored: TransactionMetadata, out: &mut Out) {
         // A transaction without partitions needs no markers, so its decision also completes it.
         if let TransactionState::Prepare(outcome) = stored.state {
             if stored.partitions.is_empty() {
@@ -138,7 +138,7 @@ impl TransactionShard {
         self.schedule(now, id);
     }
 
-    fn push_record(&mut self, id: &str, stored: Option<&Stored>, out: &mut Out) {
+    fn push_record(&mut self, id: &str, stored: Option<&TransactionMetadata>, out: &mut Out) {
         out.records.push(Record { key: record::encode_key(id), value: stored.map(record::encode_value) });
         self.written += 1;
     }

@@ -6,13 +6,13 @@ use std::time::Duration;
 use millrace_types::{ErrorCode, Now, Producer, TransactionFlow, TransactionOutcome};
 
 use super::views::memory_of;
-use super::{Parked, TransactionShard};
+use super::{ParkedRequest, TransactionShard};
 use crate::connections::is_superseded;
 use crate::record::MAX_STRING_BYTES;
 use crate::transaction::request::{AddPartitions, EndTransaction, InitProducer, TransactionRequest};
 use crate::transaction::response::TransactionResponse;
 use crate::transaction::state::TransactionState::{Complete, Empty, Ongoing, Prepare};
-use crate::transaction::stored::Stored;
+use crate::transaction::stored::TransactionMetadata;
 use crate::transaction::{Out, record};
 
 /// How long a request waits for the markers of the previous transaction before it gets `CONCURRENT_TRANSACTIONS`.
@@ -25,11 +25,11 @@ type Served = Result<Option<TransactionResponse>, ErrorCode>;
 impl TransactionShard {
     /// Handles a request. Its reply carries `token`, and is in `out` or in a later outcome.
     pub fn handle(&mut self, now: Now, token: u64, request: TransactionRequest, out: &mut Out) {
-        self.serve(now, Parked { token, until: now.instant.after(MAX_WAIT), request }, out);
+        self.serve(now, ParkedRequest { token, until: now.instant.after(MAX_WAIT), request }, out);
     }
 
     /// Answers a new or a parked request, or parks it.
-    pub(super) fn serve(&mut self, now: Now, waiting: Parked, out: &mut Out) {
+    pub(super) fn serve(&mut self, now: Now, waiting: ParkedRequest, out: &mut Out) {
         let token = waiting.token;
         let (id, served) = match &waiting.request {
             TransactionRequest::Init(init) => (&init.id, self.init(now, init, out)),
@@ -77,15 +77,20 @@ impl TransactionShard {
                 }
             }
         }
-        let next = Stored::initialized(entry.map(|stored| stored.producer), init.current, init.timeout_ms, &*self.ids)?;
-        self.check_room(&init.id, &next)?;
+        let next = TransactionMetadata::initialized(
+            entry.map(|stored| stored.producer),
+            init.current,
+            init.timeout_ms,
+            &*self.ids,
+        )?;
+        self.check_capacity(&init.id, &next)?;
         let producer = next.producer;
         self.write(now, &init.id, next, out);
         Ok(Some(TransactionResponse::Producer(producer)))
     }
 
     /// Returns the state of `id`, if `producer` is its current producer.
-    fn current(&self, id: &str, producer: Producer) -> Result<&Stored, ErrorCode> {
+    fn current(&self, id: &str, producer: Producer) -> Result<&TransactionMetadata, ErrorCode> {
         if id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -109,7 +114,7 @@ impl TransactionShard {
                 return Err(ErrorCode::InvalidRequest);
             }
             let next = stored.with_partitions(&add.partitions, add.flow, now.wall);
-            self.check_room(&add.id, &next)?;
+            self.check_capacity(&add.id, &next)?;
             self.write(now, &add.id, next, out);
         }
         Ok(Some(TransactionResponse::Done))
@@ -161,7 +166,7 @@ impl TransactionShard {
     }
 
     /// Checks that the state `next` of `id` fits into a record and into the shard's memory.
-    fn check_room(&self, id: &str, next: &Stored) -> Result<(), ErrorCode> {
+    fn check_capacity(&self, id: &str, next: &TransactionMetadata) -> Result<(), ErrorCode> {
         if record::max_size(id, next) > self.config.max_record_bytes {
             tracing::warn!(id, "a transaction has too many partitions for max.message.bytes of __transaction_state");
             return Err(ErrorCode::UnknownServerError);
@@ -176,7 +181,7 @@ impl TransactionShard {
 
 /// If `end` repeats the request that has ended the latest transaction in the new flow, returns the answer to that
 /// request.
-fn repeated_end(stored: &Stored, end: &EndTransaction) -> Option<Producer> {
+fn repeated_end(stored: &TransactionMetadata, end: &EndTransaction) -> Option<Producer> {
     let has_ended_so = stored.state == Prepare(end.outcome) || stored.state == Complete(end.outcome);
     (has_ended_so && stored.previous == Some(end.producer)).then(|| stored.client())
 }

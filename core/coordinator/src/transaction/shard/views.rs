@@ -8,7 +8,7 @@ use super::TransactionShard;
 use crate::transaction::request::{NamedPartition, TransactionFilter};
 use crate::transaction::response::{DescribedTransaction, ListedTransaction, TransactionResponse};
 use crate::transaction::state::TransactionState;
-use crate::transaction::stored::{Stored, by_topic};
+use crate::transaction::stored::{TransactionMetadata, by_topic};
 
 /// The estimated memory of an id without its name, and of one partition of a transaction without its topic's name.
 const ID_BYTES: usize = 384;
@@ -30,13 +30,13 @@ pub struct TransactionCounts {
 }
 
 impl TransactionCounts {
-    pub(super) fn add(&mut self, id: &str, stored: &Stored) {
+    pub(super) fn add(&mut self, id: &str, stored: &TransactionMetadata) {
         self.ids += 1;
         self.open += usize::from(!stored.partitions.is_empty());
         self.bytes += memory_of(id, stored);
     }
 
-    pub(super) fn subtract(&mut self, id: &str, stored: &Stored) {
+    pub(super) fn subtract(&mut self, id: &str, stored: &TransactionMetadata) {
         self.ids -= 1;
         self.open -= usize::from(!stored.partitions.is_empty());
         self.bytes -= memory_of(id, stored);
@@ -44,7 +44,7 @@ impl TransactionCounts {
 }
 
 /// Estimates the memory of one id in bytes.
-pub(super) fn memory_of(id: &str, stored: &Stored) -> usize {
+pub(super) fn memory_of(id: &str, stored: &TransactionMetadata) -> usize {
     ID_BYTES + id.len() + stored.partitions.iter().map(|(topic, _)| PARTITION_BYTES + topic.len()).sum::<usize>()
 }
 
@@ -79,7 +79,7 @@ impl TransactionShard {
 
     pub(super) fn list(&self, now: Now, filter: &TransactionFilter) -> TransactionResponse {
         let has_state = |state: TransactionState| filter.states.is_empty() || filter.states.contains(state.name());
-        let passes = |stored: &Stored| {
+        let passes = |stored: &TransactionMetadata| {
             let age = u128::try_from(now.wall.saturating_sub(stored.started)).unwrap_or(0);
             has_state(stored.state)
                 && (filter.producers.is_empty() || filter.producers.contains(&stored.producer.id))

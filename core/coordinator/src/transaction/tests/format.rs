@@ -8,8 +8,8 @@ use super::*;
 const FIXED_FIELDS: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 7, 0, 3, 0, 0, 0xea, 0x60, 2];
 const TIMES: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8];
 
-fn commit_in_progress() -> Stored {
-    Stored {
+fn commit_in_progress() -> TransactionMetadata {
+    TransactionMetadata {
         producer: Producer { id: 7, epoch: 3 },
         previous: None,
         next_id: None,
@@ -27,7 +27,7 @@ fn records_have_kafkas_layout() {
     assert_eq!(record::encode_key("tx"), [0, 0, 0, 2, b't', b'x'][..]);
     let topics = [2, 2, b't', 3, 0, 0, 0, 0, 0, 0, 0, 2, 0];
     let flexible = [&[0, 1], FIXED_FIELDS, &topics, TIMES, &[1, 2, 2, 0, 2]].concat();
-    assert_eq!(record::encode_value(&Stored { flow: V2, ..commit_in_progress() }), flexible);
+    assert_eq!(record::encode_value(&TransactionMetadata { flow: V2, ..commit_in_progress() }), flexible);
     let topics = [0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 2];
     let oldest = [&[0, 0], FIXED_FIELDS, &topics, TIMES].concat();
     assert_eq!(record::decode_value(&oldest), Ok(commit_in_progress()));
@@ -39,7 +39,7 @@ fn records_have_kafkas_layout() {
 fn every_field_is_read_back_and_a_truncated_value_is_refused() {
     for (state, previous_id) in TransactionState::ALL.into_iter().zip([6, 7].into_iter().cycle()) {
         let previous = Some(Producer { id: previous_id, epoch: 2 });
-        let mut stored = Stored { state, previous, next_id: Some(8), flow: V2, ..commit_in_progress() };
+        let mut stored = TransactionMetadata { state, previous, next_id: Some(8), flow: V2, ..commit_in_progress() };
         stored.partitions.extend((0..200).map(|number| ("u".repeat(200).into(), number)));
         let value = record::encode_value(&stored);
         assert!(record::encode_key(ID).len() + value.len() <= record::max_size(ID, &stored));

@@ -8,7 +8,7 @@ use millrace_types::{BrokerId, Instant};
 use super::process;
 use crate::broker::{Broker, PeerAddress};
 use crate::command::Command;
-use crate::image::{Image, Local};
+use crate::image::{Image, LocalState};
 use crate::log::{Effect, Event, Log, LogOptions, Member, Members, Message, Settings};
 use crate::membership::FEATURE_LEVEL;
 use crate::outcome::CommandResult;
@@ -58,8 +58,11 @@ impl Fleet {
         let id = broker.id.0;
         self.stop(id);
         broker.incarnation = *self.incarnations.entry(id).and_modify(|last| *last += 1).or_insert(1);
-        let mut replay =
-            Replay::new(Local { broker: Some(broker.id), release_level: broker.feature_level, ..Local::default() });
+        let mut replay = Replay::new(LocalState {
+            broker: Some(broker.id),
+            release_level: broker.feature_level,
+            ..LocalState::default()
+        });
         self.journals.entry(id).or_default().iter().for_each(|record| replay.feed(record).unwrap());
         let options =
             LogOptions { cluster_id: "c".to_owned(), broker, members, settings: Settings::default(), seed: 7 };

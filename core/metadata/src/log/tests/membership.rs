@@ -257,7 +257,7 @@ fn a_snapshot_restores_membership_and_the_starts_of_removed_brokers() {
     let mut fleet = Fleet::grown(2);
     fleet.ask(1, forget(2));
     fleet.ask(1, admit(7, None));
-    let mut replay = Replay::new(crate::Local::default());
+    let mut replay = Replay::new(crate::LocalState::default());
     snapshot_records(fleet.image(1)).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     let restored = replay.finish().unwrap();
     assert_eq!(restored.membership(), fleet.image(1).membership());
@@ -334,7 +334,7 @@ fn a_cluster_is_still_new_after_its_founders_have_restarted() {
     (1..=2).for_each(|id| fleet.start(broker(id), file(3)));
     fleet.pass(10);
     assert_eq!((fleet.image(1).brokers().len(), fleet.image(1).membership().feature_level), (2, 0));
-    let mut replay = Replay::new(crate::Local::default());
+    let mut replay = Replay::new(crate::LocalState::default());
     snapshot_records(fleet.image(1)).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     assert_eq!(replay.restore().unwrap().image.founding_level, broker(1).feature_level);
     fleet.start(broker(3), file(3));

@@ -4,7 +4,7 @@ use millrace_types::BrokerId;
 
 use super::create;
 use super::fleet::{Fleet, broker};
-use crate::log::{Halt, Members};
+use crate::log::{HaltReason, Members};
 use crate::mutation::{Mutation, with_broken};
 
 fn start(fleet: &mut Fleet, ids: &[i32]) {
@@ -59,7 +59,7 @@ fn without_an_intact_majority_every_broker_is_heard() {
 fn a_split_by_an_unnoticed_snapshot_stops_both_sides() {
     let mut fleet = after_outage(3, &[3], &[2]);
     start(&mut fleet, &[2, 3, 1]);
-    assert!(fleet.logs.values().all(|log| matches!(log.halted(), Some(Halt::Hash { .. }))));
+    assert!(fleet.logs.values().all(|log| matches!(log.halted(), Some(HaltReason::Hash { .. }))));
 }
 
 #[test]

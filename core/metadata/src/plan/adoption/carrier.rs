@@ -24,16 +24,16 @@ const PINNED: [&str; 4] = [CLEANUP_POLICY.name, DELETE_RETENTION_MS.name, RETENT
 
 /// The settings of a source's topic, sorted into those that we carry and the others.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Carried {
+pub struct CopiedSettings {
     /// The overrides that give the mirror the source's values.
     pub configs: BTreeMap<String, String>,
     /// The values of the source that do not apply here.
-    pub left_out: Vec<Omitted>,
+    pub left_out: Vec<OmittedSetting>,
 }
 
 /// A setting that is not carried.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Omitted {
+pub struct OmittedSetting {
     /// The key.
     pub key: String,
     /// The source's value.
@@ -46,13 +46,13 @@ pub struct Omitted {
 
 /// Compares topics of the source with one image.
 #[derive(Debug)]
-pub struct Carrier<'a> {
+pub struct SettingsCopier<'a> {
     image: &'a Image,
     /// Each topic key, with the value that a topic inherits on this broker.
     keys: BTreeMap<&'static str, (&'static Key, Option<String>)>,
 }
 
-impl<'a> Carrier<'a> {
+impl<'a> SettingsCopier<'a> {
     /// Resolves the defaults of `image`, once for any number of topics.
     #[must_use]
     pub fn new(image: &'a Image) -> Self {
@@ -62,9 +62,9 @@ impl<'a> Carrier<'a> {
 
     /// Sorts the `effective` values of the source's topic `name`, which has `replicas` replicas there.
     #[must_use]
-    pub fn carry(&self, name: &str, replicas: i16, effective: &BTreeMap<String, String>) -> Carried {
+    pub fn carry(&self, name: &str, replicas: i16, effective: &BTreeMap<String, String>) -> CopiedSettings {
         let mirror = self.image.topic(name).map(Arc::as_ref).filter(|topic| topic.is_mirror());
-        let mut carried = Carried::default();
+        let mut carried = CopiedSettings::default();
         for (key, value) in effective {
             self.sort(mirror, key, value, &mut carried);
         }
@@ -78,7 +78,7 @@ impl<'a> Carrier<'a> {
         carried
     }
 
-    fn sort(&self, mirror: Option<&Topic>, key: &str, value: &str, carried: &mut Carried) {
+    fn sort(&self, mirror: Option<&Topic>, key: &str, value: &str, carried: &mut CopiedSettings) {
         let Some((row, inherited)) = self.keys.get(key) else {
             return carried.omit(key, value, "Millrace has no such key".to_owned(), false);
         };
@@ -120,9 +120,9 @@ impl<'a> Carrier<'a> {
     }
 }
 
-impl Carried {
+impl CopiedSettings {
     fn omit(&mut self, key: &str, value: &str, reason: String, is_refused: bool) {
-        self.left_out.push(Omitted { key: key.to_owned(), value: value.to_owned(), reason, is_refused });
+        self.left_out.push(OmittedSetting { key: key.to_owned(), value: value.to_owned(), reason, is_refused });
     }
 
     fn fit_min_in_sync(&mut self, replicas: i16) {

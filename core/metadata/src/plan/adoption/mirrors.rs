@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_types::{ErrorCode, TopicId, generation_of};
 
 use super::own_settings::{replication_factor, with_own_keys};
-use super::{Refused, conflict, invalid};
+use super::{RefusedItems, conflict, invalid};
 use crate::adoption::{Adopted, AdoptionChange, MirrorTopic, Reading, TopicUpdate};
 use crate::apply::apply_change;
 use crate::command::{NewPartitions, NewTopic};
@@ -30,7 +30,7 @@ pub(super) fn follow(
     ids: &mut TopicIds,
     reading: &Reading,
     topics: &[MirrorTopic],
-    refused: &mut Refused,
+    refused: &mut RefusedItems,
 ) -> Vec<Change> {
     let (mut draft, mut changes) = (Draft::of_copies(image), Vec::new());
     let (mut names, mut source_ids) = (BTreeSet::new(), BTreeSet::new());

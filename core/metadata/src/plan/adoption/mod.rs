@@ -7,9 +7,9 @@ mod progress;
 
 use millrace_types::ErrorCode;
 
-pub use self::carrier::{Carried, Carrier, Omitted};
+pub use self::carrier::{CopiedSettings, OmittedSetting, SettingsCopier};
 pub(super) use self::own_settings::check_own_keys;
-use super::{Planned, security};
+use super::{CommandPlan, security};
 use crate::adoption::{AdoptionChange, AdoptionCommand, Link, Reading};
 use crate::entry::Change;
 use crate::image::Image;
@@ -26,10 +26,10 @@ const MAX_PATTERN_LEN: usize = 16 << 10;
 pub(super) const NOT_FINALIZED: &str = "Adoption needs a finalized upgrade: run `millrace cluster finalize`.";
 
 /// The items of a command that were refused, each with its name.
-pub(super) type Refused = Vec<(String, ItemError)>;
+pub(super) type RefusedItems = Vec<(String, ItemError)>;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) -> Planned {
-    let mut refused = Refused::new();
+pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) -> CommandPlan {
+    let mut refused = RefusedItems::new();
     let changes = match command {
         _ if command.extra_feature().is_some_and(|feature| !image.membership().supports(feature)) => {
             Err(ItemError::new(ErrorCode::UnsupportedVersion, NOT_FINALIZED))
@@ -61,8 +61,8 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, command: AdoptionCommand) 
         AdoptionCommand::OffsetsAt(cluster_id, at) => Ok(progress::offsets_at(image, &cluster_id, at)),
     };
     match changes {
-        Ok(changes) => Planned::new(changes, CommandResult::Adoption(refused)),
-        Err(error) => Planned::refused(error.code, &error.message),
+        Ok(changes) => CommandPlan::new(changes, CommandResult::Adoption(refused)),
+        Err(error) => CommandPlan::refused(error.code, &error.message),
     }
 }
 

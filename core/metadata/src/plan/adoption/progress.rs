@@ -66,9 +66,9 @@ pub(super) fn stray(image: &Image, partitions: Vec<(TopicPartition, Range<Offset
 }
 
 pub(super) fn offsets_at(image: &Image, cluster_id: &str, at: Timestamp) -> Vec<Change> {
-    let is_news =
+    let is_changed =
         image.link().is_some_and(|link| link.cluster_id == cluster_id) && image.adoption.offsets_at < Some(at);
-    Vec::from_iter(is_news.then_some(Change::Adoption(AdoptionChange::SetOffsetsAt(at))))
+    Vec::from_iter(is_changed.then_some(Change::Adoption(AdoptionChange::SetOffsetsAt(at))))
 }
 
 pub(super) fn stop(image: &Image, partitions: Vec<(TopicPartition, Stop)>) -> Vec<Change> {

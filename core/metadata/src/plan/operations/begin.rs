@@ -10,7 +10,7 @@ use crate::image::Image;
 use crate::membership::{Ended, MembershipChange, MembershipResult, Operation, OperationKind};
 use crate::moves::{capacity, may_lower};
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::plan::Planned;
+use crate::plan::CommandPlan;
 use crate::topic::{Assignment, Topic};
 
 /// The most operations in progress.
@@ -19,13 +19,13 @@ const MAX_OPERATIONS: usize = 128;
 /// The maximum number of partitions that an error message lists by name.
 const MAX_NAMED: usize = 5;
 
-pub(in crate::plan) fn begin(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) -> Planned {
+pub(in crate::plan) fn begin(image: &Image, kind: OperationKind, bytes_per_second: Option<u64>) -> CommandPlan {
     match changes(image, kind, bytes_per_second) {
-        Ok((number, changes)) => Planned::new(
+        Ok((number, changes)) => CommandPlan::new(
             changes.into_iter().map(Change::Membership).collect(),
             CommandResult::Membership(MembershipResult::Begun(number)),
         ),
-        Err(error) => Planned { entry: None, result: CommandResult::Failed(error) },
+        Err(error) => CommandPlan { entry: None, result: CommandResult::Failed(error) },
     }
 }
 

@@ -6,10 +6,15 @@ use millrace_types::quota::QuotaKey;
 use super::{Plan, acls, change, quotas};
 use crate::entry::Change;
 use crate::image::Image;
-use crate::plan::adoption::Refused;
+use crate::plan::adoption::RefusedItems;
 use crate::security::{Quota, QuotaChange, SecurityChange, SecurityResult};
 
-pub(in crate::plan) fn copy_acls(image: &Image, add: Vec<Acl>, remove: Vec<Acl>, refused: &mut Refused) -> Vec<Change> {
+pub(in crate::plan) fn copy_acls(
+    image: &Image,
+    add: Vec<Acl>,
+    remove: Vec<Acl>,
+    refused: &mut RefusedItems,
+) -> Vec<Change> {
     let security = image.security();
     let name = |acl: &Acl| format!("ACL of {} on {} {}", acl.principal, acl.resource_type, acl.resource_name);
     let names = add.iter().map(name).collect();
@@ -21,7 +26,7 @@ pub(in crate::plan) fn copy_acls(image: &Image, add: Vec<Acl>, remove: Vec<Acl>,
     added.chain(removed).map(Change::Security).collect()
 }
 
-pub(in crate::plan) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &mut Refused) -> Vec<Change> {
+pub(in crate::plan) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &mut RefusedItems) -> Vec<Change> {
     let security = image.security();
     let names = wanted.iter().map(|quota| format!("quota of {}", serde_json::json!(quota.entity))).collect();
     let replace = |Quota { entity, rates }| QuotaChange {
@@ -40,7 +45,7 @@ pub(in crate::plan) fn copy_quotas(image: &Image, wanted: Vec<Quota>, refused: &
 }
 
 /// Returns the changes of a plan, and adds its refused items to `refused`.
-fn accepted(plan: Plan, names: Vec<String>, refused: &mut Refused) -> std::vec::IntoIter<SecurityChange> {
+fn accepted(plan: Plan, names: Vec<String>, refused: &mut RefusedItems) -> std::vec::IntoIter<SecurityChange> {
     let (changes, result) = plan;
     if let SecurityResult::Altered(outcomes) = result {
         refused.extend(names.into_iter().zip(outcomes).filter_map(|(name, outcome)| Some((name, outcome.err()?))));

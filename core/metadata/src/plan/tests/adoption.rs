@@ -10,10 +10,10 @@ use super::tiering::{at_level, reloaded, set};
 use super::*;
 use crate::adoption::{AdoptionCommand as Adopt, FenceOwner, Link, MirrorTopic, Origin, Promotion, Reading, Stop};
 use crate::membership::FEATURE_LEVEL;
-use crate::named::Named;
+use crate::named::ByName;
 use crate::security::tests::acl;
 use crate::security::{Quota, QuotaChange, Rate, SecurityCommand};
-use crate::{Carrier, Change, CreatePartitions, DeleteTopics, Entry, NewPartitions, SCHEMAS, Topic, TopicRef};
+use crate::{Change, CreatePartitions, DeleteTopics, Entry, NewPartitions, SCHEMAS, SettingsCopier, Topic, TopicRef};
 
 fn link(cluster_id: &str) -> Link {
     Link {
@@ -30,7 +30,7 @@ fn pairs(text: &str) -> BTreeMap<String, String> {
 }
 
 fn source(name: &str, partitions: i32, configs: &str) -> MirrorTopic {
-    let source_id = Some(TopicId(uuid::Uuid::from_u64_pair(1, Named::hash(name))));
+    let source_id = Some(TopicId(uuid::Uuid::from_u64_pair(1, ByName::hash(name))));
     MirrorTopic {
         name: name.into(),
         source_id,
@@ -68,7 +68,7 @@ impl Cluster {
     }
 
     fn mirror(&mut self, topic: MirrorTopic) -> Result<bool, String> {
-        let is_due = Carrier::new(&self.image).is_due(&topic);
+        let is_due = SettingsCopier::new(&self.image).is_due(&topic);
         self.adopt(Adopt::Mirror(self.reading(), vec![topic])).inspect(|has_changed| assert_eq!(*has_changed, is_due))
     }
 
@@ -131,7 +131,7 @@ fn a_new_mirror_gets_its_replicas_and_epochs_or_a_reason() {
         (source("__consumer_offsets", 1, ""), "internal"),
         (source("n", -1, ""), "non-positive"),
     ] {
-        assert!(Carrier::new(&cluster.image).check(&topic).is_err());
+        assert!(SettingsCopier::new(&cluster.image).check(&topic).is_err());
         assert!(cluster.mirror(topic).unwrap_err().contains(cause), "{cause}");
     }
     assert!(
@@ -148,7 +148,7 @@ fn settings_are_carried_left_out_or_refused() {
     );
     let wanted = "cleanup.policy=delete max.message.bytes=1048588 min.insync.replicas=1 compression.type=lz4";
     for is_new in [true, false] {
-        let carried = Carrier::new(&cluster.image).carry("n", 3, &effective);
+        let carried = SettingsCopier::new(&cluster.image).carry("n", 3, &effective);
         assert_eq!(carried.configs, pairs(wanted));
         let keys = |refused| carried.left_out.iter().filter(move |one| one.is_refused == refused).map(|one| &*one.key);
         assert!(keys(false).eq(["flush.messages", "odd"]));

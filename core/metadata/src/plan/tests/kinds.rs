@@ -58,8 +58,10 @@ fn ask(cluster: &mut Cluster, name: &str, row: &str) -> Result<(), String> {
         "restart with another `log.cleanup.policy`" => {
             let config =
                 crate::config::BrokerConfig::new(CONFIG.into_iter().chain([("log.cleanup.policy", "compact")]));
-            cluster.image =
-                reloaded(&cluster.image, crate::Local { config: config.unwrap(), ..cluster.image.local().clone() });
+            cluster.image = reloaded(
+                &cluster.image,
+                crate::LocalState { config: config.unwrap(), ..cluster.image.local().clone() },
+            );
             Ok(())
         }
         _ => {
@@ -94,9 +96,15 @@ fn every_cell_works_or_is_refused_with_its_reason() {
             let settings = &cluster.image.topic(name)?.settings;
             let is_remote = settings.tier.as_ref().is_some_and(|tier| !tier.keeps_all_local);
             let is_scheduled = settings.is_scheduled && !settings.compact && settings.retention_bytes < 0;
-            let takes_letters = settings.takes_letters && !settings.compact;
+            let takes_dead_letters = settings.takes_dead_letters && !settings.compact;
             let has_keys = settings.conditional_bytes > Some(0) && !is_remote;
-            Some([has_keys, has_keys && settings.compact, is_remote && !settings.compact, is_scheduled, takes_letters])
+            Some([
+                has_keys,
+                has_keys && settings.compact,
+                is_remote && !settings.compact,
+                is_scheduled,
+                takes_dead_letters,
+            ])
         };
         let (before, outcome) = (guarantees(&cluster).unwrap(), ask(&mut cluster, name, row[0]));
         let is_kept = guarantees(&cluster).is_none_or(|after| before.iter().zip(after).all(|(had, has)| has || !had));
@@ -135,7 +143,7 @@ fn a_store_keeps_the_compaction_that_it_has_inherited() {
 }
 
 #[test]
-fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_letters() {
+fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_dead_letters() {
     let refusal = |level, key: &str, value: &str| {
         let operation = crate::ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
         crate::plan::group_config::plan(&at_level(level, &[]).image, "g", &operation, &mut 0).err().map(|it| it.message)
@@ -143,7 +151,7 @@ fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_letters() {
     let has = |text: Option<String>, cause| text.is_some_and(|text| text.contains(cause));
     assert!(has(refusal(2, "share.ordering", "key"), "finalized"));
     assert!(has(set(&mut at_level(2, &[]), "t", "delivery.mode=scheduled").err(), "finalized"));
-    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC.name, "__consumer_offsets"), "'__'"));
-    assert!(has(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC.name, "dlq. x"), "topic.name"));
-    assert_eq!(refusal(FEATURE_LEVEL, crate::config::LETTER_TOPIC.name, ""), None);
+    assert!(has(refusal(FEATURE_LEVEL, crate::config::DEAD_LETTER_TOPIC.name, "__consumer_offsets"), "'__'"));
+    assert!(has(refusal(FEATURE_LEVEL, crate::config::DEAD_LETTER_TOPIC.name, "dlq. x"), "topic.name"));
+    assert_eq!(refusal(FEATURE_LEVEL, crate::config::DEAD_LETTER_TOPIC.name, ""), None);
 }

@@ -2,11 +2,11 @@
 
 use super::tiering::{at_level, reloaded, set};
 use super::*;
-use crate::config::LETTER_TOPIC;
+use crate::config::DEAD_LETTER_TOPIC;
 use crate::membership::{FEATURE_LEVEL, MembershipCommand};
 use crate::plan::{group_config, outdated_brokers};
 use crate::tiering::StoreReport;
-use crate::{Broker, ConfigOperation, Local};
+use crate::{Broker, ConfigOperation, LocalState};
 
 const LEVEL_OF_0_1_3: u16 = 3;
 const LATER_LEVEL: u16 = FEATURE_LEVEL + 1;
@@ -15,7 +15,8 @@ const LATER_LEVEL: u16 = FEATURE_LEVEL + 1;
 fn upgraded(config: &[(&str, &str)]) -> Cluster {
     let mut cluster = at_level(LEVEL_OF_0_1_3, config);
     register(&mut cluster, LEVEL_OF_0_1_3);
-    cluster.image = reloaded(&cluster.image, Local { release_level: LATER_LEVEL, ..cluster.image.local().clone() });
+    cluster.image =
+        reloaded(&cluster.image, LocalState { release_level: LATER_LEVEL, ..cluster.image.local().clone() });
     assert!(cluster.image.has_upgrade_to_finalize());
     cluster
 }
@@ -30,7 +31,7 @@ fn register(cluster: &mut Cluster, feature_level: u16) {
 fn the_settings_of_queues_are_accepted_before_the_finalization() {
     let mut cluster = upgraded(&[]);
     assert_eq!(set(&mut cluster, "t", "delivery.mode=scheduled"), Ok(()));
-    for (key, value) in [("share.ordering", "key"), (LETTER_TOPIC.name, "")] {
+    for (key, value) in [("share.ordering", "key"), (DEAD_LETTER_TOPIC.name, "")] {
         let operation = ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
         assert_eq!(group_config::plan(&cluster.image, "g", &operation, &mut 0).err(), None);
     }

@@ -8,7 +8,7 @@ use crate::membership::OperationKind::{Drain, Heal, Rebalance, Replace};
 use crate::membership::{
     Ended, FEATURE_LEVEL, MembershipChange, MembershipCommand, MembershipResult, Move, OperationKind,
 };
-use crate::moves::{Absent, Load, MAX_MOVES_PER_BROKER, Planner, Traffic, moving};
+use crate::moves::{Load, MAX_MOVES_PER_BROKER, Planner, Traffic, UnreachableBrokers, moving};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::{Assignment, Broker, BrokerRole, CONSUMER_OFFSETS};
 
@@ -47,7 +47,7 @@ impl Cluster {
         self.image.topic(name).unwrap().partitions.clone()
     }
 
-    fn planned(&self, number: u64, absent: Absent) -> Vec<Move> {
+    fn planned(&self, number: u64, absent: UnreachableBrokers) -> Vec<Move> {
         let operation = self.image.membership().operations[&number].clone();
         let levels = operation.kind.leaving().is_none();
         let mut planner = Planner::new(self.image.clone().into(), operation, absent, levels);
@@ -57,7 +57,7 @@ impl Cluster {
 
     /// Plans the operation's moves and submits them all. Only those within the per-broker limit begin.
     fn offer(&mut self, operation: u64) {
-        let moves = self.planned(operation, Absent::default());
+        let moves = self.planned(operation, UnreachableBrokers::default());
         self.operate(MembershipCommand::Move { operation, moves }).unwrap();
     }
 
@@ -180,7 +180,7 @@ fn two_executors_stay_within_the_limit_of_a_broker() {
 fn a_late_move_does_not_undo_a_reassignment() {
     let mut cluster = cluster(5, 1, 3);
     let operation = cluster.begin(decommission(2, false)).unwrap();
-    let moves = cluster.planned(operation, Absent::default());
+    let moves = cluster.planned(operation, UnreachableBrokers::default());
     let wanted = ReassignPartition { topic: "t".to_owned(), partition: 0, replicas: Some(ids(&[5, 4, 1])) };
     cluster
         .run(Command::AlterReassignments(AlterReassignments { partitions: vec![wanted], allow_factor_change: true }));
@@ -192,7 +192,7 @@ fn a_late_move_does_not_undo_a_reassignment() {
 fn an_invalid_target_is_skipped() {
     let mut cluster = cluster(4, 1, 3);
     let operation = cluster.begin(decommission(2, false)).unwrap();
-    let (step, epoch) = (cluster.planned(operation, Absent::default()).remove(0), cluster.image.epoch());
+    let (step, epoch) = (cluster.planned(operation, UnreachableBrokers::default()).remove(0), cluster.image.epoch());
     for to in [&[][..], &[1, 3], &[1, 3, 3], &[1, 3, 9], &[1, 2, 4]] {
         cluster
             .operate(MembershipCommand::Move { operation, moves: vec![Move { to: ids(to), ..step.clone() }] })
@@ -221,7 +221,8 @@ fn a_dead_receiver_is_replaced() {
     let operation = cluster.begin(decommission(2, false)).unwrap();
     cluster.offer(operation);
     cluster.run(Command::RegisterBroker(broker(5)));
-    let moves = cluster.planned(operation, Absent { avoided: [BrokerId(4)].into(), given_up: [BrokerId(4)].into() });
+    let moves = cluster
+        .planned(operation, UnreachableBrokers { avoided: [BrokerId(4)].into(), given_up: [BrokerId(4)].into() });
     cluster.operate(MembershipCommand::Move { operation, moves }).unwrap();
     cluster.execute();
     assert!(cluster.assignments("t").iter().all(|one| one.replicas.contains(&BrokerId(5))));

@@ -6,7 +6,7 @@ use crate::command::{AlterReassignments, CreatePartitions, FinishReassignment, N
 use crate::image::tests::broker;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::topic::Assignment;
-use crate::{Local, Replay};
+use crate::{LocalState, Replay};
 use millrace_types::DirectoryId;
 
 fn to(replicas: Option<&[i32]>) -> ReassignPartition {
@@ -25,7 +25,7 @@ fn one(cluster: &mut Cluster, replicas: Option<&[i32]>) -> Outcome<()> {
 }
 
 /// A cluster of `brokers` brokers with the topic `a` on these `replicas`.
-fn scene(brokers: i32, replicas: &[i32], config: &[(&str, &str)]) -> Cluster {
+fn fixture(brokers: i32, replicas: &[i32], config: &[(&str, &str)]) -> Cluster {
     let mut cluster = Cluster::new(brokers, config);
     let chosen = NewTopic { assignments: vec![(0, ids(replicas))], ..NewTopic::with_defaults("a") };
     cluster.create_one(chosen).unwrap();
@@ -50,14 +50,14 @@ fn reached(cluster: &Cluster) -> FinishReassignment {
 
 /// Checks that the assignment, including a reassignment in progress, survives writing and replaying a snapshot.
 fn assert_kept(cluster: &Cluster) {
-    let mut replay = Replay::new(Local { broker: Some(BrokerId(1)), ..Local::default() });
+    let mut replay = Replay::new(LocalState { broker: Some(BrokerId(1)), ..LocalState::default() });
     crate::snapshot_records(&cluster.image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     assert_eq!(replay.finish().unwrap().topic("a").unwrap().partitions, [assignment(cluster)]);
 }
 
 #[test]
 fn a_reassignment_changes_the_assignment_when_it_is_completed() {
-    let mut cluster = scene(6, &[1, 2, 3], &[]);
+    let mut cluster = fixture(6, &[1, 2, 3], &[]);
     let first = assignment(&cluster);
     one(&mut cluster, Some(&[4, 2, 5])).unwrap();
     let moving = assignment(&cluster);
@@ -82,7 +82,7 @@ fn a_reassignment_changes_the_assignment_when_it_is_completed() {
 
 #[test]
 fn invalid_reassignments_are_refused_with_the_codes_of_kafka() {
-    let mut cluster = scene(3, &[1, 2], &[]);
+    let mut cluster = fixture(3, &[1, 2], &[]);
     cluster.image = crate::image::tests::image(3, &[]);
     let mut witness = broker(9);
     witness.role = BrokerRole::Witness;
@@ -116,7 +116,7 @@ fn invalid_reassignments_are_refused_with_the_codes_of_kafka() {
 
 #[test]
 fn brokers_of_earlier_targets_stay_until_the_reassignment_is_completed() {
-    let mut cluster = scene(6, &[1, 2, 3], &[]);
+    let mut cluster = fixture(6, &[1, 2, 3], &[]);
     one(&mut cluster, Some(&[4, 5, 6])).unwrap();
     let earlier = reached(&cluster);
     one(&mut cluster, Some(&[5, 1, 2])).unwrap();
@@ -144,7 +144,7 @@ fn a_report_about_an_earlier_target_changes_nothing() {
     // The cancelled target `[2, 3, 4]` and the current target `[4, 3, 2]` have the same brokers, so only the epoch
     // shows that the completion report is outdated.
     let story = || {
-        let mut cluster = scene(4, &[1, 2, 3], &[]);
+        let mut cluster = fixture(4, &[1, 2, 3], &[]);
         one(&mut cluster, Some(&[2, 3, 4])).unwrap();
         let earlier = reached(&cluster);
         one(&mut cluster, None).unwrap();
@@ -159,7 +159,7 @@ fn a_report_about_an_earlier_target_changes_nothing() {
 
 #[test]
 fn a_reassignment_is_not_completed_by_a_wiped_voter() {
-    let mut cluster = scene(4, &[1, 2, 3], &[]);
+    let mut cluster = fixture(4, &[1, 2, 3], &[]);
     one(&mut cluster, Some(&[2, 3, 4])).unwrap();
     let voters = reached(&cluster);
     let wiped = Broker { directory: DirectoryId::from_u128(0x99), ..broker(4) };
@@ -174,7 +174,7 @@ fn a_reassignment_is_not_completed_by_a_wiped_voter() {
 
 #[test]
 fn a_new_order_of_the_replicas_applies_at_once() {
-    let mut cluster = scene(3, &[1, 2, 3], &[]);
+    let mut cluster = fixture(3, &[1, 2, 3], &[]);
     one(&mut cluster, Some(&[3, 1, 2])).unwrap();
     let ordered = assignment(&cluster);
     assert_eq!((&ordered.replicas, &ordered.reassignment), (&ids(&[3, 1, 2]), &None));
@@ -183,7 +183,7 @@ fn a_new_order_of_the_replicas_applies_at_once() {
 
 #[test]
 fn a_single_replica_has_a_directory_during_its_reassignment() {
-    let mut cluster = scene(2, &[1], &[]);
+    let mut cluster = fixture(2, &[1], &[]);
     assert!(assignment(&cluster).directories.is_empty());
     one(&mut cluster, Some(&[2])).unwrap();
     assert_eq!(assignment(&cluster).directories, [broker(1).directory], "it identifies the first voter");
@@ -193,7 +193,7 @@ fn a_single_replica_has_a_directory_during_its_reassignment() {
 
 #[test]
 fn a_topic_in_reassignment_gets_no_partitions_and_can_be_deleted() {
-    let mut cluster = scene(3, &[1, 2], &[]);
+    let mut cluster = fixture(3, &[1, 2], &[]);
     one(&mut cluster, Some(&[2, 3])).unwrap();
     let topics = vec![NewPartitions { name: "a".to_owned(), count: 2, assignments: None }];
     let grown = cluster.run(Command::CreatePartitions(CreatePartitions { topics, validate_only: false }));
@@ -208,7 +208,7 @@ fn a_topic_in_reassignment_gets_no_partitions_and_can_be_deleted() {
 
 #[test]
 fn a_reassignment_to_an_even_number_of_replicas_has_a_witness() {
-    let mut cluster = scene(5, &[1, 2], &[("witness.placement", "any")]);
+    let mut cluster = fixture(5, &[1, 2], &[("witness.placement", "any")]);
     let first = assignment(&cluster).witness.expect("a spare broker");
     let others: Vec<i32> = (3..=5).filter(|id| BrokerId(*id) != first).collect();
     one(&mut cluster, Some(&[1, others[0]])).unwrap();

@@ -43,7 +43,7 @@ fn state(image: &Image) -> String {
     format!("{:?} {:?}", image.tiering(), image.topics().collect::<Vec<_>>())
 }
 
-pub(super) fn reloaded(image: &Image, local: crate::Local) -> Image {
+pub(super) fn reloaded(image: &Image, local: crate::LocalState) -> Image {
     let mut replay = crate::Replay::new(local);
     crate::snapshot_records(image).unwrap().iter().for_each(|record| replay.feed(record).unwrap());
     replay.finish().unwrap()

@@ -11,7 +11,9 @@ use crate::membership::{FEATURE_LEVEL, MembershipChange};
 use crate::security::{
     Authorizer, Credential, InitialUsers, MAX_ITEMS, QuotaChange, Rate, SecurityCommand, SecurityResult, UserChange,
 };
-use crate::{Change, Command, CommandResult, Entry, Image, Local, Replay, TopicIds, apply, plan, snapshot_records};
+use crate::{
+    Change, Command, CommandResult, Entry, Image, LocalState, Replay, TopicIds, apply, plan, snapshot_records,
+};
 
 fn finalized() -> Image {
     let mut image = image(1, &[]);
@@ -178,7 +180,7 @@ fn a_deletion_is_bounded_and_a_large_snapshot_has_small_parts() {
     }
     let records = snapshot_records(&image).unwrap();
     assert!(records.len() > 5 && records.iter().all(|record| record.len() < 512 * 1024));
-    let mut replay = Replay::new(Local::default());
+    let mut replay = Replay::new(LocalState::default());
     records.iter().for_each(|record| replay.feed(record).unwrap());
     assert!(replay.finish().unwrap().security() == image.security());
 

@@ -4,11 +4,11 @@ use millrace_metadata::adoption::Returned;
 use millrace_types::Offset;
 
 use crate::error::{Error, Result};
-use crate::follower::batches::is_sources_own;
+use crate::fetcher::batches::is_sources_own;
 use crate::job::context::{Partition, names};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
-use crate::readiness::{Condition, Tally};
+use crate::readiness::{CheckResults, Condition};
 use crate::source::{self, End};
 
 pub(super) fn refuse(conditions: Vec<String>) -> Result<()> {
@@ -19,17 +19,17 @@ pub(super) fn refuse(conditions: Vec<String>) -> Result<()> {
 pub(super) async fn clients(
     ours: &Side<'_>,
     partitions: &[Partition<'_>],
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) -> Result<Vec<Offset>> {
     let (topics, before) = (names(partitions), ours.ends(partitions, End::High).await?);
-    ours.job.here.sleep(ours.job.timing.patience / 2).await;
+    ours.job.here.sleep(ours.job.timing.retry_budget / 2).await;
     let (stable, ends) = (ours.ends(partitions, End::Stable).await?, ours.ends(partitions, End::High).await?);
     for (at, partition) in partitions.iter().enumerate() {
         if before[at] != ends[at] {
-            tally.add(Condition::Written, [format!("{partition} is still written here")]);
+            checks.add(Condition::Written, [format!("{partition} is still written here")]);
         }
         if stable[at] != ends[at] {
-            tally.add(Condition::OpenTransactions, [format!("{partition} from offset {}, here", stable[at])]);
+            checks.add(Condition::OpenTransactions, [format!("{partition} from offset {}, here", stable[at])]);
         }
     }
     let readers = ours.retry(async || {
@@ -38,7 +38,7 @@ pub(super) async fn clients(
         source::readers(ours.brokers, &groups, &topics).await
     });
     for (group, topic) in readers.await? {
-        tally.add(Condition::Members, [format!("{group} has members here that read {topic}")]);
+        checks.add(Condition::Members, [format!("{group} has members here that read {topic}")]);
     }
     Ok(stable)
 }
@@ -54,7 +54,7 @@ pub(super) async fn progress(
     partition: Partition<'_>,
     cut: Offset,
     end: Offset,
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) -> Result<Returned> {
     let note = noted(partition).unwrap_or_else(|| Returned { upto: cut, source_end: cut, ..Returned::default() });
     if end == note.source_end {
@@ -80,7 +80,7 @@ pub(super) async fn progress(
         }
         reader.pop();
     }
-    tally.add(Condition::Stray, (is_stray || reader.skipped_to.is_some()).then(|| format!("{partition} {ends}")));
+    checks.add(Condition::Stray, (is_stray || reader.skipped_to.is_some()).then(|| format!("{partition} {ends}")));
     // Other batches have taken offsets, so the sequence of the earlier producer cannot go on.
     Ok(Returned { upto, source_end: end, ..Returned::default() })
 }

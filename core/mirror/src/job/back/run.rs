@@ -24,11 +24,11 @@ use crate::job::reader::Reader;
 use crate::job::side::Side;
 use crate::promotion::{fences_of_deleted, lift_fence};
 use crate::readiness::records::span;
-use crate::readiness::{Condition, Step, Tally};
+use crate::readiness::{CheckResults, Condition, Step};
 use crate::source::{self, End, Group, ask};
 
 /// The partitions that are returned at a time. Their batches share one entry of the metadata log.
-const PARALLEL: usize = 24;
+const MAX_CONCURRENCY: usize = 24;
 
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -36,41 +36,41 @@ const BATCH_BYTES: usize = 1 << 20;
 /// all promoted ones. It can be dropped at any time, and goes on from there when it is run again.
 pub fn give_back<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let mut tally = Tally::new(Step::Return, job.waived);
-        let result = run(job, topics, &mut tally).await;
-        job.conclude(&tally).and(result)
+        let mut checks = CheckResults::new(Step::Return, job.waived);
+        let result = run(job, topics, &mut checks).await;
+        job.conclude(&checks).and(result)
     })
 }
 
-async fn run(job: Job<'_>, topics: Option<&[String]>, tally: &mut Tally<'_>) -> Result<()> {
+async fn run(job: Job<'_>, topics: Option<&[String]>, checks: &mut CheckResults<'_>) -> Result<()> {
     let (image, topics_are_all) = (job.here.image(), topics.is_none());
     let partitions = Partition::all(&Kind::Return.topics(&image, topics)?);
     let own = image.topics().filter(|topic| topics.is_none() && topic.adopted.is_none() && !is_internal(&topic.name));
-    tally.add(Condition::LeftBehind, own.map(|topic| format!("topic {}, which was created here", topic.name)));
+    checks.add(Condition::LeftBehind, own.map(|topic| format!("topic {}, which was created here", topic.name)));
     let (topics, sides @ [ours, theirs]) = (names(&partitions), &Side::both(job).await?);
     refuse(partitions.iter().filter(|partition| !theirs.has(**partition)).map(|one| absent(theirs, *one)).collect())?;
 
-    let ends = check::clients(ours, &partitions, tally).await?;
+    let ends = check::clients(ours, &partitions, checks).await?;
     let starts = ours.ends(&partitions, End::Start).await?;
     let (cuts, their_ends) = (ours.cuts(&partitions).await?, theirs.ends(&partitions, End::High).await?);
     let (limits, old) = batch_limits(theirs, &topics).await?;
     let mut streams = Vec::new();
     for (at, (&partition, cut)) in partitions.iter().zip(cuts.into_iter().flatten()).enumerate() {
-        let note = check::progress(theirs, partition, cut, their_ends[at], tally).await?;
+        let note = check::progress(theirs, partition, cut, their_ends[at], checks).await?;
         let deleted = Some(note.upto..starts[at]).filter(|deleted| !deleted.is_empty());
-        tally.add(Condition::Gaps, deleted.map(|deleted| format!("{partition} has lost {} here", span(&deleted))));
+        checks.add(Condition::Gaps, deleted.map(|deleted| format!("{partition} has lost {} here", span(&deleted))));
         let reader = Reader::new(ours, partition, note.upto.max(starts[at])..ends[at], End::Stable);
         let batch_bytes = limits.get(&*partition.topic.name).copied().unwrap_or(BATCH_BYTES);
         streams.push(Stream { sides, partition, cut, note, reader, batch_bytes, waiting: vec![], due: vec![] });
     }
     let unwritable = streams.iter().filter(|stream| stream.left() > 0 && old.contains(&*stream.partition.topic.name));
-    tally.add(Condition::Formats, unwritable.map(|stream| stream.partition.to_string()));
+    checks.add(Condition::Formats, unwritable.map(|stream| stream.partition.to_string()));
     if topics_are_all {
-        fences_of_deleted(job.source, &image, tally).await;
+        fences_of_deleted(job.source, &image, checks).await;
     }
-    tally.conclude()?;
+    checks.conclude()?;
     let groups = ours.groups(&topics).await?;
-    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?, tally).await?;
+    begin(theirs, &mut streams, &groups, &theirs.groups(&topics).await?, checks).await?;
 
     // The first note ends the watch for stray writes.
     let fresh = streams.iter().filter(|stream| {
@@ -88,9 +88,9 @@ async fn run(job: Job<'_>, topics: Option<&[String]>, tally: &mut Tally<'_>) -> 
         groups.into_iter().filter(|group| !group.offsets.is_empty()).map(|group| (group.id, group.offsets)).collect()
     };
     let is_written = ours.ends(&partitions, End::Stable).await? != ends;
-    tally.add(Condition::Written, is_written.then(|| "clients wrote here meanwhile, so return again".to_owned()));
+    checks.add(Condition::Written, is_written.then(|| "clients wrote here meanwhile, so return again".to_owned()));
     let has_committed = offsets(ours.groups(&topics).await?) != offsets(groups.clone());
-    tally.add(Condition::Members, has_committed.then(|| "they committed here meanwhile, so return again".to_owned()));
+    checks.add(Condition::Members, has_committed.then(|| "they committed here meanwhile, so return again".to_owned()));
     Ok(())
 }
 
@@ -114,7 +114,7 @@ async fn batch_limits<'a>(
     topics: &[&'a str],
 ) -> Result<(BTreeMap<&'a str, usize>, BTreeSet<&'a str>)> {
     let (mut limits, mut old) = (BTreeMap::new(), BTreeSet::new());
-    for topics in topics.chunks(source::BATCH) {
+    for topics in topics.chunks(source::ITEMS_PER_REQUEST) {
         let configs = theirs.retry(async || source::configs(theirs.brokers, &theirs.cluster(), topics).await).await?;
         for (topic, config) in topics.iter().zip(configs) {
             let config = config?;
@@ -137,7 +137,7 @@ async fn begin<'a>(
     streams: &mut [Stream<'a>],
     here: &'a [Group],
     there: &[Group],
-    tally: &mut Tally<'_>,
+    checks: &mut CheckResults<'_>,
 ) -> Result<()> {
     let (mut positions, mut busy) = (offsets::positions(here, there), BTreeSet::new());
     for stream in &mut *streams {
@@ -152,8 +152,8 @@ async fn begin<'a>(
         stream.due.retain(|one| !one.has_members_there);
         stream.waiting.retain(|one| !one.has_members_there);
     }
-    tally.add(Condition::Members, busy.into_iter().map(offsets::has_members));
-    tally.conclude()?;
+    checks.add(Condition::Members, busy.into_iter().map(offsets::has_members));
+    checks.conclude()?;
     set_due(theirs, streams).await
 }
 
@@ -164,7 +164,7 @@ async fn set_due(theirs: &Side<'_>, streams: &mut [Stream<'_>]) -> Result<()> {
 async fn send_all(theirs: &Side<'_>, streams: Vec<Stream<'_>>, producer: ProducerId) -> Result<()> {
     let (mut waiting, mut active, mut notes) = (streams.into_iter(), Vec::new(), Vec::new());
     loop {
-        active.extend(waiting.by_ref().take(PARALLEL - active.len()));
+        active.extend(waiting.by_ref().take(MAX_CONCURRENCY - active.len()));
         let batches = together(active.iter_mut().map(|stream| stream.next_batch(producer))).await;
         let batches = batches.into_iter().collect::<Result<Vec<_>>>()?;
         notes.extend(active.iter().map(|stream| (stream.partition, stream.note)));

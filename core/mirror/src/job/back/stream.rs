@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_ask::{Ask, Failure, Patience};
+use millrace_ask::{Failure, LeaderClient, RetryBudget};
 use millrace_metadata::adoption::Returned;
 use millrace_protocol::conditional::is_condition;
 use millrace_protocol::{BatchBuilder, Codec, RecordFields};
@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::job::context::{Partition, Progress, distance};
 use crate::job::reader::Reader;
 use crate::job::side::Side;
-use crate::readiness::{Condition, Step, Tally};
+use crate::readiness::{CheckResults, Condition, Step};
 use crate::source::{End, explain};
 
 /// How long the source's leader waits for its replicas.
@@ -133,9 +133,9 @@ impl<'a> Stream<'a> {
         }
         if let Some(start) = self.reader.skipped_to.take() {
             let job = self.sides[0].job;
-            let mut tally = Tally::new(Step::Return, job.waived);
-            tally.add(Condition::Gaps, [format!("{} has lost the offsets below {start} here", self.partition)]);
-            job.conclude(&tally)?;
+            let mut checks = CheckResults::new(Step::Return, job.waived);
+            checks.add(Condition::Gaps, [format!("{} has lost the offsets below {start} here", self.partition)]);
+            job.conclude(&checks)?;
         }
         let offset = source_end + i64::from(builder.records());
         if full_at.is_none() {
@@ -172,7 +172,11 @@ impl<'a> Stream<'a> {
     async fn produce(&self, batch: Bytes) -> Result<Offset> {
         let (theirs, partition) = (&self.sides[1], self.partition);
         let (name, batches) = (&*partition.topic.name, [(partition.number, batch)]);
-        let ask = Ask { brokers: theirs.brokers, leaders: &|_, _| theirs.leader(partition), patience: Patience::NONE };
+        let ask = LeaderClient {
+            brokers: theirs.brokers,
+            leaders: &|_, _| theirs.leader(partition),
+            retry_budget: RetryBudget::NONE,
+        };
         let answer = theirs.write(async || {
             let answer = ask.produce(name, &batches, REPLICA_WAIT).await.answers.remove(0);
             answer.map_err(|failure| failure.map(|error| explain(error, Operation::Write, name)))

@@ -16,8 +16,8 @@ use millrace_protocol::{BatchBuilder, BatchHeader, Codec, RawRecord, RecordField
 use millrace_types::{BrokerId, Marker, Now, Offset, Producer, TopicPartition, TransactionFlow, TransactionOutcome};
 
 use crate::error::Result;
-use crate::follower::tests::mirrored;
-use crate::host::Here;
+use crate::fetcher::tests::mirrored;
+use crate::host::LocalCluster;
 use crate::job::{Job, Progress};
 use crate::readiness::Condition;
 use crate::report::{Report, Reports};
@@ -146,7 +146,7 @@ impl Clock for World {
     }
 }
 
-impl Here for World {
+impl LocalCluster for World {
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.image.borrow())
     }

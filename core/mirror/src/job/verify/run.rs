@@ -12,36 +12,36 @@ use crate::error::Result;
 use crate::job::context::{Job, Kind, Partition, Progress, distance};
 use crate::job::side::Side;
 use crate::promotion::look_for_strays;
-use crate::readiness::{Condition, Step, Tally, records};
+use crate::readiness::{CheckResults, Condition, Step, records};
 use crate::report::Reports;
 use crate::source::{self, End};
 
 /// The partitions that are compared at a time.
-const PARALLEL: usize = 4;
+const MAX_CONCURRENCY: usize = 4;
 
 /// Compares the named topics, or all adopted ones, up to their present ends here or their cuts. Each partition that
 /// differs is one [`Progress::Difference`]. It fails if the source had records at its start that it has not compared.
 pub fn verify<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
-        let mut tally = Tally::new(Step::Verify, job.waived);
-        let result = match look(job, topics, &mut tally).await {
+        let mut checks = CheckResults::new(Step::Verify, job.waived);
+        let result = match look(job, topics, &mut checks).await {
             Ok(()) => compare(job, topics).await,
             Err(error) => Err(error),
         };
-        job.conclude(&tally).and(result)
+        job.conclude(&checks).and(result)
     })
 }
 
 /// Waits for the records that are on their way, and adds the conditions under which a comparison is not the whole truth.
 #[mutation(VerifyOnlyCopied => Ok(()))]
-async fn look(job: Job<'_>, names: Option<&[String]>, tally: &mut Tally<'_>) -> Result<()> {
+async fn look(job: Job<'_>, names: Option<&[String]>, checks: &mut CheckResults<'_>) -> Result<()> {
     let Job { source, here, timing, .. } = job;
     fresh_image(here).await?;
     let (scope, cluster) = (Scope::of_link(here)?, source::cluster(source).await?);
     if names.is_none() {
-        tally.add(Condition::Names, scope.existing(&cluster));
+        checks.add(Condition::Names, scope.existing(&cluster));
         let missing = scope.followed(&cluster).into_iter().filter(|name| scope.image.topic(name).is_none());
-        tally.add(Condition::Behind, missing.map(|name| format!("{name} has no mirror yet")));
+        checks.add(Condition::Behind, missing.map(|name| format!("{name} has no mirror yet")));
     }
     let topics = Kind::Verify.topics(&scope.image, names)?;
     let of_kind = |is_mirror: bool| {
@@ -49,12 +49,13 @@ async fn look(job: Job<'_>, names: Option<&[String]>, tally: &mut Tally<'_>) -> 
         let all = topics.iter().filter_map(|topic| image.topic_by_id(topic.id));
         all.filter(|topic| topic.is_mirror() == is_mirror).cloned().collect::<Vec<_>>()
     };
-    records::catch_up(source, here, timing, here.now().instant.after(2 * timing.patience), &of_kind(true), tally).await;
+    records::catch_up(source, here, timing, here.now().instant.after(2 * timing.retry_budget), &of_kind(true), checks)
+        .await;
     // A promotion ends that wait, and a forced one leaves records behind.
     fresh_image(here).await?;
     let promoted = of_kind(false);
-    records::known(&promoted, &Reports::new(), tally);
-    look_for_strays(source, here, timing, &promoted, tally).await;
+    records::known(&promoted, &Reports::new(), checks);
+    look_for_strays(source, here, timing, &promoted, checks).await;
     Ok(())
 }
 
@@ -97,8 +98,9 @@ fn compare<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a,
             let stable = stable.min(their_stable).min(range.end).max(range.start);
             work.push(Ok((Pair { sides, partition }, range, stable, outside)));
         }
-        let compared =
-            stream::iter(work).try_for_each_concurrent(PARALLEL, |(pair, mut range, stable, outside)| async move {
+        let compared = stream::iter(work).try_for_each_concurrent(
+            MAX_CONCURRENCY,
+            |(pair, mut range, stable, outside)| async move {
                 let mut found = None;
                 if pair.partition.topic.settings.compact {
                     found = last_values(pair, range.start..stable).await?;
@@ -109,7 +111,8 @@ fn compare<'a>(job: Job<'a>, topics: Option<&'a [String]>) -> LocalBoxFuture<'a,
                     differs(pair.partition, &text);
                 }
                 Ok(())
-            });
+            },
+        );
         compared.await
     })
 }

@@ -38,7 +38,7 @@ fn list(
     admin.request(0, &ListPartitionReassignmentsRequest::default().with_topics(topics))
 }
 
-fn scene() -> Admin {
+fn fixture() -> Admin {
     let mut admin = Admin::new(&[]);
     admin.world.topic("a", 2, &[]);
     (2..=4).for_each(|id| admin.broker(id));
@@ -48,7 +48,7 @@ fn scene() -> Admin {
 #[test]
 fn every_version_returns_one_result_per_partition() {
     for version in API.min..=API.max {
-        let mut admin = scene();
+        let mut admin = fixture();
         let partitions = vec![to(1, Some(&[3, 2])), to(0, Some(&[7])), to(0, None), to(5, Some(&[1]))];
         let response = admin.request(version, &request("a", partitions));
         let code = |code: ErrorCode| code.code();
@@ -75,7 +75,7 @@ fn every_version_returns_one_result_per_partition() {
 #[test]
 fn a_time_out_of_the_metadata_core_fails_the_request() {
     for core in [CoreState::Gone(ErrorCode::RequestTimedOut), CoreState::Silent] {
-        let mut admin = scene();
+        let mut admin = fixture();
         admin.core = core;
         let response = admin.request(1, &request("a", vec![to(0, Some(&[2]))]));
         assert_eq!(response.error_code, ErrorCode::RequestTimedOut.code());
@@ -85,7 +85,7 @@ fn a_time_out_of_the_metadata_core_fails_the_request() {
 
 #[test]
 fn a_reassignment_in_progress_is_described_as_in_kafka() {
-    let mut admin = scene();
+    let mut admin = fixture();
     assert!(list(&mut admin, None).topics.is_empty());
     admin.request(0, &request("a", vec![to(1, Some(&[4, 3]))]));
     let one = |name: &str, partition_indexes: Vec<i32>| {

@@ -37,8 +37,8 @@ fn a_topic_is_deleted_by_its_id() {
     let mut admin = Admin::new(&[]);
     let id = admin.world.topic("a", 1, &[]);
     let state = |name: Option<&str>, id: Uuid| DeleteTopicState::default().with_name(name.map(topic)).with_topic_id(id);
-    let stranger = Uuid::from_u128(42);
-    let states = vec![state(None, stranger), state(Some("a"), id.0), state(None, Uuid::nil()), state(None, id.0)];
+    let outsider = Uuid::from_u128(42);
+    let states = vec![state(None, outsider), state(Some("a"), id.0), state(None, Uuid::nil()), state(None, id.0)];
     let response = admin.request(6, &DeleteTopicsRequest::default().with_topics(states).with_timeout_ms(1_000));
     let code = |wanted: Option<&str>, id: Uuid| {
         let found = response
@@ -48,7 +48,7 @@ fn a_topic_is_deleted_by_its_id() {
         found.unwrap_or_else(|| panic!("{wanted:?} {id}: {response:?}")).error_code
     };
     assert_eq!(response.responses.len(), 4);
-    assert_eq!(code(None, stranger), ErrorCode::UnknownTopicId.code());
+    assert_eq!(code(None, outsider), ErrorCode::UnknownTopicId.code());
     assert_eq!(code(None, Uuid::nil()), ErrorCode::InvalidRequest.code());
     let both: Vec<i16> = response
         .responses

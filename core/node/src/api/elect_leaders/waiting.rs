@@ -11,7 +11,7 @@ use crate::call::Answer;
 use crate::wire::{self, WireError};
 
 /// An ElectLeaders response under construction. Each partition's entry holds a timeout error until its election ends.
-pub(super) struct Electing {
+pub(super) struct PendingElections {
     pub(super) response: ElectLeadersResponse,
     pub(super) deadline: Instant,
     /// Maps the token of each election call to the (topic, partition) position of its result in `response`. Sorted by
@@ -20,7 +20,7 @@ pub(super) struct Electing {
     left: usize,
 }
 
-impl Electing {
+impl PendingElections {
     pub(super) fn new(deadline: Instant) -> Self {
         Self { response: ElectLeadersResponse::default(), deadline, slots: Vec::new(), left: 0 }
     }
@@ -50,7 +50,7 @@ impl Electing {
     }
 }
 
-impl Waiting for Electing {
+impl Waiting for PendingElections {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         let Ok(slot) = self.slots.binary_search_by_key(&token, |slot| slot.0) else { return Ok(Resume::Wait) };
         let error = match answer {

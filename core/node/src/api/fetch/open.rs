@@ -10,7 +10,7 @@ use millrace_types::ErrorCode;
 use super::{SESSION_FROM, TOPIC_ID_FROM};
 use crate::api::Context;
 use crate::fetch_session::{
-    FINAL_EPOCH, FetchSession, INITIAL_EPOCH, NO_SESSION, PartitionKey, SharedSession, SlotId, TopicKey, Wanted,
+    FINAL_EPOCH, FetchPosition, FetchSession, INITIAL_EPOCH, NO_SESSION, PartitionKey, SharedSession, SlotId, TopicKey,
 };
 
 /// The longest name of a topic, in bytes.
@@ -20,7 +20,7 @@ const MAX_NAME_LEN: usize = 249;
 #[derive(Debug)]
 pub(super) struct Target {
     pub(super) key: PartitionKey,
-    pub(super) wanted: Wanted,
+    pub(super) wanted: FetchPosition,
     /// The partition's slot in the fetch session.
     pub(super) slot: Option<SlotId>,
 }
@@ -36,7 +36,7 @@ pub(super) struct InSession {
 
 /// A fetch that is ready to begin.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenedFetch {
     pub(super) session: Option<InSession>,
     /// Whether the response has every partition, not only changed ones.
     pub(super) full: bool,
@@ -51,7 +51,7 @@ impl Target {
             let key = topic_key(version, &topic.topic, topic.topic_id);
             targets.extend(topic.partitions.iter().map(|partition| Self {
                 key: PartitionKey { topic: key.clone(), partition: partition.partition },
-                wanted: Wanted {
+                wanted: FetchPosition {
                     offset: partition.fetch_offset,
                     max_bytes: usize::try_from(partition.partition_max_bytes).unwrap_or(0),
                     leader_epoch: partition.current_leader_epoch,
@@ -72,7 +72,7 @@ fn topic_key(version: i16, name: &str, id: uuid::Uuid) -> TopicKey {
 ///
 /// # Errors
 /// The error code for the whole request: the session is unknown, or its epoch differs from the client's.
-pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<Opened, ErrorCode> {
+pub(super) fn open(cx: &mut Context<'_>, request: &FetchRequest) -> Result<OpenedFetch, ErrorCode> {
     let named = Target::of_request(request, cx.version);
     // A session keeps its topic names in memory, so a name longer than any valid topic name must not enter a session.
     let is_too_long = request.topics.iter().any(|topic| topic.topic.len() > MAX_NAME_LEN);
@@ -98,14 +98,14 @@ fn own_session(cx: &Context<'_>, id: i32) -> Option<SharedSession> {
 }
 
 /// Opens a fetch outside a session.
-fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
+fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
     belong_to(cx, NO_SESSION);
     cx.connection.watches.take_fired();
-    Opened { session: None, full: true, targets }
+    OpenedFetch { session: None, full: true, targets }
 }
 
 /// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
-fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
+fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
     let (owner, by_id) = (cx.connection.id, cx.version >= TOPIC_ID_FROM);
     let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, owner, cx.viewer(), targets.len())
     else {
@@ -120,12 +120,12 @@ fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> Opened {
     let targets = pending(&locked);
     let next_epoch = locked.epoch();
     drop(locked);
-    Opened { session: Some(InSession { session, next_epoch }), full: true, targets }
+    OpenedFetch { session: Some(InSession { session, next_epoch }), full: true, targets }
 }
 
 /// Opens an incremental fetch: applies the request's changes to the session, and returns the session's partitions that
 /// need to be read.
-fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<Opened, ErrorCode> {
+fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> Result<OpenedFetch, ErrorCode> {
     let shared = Arc::clone(cx.shared);
     let session = own_session(cx, request.session_id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
     let mut locked = session.lock();
@@ -165,7 +165,7 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
     locked.advance_epoch();
     let (targets, next_epoch) = (pending(&locked), locked.epoch());
     drop(locked);
-    Ok(Opened { session: Some(InSession { session, next_epoch }), full: false, targets })
+    Ok(OpenedFetch { session: Some(InSession { session, next_epoch }), full: false, targets })
 }
 
 /// Makes the fetch read all partitions of its session if the metadata have changed. A fetch skips idle partitions, so

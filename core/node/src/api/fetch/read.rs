@@ -14,7 +14,7 @@ use super::Target;
 use crate::api::share::abortions;
 use crate::api::{Context, adopted, lookup};
 use crate::fetch_session::TopicKey;
-use crate::remote::{BothTiers, Unread};
+use crate::remote::{BothTiers, RemoteReadError};
 
 /// The maximum number of file ranges that one fetch loads into the page cache. Each range is a job for a storage
 /// thread.
@@ -315,8 +315,8 @@ fn slice(
         let read = tiers.read(from, end.min(readable), max_bytes, budget.at_least_one, committed_only);
         let (slice, aborted) = match read {
             Ok(read) => read,
-            Err(Unread::Failed(error)) => return Err(read_error(view, &error)),
-            Err(Unread::Remote { has_failed }) => {
+            Err(RemoteReadError::Failed(error)) => return Err(read_error(view, &error)),
+            Err(RemoteReadError::Remote { has_failed }) => {
                 let error = if has_failed { ErrorCode::KafkaStorageError } else { ErrorCode::None };
                 return Ok(Outcome { error, awaits_store: true, ..outcome });
             }

@@ -17,12 +17,12 @@ use kafka_protocol::messages::FetchRequest;
 use millrace_types::{ErrorCode, Instant, Timestamp, TopicPartition};
 
 use super::read::{self, Budget, Consumer, Outcome};
-use super::{FOLLOWERS_FROM, Opened, READ_COMMITTED, Target, respond};
+use super::{FOLLOWERS_FROM, OpenedFetch, READ_COMMITTED, Target, respond};
 use crate::api::elections::Wait;
 use crate::api::{Context, Resume, Waiting};
 use crate::call::Answer;
 use crate::deadline;
-use crate::fetch_session::{NO_SESSION, Sent};
+use crate::fetch_session::{NO_SESSION, SentOffsets};
 use crate::wire::WireError;
 
 /// How many times a fetch tries to load its records into the page cache before it responds without them. One try may
@@ -37,8 +37,8 @@ const MIN_STORE_WAIT: Duration = Duration::from_millis(500);
 ///
 /// Invariant: `outcomes[n]` is the result for `opened.targets[n]`, and `bytes` is the size of all their records.
 #[derive(Debug)]
-pub(super) struct Fetching {
-    opened: Opened,
+pub(super) struct PendingFetch {
+    opened: OpenedFetch,
     outcomes: Vec<Outcome>,
     /// Maps each partition to its index in `opened.targets`.
     positions: HashMap<TopicPartition, usize>,
@@ -56,8 +56,8 @@ pub(super) struct Fetching {
     election: Option<Wait>,
 }
 
-impl Fetching {
-    pub(super) fn new(cx: &Context<'_>, request: &FetchRequest, opened: Opened) -> Self {
+impl PendingFetch {
+    pub(super) fn new(cx: &Context<'_>, request: &FetchRequest, opened: OpenedFetch) -> Self {
         let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.settings.fetch_max_bytes);
         Self {
             outcomes: Vec::with_capacity(opened.targets.len()),
@@ -249,7 +249,7 @@ impl Fetching {
             if !outcome.records.is_empty() {
                 session.rotate(slot);
             }
-            let sent = Sent { high_watermark: outcome.high_watermark, log_start: outcome.log_start };
+            let sent = SentOffsets { high_watermark: outcome.high_watermark, log_start: outcome.log_start };
             let news = session.tell(slot, sent);
             if news || self.opened.full || !outcome.is_idle() || outcome.error != ErrorCode::None {
                 changed.push((&target.key, outcome));
@@ -261,7 +261,7 @@ impl Fetching {
     }
 }
 
-impl Waiting for Fetching {
+impl Waiting for PendingFetch {
     /// Handles the end of an awaited election, and ignores any other answer. Answers to watches go to `advanced`
     /// instead, and a fetch makes no other calls.
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, _: Answer) -> Result<Resume, WireError> {

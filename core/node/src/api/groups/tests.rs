@@ -253,8 +253,8 @@ fn a_member_joins_and_leaves_at_every_version() {
         let leave_version = version.min(5);
         let mut leave = LeaveGroupRequest::default().with_group_id(group("g"));
         if leave_version >= 3 {
-            let stranger = MemberIdentity::default().with_member_id(string("nobody"));
-            leave.members = vec![MemberIdentity::default().with_member_id(member.clone()), stranger];
+            let outsider = MemberIdentity::default().with_member_id(string("nobody"));
+            leave.members = vec![MemberIdentity::default().with_member_id(member.clone()), outsider];
         } else {
             leave.member_id = member.clone();
         }

@@ -15,7 +15,7 @@ use crate::deadline;
 use crate::wire::{self, Frame, WireError};
 
 /// A read that waits for its replica. The response names the request's first partition.
-struct Reading(ListOffsetsResponse);
+struct PendingRead(ListOffsetsResponse);
 
 pub(super) fn read(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Result<Step, WireError> {
     let topics = request.topics.iter().take(1).map(|topic| {
@@ -23,7 +23,7 @@ pub(super) fn read(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[
         let partitions = indexes.map(|index| ListOffsetsPartitionResponse::default().with_partition_index(index));
         ListOffsetsTopicResponse::default().with_name(topic.name.clone()).with_partitions(partitions.collect())
     });
-    let mut reading = Reading(ListOffsetsResponse::default().with_topics(topics.collect()));
+    let mut reading = PendingRead(ListOffsetsResponse::default().with_topics(topics.collect()));
     match ask(cx, request, query) {
         Ok(()) => Ok(Step::Wait(Box::new(reading))),
         Err(answer) => reading.reply(cx, answer).map(Step::Reply),
@@ -43,7 +43,7 @@ fn ask(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Resu
     Ok(())
 }
 
-impl Reading {
+impl PendingRead {
     fn reply(&mut self, cx: &mut Context<'_>, answer: PartitionAnswer) -> Result<Frame, WireError> {
         let (error, field) = match answer {
             PartitionAnswer::Page(page) => (ErrorCode::None, page),
@@ -58,7 +58,7 @@ impl Reading {
     }
 }
 
-impl Waiting for Reading {
+impl Waiting for PendingRead {
     fn resume(&mut self, cx: &mut Context<'_>, _: u64, answer: Answer) -> Result<Resume, WireError> {
         let answer = match answer {
             Answer::Partition(answer) => answer,

@@ -25,7 +25,7 @@ use crate::wire::WireError;
 const WAIT_MS: i32 = 5_000;
 
 /// A request that waits for the creation of its missing topics.
-pub(super) struct Creating {
+pub(super) struct PendingCreation {
     names: Vec<StrBytes>,
     options: Options,
     /// The pending calls that create topics, by token. Each internal topic has its own call, and the value is the
@@ -35,7 +35,7 @@ pub(super) struct Creating {
     deadline: Instant,
 }
 
-impl Creating {
+impl PendingCreation {
     /// Starts to create the missing topics among `names`, or responds at once if there is nothing to create.
     pub(super) fn begin(cx: &mut Context<'_>, names: Vec<StrBytes>, options: Options) -> Result<Step, WireError> {
         let image = cx.image();
@@ -93,7 +93,7 @@ impl Creating {
     }
 }
 
-impl Waiting for Creating {
+impl Waiting for PendingCreation {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         let Some(internal) = self.calls.remove(&token) else {
             return Ok(Resume::Wait);

@@ -15,7 +15,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use crate::api::access::Resource;
-use crate::api::answer::{Answered, LARGE, Source};
+use crate::api::answer::{Answered, LARGE_RESPONSE_ITEMS, Source};
 use crate::api::{Context, authorized, lookup};
 use crate::wire::WireError;
 
@@ -46,13 +46,13 @@ pub(super) enum Item {
 
 /// A snapshot of the cluster state. A whole response is built from one snapshot, so that every leader it names is also
 /// in its list of brokers.
-struct Told {
+struct ClusterSnapshot {
     image: Arc<Image>,
     /// The unreachable brokers, which the response omits.
     silent: BTreeSet<millrace_types::BrokerId>,
 }
 
-impl Told {
+impl ClusterSnapshot {
     fn now(cx: &Context<'_>) -> Self {
         let image = cx.image();
         let silent = lookup::silent(cx.directory, &image);
@@ -97,7 +97,7 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
             move |cx| all(cx, options),
         );
     };
-    if items.len() >= LARGE {
+    if items.len() >= LARGE_RESPONSE_ITEMS {
         return Ok(cx.answer_large_request(ApiKey::Metadata, move || {
             items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
             items.dedup_by(|a, b| a.key() == b.key());
@@ -105,11 +105,11 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
         }));
     }
     let size = items.len() + items.iter().map(|item| item.partitions(cx, &image)).sum::<usize>();
-    if size >= LARGE {
+    if size >= LARGE_RESPONSE_ITEMS {
         // Sort the topics so that clients that request the same topics in different orders can share a cached response.
         items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
     }
-    let request = if size >= LARGE { question(Some(&items), options) } else { Bytes::new() };
+    let request = if size >= LARGE_RESPONSE_ITEMS { question(Some(&items), options) } else { Bytes::new() };
     cx.answer(ApiKey::Metadata, size, Source::Directory, || request, move |cx| of(cx, items, options))
 }
 
@@ -134,7 +134,7 @@ fn is_visible(cx: &Context<'_>, name: &str) -> bool {
 
 /// Builds the response with all topics that the client may describe.
 fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
-    let told = Told::now(cx);
+    let told = ClusterSnapshot::now(cx);
     let visible = told.image.topics().filter(|topic| is_visible(cx, &topic.name));
     let topics = visible.map(|topic| found(cx, &told, topic, options)).collect();
     response(cx, &told, topics, options)
@@ -142,7 +142,7 @@ fn all(cx: &Context<'_>, options: Options) -> MetadataResponse {
 
 /// Builds the response with these topics.
 fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse {
-    let told = Told::now(cx);
+    let told = ClusterSnapshot::now(cx);
     let topic = |item: Item| match item {
         Item::Name(name) | Item::Error { name, .. } if !is_visible(cx, &name) => {
             missing(Some(name), ErrorCode::TopicAuthorizationFailed).with_is_internal(false)
@@ -170,7 +170,12 @@ fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse 
     response(cx, &told, topics, options)
 }
 
-fn response(cx: &Context<'_>, told: &Told, topics: Vec<MetadataResponseTopic>, options: Options) -> MetadataResponse {
+fn response(
+    cx: &Context<'_>,
+    told: &ClusterSnapshot,
+    topics: Vec<MetadataResponseTopic>,
+    options: Options,
+) -> MetadataResponse {
     let listener = &cx.connection.origin.listener;
     let broker = |broker: &millrace_metadata::Broker| {
         let endpoint = broker.endpoint(listener)?;
@@ -206,7 +211,7 @@ fn missing(name: Option<StrBytes>, error: ErrorCode) -> MetadataResponseTopic {
         .with_error_code(error.code())
 }
 
-fn found(cx: &Context<'_>, told: &Told, topic: &Topic, options: Options) -> MetadataResponseTopic {
+fn found(cx: &Context<'_>, told: &ClusterSnapshot, topic: &Topic, options: Options) -> MetadataResponseTopic {
     let partitions = (0..)
         .zip(&topic.partitions)
         .map(|(number, assignment)| partition(cx, told, TopicPartition::new(topic.id, number), assignment))
@@ -220,7 +225,12 @@ fn found(cx: &Context<'_>, told: &Told, topic: &Topic, options: Options) -> Meta
         .with_topic_authorized_operations(operations)
 }
 
-fn partition(cx: &Context<'_>, told: &Told, at: TopicPartition, assignment: &Assignment) -> MetadataResponsePartition {
+fn partition(
+    cx: &Context<'_>,
+    told: &ClusterSnapshot,
+    at: TopicPartition,
+    assignment: &Assignment,
+) -> MetadataResponsePartition {
     let ids = |brokers: &[millrace_types::BrokerId]| brokers.iter().map(|id| BrokerId(id.0)).collect::<Vec<_>>();
     let leader = cx.directory.leader(&at);
     let replicas = assignment.present_replicas();

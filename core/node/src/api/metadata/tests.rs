@@ -7,7 +7,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use uuid::Uuid;
 
 use super::*;
-use crate::api::answer::LARGE;
+use crate::api::answer::LARGE_RESPONSE_ITEMS;
 use crate::testing::World;
 use crate::testing::admin::{Admin, CoreState, topic};
 
@@ -83,12 +83,12 @@ fn cluster_operations_are_told_when_asked_for() {
 fn a_topic_is_found_by_its_identity() {
     let mut admin = Admin::new(&[]);
     let id = admin.world.topic("a", 1, &[]).0;
-    let stranger = Uuid::from_u128(5);
+    let outsider = Uuid::from_u128(5);
     let by_id =
-        MetadataRequest::default().with_topics(Some(vec![identified(stranger), identified(id), identified(id)]));
+        MetadataRequest::default().with_topics(Some(vec![identified(outsider), identified(id), identified(id)]));
     let response = admin.request(12, &by_id);
     assert_eq!(shown(&response), [(None, ErrorCode::UnknownTopicId.code()), (Some("a"), 0)]);
-    assert_eq!(response.topics[0].topic_id, stranger);
+    assert_eq!(response.topics[0].topic_id, outsider);
     assert_eq!(admin.commands, 0, "an identity creates nothing");
     for version in 10..=11 {
         let one = MetadataRequest::default().with_topics(Some(vec![named("a").with_topic_id(id)]));
@@ -188,11 +188,11 @@ fn a_listener_the_leader_lacks_is_an_error() {
     assert_eq!(code(6), ErrorCode::ListenerNotFound.code());
 }
 
-/// Creates a topic with `LARGE` partitions, so that a worker thread builds its Metadata response. No replicas are
-/// started for it.
+/// Creates a topic with `LARGE_RESPONSE_ITEMS` partitions, so that a worker thread builds its Metadata response. No
+/// replicas are started for it.
 fn large_topic(world: &mut World, name: &str) -> TopicId {
     let mut topic = NewTopic::with_defaults(name);
-    topic.partitions = i32::try_from(LARGE).expect("small");
+    topic.partitions = i32::try_from(LARGE_RESPONSE_ITEMS).expect("small");
     world.change(Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false }));
     world.shared.directory.image().topic(name).expect("created").id
 }
@@ -206,9 +206,9 @@ fn leads(world: &World, partition: TopicPartition, epoch: i32) {
 fn a_crowd_that_asks_for_thousands_of_partitions_does_not_hold_up_the_arbiter() {
     let mut world = World::new(1);
     let topics = ["a", "b"].map(|name| large_topic(&mut world, name));
-    let crowd: Vec<_> = (0..30).map(|_| world.connect()).collect();
+    let many: Vec<_> = (0..30).map(|_| world.connect()).collect();
     world.hold = true;
-    for (at, client) in crowd.iter().enumerate() {
+    for (at, client) in many.iter().enumerate() {
         let names = if at % 2 == 0 { ["a", "b"] } else { ["b", "a"] };
         world.send(*client, 12, 7, &request(&names));
         assert!(world.receive::<MetadataRequest>(*client, 12).is_none(), "the response is built elsewhere");
@@ -218,10 +218,10 @@ fn a_crowd_that_asks_for_thousands_of_partitions_does_not_hold_up_the_arbiter() 
     leads(&world, TopicPartition::new(topics[1], 3), 9);
     world.hold = false;
     world.run();
-    for client in crowd {
+    for client in many {
         let (_, response) = world.receive::<MetadataRequest>(client, 12).expect("an answer");
         assert_eq!(shown(&response), [(Some("a"), 0), (Some("b"), 0)]);
-        assert_eq!(response.topics[1].partitions.len(), LARGE);
+        assert_eq!(response.topics[1].partitions.len(), LARGE_RESPONSE_ITEMS);
         assert_eq!(response.topics[1].partitions[3].leader_epoch, 9);
     }
 }
@@ -262,7 +262,7 @@ fn a_long_list_of_topics_is_sorted_on_a_worker_thread() {
     }
     let client = world.connect();
     world.hold = true;
-    world.send(client, 12, 7, &request(&["b", "a"].repeat(LARGE)));
+    world.send(client, 12, 7, &request(&["b", "a"].repeat(LARGE_RESPONSE_ITEMS)));
     assert!(world.receive::<MetadataRequest>(client, 12).is_none(), "the arbiter has not compared the names");
     world.hold = false;
     world.run();

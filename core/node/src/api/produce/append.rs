@@ -14,4 +14,4 @@ pub(super) struct Append {
 }
 
 /// The topic index and partition index of an entry in the response.
-pub(super) type Place = (usize, usize);
+pub(super) type ResponseIndex = (usize, usize);

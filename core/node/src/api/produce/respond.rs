@@ -24,7 +24,7 @@ const ABORTABLE_FROM: i16 = 11;
 
 /// The result for one partition's records.
 #[derive(Debug)]
-pub(super) struct Verdict {
+pub(super) struct PartitionResult {
     error: ErrorCode,
     base_offset: Offset,
     log_append_time: Timestamp,
@@ -37,7 +37,7 @@ pub(super) struct Verdict {
     partition: Option<TopicPartition>,
 }
 
-impl Verdict {
+impl PartitionResult {
     /// The result when nothing was appended.
     pub(super) fn refused(error: ErrorCode) -> Self {
         Self {
@@ -76,9 +76,9 @@ impl Verdict {
 
     /// The result for a batch that a topic with conditional appends has refused.
     pub(super) fn declined(refusal: Refusal) -> Self {
-        let verdict = Self::explained(refusal.error_code(), refusal.to_string());
-        let Refusal::Unmet(unmet) = refusal else { return verdict };
-        Self { records: vec![(unmet.record, None)], unmet: Some(Box::new(unmet)), ..verdict }
+        let result = Self::explained(refusal.error_code(), refusal.to_string());
+        let Refusal::Unmet(unmet) = refusal else { return result };
+        Self { records: vec![(unmet.record, None)], unmet: Some(Box::new(unmet)), ..result }
     }
 
     /// Sets the partition, so that its leader can be looked up if the error is `NOT_LEADER_OR_FOLLOWER`.

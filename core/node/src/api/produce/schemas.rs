@@ -9,20 +9,20 @@ use millrace_protocol::NamedSchemas;
 use millrace_types::ErrorCode;
 use millrace_types::schema::{Part, SchemaUse};
 
-use super::respond::Verdict;
+use super::respond::PartitionResult;
 use super::verify::Batch;
 use crate::api::Context;
 use crate::command::ServiceCall;
 use crate::registered;
 
 /// A batch, and its refusal if there is one.
-pub(super) type Decided = (Batch, Option<Verdict>);
+pub(super) type ValidatedBatch = (Batch, Option<PartitionResult>);
 
 /// The records that are refused, each with the reason.
 type Faults = Vec<(i32, StrBytes)>;
 
 /// A batch that waits for the registry.
-struct Asked {
+struct PendingBatch {
     token: u64,
     batch: Batch,
     faults: Faults,
@@ -34,7 +34,7 @@ struct Asked {
 /// most often settles the others.
 #[derive(Default)]
 pub(super) struct Validation {
-    asked: Option<Box<Asked>>,
+    asked: Option<Box<PendingBatch>>,
     waiting: VecDeque<(Batch, NamedSchemas)>,
 }
 
@@ -48,11 +48,11 @@ impl Validation {
     }
 
     /// Returns the next batch that is decided without the registry. For any other one, it asks the registry.
-    pub(super) fn next(&mut self, cx: &mut Context<'_>) -> Option<Decided> {
+    pub(super) fn next(&mut self, cx: &mut Context<'_>) -> Option<ValidatedBatch> {
         let (batch, named) = if self.is_waiting() { None } else { self.waiting.pop_front() }?;
         let image = cx.image();
         let Some(topic) = image.topic_by_id(batch.append.partition.topic) else {
-            return Some((batch, Some(Verdict::refused(ErrorCode::UnknownTopicOrPartition))));
+            return Some((batch, Some(PartitionResult::refused(ErrorCode::UnknownTopicOrPartition))));
         };
         let (mut faults, mut uses, mut records) = (Faults::new(), Vec::new(), Vec::new());
         for ((part, id), indexes) in named.0 {
@@ -67,15 +67,15 @@ impl Validation {
             }
         }
         if uses.is_empty() {
-            return Some((batch, Verdict::of_records(faults)));
+            return Some((batch, PartitionResult::of_records(faults)));
         }
         if !image.defaults().schema_registry {
             let why = "the topic validates schemas, but its leader lacks schema.registry.enable=true";
-            return Some((batch, Some(Verdict::explained(ErrorCode::PolicyViolation, why))));
+            return Some((batch, Some(PartitionResult::explained(ErrorCode::PolicyViolation, why))));
         }
         let token = cx.out.token();
         cx.out.commands.push((token, ServiceCall::Validate(uses)));
-        self.asked = Some(Box::new(Asked { token, batch, faults, records }));
+        self.asked = Some(Box::new(PendingBatch { token, batch, faults, records }));
         None
     }
 
@@ -84,21 +84,22 @@ impl Validation {
     }
 
     /// Takes the registry's answer. Without one, the other batches fail too, and do not wait for it one by one.
-    pub(super) fn answered(&mut self, answer: &RoutedAnswer) -> Vec<Decided> {
-        let Some(Asked { batch, mut faults, records, .. }) = self.asked.take().map(|asked| *asked) else {
+    pub(super) fn answered(&mut self, answer: &RoutedAnswer) -> Vec<ValidatedBatch> {
+        let Some(PendingBatch { batch, mut faults, records, .. }) = self.asked.take().map(|asked| *asked) else {
             return Vec::new();
         };
         let objections = if let RoutedAnswer::Data(bytes) = answer { registered::decode(bytes) } else { None };
         let Some(objections) = objections.filter(|all| all.len() == records.len()) else {
             // All clients retry after this error, and know that nothing was written.
-            let unknown = || Verdict::explained(ErrorCode::NotEnoughReplicas, "the schema registry does not answer");
+            let unknown =
+                || PartitionResult::explained(ErrorCode::NotEnoughReplicas, "the schema registry does not answer");
             let all = [batch].into_iter().chain(self.waiting.drain(..).map(|(batch, _)| batch));
             return all.map(|batch| (batch, Some(unknown()))).collect();
         };
         for (indexes, objection) in records.iter().zip(objections) {
             objection.into_iter().for_each(|reason| blame(&mut faults, indexes, reason));
         }
-        vec![(batch, Verdict::of_records(faults))]
+        vec![(batch, PartitionResult::of_records(faults))]
     }
 }
 

@@ -11,8 +11,8 @@ use millrace_metadata::membership::Feature;
 use millrace_protocol::ValidBatches;
 use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow, VerificationToken};
 
-use super::append::{Append, Place};
-use super::respond::Verdict;
+use super::append::{Append, ResponseIndex};
+use super::respond::PartitionResult;
 use crate::api::Context;
 use crate::call::Call;
 use crate::connection_state::BatchId;
@@ -23,7 +23,7 @@ const IMPLICIT_ADD_FROM: i16 = 12;
 /// A checked batch, with its destination and its entry in the response.
 pub(super) struct Batch {
     pub(super) append: Append,
-    pub(super) place: Place,
+    pub(super) response_index: ResponseIndex,
     pub(super) batches: ValidBatches,
 }
 
@@ -34,10 +34,10 @@ pub(super) enum Admission {
     /// The batch waits for the coordinator's answer.
     Asked,
     /// The batch is refused.
-    Refuse(Batch, Verdict),
+    Refuse(Batch, PartitionResult),
 }
 
-struct Asked {
+struct PendingBatch {
     batch: Batch,
     token: VerificationToken,
     /// Whether the producer's previous transaction had no marker yet when the token was taken. That marker voids the
@@ -49,7 +49,7 @@ struct Asked {
 pub(super) struct Verifier {
     transactional_id: Option<Arc<str>>,
     /// By the tokens of their calls.
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, PendingBatch>,
 }
 
 impl Verifier {
@@ -75,24 +75,28 @@ impl Verifier {
         match self.ask(cx, &batch) {
             Ok(None) => Admission::Send(batch, None),
             Ok(Some((call, token, follows_open))) => {
-                self.asked.insert(call, Asked { batch, token, follows_open });
+                self.asked.insert(call, PendingBatch { batch, token, follows_open });
                 Admission::Asked
             }
-            Err(verdict) => Admission::Refuse(batch, verdict),
+            Err(result) => Admission::Refuse(batch, result),
         }
     }
 
     /// Calls the coordinator, unless the batch's transaction is open in the partition or an earlier batch has to open
     /// it. Returns the token of the call, the verification token, and whether an earlier transaction of the producer is
     /// open.
-    fn ask(&self, cx: &mut Context<'_>, batch: &Batch) -> Result<Option<(u64, VerificationToken, bool)>, Verdict> {
+    fn ask(
+        &self,
+        cx: &mut Context<'_>,
+        batch: &Batch,
+    ) -> Result<Option<(u64, VerificationToken, bool)>, PartitionResult> {
         let (header, partition) = (batch.batches.header(), batch.append.partition);
         let Some(transactional_id) = &self.transactional_id else {
             let why = "a transactional batch needs a request with a transactional id";
-            return Err(Verdict::explained(ErrorCode::TransactionalIdAuthorizationFailed, why));
+            return Err(PartitionResult::explained(ErrorCode::TransactionalIdAuthorizationFailed, why));
         };
         let view = cx.directory.partition(&partition);
-        let view = view.ok_or_else(|| Verdict::refused(ErrorCode::NotLeaderOrFollower))?;
+        let view = view.ok_or_else(|| PartitionResult::refused(ErrorCode::NotLeaderOrFollower))?;
         let open = view.log.open_transaction(header.producer_id);
         let follows_first = cx.connection.first_batches.is_followed_by(cx.now.instant, partition, BatchId::of(header));
         if follows_first || open.is_some_and(|open| open.producer.epoch >= header.producer_epoch) {
@@ -101,10 +105,10 @@ impl Verifier {
         let image = cx.image();
         if !image.membership().supports(Feature::Transactions) {
             let why = "transactions need a finalized upgrade: run `millrace cluster finalize`";
-            return Err(Verdict::explained(ErrorCode::InvalidTxnState, why));
+            return Err(PartitionResult::explained(ErrorCode::InvalidTxnState, why));
         }
         let topic = image.topic_by_id(partition.topic);
-        let topic = topic.ok_or_else(|| Verdict::refused(ErrorCode::UnknownTopicOrPartition))?;
+        let topic = topic.ok_or_else(|| PartitionResult::refused(ErrorCode::UnknownTopicOrPartition))?;
         let flow = if cx.version >= IMPLICIT_ADD_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
         let token = view.verification_token(flow);
         let call = cx.call(Call::Routed(RoutedCall::Verify {
@@ -119,7 +123,9 @@ impl Verifier {
 
     /// Handles the coordinator's answer to `call`.
     pub(super) fn answered(&mut self, cx: &mut Context<'_>, call: u64, answer: RoutedAnswer) -> Admission {
-        let Some(Asked { batch, token, follows_open }) = self.asked.remove(&call) else { return Admission::Asked };
+        let Some(PendingBatch { batch, token, follows_open }) = self.asked.remove(&call) else {
+            return Admission::Asked;
+        };
         let error = match answer {
             RoutedAnswer::Done if follows_open && !has_earlier_open(cx, batch.append.partition, &batch.batches) => {
                 // The previous transaction's marker has voided the token, so a new token needs a new question.
@@ -136,7 +142,7 @@ impl Verifier {
         }
         let why =
             format!("the transaction coordinator has not confirmed that the partition is in the transaction: {error}");
-        Admission::Refuse(batch, Verdict::explained(code, why))
+        Admission::Refuse(batch, PartitionResult::explained(code, why))
     }
 }
 

@@ -9,9 +9,9 @@ use millrace_replica::PartitionOp;
 use millrace_types::{Instant, TopicPartition};
 use uuid::Uuid;
 
-use super::append::{Append, Place};
-use super::respond::{self, Verdict};
-use super::schemas::{Decided, Validation};
+use super::append::{Append, ResponseIndex};
+use super::respond::{self, PartitionResult};
+use super::schemas::{ValidatedBatch, Validation};
 use super::verify::{Admission, Batch, Verifier};
 use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
@@ -31,7 +31,7 @@ const PARTITION_BYTES: usize = 600;
 struct Slot {
     token: u64,
     partition: TopicPartition,
-    place: Place,
+    response_index: ResponseIndex,
     /// Set if the batch may begin a transaction.
     first: Option<BatchId>,
     /// Whether the batch may wait for the deletion of a key.
@@ -39,10 +39,10 @@ struct Slot {
 }
 
 /// A produce request that collects the results of its partitions.
-pub(super) struct Producing {
+pub(super) struct PendingProduce {
     response: ProduceResponse,
     /// The partitions that this broker does not lead.
-    led_elsewhere: Vec<(TopicPartition, Place)>,
+    led_elsewhere: Vec<(TopicPartition, ResponseIndex)>,
     /// Set while the request waits only for the partitions in `led_elsewhere` to elect leaders. The response can then
     /// name the new leaders, which saves the client further requests and retry backoffs.
     wait: Option<Wait>,
@@ -53,9 +53,9 @@ pub(super) struct Producing {
     slots: Vec<Slot>,
     /// Batches queued for validation on a worker thread. They are validated one at a time, so that a connection
     /// occupies at most one worker thread.
-    slow: VecDeque<(Append, Place, CheckJob)>,
+    slow: VecDeque<(Append, ResponseIndex, CheckJob)>,
     /// The append whose batch a worker thread is validating.
-    checking: Option<(Append, Place)>,
+    checking: Option<(Append, ResponseIndex)>,
     validation: Validation,
     verifier: Verifier,
     /// The number of partitions without a result.
@@ -66,7 +66,7 @@ pub(super) struct Producing {
     memory: usize,
 }
 
-impl Producing {
+impl PendingProduce {
     pub(super) fn new(silent: bool, verifier: Verifier) -> Self {
         Self {
             response: ProduceResponse::default(),
@@ -96,17 +96,17 @@ impl Producing {
     pub(super) fn take(&mut self, cx: &mut Context<'_>, append: Append, check: CheckJob) {
         let number = append.partition.partition;
         if check.is_slow() {
-            let place = self.push(PartitionProduceResponse::default().with_index(number));
+            let response_index = self.push(PartitionProduceResponse::default().with_index(number));
             self.left += 1;
-            return self.slow.push_back((append, place, check));
+            return self.slow.push_back((append, response_index, check));
         }
         match check.run() {
             Ok(batches) => {
-                let place = self.push(PartitionProduceResponse::default().with_index(number));
+                let response_index = self.push(PartitionProduceResponse::default().with_index(number));
                 self.left += 1;
-                self.admit(cx, Batch { append, place, batches });
+                self.admit(cx, Batch { append, response_index, batches });
             }
-            Err(error) => self.record_verdict(cx.version, number, Verdict::bad_batch(&error)),
+            Err(error) => self.record_result(cx.version, number, PartitionResult::bad_batch(&error)),
         }
     }
 
@@ -124,10 +124,10 @@ impl Producing {
         }
     }
 
-    fn decide(&mut self, cx: &mut Context<'_>, decided: Decided) {
+    fn decide(&mut self, cx: &mut Context<'_>, decided: ValidatedBatch) {
         let (batch, refusal) = decided;
         let admission = match refusal {
-            Some(verdict) => Admission::Refuse(batch, verdict),
+            Some(result) => Admission::Refuse(batch, result),
             None => self.verifier.admit(cx, batch),
         };
         self.proceed(cx, admission);
@@ -136,17 +136,26 @@ impl Producing {
     /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
     fn proceed(&mut self, cx: &mut Context<'_>, admission: Admission) {
         match admission {
-            Admission::Send(Batch { append: Append { partition, acks, deadline, at }, place, batches }, token) => {
+            Admission::Send(
+                Batch { append: Append { partition, acks, deadline, at }, response_index, batches },
+                token,
+            ) => {
                 let first = token.map(|_| BatchId::of(batches.header()));
                 if let Some(first) = first {
                     cx.connection.first_batches.add(cx.now.instant, partition, first);
                 }
                 let may_wait = batches.keyed().is_some_and(|batch| !batch.wait().is_zero());
                 let op = PartitionOp::Produce { batches, token, at, acks, deadline };
-                self.slots.push(Slot { token: cx.call_partition(partition, op), partition, place, first, may_wait });
+                self.slots.push(Slot {
+                    token: cx.call_partition(partition, op),
+                    partition,
+                    response_index,
+                    first,
+                    may_wait,
+                });
             }
-            Admission::Refuse(batch, verdict) => {
-                self.conclude(cx.version, batch.append.partition, batch.place, verdict)
+            Admission::Refuse(batch, result) => {
+                self.conclude(cx.version, batch.append.partition, batch.response_index, result)
             }
             Admission::Asked => {}
         }
@@ -155,23 +164,23 @@ impl Producing {
     /// Hands the next queued batch to a worker thread for validation, unless a validation is already running.
     fn check_next(&mut self, cx: &mut Context<'_>) {
         if self.checking.is_none()
-            && let Some((append, place, job)) = self.slow.pop_front()
+            && let Some((append, response_index, job)) = self.slow.pop_front()
         {
-            self.checking = Some((append, place));
+            self.checking = Some((append, response_index));
             cx.check(job);
         }
     }
 
     /// Adds a partition whose result is already known.
-    pub(super) fn record_verdict(&mut self, version: i16, number: i32, verdict: Verdict) {
-        self.failed |= verdict.is_error();
-        let led_elsewhere = verdict.led_elsewhere();
-        let response = verdict.response(version, number, &mut self.named);
-        let place = self.push(response);
-        self.led_elsewhere.extend(led_elsewhere.map(|partition| (partition, place)));
+    pub(super) fn record_result(&mut self, version: i16, number: i32, result: PartitionResult) {
+        self.failed |= result.is_error();
+        let led_elsewhere = result.led_elsewhere();
+        let response = result.response(version, number, &mut self.named);
+        let response_index = self.push(response);
+        self.led_elsewhere.extend(led_elsewhere.map(|partition| (partition, response_index)));
     }
 
-    fn push(&mut self, response: PartitionProduceResponse) -> Place {
+    fn push(&mut self, response: PartitionProduceResponse) -> ResponseIndex {
         self.memory += PARTITION_BYTES;
         let topic = self.response.responses.len().saturating_sub(1);
         let Some(responses) = self.response.responses.last_mut() else { return (topic, 0) };
@@ -209,8 +218,8 @@ impl Producing {
 
     fn reply(&mut self, cx: &Context<'_>) -> Result<Resume, WireError> {
         let mut leaders = Leaders::default();
-        for (partition, place) in std::mem::take(&mut self.led_elsewhere) {
-            if let Some(entry) = self.entry(place) {
+        for (partition, response_index) in std::mem::take(&mut self.led_elsewhere) {
+            if let Some(entry) = self.entry(response_index) {
                 respond::add_leader(cx, partition, &mut leaders, entry);
             }
         }
@@ -224,13 +233,19 @@ impl Producing {
         if goes_on { Ok(Resume::Wait) } else { self.reply(cx) }
     }
 
-    /// Stores a partition's result at `place` in the response.
-    fn conclude(&mut self, version: i16, partition: TopicPartition, place: Place, verdict: Verdict) {
-        let verdict = verdict.at(partition);
-        self.failed |= verdict.is_error();
-        self.led_elsewhere.extend(verdict.led_elsewhere().map(|partition| (partition, place)));
-        let response = verdict.response(version, partition.partition, &mut self.named);
-        if let Some(entry) = self.entry(place) {
+    /// Stores a partition's result at `response_index` in the response.
+    fn conclude(
+        &mut self,
+        version: i16,
+        partition: TopicPartition,
+        response_index: ResponseIndex,
+        result: PartitionResult,
+    ) {
+        let result = result.at(partition);
+        self.failed |= result.is_error();
+        self.led_elsewhere.extend(result.led_elsewhere().map(|partition| (partition, response_index)));
+        let response = result.response(version, partition.partition, &mut self.named);
+        if let Some(entry) = self.entry(response_index) {
             *entry = response;
         }
         self.left -= 1;
@@ -240,13 +255,13 @@ impl Producing {
         if self.left == 0 { self.finish(cx) } else { Ok(Resume::Wait) }
     }
 
-    fn entry(&mut self, place: Place) -> Option<&mut PartitionProduceResponse> {
-        let (topic, partition) = place;
+    fn entry(&mut self, response_index: ResponseIndex) -> Option<&mut PartitionProduceResponse> {
+        let (topic, partition) = response_index;
         self.response.responses.get_mut(topic)?.partition_responses.get_mut(partition)
     }
 }
 
-impl Waiting for Producing {
+impl Waiting for PendingProduce {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         if self.wait.as_ref().is_some_and(|wait| wait.is_for(token)) {
             return self.go_on(cx);
@@ -262,12 +277,12 @@ impl Waiting for Producing {
             return self.finish_if_complete(cx);
         }
         let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
-        let Some(&Slot { partition, place, first, .. }) = slot else { return Ok(Resume::Wait) };
-        let verdict = Verdict::of(answer);
-        if let Some(first) = first.filter(|_| !verdict.is_error()) {
+        let Some(&Slot { partition, response_index, first, .. }) = slot else { return Ok(Resume::Wait) };
+        let result = PartitionResult::of(answer);
+        if let Some(first) = first.filter(|_| !result.is_error()) {
             cx.connection.first_batches.acknowledge(partition, first);
         }
-        self.conclude(cx.version, partition, place, verdict);
+        self.conclude(cx.version, partition, response_index, result);
         self.finish_if_complete(cx)
     }
 
@@ -276,14 +291,16 @@ impl Waiting for Producing {
         cx: &mut Context<'_>,
         checked: Result<ValidBatches, BatchError>,
     ) -> Result<Resume, WireError> {
-        let Some((append, place)) = self.checking.take() else { return Ok(Resume::Wait) };
+        let Some((append, response_index)) = self.checking.take() else { return Ok(Resume::Wait) };
         self.check_next(cx);
         match checked {
             Ok(batches) => {
                 self.memory += batches.memory();
-                self.admit(cx, Batch { append, place, batches });
+                self.admit(cx, Batch { append, response_index, batches });
             }
-            Err(error) => self.conclude(cx.version, append.partition, place, Verdict::bad_batch(&error)),
+            Err(error) => {
+                self.conclude(cx.version, append.partition, response_index, PartitionResult::bad_batch(&error))
+            }
         }
         self.finish_if_complete(cx)
     }

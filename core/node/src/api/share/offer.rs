@@ -15,7 +15,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, Timestamp};
 use super::part::Part;
 use super::planned::first_plan;
 use super::records::batches;
-use crate::remote::{BothTiers, Unread};
+use crate::remote::{BothTiers, RemoteReadError};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
 pub(super) const MAX_PARTITION_BYTES: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(super) const MAX_DECOMPRESSED: usize = 8 << 20;
 pub(super) const MAX_COLD: usize = 8;
 /// How many times `max_records` a call offers. Other members may have taken the first records since the last call, and
 /// the surplus then saves a second call.
-const SURPLUS: i64 = 4;
+const OFFER_FACTOR: i64 = 4;
 /// The most leader epochs that the coordinator is told of one log.
 const MAX_EPOCHS: usize = 256;
 
@@ -45,7 +45,7 @@ pub(in crate::api) struct Wanted {
 
 /// The group's settings that concern the leader of a partition.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reading {
+pub(super) struct ReadSettings {
     /// `share.isolation.level` is `read_committed`.
     pub(super) committed_only: bool,
     reset: Reset,
@@ -59,7 +59,7 @@ enum Reset {
     Since(Timestamp),
 }
 
-impl Reading {
+impl ReadSettings {
     pub(super) fn of(image: &Image, group: &str, now: Now) -> Self {
         let value = |key: GroupKey<String>| image.group_configs().get(group)?.get(key.name).map(String::as_str);
         let reset = match value(SHARE_AUTO_OFFSET_RESET) {
@@ -74,7 +74,7 @@ impl Reading {
 
 /// Collects the offers of one call, within the limits of the request.
 pub(super) struct Offers {
-    pub(super) reading: Reading,
+    pub(super) reading: ReadSettings,
     pub(super) max_bytes: usize,
     /// The number of records and of batches that may still be offered.
     pub(super) records: i64,
@@ -90,8 +90,8 @@ pub(super) struct Offers {
 }
 
 impl Offers {
-    pub(super) fn new(reading: Reading, wanted: &Wanted) -> Self {
-        let (max_bytes, records) = (wanted.max_bytes, SURPLUS * i64::from(wanted.max_records));
+    pub(super) fn new(reading: ReadSettings, wanted: &Wanted) -> Self {
+        let (max_bytes, records) = (wanted.max_bytes, OFFER_FACTOR * i64::from(wanted.max_records));
         Self {
             reading,
             max_bytes,
@@ -116,9 +116,9 @@ impl Offers {
         let has_failed_before = std::mem::take(&mut part.store_fails);
         match self.read(&mut tiers, now, part, exchange) {
             // The log start has just moved. The next read begins there.
-            Ok(()) | Err(Unread::Failed(ReadError::OutOfRange { .. })) => {}
-            Err(Unread::Failed(error)) => part.error = error.error_code(),
-            Err(Unread::Remote { has_failed }) => part.store_fails = has_failed || has_failed_before,
+            Ok(()) | Err(RemoteReadError::Failed(ReadError::OutOfRange { .. })) => {}
+            Err(RemoteReadError::Failed(error)) => part.error = error.error_code(),
+            Err(RemoteReadError::Remote { has_failed }) => part.store_fails = has_failed || has_failed_before,
         }
     }
 
@@ -128,7 +128,7 @@ impl Offers {
         now: Option<Timestamp>,
         part: &mut Part,
         exchange: &mut PartitionExchange,
-    ) -> Result<(), Unread> {
+    ) -> Result<(), RemoteReadError> {
         let view = tiers.view;
         let (log, committed_only) = (&view.log, self.reading.committed_only);
         let freed = part.plan.as_ref().filter(|_| !part.pending.is_empty()).and_then(|plan| plan.ranges.first());
@@ -183,7 +183,7 @@ impl Offers {
 
     /// Finds the offset at which a group begins that has never read the partition. Returns `None` if that offset is
     /// not known yet.
-    fn initial(&mut self, tiers: &mut BothTiers<'_>, part: &mut Part) -> Result<Option<Offset>, Unread> {
+    fn initial(&mut self, tiers: &mut BothTiers<'_>, part: &mut Part) -> Result<Option<Offset>, RemoteReadError> {
         let view = tiers.view;
         // A new leader's high watermark may be below that of its predecessor.
         let latest = view.reports_latest().then(|| view.log.high_watermark());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_cluster::Directory;
-use millrace_coordinator::{Acknowledgement, PartitionExchange, PartitionExchanged, ReadPlan, SharePosition, Verdict};
+use millrace_coordinator::{AckType, Acknowledgement, PartitionExchange, PartitionExchanged, ReadPlan, SharePosition};
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
 use millrace_tier::Search;
@@ -188,18 +188,18 @@ fn acknowledgements(batches: &[(Offset, Offset, Vec<i8>)], may_renew: bool) -> O
             _ => return None,
         };
         for (at, kind) in (0..).zip(types) {
-            let verdict = match kind {
+            let ack = match kind {
                 // These are a gap in the log and an accepted record.
-                0 | 1 => Verdict::Finish,
-                2 => Verdict::Release,
-                3 => Verdict::Reject,
-                4 if may_renew => Verdict::Renew,
+                0 | 1 => AckType::Finish,
+                2 => AckType::Release,
+                3 => AckType::Reject,
+                4 if may_renew => AckType::Renew,
                 _ => return None,
             };
             let from = first + at * each;
-            let joined = all.pop_if(|previous| previous.verdict == verdict && previous.offsets.end() + 1 == from);
+            let joined = all.pop_if(|previous| previous.ack == ack && previous.offsets.end() + 1 == from);
             let start = joined.map_or(from, |previous| *previous.offsets.start());
-            all.push(Acknowledgement { offsets: start..=from + each - 1, verdict });
+            all.push(Acknowledgement { offsets: start..=from + each - 1, ack });
         }
     }
     Some(all)

@@ -3,19 +3,19 @@
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
-use millrace_coordinator::{Job, Offer, Planned, ReadPlan};
+use millrace_coordinator::{Job, Offer, QueueOffer, ReadPlan};
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
 use millrace_types::{ErrorCode, Offset, Timestamp};
 
 use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions, is_intact};
 use super::part::Part;
 use super::records::batches;
-use crate::remote::{BothTiers, Unread};
+use crate::remote::{BothTiers, RemoteReadError};
 
 /// The number of offsets that are offered from a scheduled topic before the coordinator has sent a plan.
 const FIRST_OFFSETS: Offset = 2_000;
 /// The records of an offer beyond those of other groups. Members that wait for one key or one time wake together.
-const SURPLUS: i64 = 64;
+const EXTRA_RECORDS: i64 = 64;
 /// The bytes that are read for each wanted offset, unless its batch is larger.
 const BYTES_PER_OFFSET: usize = 1_024;
 
@@ -25,15 +25,15 @@ pub(super) fn first_plan(from: Offset) -> Arc<ReadPlan> {
 }
 
 /// An offer while it grows.
-struct Listing<'a> {
+struct OfferBuilder<'a> {
     plan: &'a ReadPlan,
     /// The time of the wall clock, if the topic is scheduled.
     now: Option<Timestamp>,
     offer: Offer,
-    planned: Planned,
+    planned: QueueOffer,
 }
 
-impl Listing<'_> {
+impl OfferBuilder<'_> {
     /// The wanted offsets from `offer.to` on, up to `end`.
     fn wanted(&self, end: Offset) -> impl Iterator<Item = RangeInclusive<Offset>> + use<'_> {
         let (ranges, from) = (&self.plan.ranges, self.offer.to);
@@ -62,10 +62,11 @@ impl Offers {
         plan: &ReadPlan,
         readable: Range<Offset>,
         part: &mut Part,
-    ) -> Result<Option<Offer>, Unread> {
+    ) -> Result<Option<Offer>, RemoteReadError> {
         let from = readable.start;
-        let planned = Planned { inspected_from: plan.inspect_from, has_keys: plan.needs_keys, ..Planned::default() };
-        let mut listing = Listing { plan, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
+        let planned =
+            QueueOffer { inspected_from: plan.inspect_from, has_keys: plan.needs_keys, ..QueueOffer::default() };
+        let mut listing = OfferBuilder { plan, now, offer: Offer { from, to: from, ..Offer::default() }, planned };
         let before = self.bytes;
         part.offered.clear();
         loop {
@@ -111,22 +112,22 @@ impl Offers {
             self.bytes += length;
             part.offered.push(slice.bytes.slice(..length));
         }
-        let Listing { offer, planned, .. } = listing;
+        let OfferBuilder { offer, planned, .. } = listing;
         self.has_more |=
             offer.to > from && plan.ranges.last().is_some_and(|last| offer.to > *last.end() && offer.to < readable.end);
         Ok((offer.to > from).then_some(Offer { planned: Some(planned), ..offer }))
     }
 
     fn is_spent(&self) -> bool {
-        self.records <= -SURPLUS || self.batches == 0 || self.decompressed >= MAX_DECOMPRESSED
+        self.records <= -EXTRA_RECORDS || self.batches == 0 || self.decompressed >= MAX_DECOMPRESSED
     }
 
     /// Adds the wanted offsets up to the end of a batch.
-    fn list_batch(&mut self, listing: &mut Listing<'_>, header: &BatchHeader, batch: &[u8], is_aborted: bool) {
+    fn list_batch(&mut self, listing: &mut OfferBuilder<'_>, header: &BatchHeader, batch: &[u8], is_aborted: bool) {
         let (spans, end) = (self.spans(header, batch, is_aborted), header.last_offset().saturating_add(1));
         let listed = listing.offer.batches.len();
         listing.add(end, &spans);
-        let Listing { plan, now, offer, planned } = listing;
+        let OfferBuilder { plan, now, offer, planned } = listing;
         let pieces = offer.batches.get(listed..).unwrap_or_default();
         self.records -= pieces.iter().map(|piece| piece.end() - piece.start() + 1).sum::<i64>();
         self.batches = self.batches.saturating_sub(pieces.len());

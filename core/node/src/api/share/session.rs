@@ -19,9 +19,9 @@ use crate::connection_state::{ConnectionState, ShareSession, ShareSessionKey};
 use crate::front_state::FrontState;
 
 /// The session epoch that opens a session.
-const OPEN: i32 = 0;
+const OPEN_EPOCH: i32 = 0;
 /// The session epoch that closes a session.
-const CLOSE: i32 = -1;
+const CLOSE_EPOCH: i32 = -1;
 
 /// The most partitions of one session, and of one request.
 const MAX_PARTITIONS: usize = 10_000;
@@ -58,9 +58,9 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
     let member =
         id(request.member, MAX_SHARE_MEMBER_ID).ok_or_else(|| invalid("The member id is empty or too long."))?;
     cx.require(Operation::Read, Resource::Group(&group))?;
-    let (key, closes) = ((group, member), request.epoch == CLOSE);
+    let (key, closes) = ((group, member), request.epoch == CLOSE_EPOCH);
     let sessions = &mut cx.connection.share_sessions;
-    if request.epoch == OPEN {
+    if request.epoch == OPEN_EPOCH {
         if !is_fetch {
             return Err(ErrorCode::InvalidShareSessionEpoch.into());
         }
@@ -72,7 +72,7 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         sessions.insert(key.clone(), session);
     }
     let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
-    if request.epoch != OPEN && !closes {
+    if request.epoch != OPEN_EPOCH && !closes {
         session.advance(request.epoch)?;
     }
     let mut named: BTreeMap<TopicPartition, Vec<_>> = BTreeMap::new();

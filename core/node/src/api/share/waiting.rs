@@ -15,7 +15,7 @@ use millrace_cluster::calls::RoutedAnswer;
 use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, ShareOrigin, SharePosition};
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
-use super::offer::{Offers, Reading, Wanted};
+use super::offer::{Offers, ReadSettings, Wanted};
 use super::part::Part;
 use super::session::{self, Opened, Request, to_coordinator};
 use crate::api::{Context, Resume, Step, Waiting};
@@ -28,7 +28,7 @@ use crate::wire::{Frame, WireError};
 const RETRY: Duration = Duration::from_millis(100);
 /// How long acknowledgements are repeated. It covers the election of a coordinator, and is well below the clients'
 /// request timeout.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The longest wait of a fetch whose member must acknowledge other records first. Clients send nothing else over the
 /// connection while the fetch waits.
 const WITHHELD_WAIT: Duration = Duration::from_millis(20);
@@ -64,8 +64,8 @@ pub(in crate::api) fn serve(
         cx.out.cancelled.extend(cancelled);
     }
     cx.connection.watches.take_fired();
-    let mut sharing = Box::new(Sharing {
-        reading: Reading::of(&cx.image(), &key.0, cx.now),
+    let mut sharing = Box::new(PendingShareRequest {
+        reading: ReadSettings::of(&cx.image(), &key.0, cx.now),
         wanted: wanted.filter(|wanted| wanted.max_records > 0 && parts.iter().any(|part| part.fetches)),
         key,
         origin,
@@ -73,7 +73,7 @@ pub(in crate::api) fn serve(
         respond,
         closes,
         asks_all: true,
-        patience: cx.now.instant.after(PATIENCE),
+        expires_at: cx.now.instant.after(TIMEOUT),
         stage: Stage::Idle,
         wait: None,
         late_calls: 0,
@@ -106,11 +106,11 @@ impl Waiting for NoRoom {
     }
 }
 
-struct Sharing {
+struct PendingShareRequest {
     key: ShareSessionKey,
     origin: ShareOrigin,
     parts: Vec<Part>,
-    reading: Reading,
+    reading: ReadSettings,
     /// `None` if the request fetches nothing.
     wanted: Option<Wanted>,
     respond: Respond,
@@ -118,7 +118,7 @@ struct Sharing {
     /// Whether the next call must have all partitions, because the coordinator may have released records of any.
     asks_all: bool,
     /// Until when failed acknowledgements are repeated.
-    patience: Instant,
+    expires_at: Instant,
     stage: Stage,
     /// The token of the call that waits at the coordinator with the current positions.
     wait: Option<u64>,
@@ -137,7 +137,7 @@ enum Stage {
     Paused(Instant),
 }
 
-impl Sharing {
+impl PendingShareRequest {
     /// The end of the wait for records; `None` if it has passed, or if the request fetches nothing.
     fn waits_until(&self, now: Instant) -> Option<Instant> {
         self.wanted.map(|wanted| wanted.deadline).filter(|deadline| now < *deadline)
@@ -260,7 +260,7 @@ impl Sharing {
         // A coordinator that cannot renew locks refuses such a call as invalid.
         let (now, is_gone) = (cx.now.instant, matches!(error, ErrorCode::GroupIdNotFound | ErrorCode::InvalidRequest));
         self.origin.is_repeat = true;
-        if is_gone || now >= self.patience {
+        if is_gone || now >= self.expires_at {
             let error = if is_gone { ErrorCode::InvalidRecordState } else { ErrorCode::CoordinatorNotAvailable };
             self.parts.iter_mut().for_each(|part| part.fail_pending(error));
             self.closes = false;
@@ -307,7 +307,7 @@ fn read_answer(answer: Answer) -> Result<ShareAnswer, ErrorCode> {
     }
 }
 
-impl Waiting for Sharing {
+impl Waiting for PendingShareRequest {
     fn resume(&mut self, cx: &mut Context<'_>, token: u64, answer: Answer) -> Result<Resume, WireError> {
         match &mut self.stage {
             Stage::Calling(called, indexes) if *called == token => {

@@ -25,7 +25,7 @@ use crate::testing::{World, batch, fetch, produce, topic_name};
 const REFUSED: i16 = ErrorCode::TopicAuthorizationFailed.code();
 
 /// A broker with the topics `a` and `b`. The user `ann` may read and write `a`, and `root` is a super user.
-fn scene() -> (World, ConnectionId) {
+fn fixture() -> (World, ConnectionId) {
     let mut world = World::with_config(1, &[("authorizer.class.name", "standard"), ("super.users", "User:root")]);
     world.topic("a", 1, &[]);
     world.topic("b", 1, &[]);
@@ -69,7 +69,7 @@ fn audited(world: &mut World) -> Vec<String> {
 }
 
 fn revoked_from_a_producer() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     assert_eq!(write(&mut world, ann), 0);
     world.acl(Permission::Deny, "ann", Operation::Write, ResourceType::Topic, "a");
     world.take_log();
@@ -79,7 +79,7 @@ fn revoked_from_a_producer() {
 }
 
 fn revoked_from_an_idle_session() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     let session = open_session(&mut world, ann);
     assert_eq!(results(&world.request(ann, 12, &incremental(session, 1))), []);
     world.acl(Permission::Deny, "ann", Operation::Read, ResourceType::Topic, "a");
@@ -89,7 +89,7 @@ fn revoked_from_an_idle_session() {
 }
 
 fn revoked_from_a_waiting_fetch() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     world.send(ann, 12, 1, &fetch("a", &[(0, 0)]));
     world.acl(Permission::Deny, "ann", Operation::Read, ResourceType::Topic, "a");
     let root = world.connect_as(Principal::user("root"));
@@ -110,7 +110,7 @@ fn a_revoked_permission_takes_effect_on_open_connections() {
 }
 
 fn session_of_another_user() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     let (session, bob) = (open_session(&mut world, ann), world.connect_as(Principal::user("bob")));
     for epoch in [1, 9] {
         let response = world.request(bob, 12, &incremental(session, epoch));
@@ -122,7 +122,7 @@ fn session_of_another_user() {
 }
 
 fn cached_response_of_another_user() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     let [root, bob] = ["root", "bob"].map(|user| world.connect_as(Principal::user(user)));
     let large = named((0..1_000).map(|at| at.to_string()).chain(["a", "b"].map(String::from)));
     let large = large.with_allow_auto_topic_creation(false);
@@ -146,7 +146,7 @@ fn sessions_and_cached_responses_belong_to_one_user() {
 }
 
 fn topic_created_during_a_request() {
-    let (mut world, _) = scene();
+    let (mut world, _) = fixture();
     world.acl(Permission::Allow, "ANONYMOUS", Operation::Describe, ResourceType::Topic, "*");
     let (shared, origin) = (world.shared.clone(), Origin::plaintext("L".into(), "127.0.0.1".into()));
     let cx = Context {
@@ -176,7 +176,7 @@ fn a_request_does_not_see_a_topic_before_its_acls() {
 
 #[test]
 fn a_refused_partition_names_no_leader() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     world.neighbour(2, None);
     let id = world.placed("far", &[&[2]]);
     world.hint(TopicPartition::new(id, 0), 3, 2, &[2]);
@@ -195,7 +195,7 @@ fn a_refused_partition_names_no_leader() {
 
 #[test]
 fn the_order_of_a_large_response_does_not_reveal_a_hidden_topic() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     let mut first_topic = |last: &str| {
         let request = named((0..998).rev().map(|at| at.to_string()).chain([last.to_owned()]));
         world.request(ann, 12, &request).topics[0].name.clone()
@@ -205,14 +205,14 @@ fn the_order_of_a_large_response_does_not_reveal_a_hidden_topic() {
 
 #[test]
 fn the_cursor_of_a_page_names_no_hidden_topic() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     let page = world.request(ann, 0, &DescribeTopicPartitionsRequest::default().with_response_partition_limit(1));
     assert_eq!((page.topics.len(), page.next_cursor), (1, None));
 }
 
 #[test]
 fn refused_changes_do_not_reach_the_metadata_core() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     world.acl(Permission::Allow, "ann", Operation::Delete, ResourceType::Topic, "a");
     let unknown = DeleteTopicState::default().with_name(None).with_topic_id(Uuid::from_u128(5));
     let deleted = world.request(ann, 6, &DeleteTopicsRequest::default().with_topics(vec![unknown]));
@@ -237,7 +237,7 @@ fn refused_changes_do_not_reach_the_metadata_core() {
 
 #[test]
 fn the_reports_about_operations_need_the_permission_to_describe_the_cluster() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     let request = DescribeClusterRequest::default().with_unknown_tagged_fields(reports::asking());
     let response = world.request(ann, 2, &request);
     assert_eq!(response.error_code, ErrorCode::ClusterAuthorizationFailed.code());
@@ -246,7 +246,7 @@ fn the_reports_about_operations_need_the_permission_to_describe_the_cluster() {
 
 #[test]
 fn refusals_are_audited_within_a_bound_and_filtered_lists_are_not() {
-    let (mut world, ann) = scene();
+    let (mut world, ann) = fixture();
     write(&mut world, ann);
     world.request(
         ann,

@@ -20,13 +20,13 @@ use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{World, batch, fetch, produce, topic_name};
 
 /// A broker with the mirror `t`, which has three records.
-struct Scene {
+struct Fixture {
     world: World,
     own: TopicId,
     public: TopicId,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         let mut world = World::with_config(1, &[("auto.create.topics.enable", "true")]);
         world.finalize();
@@ -73,14 +73,14 @@ impl Scene {
 
 #[test]
 fn a_foreign_epoch_ends_at_the_cut() {
-    let mut scene = Scene::new();
-    assert_eq!(scene.end_of_epoch_0(), (ErrorCode::None, Offset::MAX));
-    assert_eq!([2, 5].map(|at| scene.fetch(at)), [(ErrorCode::None, -1), (ErrorCode::OffsetNotAvailable, -1)]);
-    scene.order_promotion();
-    assert_eq!(scene.end_of_epoch_0(), (ErrorCode::NotLeaderOrFollower, -1));
-    scene.cut();
-    assert_eq!(scene.end_of_epoch_0(), (ErrorCode::None, 3));
-    assert_eq!([3, 5].map(|at| scene.fetch(at)), [(ErrorCode::None, -1), (ErrorCode::None, 3)]);
+    let mut fixture = Fixture::new();
+    assert_eq!(fixture.end_of_epoch_0(), (ErrorCode::None, Offset::MAX));
+    assert_eq!([2, 5].map(|at| fixture.fetch(at)), [(ErrorCode::None, -1), (ErrorCode::OffsetNotAvailable, -1)]);
+    fixture.order_promotion();
+    assert_eq!(fixture.end_of_epoch_0(), (ErrorCode::NotLeaderOrFollower, -1));
+    fixture.cut();
+    assert_eq!(fixture.end_of_epoch_0(), (ErrorCode::None, 3));
+    assert_eq!([3, 5].map(|at| fixture.fetch(at)), [(ErrorCode::None, -1), (ErrorCode::None, 3)]);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_false_truncation_is_noticed() {
 
 #[test]
 fn a_fetch_beyond_the_end_waits_before_its_error() {
-    let Scene { mut world, .. } = Scene::new();
+    let Fixture { mut world, .. } = Fixture::new();
     let connection = world.connect();
     world.send(connection, 12, 1, &fetch("t", &[(0, 5)]));
     assert!(world.receive_bytes(connection).is_none());
@@ -104,62 +104,62 @@ fn a_fetch_beyond_the_end_waits_before_its_error() {
 
 #[test]
 fn clients_see_only_the_public_id() {
-    let mut scene = Scene::new();
-    let described = scene.ask(0, &DescribeTopicPartitionsRequest::default());
-    assert_eq!(described.topics[0].topic_id, scene.public.0);
-    for (id, error) in [(scene.public, ErrorCode::None), (scene.own, ErrorCode::UnknownTopicId)] {
+    let mut fixture = Fixture::new();
+    let described = fixture.ask(0, &DescribeTopicPartitionsRequest::default());
+    assert_eq!(described.topics[0].topic_id, fixture.public.0);
+    for (id, error) in [(fixture.public, ErrorCode::None), (fixture.own, ErrorCode::UnknownTopicId)] {
         let topics = vec![MetadataRequestTopic::default().with_name(None).with_topic_id(id.0)];
-        let topic = scene.ask(12, &MetadataRequest::default().with_topics(Some(topics))).topics.remove(0);
+        let topic = fixture.ask(12, &MetadataRequest::default().with_topics(Some(topics))).topics.remove(0);
         assert_eq!((topic.topic_id, topic.error_code), (id.0, error.code()));
     }
 }
 
 #[test]
 fn a_partition_takes_writes_once_it_has_a_cut_although_the_metadata_are_old() {
-    let mut scene = Scene::new();
+    let mut fixture = Fixture::new();
     let mut write = produce(-1, "", &[(0, batch(&["d"]))]);
-    write.topic_data[0].topic_id = scene.public.0;
+    write.topic_data[0].topic_id = fixture.public.0;
     let topic = DeleteRecordsTopic::default().with_name(topic_name("t"));
     let topics = vec![topic.with_partitions(vec![DeleteRecordsPartition::default().with_offset(1)])];
     let delete = DeleteRecordsRequest::default().with_topics(topics).with_timeout_ms(1_000);
     for error in [ErrorCode::PolicyViolation, ErrorCode::None] {
-        let written = scene.ask(13, &write).responses.remove(0).partition_responses.remove(0);
+        let written = fixture.ask(13, &write).responses.remove(0).partition_responses.remove(0);
         assert_eq!(written.error_code, error.code());
         assert_eq!(written.error_message.is_some_and(|text| text.contains("link 'old'")), error != ErrorCode::None);
-        assert_eq!(scene.ask(2, &delete).topics[0].partitions[0].error_code, error.code());
-        scene.cut();
+        assert_eq!(fixture.ask(2, &delete).topics[0].partitions[0].error_code, error.code());
+        fixture.cut();
     }
 }
 
 #[test]
 fn a_mirror_is_in_no_transaction() {
-    let (mut scene, refusal) = (Scene::new(), ErrorCode::PolicyViolation.code());
+    let (mut fixture, refusal) = (Fixture::new(), ErrorCode::PolicyViolation.code());
     let topics = vec![AddPartitionsToTxnTopic::default().with_name(topic_name("t")).with_partitions(vec![0])];
-    let added = scene.ask(3, &AddPartitionsToTxnRequest::default().with_v3_and_below_topics(topics));
+    let added = fixture.ask(3, &AddPartitionsToTxnRequest::default().with_v3_and_below_topics(topics));
     assert_eq!(added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, refusal);
     let topics = vec![WritableTxnMarkerTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![0])];
     let abort = WriteTxnMarkersRequest::default().with_markers(vec![WritableTxnMarker::default().with_topics(topics)]);
-    assert_eq!(scene.ask(1, &abort).markers[0].topics[0].partitions[0].error_code, refusal);
+    assert_eq!(fixture.ask(1, &abort).markers[0].topics[0].partitions[0].error_code, refusal);
 
-    scene.order_promotion();
-    let connection = scene.world.connect();
-    scene.world.send(connection, 1, 0, &abort);
-    let (_, marker) = scene.world.routed.pop_front().unwrap();
-    scene.world.adopt(scene.own);
-    let way = route(&scene.world.shared.directory, &marker);
+    fixture.order_promotion();
+    let connection = fixture.world.connect();
+    fixture.world.send(connection, 1, 0, &abort);
+    let (_, marker) = fixture.world.routed.pop_front().unwrap();
+    fixture.world.adopt(fixture.own);
+    let way = route(&fixture.world.shared.directory, &marker);
     assert!(matches!(way, Route::UnknownPartition), "after a recopy, the marker's topic counts as deleted");
 }
 
 #[test]
 fn the_names_of_the_link_are_not_created_automatically_before_a_promotion() {
-    let creates = |scene: &mut Scene, name: &str| {
+    let creates = |fixture: &mut Fixture, name: &str| {
         let topics = vec![MetadataRequestTopic::default().with_name(Some(topic_name(name)))];
-        let connection = scene.world.connect();
-        scene.world.send(connection, 12, 0, &MetadataRequest::default().with_topics(Some(topics)));
-        scene.world.commands.pop_front().is_some()
+        let connection = fixture.world.connect();
+        fixture.world.send(connection, 12, 0, &MetadataRequest::default().with_topics(Some(topics)));
+        fixture.world.commands.pop_front().is_some()
     };
-    let mut scene = Scene::new();
-    assert!(creates(&mut scene, "other") && !creates(&mut scene, "two"));
-    scene.order_promotion();
-    assert!(creates(&mut scene, "two"));
+    let mut fixture = Fixture::new();
+    assert!(creates(&mut fixture, "other") && !creates(&mut fixture, "two"));
+    fixture.order_promotion();
+    assert!(creates(&mut fixture, "two"));
 }

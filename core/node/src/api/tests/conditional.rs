@@ -14,7 +14,7 @@ use millrace_types::{ErrorCode, Principal};
 use crate::testing::{World, produce, topic_name};
 
 /// A broker with the topics `plain`, `events` and `store`, and a super user's connection. The store has the key `k`.
-fn scene() -> (World, ConnectionId) {
+fn fixture() -> (World, ConnectionId) {
     let mut world = World::with_config(1, &[("authorizer.class.name", "standard"), ("super.users", "User:root")]);
     world.finalize();
     world.topic("plain", 1, &[]);
@@ -48,7 +48,7 @@ fn read(world: &mut World, client: ConnectionId, request: &ListOffsetsRequest) -
 
 #[test]
 fn each_produce_version_tells_as_much_of_a_refusal_as_it_can() {
-    let (mut world, root) = scene();
+    let (mut world, root) = fixture();
     let unmet = Unmet { record: 1, condition: Condition::KeyOffset, expected: 5, found: 0 };
     let message = "condition failed: record 1 of the batch has millrace.expected.key.offset=5, but the key's last \
                    record has offset 0";
@@ -65,7 +65,7 @@ fn each_produce_version_tells_as_much_of_a_refusal_as_it_can() {
 
 #[test]
 fn a_topic_without_the_setting_ignores_headers_unless_the_request_demands_it() {
-    let (mut world, root) = scene();
+    let (mut world, root) = fixture();
     assert_eq!(write(&mut world, root, 9, &put("plain", "k=1 expected.offset=5 unknown=1")).base_offset, 0);
     for (topic, error) in [("plain", ErrorCode::PolicyViolation), ("events", ErrorCode::None)] {
         let mut request = put(topic, "k=1");
@@ -76,7 +76,7 @@ fn a_topic_without_the_setting_ignores_headers_unless_the_request_demands_it() {
 
 #[test]
 fn a_read_that_cannot_be_served_names_its_cause() {
-    let (mut world, root) = scene();
+    let (mut world, root) = fixture();
     for (request, error, message) in [
         (get("plain", &[0]), ErrorCode::PolicyViolation, "the topic needs conditional.append.enable=true"),
         (get("events", &[0]), ErrorCode::PolicyViolation, "a key-value store needs cleanup.policy=compact"),
@@ -91,7 +91,7 @@ fn a_read_that_cannot_be_served_names_its_cause() {
 
 #[test]
 fn a_read_needs_the_permission_to_read() {
-    let (mut world, _) = scene();
+    let (mut world, _) = fixture();
     let ann = world.connect_as(Principal::user("ann"));
     world.acl(Permission::Allow, "ann", Operation::Write, ResourceType::Topic, "store");
     for topic in ["store", "plain", "missing"] {
@@ -107,7 +107,7 @@ fn a_read_needs_the_permission_to_read() {
 
 #[test]
 fn a_read_counts_towards_the_consumer_byte_rate() {
-    let (mut world, root) = scene();
+    let (mut world, root) = fixture();
     write(&mut world, root, 9, &put("store", &format!("k={}", "x".repeat(6_000))));
     world.limit_client(&[(QuotaKey::ConsumerByteRate, 1_000.0)]);
     let waits = [6, 10].map(|version| world.request(root, version, &get("store", &[0])).throttle_time_ms);
@@ -116,7 +116,7 @@ fn a_read_counts_towards_the_consumer_byte_rate() {
 
 #[test]
 fn a_closed_connection_gets_no_lock() {
-    let (mut world, root) = scene();
+    let (mut world, root) = fixture();
     let [gone, next] = [(); 2].map(|()| world.connect_as(Principal::user("root")));
     for client in [gone, next] {
         world.send(client, 9, 1, &put("store", "k=me expected.key.offset=-1 wait.ms=400"));

@@ -14,7 +14,7 @@ const UNAVAILABLE: i16 = ErrorCode::LeaderNotAvailable.code();
 
 /// Sets up three partitions. Partitions 0 and 1 have just lost their leader, broker 2. The broker under test leads
 /// partition 2.
-fn scene() -> (World, ConnectionId, [TopicPartition; 3]) {
+fn fixture() -> (World, ConnectionId, [TopicPartition; 3]) {
     let mut world = World::new(1);
     (2..=4).for_each(|id| world.neighbour(id, None));
     let id = world.placed("t", &[&[1, 2, 3], &[2, 3, 4], &[1, 2, 3]]);
@@ -52,7 +52,7 @@ fn leaders(response: &MetadataResponse) -> Vec<(i16, i32)> {
 #[test]
 fn metadata_waits_until_every_requested_partition_has_a_leader() {
     for version in 1..=12 {
-        let (mut world, connection, at) = scene();
+        let (mut world, connection, at) = fixture();
         let requests = [all(), named(&world, version)];
         for (correlation, request) in (0..).zip(&requests) {
             world.send(connection, version, correlation, request);
@@ -69,7 +69,7 @@ fn metadata_waits_until_every_requested_partition_has_a_leader() {
 
 #[test]
 fn the_wait_for_a_partition_without_a_leader_is_limited() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     world.advance(300);
     world.send(connection, 9, 1, &all());
     elect(&mut world, at[0], 3);
@@ -88,7 +88,7 @@ fn the_wait_for_a_partition_without_a_leader_is_limited() {
 
 #[test]
 fn a_leader_that_is_reachable_again_is_named_at_once() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     world.send(connection, 9, 1, &all());
     world.set_reachable(2, true);
     at.iter().for_each(|partition| world.settle(*partition));
@@ -98,7 +98,7 @@ fn a_leader_that_is_reachable_again_is_named_at_once() {
 
 #[test]
 fn requests_behind_a_waiting_metadata_request_are_hardly_delayed() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     world.take_log();
     world.send(connection, 9, 1, &all());
     world.send(connection, 9, 2, &produce(-1, "t", &[(2, batch(&["a"]))]));
@@ -118,7 +118,7 @@ fn requests_behind_a_waiting_metadata_request_are_hardly_delayed() {
 
 #[test]
 fn a_fetch_behind_a_waiting_metadata_request_receives_new_records() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     world.send(connection, 9, 1, &all());
     world.send(connection, 11, 2, &fetch("t", &[(2, 0)]));
     let producer = world.connect();
@@ -132,7 +132,7 @@ fn a_fetch_behind_a_waiting_metadata_request_receives_new_records() {
 
 #[test]
 fn find_coordinator_waits_for_the_election_of_a_coordinator() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     let name = millrace_metadata::CONSUMER_OFFSETS.to_owned();
     world.change(millrace_metadata::Command::EnsureInternalTopic { name: name.clone() });
     let topic = std::sync::Arc::clone(world.shared.directory.image().topic(&name).expect("it is created"));
@@ -157,7 +157,7 @@ fn row(world: &mut World, connection: ConnectionId, version: i16) -> Option<Part
 #[test]
 fn a_producer_is_redirected_when_the_new_leader_is_known() {
     for version in [9, 10] {
-        let (mut world, connection, at) = scene();
+        let (mut world, connection, at) = fixture();
         world.send(connection, version, 1, &produce(-1, "t", &[(1, batch(&["a"]))]));
         assert_eq!(row(&mut world, connection, version), None);
         elect(&mut world, at[0], 4);
@@ -167,7 +167,7 @@ fn a_producer_is_redirected_when_the_new_leader_is_known() {
         assert_eq!(row.error_code, ErrorCode::NotLeaderOrFollower.code());
         assert_eq!(row.current_leader.leader_id.0, if version == 10 { 4 } else { -1 });
     }
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     world.send(connection, 10, 1, &produce(-1, "t", &[(1, batch(&["a"]))]));
     world.advance(1_000);
     let row = row(&mut world, connection, 10).expect("no leader is elected");
@@ -176,7 +176,7 @@ fn a_producer_is_redirected_when_the_new_leader_is_known() {
 
 #[test]
 fn a_consumer_is_redirected_when_the_new_leader_is_known() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let by_id = |offset| {
         let mut request = fetch("t", &[(1, offset), (2, offset)]);
         (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), at[1].topic.0);
@@ -191,7 +191,7 @@ fn a_consumer_is_redirected_when_the_new_leader_is_known() {
     assert_eq!(response.node_endpoints.len(), 1);
 
     // The fetch stops waiting for the election of partition 1 as soon as partition 2 has records.
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let mut request = fetch("t", &[(1, 0), (2, 0)]);
     (request.topics[0].topic, request.topics[0].topic_id) = (Default::default(), at[1].topic.0);
     world.send(connection, 16, 1, &request);
@@ -204,7 +204,7 @@ fn a_consumer_is_redirected_when_the_new_leader_is_known() {
 
 #[test]
 fn a_closed_connection_ends_its_waits() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     world.send(connection, 9, 1, &all());
     world.disconnect(connection);
     elect(&mut world, at[1], 3);

@@ -11,7 +11,7 @@ use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
 
 use crate::testing::{World, batch, fetch, produce};
 
-fn scene(partitions: i32) -> (World, ConnectionId, TopicId) {
+fn fixture(partitions: i32) -> (World, ConnectionId, TopicId) {
     let mut world = World::new(1);
     let topic = world.topic("t", partitions, &[]);
     let connection = world.connect();
@@ -54,7 +54,7 @@ fn by_id(mut request: FetchRequest, topic: TopicId) -> FetchRequest {
 
 #[test]
 fn every_version_reads() {
-    let (mut world, connection, topic) = scene(1);
+    let (mut world, connection, topic) = fixture(1);
     write(&mut world, 0, &["a", "b"]);
     write(&mut world, 0, &["c"]);
     for version in 4..=18 {
@@ -90,7 +90,7 @@ fn a_compacted_topic_returns_no_run_of_empty_batches() {
 
 #[test]
 fn batches_are_returned_unchanged_except_for_offset_and_epoch() {
-    let (mut world, connection, _) = scene(1);
+    let (mut world, connection, _) = fixture(1);
     write(&mut world, 0, &["a"]);
     write(&mut world, 0, &["b"]);
     let sent = batch(&["b"]);
@@ -104,7 +104,7 @@ fn batches_are_returned_unchanged_except_for_offset_and_epoch() {
 
 #[test]
 fn the_middle_of_a_batch_returns_the_whole_batch() {
-    let (mut world, connection, _) = scene(1);
+    let (mut world, connection, _) = fixture(1);
     write(&mut world, 0, &["a", "b", "c"]);
     let response = world.request(connection, 12, &fetch("t", &[(0, 1)]));
     assert_eq!(bases(&response.responses[0].partitions[0]), [0]);
@@ -112,7 +112,7 @@ fn the_middle_of_a_batch_returns_the_whole_batch() {
 
 #[test]
 fn uncommitted_records_are_not_returned() {
-    let (mut world, connection, _) = scene(1);
+    let (mut world, connection, _) = fixture(1);
     write(&mut world, 0, &["a"]);
     let writer = world.connect();
     world.hold = true;
@@ -128,7 +128,7 @@ fn uncommitted_records_are_not_returned() {
 
 #[test]
 fn refusals_have_kafkas_codes() {
-    let (mut world, connection, topic) = scene(2);
+    let (mut world, connection, topic) = fixture(2);
     write(&mut world, 0, &["a"]);
     let mut code = |version, request: &FetchRequest| {
         let response = world.request(connection, version, request);
@@ -156,7 +156,7 @@ fn refusals_have_kafkas_codes() {
 
 #[test]
 fn a_fenced_client_gets_the_current_leader() {
-    let (mut world, connection, topic) = scene(1);
+    let (mut world, connection, topic) = fixture(1);
     let mut request = by_id(fetch("t", &[(0, 0)]), topic);
     request.topics[0].partitions[0].current_leader_epoch = 0;
     let response = world.request(connection, 16, &request);
@@ -170,7 +170,7 @@ fn a_fenced_client_gets_the_current_leader() {
 
 #[test]
 fn a_read_committed_fetch_gets_a_list_of_aborted_transactions() {
-    let (mut world, connection, _) = scene(1);
+    let (mut world, connection, _) = fixture(1);
     write(&mut world, 0, &["a"]);
     let response = world.request(connection, 12, &fetch("t", &[(0, 0)]).with_isolation_level(1));
     let data = &response.responses[0].partitions[0];
@@ -180,7 +180,7 @@ fn a_read_committed_fetch_gets_a_list_of_aborted_transactions() {
 
 #[test]
 fn only_the_first_batch_may_exceed_the_limits() {
-    let (mut world, connection, _) = scene(3);
+    let (mut world, connection, _) = fixture(3);
     let value = "x".repeat(1_000);
     for partition in 0..3 {
         write(&mut world, partition, &[&value]);
@@ -206,7 +206,7 @@ fn only_the_first_batch_may_exceed_the_limits() {
 
 #[test]
 fn an_empty_fetch_waits_for_a_record() {
-    let (mut world, connection, _) = scene(2);
+    let (mut world, connection, _) = fixture(2);
     world.send(connection, 12, 1, &fetch("t", &[(0, 0), (1, 0)]));
     assert!(world.receive_bytes(connection).is_none());
     assert_eq!(world.take_log(), ["watch 0", "watch 1"]);
@@ -219,7 +219,7 @@ fn an_empty_fetch_waits_for_a_record() {
 
 #[test]
 fn an_empty_fetch_waits_for_max_wait_ms() {
-    let (mut world, connection, _) = scene(1);
+    let (mut world, connection, _) = fixture(1);
     world.send(connection, 12, 1, &fetch("t", &[(0, 0)]));
     world.advance(499);
     assert!(world.receive_bytes(connection).is_none());
@@ -234,7 +234,7 @@ fn an_empty_fetch_waits_for_max_wait_ms() {
 
 #[test]
 fn a_fetch_waits_for_min_bytes() {
-    let (mut world, connection, _) = scene(2);
+    let (mut world, connection, _) = fixture(2);
     let size = i32::try_from(batch(&["a"]).len()).expect("small");
     write(&mut world, 0, &["a"]);
     world.send(connection, 12, 1, &fetch("t", &[(0, 0), (1, 0)]).with_min_bytes(3 * size));
@@ -251,7 +251,7 @@ fn a_fetch_waits_for_min_bytes() {
 
 #[test]
 fn a_backlog_is_returned_without_a_wait() {
-    let (mut world, connection, _) = scene(2);
+    let (mut world, connection, _) = fixture(2);
     let value = "x".repeat(1_000);
     for partition in [0, 0, 0, 1] {
         write(&mut world, partition, &[&value]);
@@ -282,7 +282,7 @@ fn a_backlog_is_returned_without_a_wait() {
 
 #[test]
 fn an_error_does_not_wait() {
-    let (mut world, connection, _) = scene(1);
+    let (mut world, connection, _) = fixture(1);
     let response = world.request(connection, 12, &fetch("t", &[(0, 0), (9, 0)]));
     assert_eq!(response.responses[0].partitions[1].error_code, ErrorCode::UnknownTopicOrPartition.code());
     let nothing = world.request(connection, 12, &fetch("t", &[]).with_topics(Vec::new()));
@@ -291,7 +291,7 @@ fn an_error_does_not_wait() {
 
 #[test]
 fn a_partition_that_stops_ends_the_wait() {
-    let (mut world, connection, topic) = scene(1);
+    let (mut world, connection, topic) = fixture(1);
     world.send(connection, 12, 1, &fetch("t", &[(0, 0)]));
     let partition = TopicPartition::new(topic, 0);
     world.shared.directory.withdraw(&partition);
@@ -301,7 +301,7 @@ fn a_partition_that_stops_ends_the_wait() {
 
 #[test]
 fn watches_outlive_a_fetch_and_are_reused_by_the_next() {
-    let (mut world, connection, _) = scene(3);
+    let (mut world, connection, _) = fixture(3);
     world.send(connection, 12, 1, &fetch("t", &[(0, 0), (1, 0)]));
     world.advance(500);
     assert_eq!(world.take_log(), ["watch 0", "watch 1"]);

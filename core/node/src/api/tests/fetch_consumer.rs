@@ -7,7 +7,7 @@ use kafka_protocol::messages::fetch_request::ForgottenTopic;
 use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use millrace_protocol::BatchHeader;
 use millrace_replica::ConnectionId;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Offset};
 
 use crate::testing::{World, batch, fetch, produce, topic_name};
@@ -93,7 +93,7 @@ impl Consumer {
 }
 
 fn run(seed: u64) {
-    let mut dice = Dice::congruential(seed);
+    let mut rng = SeededRng::congruential(seed);
     let mut world = World::new(seed);
     world.topic("t", PARTITIONS, &[]);
     let writer = world.connect();
@@ -101,29 +101,29 @@ fn run(seed: u64) {
     let mut written = BTreeMap::from_iter((0..PARTITIONS).map(|partition| (partition, 0)));
     world.hold = true;
     for _ in 0..300 {
-        match dice.below(12) {
+        match rng.below(12) {
             0..=3 if world.connection(writer).wants_frames() => {
-                let partition = i32::try_from(dice.below(6)).expect("small");
-                let values = &["a", "b"][..usize::try_from(1 + dice.below(2)).expect("small")];
+                let partition = i32::try_from(rng.below(6)).expect("small");
+                let values = &["a", "b"][..usize::try_from(1 + rng.below(2)).expect("small")];
                 *written.get_mut(&partition).expect("known") += i64::try_from(values.len()).expect("small");
                 world.send(writer, 9, 1, &produce(1, "t", &[(partition, batch(values))]));
             }
             4..=6 => {
                 world.work_once();
             }
-            7 => world.advance(dice.below(60)),
+            7 => world.advance(rng.below(60)),
             8 if !consumer.waits && consumer.positions.len() > 1 => {
                 // The consumer pauses a partition and resumes it.
-                let partition = i32::try_from(dice.below(6)).expect("small");
+                let partition = i32::try_from(rng.below(6)).expect("small");
                 if consumer.session > 0 && consumer.epoch > 0 && consumer.positions.contains_key(&partition) {
                     paused_and_resumed(&mut consumer, &mut world, partition);
                 }
             }
-            9 if !consumer.waits && dice.below(4) == 0 => consumer.renew(),
-            10 if !consumer.waits && dice.below(4) == 0 => consumer.connection = world.connect(),
+            9 if !consumer.waits && rng.below(4) == 0 => consumer.renew(),
+            10 if !consumer.waits && rng.below(4) == 0 => consumer.connection = world.connect(),
             _ if !consumer.waits => {
                 let (max_bytes, min_bytes) =
-                    ([1, 200, 1 << 20][usize::try_from(dice.below(3)).expect("small")], 1 + 99 * dice.below(2));
+                    ([1, 200, 1 << 20][usize::try_from(rng.below(3)).expect("small")], 1 + 99 * rng.below(2));
                 consumer.send(&mut world, max_bytes, i32::try_from(min_bytes).expect("small"));
             }
             _ => {}

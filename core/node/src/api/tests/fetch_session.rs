@@ -12,7 +12,7 @@ use crate::testing::{World, batch, fetch, produce, topic_name};
 
 const VERSION: i16 = 12;
 
-fn scene(partitions: i32) -> (World, ConnectionId) {
+fn fixture(partitions: i32) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", partitions, &[]);
     let connection = world.connect();
@@ -57,7 +57,7 @@ fn code(response: &FetchResponse) -> ErrorCode {
 
 #[test]
 fn only_changed_partitions_are_sent() {
-    let (mut world, connection) = scene(3);
+    let (mut world, connection) = fixture(3);
     let session = begin(&mut world, connection, 3);
     let quiet = world.request(connection, VERSION, &incremental(session, 1, &[]).with_max_wait_ms(0));
     assert_eq!((code(&quiet), numbers(&quiet)), (ErrorCode::None, vec![]));
@@ -73,7 +73,7 @@ fn only_changed_partitions_are_sent() {
 
 #[test]
 fn an_idle_partition_costs_a_fetch_nothing() {
-    let (mut world, connection) = scene(50);
+    let (mut world, connection) = fixture(50);
     let session = begin(&mut world, connection, 50);
     assert_eq!(world.take_log().len(), 50, "each is registered once");
     for epoch in 1..5 {
@@ -93,7 +93,7 @@ fn an_idle_partition_costs_a_fetch_nothing() {
 
 #[test]
 fn a_watch_that_fires_between_two_fetches_is_handled_by_the_second() {
-    let (mut world, connection) = scene(5);
+    let (mut world, connection) = fixture(5);
     let session = begin(&mut world, connection, 5);
     write(&mut world, 3);
     write(&mut world, 1);
@@ -103,7 +103,7 @@ fn a_watch_that_fires_between_two_fetches_is_handled_by_the_second() {
 
 #[test]
 fn partitions_that_were_served_come_last() {
-    let (mut world, connection) = scene(3);
+    let (mut world, connection) = fixture(3);
     for partition in 0..3 {
         write(&mut world, partition);
     }
@@ -122,7 +122,7 @@ fn partitions_that_were_served_come_last() {
 
 #[test]
 fn partitions_join_and_leave() {
-    let (mut world, connection) = scene(3);
+    let (mut world, connection) = fixture(3);
     let session = begin(&mut world, connection, 2);
     write(&mut world, 2);
     let joined = world.request(connection, VERSION, &incremental(session, 1, &[(2, 0)]));
@@ -139,7 +139,7 @@ fn partitions_join_and_leave() {
 
 #[test]
 fn a_session_without_partitions_ends() {
-    let (mut world, connection) = scene(1);
+    let (mut world, connection) = fixture(1);
     let session = begin(&mut world, connection, 1);
     let forgotten = ForgottenTopic::default().with_topic(topic_name("t")).with_partitions(vec![0]);
     let request = incremental(session, 1, &[]).with_forgotten_topics_data(vec![forgotten]);
@@ -150,7 +150,7 @@ fn a_session_without_partitions_ends() {
 
 #[test]
 fn epochs_and_ids_are_checked() {
-    let (mut world, connection) = scene(1);
+    let (mut world, connection) = fixture(1);
     let session = begin(&mut world, connection, 1);
     let mut ask = |session, epoch, version| {
         let response = world.request(connection, version, &incremental(session, epoch, &[]).with_max_wait_ms(0));
@@ -166,7 +166,7 @@ fn epochs_and_ids_are_checked() {
 
 #[test]
 fn a_full_fetch_closes_the_session_it_names() {
-    let (mut world, connection) = scene(2);
+    let (mut world, connection) = fixture(2);
     let session = begin(&mut world, connection, 2);
     let closing = incremental(session, -1, &all(2)).with_max_wait_ms(0);
     let response = world.request(connection, VERSION, &closing);
@@ -180,7 +180,7 @@ fn a_full_fetch_closes_the_session_it_names() {
 
 #[test]
 fn a_session_may_move_to_another_connection() {
-    let (mut world, connection) = scene(2);
+    let (mut world, connection) = fixture(2);
     let session = begin(&mut world, connection, 2);
     let other = world.connect();
     world.take_log();
@@ -195,7 +195,7 @@ fn a_session_may_move_to_another_connection() {
 
 #[test]
 fn a_fetch_with_an_outdated_epoch_ends_with_an_error() {
-    let (mut world, connection) = scene(1);
+    let (mut world, connection) = fixture(1);
     let session = begin(&mut world, connection, 1);
     world.send(connection, VERSION, 1, &incremental(session, 1, &[]));
     let other = world.connect();
@@ -218,7 +218,7 @@ fn a_client_is_served_without_a_session_when_the_cache_is_full() {
 
 #[test]
 fn a_replica_that_refuses_watches_is_read_by_every_fetch() {
-    let (mut world, connection) = scene(1);
+    let (mut world, connection) = fixture(1);
     world.refuse_calls = true;
     let session = begin(&mut world, connection, 1);
     world.send(connection, VERSION, 1, &incremental(session, 1, &[]));

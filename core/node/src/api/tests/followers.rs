@@ -14,7 +14,7 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 
 /// Sets up a partition with ten records and three replicas: broker 1 (under test) in rack a, broker 2 in rack b, and
 /// broker 3 in rack c. `selector` enables the rack-aware replica selector.
-fn scene(selector: bool) -> (World, ConnectionId, TopicPartition) {
+fn fixture(selector: bool) -> (World, ConnectionId, TopicPartition) {
     let config = [("replica.selector.class", RACK_AWARE)];
     let mut world = World::with_config(1, if selector { &config } else { &[] });
     world.neighbour(1, Some("a"));
@@ -47,7 +47,7 @@ fn preferred(world: &mut World, connection: ConnectionId, request: &FetchRequest
 
 #[test]
 fn a_consumer_is_redirected_to_an_in_sync_follower_in_its_rack() {
-    let (mut world, connection, at) = scene(true);
+    let (mut world, connection, at) = fixture(true);
     world.lead(at, 1, &[1, 2]);
     assert_eq!(preferred(&mut world, connection, &from("b", 0)), 2);
     assert_eq!(preferred(&mut world, connection, &from("a", 0)), -1, "the leader is in the consumer's rack");
@@ -65,21 +65,21 @@ fn a_consumer_is_redirected_to_an_in_sync_follower_in_its_rack() {
 
 #[test]
 fn without_a_selector_the_leader_serves() {
-    let (mut world, connection, at) = scene(false);
+    let (mut world, connection, at) = fixture(false);
     world.lead(at, 1, &[1, 2]);
     assert_eq!(preferred(&mut world, connection, &from("b", 0)), -1);
 }
 
 #[test]
 fn a_redirection_does_not_wait_for_records() {
-    let (mut world, connection, at) = scene(true);
+    let (mut world, connection, at) = fixture(true);
     world.lead(at, 1, &[1, 2]);
     assert_eq!(read(&mut world, connection, 12, &from("b", 10)).preferred_read_replica.0, 2, "at the end, at once");
 }
 
 #[test]
 fn a_follower_serves_records_below_its_high_watermark() {
-    let (mut world, connection, at) = scene(false);
+    let (mut world, connection, at) = fixture(false);
     world.follow(at, 3, Some(2));
     world.view(at).log.set_high_watermark(6);
     for version in [11, 12] {
@@ -102,7 +102,7 @@ fn a_follower_serves_records_below_its_high_watermark() {
 
 #[test]
 fn a_follower_without_a_reachable_leader_does_not_serve() {
-    let (mut world, connection, at) = scene(false);
+    let (mut world, connection, at) = fixture(false);
     let not_here = ErrorCode::NotLeaderOrFollower.code();
     world.follow(at, 3, None);
     assert_eq!(read(&mut world, connection, 12, &fetch("t", &[(0, 5)])).error_code, not_here, "an election");
@@ -118,7 +118,7 @@ fn a_follower_without_a_reachable_leader_does_not_serve() {
 
 #[test]
 fn a_replica_without_an_epoch_does_not_serve() {
-    let (mut world, connection, at) = scene(false);
+    let (mut world, connection, at) = fixture(false);
     world.follow(at, 0, None);
     let data = read(&mut world, connection, 12, &fetch("t", &[(0, 0)]));
     assert_eq!(data.error_code, ErrorCode::NotLeaderOrFollower.code());
@@ -126,7 +126,7 @@ fn a_replica_without_an_epoch_does_not_serve() {
 
 #[test]
 fn leader_and_follower_return_the_diverging_epoch() {
-    let (world, _, at) = scene(false);
+    let (world, _, at) = fixture(false);
     // The broker leads epoch 2 after the first restart and epoch 3 after the second. Both begin at offset 10, so epoch
     // 2 has no records.
     let mut world = world.crash(CrashKind::Process).crash(CrashKind::Process);

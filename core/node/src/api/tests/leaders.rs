@@ -19,7 +19,7 @@ use crate::testing::{World, batch, fetch, produce, topic_name};
 
 /// Sets up three partitions. The broker under test follows broker 2 in partition 0, leads partition 1, and has no
 /// replica of partition 2.
-fn scene() -> (World, ConnectionId, [TopicPartition; 3]) {
+fn fixture() -> (World, ConnectionId, [TopicPartition; 3]) {
     let mut world = World::new(1);
     world.neighbour(2, None);
     world.neighbour(3, None);
@@ -67,7 +67,7 @@ fn brokers(world: &mut World, connection: ConnectionId) -> (Vec<i32>, Vec<i32>) 
 
 #[test]
 fn responses_name_only_reachable_brokers() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     assert_eq!(brokers(&mut world, connection), (vec![1, 2, 3, 4], vec![]));
     world.set_reachable(3, false);
     assert_eq!(brokers(&mut world, connection), (vec![1, 2, 4], vec![3]));
@@ -77,7 +77,7 @@ fn responses_name_only_reachable_brokers() {
 
 #[test]
 fn a_broker_without_a_reachable_majority_names_all_brokers() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     (2..=4).for_each(|id| world.set_reachable(id, false));
     assert_eq!(brokers(&mut world, connection), (vec![1, 2, 3, 4], vec![]));
     world.set_reachable(4, true);
@@ -88,7 +88,7 @@ fn a_broker_without_a_reachable_majority_names_all_brokers() {
 
 #[test]
 fn metadata_has_the_latest_known_leader() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let summary = |partition: &MetadataResponsePartition| {
         let leader = (partition.error_code, partition.leader_id.0, partition.leader_epoch);
         (leader, ids(&partition.replica_nodes), ids(&partition.isr_nodes), ids(&partition.offline_replicas))
@@ -105,7 +105,7 @@ fn metadata_has_the_latest_known_leader() {
 
 #[test]
 fn an_unknown_or_unreachable_leader_is_not_available() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let unavailable = ErrorCode::LeaderNotAvailable.code();
     world.follow(at[0], 6, None);
     world.set_reachable(3, false);
@@ -120,7 +120,7 @@ fn an_unknown_or_unreachable_leader_is_not_available() {
 
 #[test]
 fn unreachable_replicas_of_leaderless_partitions_are_out_of_sync() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let in_sync = |world: &mut World| -> Vec<_> {
         metadata(world, connection).iter().map(|row| (row.leader_id.0, ids(&row.isr_nodes))).collect()
     };
@@ -158,7 +158,7 @@ fn without_a_known_leader_all_reachable_replicas_are_in_sync() {
 
 #[test]
 fn describe_topic_partitions_has_the_same_leaders() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     world.set_reachable(3, false);
     let wanted = vec![TopicRequest::default().with_name(topic_name("t"))];
     let request = DescribeTopicPartitionsRequest::default().with_topics(wanted).with_response_partition_limit(10);
@@ -173,7 +173,7 @@ fn describe_topic_partitions_has_the_same_leaders() {
 
 #[test]
 fn a_produce_to_the_wrong_broker_returns_the_leader() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let request = produce(-1, "t", &[(0, batch(&["a"])), (2, batch(&["a"]))]);
     for version in 3..=10 {
         let response = world.request(connection, version, &request);
@@ -220,7 +220,7 @@ fn acks_all_needs_min_insync_replicas() {
 
 #[test]
 fn old_fetches_are_served_only_by_the_leader() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     for version in [4, 10] {
         let response = world.request(connection, version, &fetch("t", &[(0, 0)]));
         let row = &response.responses[0].partitions[0];
@@ -232,7 +232,7 @@ fn old_fetches_are_served_only_by_the_leader() {
 
 #[test]
 fn epochs_of_a_fetch_are_compared_at_leader_and_follower() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let (fenced, unknown) = (ErrorCode::FencedLeaderEpoch.code(), ErrorCode::UnknownLeaderEpoch.code());
     for (partition, known, error) in [(0, 4, fenced), (0, 6, unknown), (1, 6, fenced), (1, 8, unknown)] {
         let mut request = fetch("t", &[(partition, 0)]);
@@ -251,7 +251,7 @@ fn epochs_of_a_fetch_are_compared_at_leader_and_follower() {
 
 #[test]
 fn offset_requests_are_served_only_by_the_leader() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     let codes = [
         (0, -1, ErrorCode::NotLeaderOrFollower),
         (0, 4, ErrorCode::FencedLeaderEpoch),
@@ -287,7 +287,7 @@ fn offset_requests_are_served_only_by_the_leader() {
 
 #[test]
 fn the_coordinator_of_a_group_is_the_leader_of_its_partition() {
-    let (mut world, connection, _) = scene();
+    let (mut world, connection, _) = fixture();
     let name = millrace_metadata::CONSUMER_OFFSETS.to_owned();
     world.change(millrace_metadata::Command::EnsureInternalTopic { name: name.clone() });
     let topic = Arc::clone(world.shared.directory.image().topic(&name).expect("it is created"));
@@ -319,7 +319,7 @@ fn the_coordinator_of_a_group_is_the_leader_of_its_partition() {
 
 #[test]
 fn the_latest_offset_waits_for_the_start_of_the_epoch() {
-    let (mut world, connection, at) = scene();
+    let (mut world, connection, at) = fixture();
     world.view(at[1]).set_reports_latest(false);
     for (version, error) in [(4, ErrorCode::LeaderNotAvailable), (5, ErrorCode::OffsetNotAvailable)] {
         for (timestamp, error) in [(-1, error), (0, error), (-2, ErrorCode::None)] {

@@ -15,7 +15,7 @@ use crate::testing::{START_WALL, World, fetch, produce, topic_name};
 
 /// Sets up a partition with three batches of two records. The timestamps differ by 10 ms between the batches, and by 1
 /// ms within a batch.
-fn scene() -> (World, ConnectionId) {
+fn fixture() -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 2, &[]);
     let connection = world.connect();
@@ -50,7 +50,7 @@ fn list(world: &mut World, connection: ConnectionId, version: i16, timestamp: i6
 
 #[test]
 fn special_timestamps_return_the_ends_of_the_log() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     for version in 1..=10 {
         let epoch = if version >= 4 { 1 } else { -1 };
         assert_eq!(list(&mut world, connection, version, -1), (ErrorCode::None, -1, 6, epoch), "latest, v{version}");
@@ -70,7 +70,7 @@ fn special_timestamps_return_the_ends_of_the_log() {
 
 #[test]
 fn a_timestamp_finds_the_first_record_at_or_after_it() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     for (ms, timestamp, offset) in [(-100, 0, 0), (0, 0, 0), (1, 1, 1), (2, 10, 2), (11, 11, 3), (21, 21, 5)] {
         let found = list(&mut world, connection, 8, START_WALL + ms);
         assert_eq!(found, (ErrorCode::None, START_WALL + timestamp, offset, 1), "{ms} ms");
@@ -111,7 +111,7 @@ fn without_greatest(batch: &[u8]) -> bytes::Bytes {
 
 #[test]
 fn the_latest_offset_is_the_high_watermark() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let other = world.connect();
     world.hold = true;
     let batch = BatchBuilder::new(START_WALL, Codec::None).push(None, Some(b"c")).build().expect("a batch");
@@ -124,7 +124,7 @@ fn the_latest_offset_is_the_high_watermark() {
 
 #[test]
 fn leader_epochs_are_checked() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     for (epoch, expected) in
         [(0, ErrorCode::FencedLeaderEpoch), (1, ErrorCode::None), (2, ErrorCode::UnknownLeaderEpoch)]
     {
@@ -135,7 +135,7 @@ fn leader_epochs_are_checked() {
 
 #[test]
 fn a_partition_named_twice_is_an_invalid_request() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let response = world.request(connection, 8, &request(&[(0, -1, -1), (1, -1, -1), (0, -2, -1)]));
     let codes: Vec<_> = response.topics[0].partitions.iter().map(|answer| answer.error_code).collect();
     let invalid = ErrorCode::InvalidRequest.code();
@@ -144,7 +144,7 @@ fn a_partition_named_twice_is_an_invalid_request() {
 
 #[test]
 fn an_unknown_partition_is_an_error() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let response = world.request(connection, 8, &request(&[(9, -1, -1)]));
     let answer = &response.topics[0].partitions[0];
     assert_eq!(answer.error_code, ErrorCode::UnknownTopicOrPartition.code());
@@ -165,7 +165,7 @@ fn epoch_end(world: &mut World, connection: ConnectionId, current: i32, epoch: i
 
 #[test]
 fn epochs_end_where_the_next_begins() {
-    let (world, _) = scene();
+    let (world, _) = fixture();
     let mut world = world.crash(CrashKind::Process);
     let connection = world.connect();
     assert_eq!(epoch_end(&mut world, connection, 2, 1), (ErrorCode::None, 1, 6));
@@ -178,7 +178,7 @@ fn epochs_end_where_the_next_begins() {
 
 #[test]
 fn the_offset_of_a_corrupt_record_is_never_returned_as_the_log_end() {
-    let (mut world, _) = scene();
+    let (mut world, _) = fixture();
     let topic = world.shared.directory.image().topic("t").expect("the topic").id;
     let file = partition_dir(TopicPartition::new(topic, 0)).join(format!("{:020}.log", 0));
     // Creating another topic causes a write to the write-ahead log, which also records the flushed offset of `t`. The
@@ -209,16 +209,16 @@ fn the_offset_of_a_corrupt_record_is_never_returned_as_the_log_end() {
     }
 }
 
-/// Returns the size of each batch of [`scene`].
+/// Returns the size of each batch of [`fixture`].
 fn batch_size() -> u64 {
     let at = START_WALL;
     let batch = BatchBuilder::new(at, Codec::None).push_at(at, None, Some(b"a")).push_at(at + 1, None, Some(b"b"));
     batch.build().expect("a batch").len() as u64
 }
 
-/// Like [`scene`], but with several segments that are not in the page cache. If `keeps` is false, pages are evicted
+/// Like [`fixture`], but with several segments that are not in the page cache. If `keeps` is false, pages are evicted
 /// again right after they are loaded.
-fn cold_scene(keeps: bool) -> (World, ConnectionId) {
+fn cold_fixture(keeps: bool) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 20, &[("segment.bytes", "1048576")]);
     let connection = world.connect();
@@ -236,7 +236,7 @@ fn cold_scene(keeps: bool) -> (World, ConnectionId) {
 
 #[test]
 fn a_search_by_time_waits_until_cold_pages_are_warmed() {
-    let (mut world, connection) = cold_scene(true);
+    let (mut world, connection) = cold_fixture(true);
     world.hold = true;
     let wanted: Vec<_> = (0..20).map(|partition| (partition, START_WALL + 5, -1)).collect();
     world.send(connection, 8, 1, &request(&wanted));
@@ -261,7 +261,7 @@ fn list_while_waiting(world: &mut World, connection: ConnectionId) -> Option<i64
 
 #[test]
 fn a_search_by_time_ends_even_if_warmed_pages_are_evicted_at_once() {
-    let (mut world, connection) = cold_scene(false);
+    let (mut world, connection) = cold_fixture(false);
     let answer = list(&mut world, connection, 8, START_WALL + 5);
     assert_eq!(answer, (ErrorCode::OffsetNotAvailable, -1, -1, -1), "the client retries");
     let answer = list(&mut world, connection, 4, START_WALL + 5);

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::testing::{START_WALL, World, batch, fetch, produce, sequenced};
 
-fn scene(configs: &[(&str, &str)]) -> (World, ConnectionId) {
+fn fixture(configs: &[(&str, &str)]) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 3, configs);
     let connection = world.connect();
@@ -60,7 +60,7 @@ fn the_broker_compresses_with_the_topics_level() {
     let text: String =
         (0..20_000_u32).map(|n| char::from(b'a' + (n.wrapping_mul(2_654_435_761) >> 29) as u8)).collect();
     let stored = |codec: &str, level: &str, value: &str| {
-        let (mut world, connection) = scene(&[("compression.type", codec), (level, value)]);
+        let (mut world, connection) = fixture(&[("compression.type", codec), (level, value)]);
         let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, batch(&[&text]))]));
         assert_eq!(code(&response), ErrorCode::None);
         let fetched = world.request(connection, 12, &fetch("t", &[(0, 0)]));
@@ -75,7 +75,7 @@ fn the_broker_compresses_with_the_topics_level() {
 /// The broker compresses batches on a worker thread. Later batches from the same connection must not be appended first.
 #[test]
 fn records_that_the_broker_compresses_keep_their_order() {
-    let (mut world, connection) = scene(&[("compression.type", "gzip")]);
+    let (mut world, connection) = fixture(&[("compression.type", "gzip")]);
     let packed = |value: &str| {
         let builder = BatchBuilder::new(START_WALL, Codec::Gzip).push(None, Some(value.as_bytes()));
         builder.build().expect("a batch")
@@ -97,7 +97,7 @@ fn records_that_the_broker_compresses_keep_their_order() {
 
 #[test]
 fn only_the_corrupt_batch_of_a_request_is_rejected() {
-    let (mut world, connection) = scene(&[("compression.type", "zstd")]);
+    let (mut world, connection) = fixture(&[("compression.type", "zstd")]);
     let mut broken =
         BatchBuilder::new(START_WALL, Codec::Gzip).push(None, Some(b"x")).build().expect("a batch").to_vec();
     *broken.last_mut().expect("bytes") ^= 1;
@@ -125,7 +125,7 @@ fn every_version_appends() {
 /// An unknown topic id is rejected, so records meant for a deleted topic cannot reach a new topic of the same name.
 #[test]
 fn a_topic_of_another_id_is_unknown() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let mut request = produce(-1, "t", &[(0, batch(&["a"]))]);
     request.topic_data[0].topic_id = Uuid::from_u128(77);
     let response = world.request(connection, 13, &request);
@@ -138,7 +138,7 @@ fn a_topic_of_another_id_is_unknown() {
 
 #[test]
 fn old_versions_get_an_error_in_their_own_format() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let body: &[u8] = b"\xff\xff\0\0\x03\xe8\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x02\0\0\0\x03xyz";
     let answer: &[u8] = b"\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x02\0\x23\xff\xff\xff\xff\xff\xff\xff\xff";
     for (version, tail) in [(0u8, &b""[..]), (1, b"\0\0\0\0"), (2, b"\xff\xff\xff\xff\xff\xff\xff\xff\0\0\0\0")] {
@@ -150,7 +150,7 @@ fn old_versions_get_an_error_in_their_own_format() {
         assert_eq!(&response[..], [answer, tail].concat(), "version {version}");
     }
     for cut in 0..body.len() {
-        let (mut world, connection) = scene(&[]);
+        let (mut world, connection) = fixture(&[]);
         let mut frame = vec![0, 0, 0, 1, 0, 0, 0, 5, 0xff, 0xff];
         frame.extend(&body[..cut]);
         world.frame(connection, Bytes::from(frame));
@@ -160,7 +160,7 @@ fn old_versions_get_an_error_in_their_own_format() {
 
 #[test]
 fn each_partition_of_a_produce_has_its_own_result() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let records = [(0, batch(&["a"])), (7, batch(&["b"])), (2, batch(&["c"])), (0, batch(&["d"]))];
     let response = world.request(connection, 9, &produce(-1, "t", &records));
     let answers: Vec<_> = response.responses[0]
@@ -174,7 +174,7 @@ fn each_partition_of_a_produce_has_its_own_result() {
 
 #[test]
 fn refusals_have_kafkas_codes() {
-    let (mut world, connection) = scene(&[("max.message.bytes", "1000")]);
+    let (mut world, connection) = fixture(&[("max.message.bytes", "1000")]);
     let mut corrupt = batch(&["a"]).to_vec();
     *corrupt.last_mut().expect("bytes") ^= 1;
     let old = BatchBuilder::new(START_WALL + 7_200_000, Codec::None).push(None, Some(b"x")).build().expect("a batch");
@@ -235,7 +235,7 @@ fn a_refusal_names_every_invalid_record_up_to_a_limit() {
 /// `max.message.bytes` allows it.
 #[test]
 fn a_batch_that_cannot_be_replicated_is_refused() {
-    let (mut world, connection) = scene(&[("max.message.bytes", "2147483647")]);
+    let (mut world, connection) = fixture(&[("max.message.bytes", "2147483647")]);
     let mut produced = |bytes: usize| {
         let records = batch(&[&"x".repeat(bytes)]);
         code(&one(&mut world, connection, 9, &produce(-1, "t", &[(0, records)])))
@@ -246,7 +246,7 @@ fn a_batch_that_cannot_be_replicated_is_refused() {
 
 #[test]
 fn errors_have_a_message_from_version_8_on() {
-    let (mut world, connection) = scene(&[("max.message.bytes", "100")]);
+    let (mut world, connection) = fixture(&[("max.message.bytes", "100")]);
     let request = produce(-1, "t", &[(0, batch(&[&"x".repeat(200)]))]);
     let old = one(&mut world, connection, 7, &request);
     assert_eq!((code(&old), old.error_message), (ErrorCode::MessageTooLarge, None));
@@ -256,7 +256,7 @@ fn errors_have_a_message_from_version_8_on() {
 
 #[test]
 fn zstandard_needs_version_7() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let zstd = BatchBuilder::new(START_WALL, Codec::Zstd).push(None, Some(b"x")).build().expect("a batch");
     let old = one(&mut world, connection, 6, &produce(-1, "t", &[(0, zstd.clone())]));
     assert_eq!(code(&old), ErrorCode::UnsupportedCompressionType);
@@ -266,7 +266,7 @@ fn zstandard_needs_version_7() {
 
 #[test]
 fn acks_are_none_one_or_all() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     for bad in [2, -2, i16::MAX] {
         let response = one(&mut world, connection, 9, &produce(bad, "t", &[(0, batch(&["a"]))]));
         assert_eq!(code(&response), ErrorCode::InvalidRequiredAcks);
@@ -281,7 +281,7 @@ fn acks_are_none_one_or_all() {
 
 #[test]
 fn acks_0_has_no_response_and_a_failure_closes_the_connection() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     world.send(connection, 9, 1, &produce(0, "t", &[(0, batch(&["a"]))]));
     assert!(world.receive_bytes(connection).is_none());
     assert!(world.connection(connection).is_idle());
@@ -293,7 +293,7 @@ fn acks_0_has_no_response_and_a_failure_closes_the_connection() {
 
 #[test]
 fn only_acks_all_times_out_and_only_after_the_leaders_flush_is_late() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     world.hold = true;
     world.send(connection, 9, 1, &produce(-1, "t", &[(0, batch(&["a"]))]).with_timeout_ms(-1));
     world.advance(29_000);
@@ -312,7 +312,7 @@ fn only_acks_all_times_out_and_only_after_the_leaders_flush_is_late() {
 
 #[test]
 fn log_append_time_is_the_brokers_time() {
-    let (mut world, connection) = scene(&[("message.timestamp.type", "LogAppendTime")]);
+    let (mut world, connection) = fixture(&[("message.timestamp.type", "LogAppendTime")]);
     world.advance(50);
     let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, batch(&["a"]))]));
     assert_eq!(response.log_append_time_ms, START_WALL + 50);
@@ -320,7 +320,7 @@ fn log_append_time_is_the_brokers_time() {
 
 #[test]
 fn clients_cannot_write_to_internal_topics() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let name = millrace_metadata::CONSUMER_OFFSETS;
     world.change(millrace_metadata::Command::EnsureInternalTopic { name: name.to_owned() });
     let response = one(&mut world, connection, 9, &produce(-1, name, &[(0, batch(&["a"]))]));
@@ -329,7 +329,7 @@ fn clients_cannot_write_to_internal_topics() {
 
 #[test]
 fn a_partition_that_is_not_hosted_here_has_no_leader_here() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let topic = world.shared.directory.image().topic("t").expect("the topic").id;
     world.shared.directory.withdraw(&millrace_types::TopicPartition::new(topic, 1));
     let response = one(&mut world, connection, 10, &produce(-1, "t", &[(1, batch(&["a"]))]));
@@ -352,7 +352,7 @@ fn acks_all_needs_enough_in_sync_replicas() {
 
 #[test]
 fn min_insync_replicas_is_capped_at_the_replication_factor() {
-    let (mut world, connection) = scene(&[("min.insync.replicas", "2")]);
+    let (mut world, connection) = fixture(&[("min.insync.replicas", "2")]);
     let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, batch(&["a"]))]));
     assert_eq!(code(&response), ErrorCode::None, "as in Kafka since 3.7");
 }

@@ -26,7 +26,7 @@ pub(super) fn evict(world: &mut World, partition: TopicPartition) {
 }
 
 /// Partitions 0 and 1 have three remote records, and partition 0 also a local one. Partition 2 is empty.
-fn scene() -> (World, ConnectionId) {
+fn fixture() -> (World, ConnectionId) {
     let mut world = World::with_config(1, &[STORE]);
     world.finalize();
     let (topic, connection) = (world.topic("t", 3, TIERED), world.connect());
@@ -58,7 +58,7 @@ fn listed(world: &mut World, connection: ConnectionId) -> Option<Vec<(ErrorCode,
 #[test]
 fn a_response_has_the_records_of_one_tier_even_without_a_wait() {
     for isolation in [0, 1] {
-        let (mut world, connection) = scene();
+        let (mut world, connection) = fixture();
         for (from, bases) in [(1, vec![1, 2]), (3, vec![3])] {
             let request = fetch("t", &[(0, from)]).with_isolation_level(isolation).with_max_wait_ms(0);
             assert_eq!(contents(&world.request(connection, 12, &request.with_min_bytes(0))), [(FINE, bases)]);
@@ -68,7 +68,7 @@ fn a_response_has_the_records_of_one_tier_even_without_a_wait() {
 
 #[test]
 fn all_downloads_begin_at_once_and_delay_no_local_partition() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     world.store_hangs = true;
     let request = fetch("t", &[(2, 0), (0, 0), (1, 0)]);
     world.send(connection, 12, 0, &request);
@@ -88,7 +88,7 @@ fn all_downloads_begin_at_once_and_delay_no_local_partition() {
 
 #[test]
 fn a_session_keeps_reading_a_partition_that_waits_for_the_store() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     world.store_hangs = true;
     world.send(connection, 12, 0, &fetch("t", &[(0, 0)]).with_session_epoch(0));
     world.advance(500);
@@ -101,7 +101,7 @@ fn a_session_keeps_reading_a_partition_that_waits_for_the_store() {
 
 #[test]
 fn a_lost_object_is_a_storage_error_after_a_pause() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let intact = world.store.clone();
     world.store.objects.retain(|path, _| !path.contains("/data/"));
     world.send(connection, 12, 0, &fetch("t", &[(1, 0)]).with_max_wait_ms(0));
@@ -119,7 +119,7 @@ fn a_lost_object_is_a_storage_error_after_a_pause() {
 
 #[test]
 fn list_offsets_knows_both_tiers() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let special = [(-2, [0, 0, 0]), (-3, [3, 1, -1]), (-4, [3, 3, 0]), (-5, [2, 2, -1]), (-6, [3, 3, -1])];
     let times = [(0, [0, 0, -1]), (START_WALL + 20, [1, 1, -1]), (START_WALL + 31, [3, -1, -1])];
     for (timestamp, offsets) in special.into_iter().chain(times) {
@@ -139,7 +139,7 @@ fn a_search_ends_at_its_timeout_or_soon_after_a_failure() {
     for (hangs, timeout, ms, error) in
         [(true, 750, 750, late), (true, 0, 30_000, late), (false, 0, 500, KafkaStorageError)]
     {
-        let (mut world, connection) = scene();
+        let (mut world, connection) = fixture();
         world.store.objects.clear();
         world.store_hangs = hangs;
         world.send(connection, 10, 0, &request(&[(0, 0, -1), (1, -1, -1)]).with_timeout_ms(timeout));

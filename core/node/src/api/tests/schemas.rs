@@ -18,7 +18,7 @@ const VERSION: i16 = 9;
 /// The code, the base offset and the blamed records of a partition.
 type Outcome = (ErrorCode, i64, Vec<i32>);
 
-fn scene() -> (World, ConnectionId) {
+fn fixture() -> (World, ConnectionId) {
     let mut world = World::with_config(1, &[("schema.registry.enable", "true")]);
     world.finalize();
     world.topic("t", 2, &[("confluent.value.schema.validation", "true")]);
@@ -61,7 +61,7 @@ fn outcomes(world: &mut World, connection: ConnectionId) -> Vec<Outcome> {
 #[test]
 fn each_record_without_a_registered_schema_is_named_and_a_null_passes() {
     for codec in [Codec::None, Codec::Lz4] {
-        let (mut world, connection) = scene();
+        let (mut world, connection) = fixture();
         world.send(connection, VERSION, 1, &produce(-1, "t", &[(0, batch(codec, &[1, 20, 0, 255, 20, 2]))]));
         world.run();
         assert_eq!(answer(&mut world), ["1", "2", "20"]);
@@ -74,7 +74,7 @@ fn each_record_without_a_registered_schema_is_named_and_a_null_passes() {
 
 #[test]
 fn a_later_request_does_not_overtake_one_that_waits_and_one_question_serves_all_partitions() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let both = [0, 1].map(|partition| (partition, batch(Codec::None, &[1, 1])));
     world.send(connection, VERSION, 1, &produce(-1, "t", &both));
     world.send(connection, VERSION, 2, &produce(-1, "t", &[(0, batch(Codec::None, &[0]))]));
@@ -86,7 +86,7 @@ fn a_later_request_does_not_overtake_one_that_waits_and_one_question_serves_all_
 
 #[test]
 fn without_an_answer_of_the_registry_nothing_is_written_and_clients_retry() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     world.send(
         connection,
         VERSION,
@@ -102,7 +102,7 @@ fn without_an_answer_of_the_registry_nothing_is_written_and_clients_retry() {
 
 #[test]
 fn a_header_names_the_schema_in_place_of_the_value() {
-    let (mut world, connection) = scene();
+    let (mut world, connection) = fixture();
     let (mut batch, guid) = (BatchBuilder::new(START_WALL, Codec::None), [1; 17]);
     let headers = [(&b"__value_schema_id"[..], Some(&guid[..]))].into_iter();
     batch.append(START_WALL, &RecordFields { key: None, value: Some(&[0, 0, 0, 0, 1]), headers });

@@ -32,7 +32,7 @@ use crate::testing::{START_WALL, World, batch, produce};
 const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
 
 /// A broker with the topic `t` of two partitions, and the share group `g` with the members `a` and `b`.
-struct Scene {
+struct Fixture {
     world: World,
     shard: GroupShard,
     topic: TopicId,
@@ -52,7 +52,7 @@ fn acquired(response: &ShareFetchResponse) -> Vec<(Offset, Offset, i16)> {
     all.map(|records| (records.first_offset, records.last_offset, records.delivery_count)).collect()
 }
 
-impl Scene {
+impl Fixture {
     fn new(group_config: &[(&str, &str)]) -> Self {
         Self::with_topic(group_config, &[])
     }
@@ -75,10 +75,10 @@ impl Scene {
         let mut shard = GroupShard::new(GroupConfig::default(), 1);
         shard.set_catalog(Arc::new(ImageCatalog::new(world.shared.directory.image())));
         let sessions = ["a", "b", "c"].into_iter().map(|member| (member, (world.connect(), 0))).collect();
-        let mut scene =
+        let mut fixture =
             Self { world, shard, topic, sessions, callers: Vec::new(), failure: None, loses_answers: false };
-        ["a", "b"].into_iter().for_each(|member| scene.join(member));
-        scene
+        ["a", "b"].into_iter().for_each(|member| fixture.join(member));
+        fixture
     }
 
     fn join(&mut self, member: &str) {
@@ -230,97 +230,97 @@ impl Scene {
 
 #[test]
 fn each_type_of_acknowledgement_takes_effect() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.record.lock.duration.ms", "15000")]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.record.lock.duration.ms", "15000")]);
     let values = ["x".repeat(600), "y".repeat(600)];
-    scene.produce(0, &["0", "1", "2", "3"]);
-    scene.produce(0, &[&values[0], &values[1]]);
-    assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 3, 1)]);
-    let response = scene.fetch("b", 1);
+    fixture.produce(0, &["0", "1", "2", "3"]);
+    fixture.produce(0, &[&values[0], &values[1]]);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(0, 3, 1)]);
+    let response = fixture.fetch("b", 1);
     assert_eq!((acquired(&response), response.acquisition_lock_timeout_ms), (vec![(4, 5, 1)], 15_000));
     let records = response.responses[0].partitions[0].records.clone().unwrap();
     let header = BatchHeader::parse(&records).unwrap();
     assert_eq!((header.base_offset, header.size()), (4, records.len()), "only the acquired batch is sent");
 
     for (first, last, types) in [(0, 3, &[1, 1][..]), (0, 3, &[4]), (3, 0, &[1]), (0, Offset::MAX, &[1])] {
-        assert_eq!(scene.acknowledge("a", first, last, types), ErrorCode::InvalidRequest);
+        assert_eq!(fixture.acknowledge("a", first, last, types), ErrorCode::InvalidRequest);
     }
-    assert_eq!(scene.acknowledge("a", 4, 5, &[1]), ErrorCode::InvalidRecordState);
-    assert_eq!(scene.acknowledge("a", 0, 3, &[0, 1, 2, 3]), ErrorCode::None);
+    assert_eq!(fixture.acknowledge("a", 4, 5, &[1]), ErrorCode::InvalidRecordState);
+    assert_eq!(fixture.acknowledge("a", 0, 3, &[0, 1, 2, 3]), ErrorCode::None);
     let batch = share_fetch_request::AcknowledgementBatch::default().with_first_offset(4).with_last_offset(5);
     let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch.with_acknowledge_types(vec![1])]);
-    let topic = FetchTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![partition]);
-    scene.send("b", |request| request.topics.push(topic));
-    assert_eq!(acquired(&scene.received("b").unwrap()), [(2, 2, 2)]);
-    scene.pass(15_000);
-    assert_eq!(acquired(&scene.fetch("a", 100)), [(2, 2, 3)]);
+    let topic = FetchTopic::default().with_topic_id(fixture.topic.0).with_partitions(vec![partition]);
+    fixture.send("b", |request| request.topics.push(topic));
+    assert_eq!(acquired(&fixture.received("b").unwrap()), [(2, 2, 2)]);
+    fixture.pass(15_000);
+    assert_eq!(acquired(&fixture.fetch("a", 100)), [(2, 2, 3)]);
 }
 
 #[test]
 fn a_waiting_fetch_wakes_for_new_and_for_released_records() {
-    let mut scene = Scene::new(&[]);
-    scene.produce(0, &["before the group"]);
-    scene.send("a", |_| {});
-    let calls = scene.callers.len();
-    scene.pass(400);
-    assert_eq!((scene.received("a"), scene.callers.len()), (None, calls), "it does not poll");
-    scene.produce(0, &["1", "2"]);
-    assert_eq!(acquired(&scene.received("a").unwrap()), [(1, 2, 1)]);
-    scene.send("b", |_| {});
+    let mut fixture = Fixture::new(&[]);
+    fixture.produce(0, &["before the group"]);
+    fixture.send("a", |_| {});
+    let calls = fixture.callers.len();
+    fixture.pass(400);
+    assert_eq!((fixture.received("a"), fixture.callers.len()), (None, calls), "it does not poll");
+    fixture.produce(0, &["1", "2"]);
+    assert_eq!(acquired(&fixture.received("a").unwrap()), [(1, 2, 1)]);
+    fixture.send("b", |_| {});
     assert_eq!(
-        (scene.acknowledge("a", 1, 1, &[2]), acquired(&scene.received("b").unwrap())),
+        (fixture.acknowledge("a", 1, 1, &[2]), acquired(&fixture.received("b").unwrap())),
         (ErrorCode::None, vec![(1, 1, 2)])
     );
-    scene.send("b", |_| {});
-    scene.world.disconnect(scene.sessions["a"].0);
-    scene.coordinate();
-    assert_eq!(acquired(&scene.received("b").unwrap()), [(2, 2, 2)]);
+    fixture.send("b", |_| {});
+    fixture.world.disconnect(fixture.sessions["a"].0);
+    fixture.coordinate();
+    assert_eq!(acquired(&fixture.received("b").unwrap()), [(2, 2, 2)]);
 
-    scene.send("b", |request| request.min_bytes = 1_000);
-    scene.produce(1, &["too little"]);
-    assert_eq!(scene.received("b"), None);
-    scene.pass(500);
-    assert_eq!(acquired(&scene.received("b").unwrap()), [(0, 0, 1)]);
+    fixture.send("b", |request| request.min_bytes = 1_000);
+    fixture.produce(1, &["too little"]);
+    assert_eq!(fixture.received("b"), None);
+    fixture.pass(500);
+    assert_eq!(acquired(&fixture.received("b").unwrap()), [(0, 0, 1)]);
 }
 
 #[test]
 fn two_fetches_of_one_member_do_not_keep_each_other_busy() {
-    let mut scene = Scene::new(&[]);
-    scene.send("a", |_| {});
-    scene.send("b", |request| request.member_id = Some(text("a")));
-    scene.pass(500);
-    assert!(scene.received("a").is_some() && scene.received("b").is_some());
-    assert!(scene.callers.len() < 30, "{} calls", scene.callers.len());
+    let mut fixture = Fixture::new(&[]);
+    fixture.send("a", |_| {});
+    fixture.send("b", |request| request.member_id = Some(text("a")));
+    fixture.pass(500);
+    assert!(fixture.received("a").is_some() && fixture.received("b").is_some());
+    assert!(fixture.callers.len() < 30, "{} calls", fixture.callers.len());
 }
 
 #[test]
 fn sessions_have_epochs_and_a_bound() {
-    let mut scene = Scene::new(&[EARLIEST]);
-    let error = |scene: &mut Scene, member, epoch| {
-        scene.sessions.entry(member).and_modify(|session| session.1 = epoch);
-        ErrorCode::from_code(scene.fetch(member, 1).error_code)
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    let error = |fixture: &mut Fixture, member, epoch| {
+        fixture.sessions.entry(member).and_modify(|session| session.1 = epoch);
+        ErrorCode::from_code(fixture.fetch(member, 1).error_code)
     };
-    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::InvalidShareSessionEpoch);
-    assert_eq!(error(&mut scene, "a", 1), ErrorCode::ShareSessionNotFound);
-    assert_eq!(["a", "a", "b"].map(|member| error(&mut scene, member, 0)), [ErrorCode::None; 3]);
-    assert_eq!(error(&mut scene, "c", 0), ErrorCode::ShareSessionLimitReached);
-    scene.send("c", |request| request.share_session_epoch = 0);
-    assert_eq!(scene.received("c"), None, "the client would ask again at once");
-    scene.pass(500);
-    assert_eq!(scene.received("c").unwrap().error_code, ErrorCode::ShareSessionLimitReached.code());
+    assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), ErrorCode::InvalidShareSessionEpoch);
+    assert_eq!(error(&mut fixture, "a", 1), ErrorCode::ShareSessionNotFound);
+    assert_eq!(["a", "a", "b"].map(|member| error(&mut fixture, member, 0)), [ErrorCode::None; 3]);
+    assert_eq!(error(&mut fixture, "c", 0), ErrorCode::ShareSessionLimitReached);
+    fixture.send("c", |request| request.share_session_epoch = 0);
+    assert_eq!(fixture.received("c"), None, "the client would ask again at once");
+    fixture.pass(500);
+    assert_eq!(fixture.received("c").unwrap().error_code, ErrorCode::ShareSessionLimitReached.code());
     assert_eq!(
-        [2, 1].map(|epoch| error(&mut scene, "a", epoch)),
+        [2, 1].map(|epoch| error(&mut fixture, "a", epoch)),
         [ErrorCode::InvalidShareSessionEpoch, ErrorCode::None]
     );
 
-    scene.produce(0, &["0", "1"]);
-    assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 1, 1)]);
-    scene.sessions.entry("a").and_modify(|session| session.1 = -1);
-    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
-    assert_eq!(error(&mut scene, "c", 0), ErrorCode::None);
-    scene.produce(1, &["forgotten"]);
-    let forgotten = ForgottenTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![1]);
-    scene.send("b", |request| request.forgotten_topics_data.push(forgotten));
-    assert_eq!(acquired(&scene.received("b").unwrap()), [(1, 1, 2)]);
+    fixture.produce(0, &["0", "1"]);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(0, 1, 1)]);
+    fixture.sessions.entry("a").and_modify(|session| session.1 = -1);
+    assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
+    assert_eq!(error(&mut fixture, "c", 0), ErrorCode::None);
+    fixture.produce(1, &["forgotten"]);
+    let forgotten = ForgottenTopic::default().with_topic_id(fixture.topic.0).with_partitions(vec![1]);
+    fixture.send("b", |request| request.forgotten_topics_data.push(forgotten));
+    assert_eq!(acquired(&fixture.received("b").unwrap()), [(1, 1, 2)]);
 }
 
 #[test]
@@ -328,14 +328,14 @@ fn markers_are_never_delivered_and_aborted_records_only_if_uncommitted_ones_are(
     for (level, at_once) in
         [("read_committed", &[(2, 2, 1)][..]), ("read_uncommitted", &[(0, 0, 1), (2, 2, 1), (4, 4, 1)])]
     {
-        let mut scene = Scene::new(&[EARLIEST, ("share.isolation.level", level)]);
-        scene.transaction(1, Some(TransactionOutcome::Abort));
-        scene.transaction(2, Some(TransactionOutcome::Commit));
-        scene.transaction(3, None);
-        assert_eq!(acquired(&scene.fetch("a", 100)), at_once);
-        scene.send("a", |_| {});
-        scene.end(3, TransactionOutcome::Commit);
-        let later = scene.received("a").map(|response| acquired(&response));
+        let mut fixture = Fixture::new(&[EARLIEST, ("share.isolation.level", level)]);
+        fixture.transaction(1, Some(TransactionOutcome::Abort));
+        fixture.transaction(2, Some(TransactionOutcome::Commit));
+        fixture.transaction(3, None);
+        assert_eq!(acquired(&fixture.fetch("a", 100)), at_once);
+        fixture.send("a", |_| {});
+        fixture.end(3, TransactionOutcome::Commit);
+        let later = fixture.received("a").map(|response| acquired(&response));
         assert_eq!(later, (level == "read_committed").then(|| vec![(4, 4, 1)]));
     }
 }
@@ -343,15 +343,15 @@ fn markers_are_never_delivered_and_aborted_records_only_if_uncommitted_ones_are(
 #[test]
 fn only_offsets_that_compaction_has_left_are_acquired() {
     let topic_config = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
-    let mut scene = Scene::with_topic(&[EARLIEST], &topic_config);
+    let mut fixture = Fixture::with_topic(&[EARLIEST], &topic_config);
     for (codec, keys) in [(Codec::None, "aa"), (Codec::Lz4, "abcaada"), (Codec::None, "efe")] {
         let add = |builder: BatchBuilder, key: u8| builder.push(Some(&[key]), Some(b"x"));
         let records = keys.bytes().fold(BatchBuilder::new(START_WALL, codec), add).build().unwrap();
-        scene.world.request(scene.sessions["c"].0, 9, &produce(-1, "t", &[(0, records)]));
+        fixture.world.request(fixture.sessions["c"].0, 9, &produce(-1, "t", &[(0, records)]));
     }
-    scene.pass(30_000);
-    assert_eq!(acquired(&scene.fetch("a", 1)), [(3, 4, 1)]);
-    assert_eq!(acquired(&scene.fetch("a", 100)), [(7, 8, 1), (10, 11, 1)]);
+    fixture.pass(30_000);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(3, 4, 1)]);
+    assert_eq!(acquired(&fixture.fetch("a", 100)), [(7, 8, 1), (10, 11, 1)]);
 }
 
 #[test]
@@ -359,112 +359,112 @@ fn a_corrupt_batch_is_neither_delivered_nor_skipped() {
     // The bits add 4 to the base offset, add 4 to the last offset, mark the batch as a control batch, and change
     // the record's value.
     for (position, bit) in [(7, 2), (26, 2), (22, 5), (batch(&["x"]).len() as u64 - 2, 0)] {
-        let mut scene = Scene::new(&[EARLIEST]);
-        (0..8).for_each(|_| scene.produce(0, &["x"]));
-        let file = partition_dir(TopicPartition::new(scene.topic, 0)).join(format!("{:020}.log", 0));
+        let mut fixture = Fixture::new(&[EARLIEST]);
+        (0..8).for_each(|_| fixture.produce(0, &["x"]));
+        let file = partition_dir(TopicPartition::new(fixture.topic, 0)).join(format!("{:020}.log", 0));
         let position = batch(&["x"]).len() as u64 + position;
-        scene.world.storage.disk.flip_bit(&file, position, bit).unwrap();
-        assert_eq!(acquired(&scene.fetch("a", 100)), [(0, 0, 1)]);
-        let response = scene.fetch("a", 100);
+        fixture.world.storage.disk.flip_bit(&file, position, bit).unwrap();
+        assert_eq!(acquired(&fixture.fetch("a", 100)), [(0, 0, 1)]);
+        let response = fixture.fetch("a", 100);
         let error = ErrorCode::from_code(response.responses[0].partitions[0].error_code);
         assert_eq!((acquired(&response), error), (vec![], ErrorCode::KafkaStorageError));
-        scene.world.storage.disk.flip_bit(&file, position, bit).unwrap();
-        assert_eq!(acquired(&scene.fetch("a", 100)), [(1, 7, 1)]);
+        fixture.world.storage.disk.flip_bit(&file, position, bit).unwrap();
+        assert_eq!(acquired(&fixture.fetch("a", 100)), [(1, 7, 1)]);
     }
 }
 
 #[test]
 fn a_new_group_begins_by_duration_and_follows_the_log_start() {
-    let mut scene = Scene::new(&[("share.auto.offset.reset", "by_duration:PT1M")]);
+    let mut fixture = Fixture::new(&[("share.auto.offset.reset", "by_duration:PT1M")]);
     for age in [61_000, 59_000, 0, 0] {
         let records = BatchBuilder::new(START_WALL - age, Codec::None).push(None, Some(b"x")).build().unwrap();
-        scene.world.request(scene.sessions["c"].0, 9, &produce(-1, "t", &[(0, records)]));
+        fixture.world.request(fixture.sessions["c"].0, 9, &produce(-1, "t", &[(0, records)]));
     }
-    assert_eq!(acquired(&scene.fetch("a", 1)), [(1, 1, 1)]);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(1, 1, 1)]);
     let op = PartitionOp::DeleteRecords { before: 3, deadline: Instant::NEVER };
-    scene.world.call(TopicPartition::new(scene.topic, 0), 1, op);
-    assert_eq!(acquired(&scene.fetch("a", 1)), [(3, 3, 1)]);
+    fixture.world.call(TopicPartition::new(fixture.topic, 0), 1, op);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(3, 3, 1)]);
 }
 
 #[test]
 fn a_follower_names_the_leader() {
-    let mut scene = Scene::new(&[EARLIEST]);
-    scene.world.neighbour(2, None);
-    scene.world.follow(TopicPartition::new(scene.topic, 0), 7, Some(2));
-    scene.send("a", |_| {});
-    let response = scene.received("a").unwrap();
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    fixture.world.neighbour(2, None);
+    fixture.world.follow(TopicPartition::new(fixture.topic, 0), 7, Some(2));
+    fixture.send("a", |_| {});
+    let response = fixture.received("a").unwrap();
     let data = &response.responses[0].partitions[0];
     let leader = (data.current_leader.leader_id, data.current_leader.leader_epoch, &*response.node_endpoints[0].host);
     assert_eq!((data.error_code, leader), (ErrorCode::NotLeaderOrFollower.code(), (2, 7, "broker-2.test")));
-    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::NotLeaderOrFollower);
+    assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]
 fn an_error_that_the_client_has_been_told_does_not_end_the_wait() {
-    let mut scene = Scene::new(&[EARLIEST]);
+    let mut fixture = Fixture::new(&[EARLIEST]);
     let error = |response: ShareFetchResponse| ErrorCode::from_code(response.responses[0].partitions[0].error_code);
-    scene.send("a", |request| request.topics[0].topic_id = uuid::Uuid::from_u128(9));
-    assert_eq!(scene.received("a").map(error), Some(ErrorCode::UnknownTopicId));
-    scene.send("a", |_| {});
-    assert_eq!(scene.received("a"), None);
-    scene.pass(500);
-    assert_eq!(scene.received("a").map(error), Some(ErrorCode::UnknownTopicId));
+    fixture.send("a", |request| request.topics[0].topic_id = uuid::Uuid::from_u128(9));
+    assert_eq!(fixture.received("a").map(error), Some(ErrorCode::UnknownTopicId));
+    fixture.send("a", |_| {});
+    assert_eq!(fixture.received("a"), None);
+    fixture.pass(500);
+    assert_eq!(fixture.received("a").map(error), Some(ErrorCode::UnknownTopicId));
 }
 
 #[test]
 fn requests_outlast_the_election_of_a_coordinator() {
-    let mut scene = Scene::new(&[EARLIEST]);
-    scene.produce(0, &["0", "1"]);
-    scene.fetch("a", 1);
-    scene.failure = Some(ErrorCode::NotCoordinator);
-    scene.send("b", |_| {});
-    scene.send_acknowledgement("a", 0, 0, &[1]);
-    scene.pass(1_000);
-    let response = scene.received("b").unwrap();
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    fixture.produce(0, &["0", "1"]);
+    fixture.fetch("a", 1);
+    fixture.failure = Some(ErrorCode::NotCoordinator);
+    fixture.send("b", |_| {});
+    fixture.send_acknowledgement("a", 0, 0, &[1]);
+    fixture.pass(1_000);
+    let response = fixture.received("b").unwrap();
     assert!(response.error_code == 0 && response.responses[0].partitions.iter().all(|data| data.error_code == 0));
-    assert_eq!(scene.acknowledged("a"), None);
-    scene.failure = None;
-    scene.pass(100);
-    assert_eq!(scene.acknowledged("a"), Some(ErrorCode::None));
-    scene.failure = Some(ErrorCode::NetworkException);
-    scene.send_acknowledgement("a", 1, 1, &[1]);
-    scene.pass(10_000);
-    assert_eq!(scene.acknowledged("a"), Some(ErrorCode::CoordinatorNotAvailable));
+    assert_eq!(fixture.acknowledged("a"), None);
+    fixture.failure = None;
+    fixture.pass(100);
+    assert_eq!(fixture.acknowledged("a"), Some(ErrorCode::None));
+    fixture.failure = Some(ErrorCode::NetworkException);
+    fixture.send_acknowledgement("a", 1, 1, &[1]);
+    fixture.pass(10_000);
+    assert_eq!(fixture.acknowledged("a"), Some(ErrorCode::CoordinatorNotAvailable));
 }
 
 #[test]
 fn a_fetch_over_the_quota_acknowledges_but_acquires_nothing() {
-    let mut scene = Scene::new(&[EARLIEST]);
-    scene.produce(0, &["small"]);
-    assert_eq!(acquired(&scene.fetch("b", 10)), [(0, 0, 1)]);
-    (0..2).for_each(|_| scene.produce(0, &[&"x".repeat(20_000)]));
-    scene.world.limit_client(&[(millrace_types::quota::QuotaKey::ConsumerByteRate, 1_000.0)]);
-    let first = scene.fetch("a", 10);
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    fixture.produce(0, &["small"]);
+    assert_eq!(acquired(&fixture.fetch("b", 10)), [(0, 0, 1)]);
+    (0..2).for_each(|_| fixture.produce(0, &[&"x".repeat(20_000)]));
+    fixture.world.limit_client(&[(millrace_types::quota::QuotaKey::ConsumerByteRate, 1_000.0)]);
+    let first = fixture.fetch("a", 10);
     assert_eq!(acquired(&first), [(1, 1, 1)], "one batch is above the quota of a window");
     let release = share_fetch_request::AcknowledgementBatch::default().with_acknowledge_types(vec![2]);
     let partition = FetchPartition::default().with_acknowledgement_batches(vec![release]);
-    let topic = FetchTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![partition]);
-    scene.send("b", |request| request.topics.push(topic));
-    let empty = scene.received("b").unwrap();
+    let topic = FetchTopic::default().with_topic_id(fixture.topic.0).with_partitions(vec![partition]);
+    fixture.send("b", |request| request.topics.push(topic));
+    let empty = fixture.received("b").unwrap();
     assert_eq!((acquired(&empty), empty.error_code, empty.throttle_time_ms), (vec![], 0, first.throttle_time_ms));
-    scene.pass(11_000);
-    assert_eq!(acquired(&scene.fetch("b", 10)), [(0, 0, 2)], "the record was released, and the session goes on");
+    fixture.pass(11_000);
+    assert_eq!(acquired(&fixture.fetch("b", 10)), [(0, 0, 2)], "the record was released, and the session goes on");
 }
 
 #[test]
 fn an_open_session_notices_a_revoked_permission() {
-    let mut scene = Scene::new(&[EARLIEST]);
-    scene.produce(0, &["x"]);
-    assert_eq!(acquired(&scene.fetch("a", 1)), [(0, 0, 1)]);
-    scene.send("a", |_| {});
-    scene.world.acl(Permission::Allow, "ANONYMOUS", Operation::Write, ResourceType::Topic, "t");
-    scene.produce(0, &["y"]);
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    fixture.produce(0, &["x"]);
+    assert_eq!(acquired(&fixture.fetch("a", 1)), [(0, 0, 1)]);
+    fixture.send("a", |_| {});
+    fixture.world.acl(Permission::Allow, "ANONYMOUS", Operation::Write, ResourceType::Topic, "t");
+    fixture.produce(0, &["y"]);
     let refused = ErrorCode::TopicAuthorizationFailed;
-    for response in [scene.received("a").expect("the waiting fetch ends"), scene.fetch("a", 1)] {
+    for response in [fixture.received("a").expect("the waiting fetch ends"), fixture.fetch("a", 1)] {
         assert!(response.responses[0].partitions.iter().all(|data| data.error_code == refused.code()));
         assert_eq!(acquired(&response), []);
     }
-    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), refused);
-    scene.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, ResourceType::Group, "g");
-    assert_eq!(scene.fetch("a", 1).error_code, ErrorCode::GroupAuthorizationFailed.code());
+    assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), refused);
+    fixture.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, ResourceType::Group, "g");
+    assert_eq!(fixture.fetch("a", 1).error_code, ErrorCode::GroupAuthorizationFailed.code());
 }

@@ -22,7 +22,7 @@ use crate::testing::{START_WALL, World, batch, fetch, produce, topic_name};
 
 const PRODUCER: i64 = 7;
 
-struct Scene {
+struct Fixture {
     world: World,
     connection: ConnectionId,
     partition: TopicPartition,
@@ -30,7 +30,7 @@ struct Scene {
     version: i16,
 }
 
-impl Scene {
+impl Fixture {
     fn new(version: i16) -> Self {
         let mut world = World::new(1);
         world.finalize();
@@ -88,15 +88,15 @@ impl Scene {
 #[test]
 fn only_the_first_batch_asks_and_later_ones_wait_behind_it() {
     for (version, flow) in [(9, TransactionFlow::V1), (11, TransactionFlow::V1), (12, TransactionFlow::V2)] {
-        let mut scene = Scene::new(version);
-        scene.send(0, 0);
-        scene.send(0, 1);
-        assert_eq!((scene.produced(), scene.world.take_log().len()), (None, 0));
-        assert_eq!(scene.coordinator_answers(ErrorCode::None), flow);
-        scene.send(0, 2);
-        assert!(scene.world.routed.is_empty());
+        let mut fixture = Fixture::new(version);
+        fixture.send(0, 0);
+        fixture.send(0, 1);
+        assert_eq!((fixture.produced(), fixture.world.take_log().len()), (None, 0));
+        assert_eq!(fixture.coordinator_answers(ErrorCode::None), flow);
+        fixture.send(0, 2);
+        assert!(fixture.world.routed.is_empty());
         for offset in 0..3 {
-            assert_eq!(scene.produced(), Some((ErrorCode::None, offset)));
+            assert_eq!(fixture.produced(), Some((ErrorCode::None, offset)));
         }
     }
 }
@@ -112,37 +112,37 @@ fn the_coordinators_errors_become_those_that_the_client_knows() {
         (12, ErrorCode::ProducerFenced, ErrorCode::InvalidProducerEpoch),
         (9, ErrorCode::InvalidProducerIdMapping, ErrorCode::InvalidProducerIdMapping),
     ] {
-        let mut scene = Scene::new(version);
-        scene.send(0, 0);
-        scene.coordinator_answers(error);
-        assert_eq!((scene.produced(), scene.latest(0)), (Some((expected, -1)), 0), "{error} in version {version}");
+        let mut fixture = Fixture::new(version);
+        fixture.send(0, 0);
+        fixture.coordinator_answers(error);
+        assert_eq!((fixture.produced(), fixture.latest(0)), (Some((expected, -1)), 0), "{error} in version {version}");
     }
 }
 
 fn pipelined_behind_a_refusal() {
-    let mut scene = Scene::new(9);
-    scene.send(0, 0);
-    scene.send(0, 1);
-    scene.coordinator_answers(ErrorCode::CoordinatorLoadInProgress);
-    assert_eq!([scene.produced(), scene.produced()], [Some((ErrorCode::NotEnoughReplicas, -1)); 2]);
-    scene.begin(0, 0);
+    let mut fixture = Fixture::new(9);
+    fixture.send(0, 0);
+    fixture.send(0, 1);
+    fixture.coordinator_answers(ErrorCode::CoordinatorLoadInProgress);
+    assert_eq!([fixture.produced(), fixture.produced()], [Some((ErrorCode::NotEnoughReplicas, -1)); 2]);
+    fixture.begin(0, 0);
 }
 
 fn pipelined_behind_a_refusal_by_the_replica() {
-    let mut scene = Scene::new(9);
+    let mut fixture = Fixture::new(9);
     // The first batch takes its token in another leader epoch, so the replica refuses it. A later token would be valid.
-    let epoch = scene.world.view(scene.partition).epoch();
-    scene.world.lead(scene.partition, epoch + 1, &[1]);
-    scene.send(0, 0);
-    scene.send(0, 1);
-    scene.world.lead(scene.partition, epoch, &[1]);
-    while !scene.world.routed.is_empty() {
-        scene.coordinator_answers(ErrorCode::None);
+    let epoch = fixture.world.view(fixture.partition).epoch();
+    fixture.world.lead(fixture.partition, epoch + 1, &[1]);
+    fixture.send(0, 0);
+    fixture.send(0, 1);
+    fixture.world.lead(fixture.partition, epoch, &[1]);
+    while !fixture.world.routed.is_empty() {
+        fixture.coordinator_answers(ErrorCode::None);
     }
-    assert_eq!([scene.produced(), scene.produced()], [Some((ErrorCode::NotEnoughReplicas, -1)); 2]);
-    scene.begin(0, 0);
-    scene.send(0, 1);
-    assert_eq!(scene.produced(), Some((ErrorCode::None, 1)));
+    assert_eq!([fixture.produced(), fixture.produced()], [Some((ErrorCode::NotEnoughReplicas, -1)); 2]);
+    fixture.begin(0, 0);
+    fixture.send(0, 1);
+    assert_eq!(fixture.produced(), Some((ErrorCode::None, 1)));
 }
 
 #[test]
@@ -157,49 +157,49 @@ fn a_batch_does_not_overtake_a_refused_one() {
 
 #[test]
 fn a_marker_during_the_question_keeps_the_batch_out() {
-    let mut scene = Scene::new(9);
-    scene.send(0, 0);
-    scene.end(0, TransactionOutcome::Abort);
-    scene.coordinator_answers(ErrorCode::None);
-    assert_eq!((scene.produced(), scene.latest(1)), (Some((ErrorCode::NotEnoughReplicas, -1)), 1));
+    let mut fixture = Fixture::new(9);
+    fixture.send(0, 0);
+    fixture.end(0, TransactionOutcome::Abort);
+    fixture.coordinator_answers(ErrorCode::None);
+    assert_eq!((fixture.produced(), fixture.latest(1)), (Some((ErrorCode::NotEnoughReplicas, -1)), 1));
 }
 
 #[test]
 fn the_marker_of_the_previous_transaction_costs_the_client_no_retry() {
-    let mut scene = Scene::new(12);
-    scene.begin(0, 0);
-    scene.send(1, 0);
-    scene.end(1, TransactionOutcome::Commit);
-    scene.coordinator_answers(ErrorCode::None);
-    scene.coordinator_answers(ErrorCode::None);
-    assert_eq!(scene.produced(), Some((ErrorCode::None, 2)));
+    let mut fixture = Fixture::new(12);
+    fixture.begin(0, 0);
+    fixture.send(1, 0);
+    fixture.end(1, TransactionOutcome::Commit);
+    fixture.coordinator_answers(ErrorCode::None);
+    fixture.coordinator_answers(ErrorCode::None);
+    assert_eq!(fixture.produced(), Some((ErrorCode::None, 2)));
 }
 
 #[test]
 fn a_producer_continues_after_it_has_aborted_behind_a_lost_marker() {
     for (version, expected) in [(10, ErrorCode::InvalidTxnState), (11, ErrorCode::TransactionAbortable)] {
-        let mut scene = Scene::new(version);
-        scene.begin(0, 0);
-        scene.send(1, 0);
-        scene.coordinator_answers(ErrorCode::None);
-        assert_eq!(scene.produced(), Some((expected, -1)));
-        scene.end(1, TransactionOutcome::Abort);
-        scene.begin(1, 0);
+        let mut fixture = Fixture::new(version);
+        fixture.begin(0, 0);
+        fixture.send(1, 0);
+        fixture.coordinator_answers(ErrorCode::None);
+        assert_eq!(fixture.produced(), Some((expected, -1)));
+        fixture.end(1, TransactionOutcome::Abort);
+        fixture.begin(1, 0);
     }
 }
 
 #[test]
 fn aborted_transactions_count_against_the_size_of_a_response() {
-    let mut scene = Scene::new(9);
-    scene.begin(0, 0);
-    scene.end(0, TransactionOutcome::Abort);
-    scene.world.topic("u", 1, &[]);
-    scene.world.request(scene.connection, 9, &produce(-1, "u", &[(0, batch(&["plain"]))]));
+    let mut fixture = Fixture::new(9);
+    fixture.begin(0, 0);
+    fixture.end(0, TransactionOutcome::Abort);
+    fixture.world.topic("u", 1, &[]);
+    fixture.world.request(fixture.connection, 9, &produce(-1, "u", &[(0, batch(&["plain"]))]));
     let mut sizes = |max_bytes: usize| {
         let mut request = fetch("t", &[(0, 0)]).with_isolation_level(1).with_max_wait_ms(0);
         request.topics.extend(fetch("u", &[(0, 0)]).topics);
         let response =
-            scene.world.request(scene.connection, 12, &request.with_max_bytes(max_bytes.try_into().unwrap()));
+            fixture.world.request(fixture.connection, 12, &request.with_max_bytes(max_bytes.try_into().unwrap()));
         let partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         partitions.map(|data| data.records.unwrap_or_default().len()).collect::<Vec<_>>()
     };
@@ -211,47 +211,47 @@ fn aborted_transactions_count_against_the_size_of_a_response() {
 
 #[test]
 fn a_committed_fetch_waits_for_the_marker_and_lists_aborted_transactions() {
-    let mut scene = Scene::new(9);
-    scene.begin(0, 0);
-    let (consumer, committed) = (scene.world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1));
-    scene.world.send(consumer, 12, 1, &committed.clone().with_session_epoch(0).with_max_wait_ms(0));
-    let (session, data) = scene.fetched(consumer).expect("a response");
+    let mut fixture = Fixture::new(9);
+    fixture.begin(0, 0);
+    let (consumer, committed) = (fixture.world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1));
+    fixture.world.send(consumer, 12, 1, &committed.clone().with_session_epoch(0).with_max_wait_ms(0));
+    let (session, data) = fixture.fetched(consumer).expect("a response");
     assert_eq!((data.high_watermark, data.last_stable_offset, data.records), (1, 0, Some(Bytes::new())));
 
-    scene.world.send(
+    fixture.world.send(
         consumer,
         12,
         2,
         &committed.with_topics(Vec::new()).with_session_id(session).with_session_epoch(1),
     );
-    scene.world.request(scene.connection, 9, &produce(-1, "t", &[(0, batch(&["plain"]))]));
-    assert!(scene.fetched(consumer).is_none(), "records behind an open transaction are not stable");
-    assert_eq!((scene.latest(0), scene.latest(1)), (2, 0));
+    fixture.world.request(fixture.connection, 9, &produce(-1, "t", &[(0, batch(&["plain"]))]));
+    assert!(fixture.fetched(consumer).is_none(), "records behind an open transaction are not stable");
+    assert_eq!((fixture.latest(0), fixture.latest(1)), (2, 0));
 
-    scene.end(0, TransactionOutcome::Abort);
-    let (_, data) = scene.fetched(consumer).expect("the marker wakes the fetch");
+    fixture.end(0, TransactionOutcome::Abort);
+    let (_, data) = fixture.fetched(consumer).expect("the marker wakes the fetch");
     let aborted = data.aborted_transactions.iter().flatten().map(|one| (one.producer_id.0, one.first_offset));
     assert_eq!((data.last_stable_offset, aborted.collect::<Vec<_>>()), (3, vec![(PRODUCER, 0)]));
 
-    scene.begin(0, 1);
-    scene.end(0, TransactionOutcome::Commit);
-    scene.world.send(consumer, 12, 3, &fetch("t", &[(0, 3)]).with_isolation_level(1));
-    let (_, data) = scene.fetched(consumer).expect("a response");
+    fixture.begin(0, 1);
+    fixture.end(0, TransactionOutcome::Commit);
+    fixture.world.send(consumer, 12, 3, &fetch("t", &[(0, 3)]).with_isolation_level(1));
+    let (_, data) = fixture.fetched(consumer).expect("a response");
     assert_eq!((data.last_stable_offset, data.aborted_transactions), (5, Some(Vec::new())));
 }
 
 #[test]
 fn after_a_restart_a_fetch_reports_no_last_stable_offset_until_it_is_known() {
-    let mut scene = Scene::new(9);
-    scene.begin(0, 0);
-    scene.end(0, TransactionOutcome::Commit);
-    let mut world = scene.world.reopen(CrashKind::Process, |_| {});
+    let mut fixture = Fixture::new(9);
+    fixture.begin(0, 0);
+    fixture.end(0, TransactionOutcome::Commit);
+    let mut world = fixture.world.reopen(CrashKind::Process, |_| {});
     let (consumer, request) = (world.connect(), fetch("t", &[(0, 0)]).with_isolation_level(1).with_max_wait_ms(0));
     // While disk work is held back, the high watermark stays below the marker.
     for (hold, expected) in [(true, -1), (false, 2)] {
         world.hold = hold;
         world.run();
-        world.lead(scene.partition, world.view(scene.partition).epoch(), &[1]);
+        world.lead(fixture.partition, world.view(fixture.partition).epoch(), &[1]);
         let response = world.request(consumer, 12, &request);
         let data = &response.responses[0].partitions[0];
         assert_eq!((data.error_code, data.last_stable_offset), (0, expected));
@@ -260,11 +260,11 @@ fn after_a_restart_a_fetch_reports_no_last_stable_offset_until_it_is_known() {
 
 #[test]
 fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
-    let mut scene = Scene::new(9);
-    scene.begin(3, 0);
+    let mut fixture = Fixture::new(9);
+    fixture.begin(3, 0);
     let topic = TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0, 0, 1]);
     let described =
-        scene.world.request(scene.connection, 0, &DescribeProducersRequest::default().with_topics(vec![topic]));
+        fixture.world.request(fixture.connection, 0, &DescribeProducersRequest::default().with_topics(vec![topic]));
     let [known, unknown] = &described.topics[0].partitions[..] else { panic!("{described:?}") };
     let producer = &known.active_producers[0];
     assert_eq!((producer.producer_id.0, producer.producer_epoch, producer.current_txn_start_offset), (PRODUCER, 3, 0));
@@ -273,11 +273,11 @@ fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
     let topic = WritableTxnMarkerTopic::default().with_name(topic_name("t")).with_partition_indexes(vec![1, 0]);
     let abort = WritableTxnMarker::default().with_producer_id(PRODUCER.into()).with_producer_epoch(3);
     let request = WriteTxnMarkersRequest::default().with_markers(vec![abort.with_topics(vec![topic])]);
-    scene.world.send(scene.connection, 1, 1, &request);
-    let call = scene.world.answer_routed(ErrorCode::NotEnoughReplicas.into());
+    fixture.world.send(fixture.connection, 1, 1, &request);
+    let call = fixture.world.answer_routed(ErrorCode::NotEnoughReplicas.into());
     let RoutedCall::WriteMarker { partition: 0, marker, .. } = call else { panic!("{call:?}") };
     assert_eq!((marker.producer.epoch, marker.outcome, marker.decided_at), (3, TransactionOutcome::Abort, None));
-    let (_, response) = scene.world.receive::<WriteTxnMarkersRequest>(scene.connection, 1).expect("a response");
+    let (_, response) = fixture.world.receive::<WriteTxnMarkersRequest>(fixture.connection, 1).expect("a response");
     let errors = response.markers[0].topics[0].partitions.iter().map(|one| ErrorCode::from_code(one.error_code));
     assert_eq!(errors.collect::<Vec<_>>(), [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotEnoughReplicas]);
 }
@@ -286,7 +286,7 @@ fn an_operator_finds_a_hanging_transaction_and_aborts_it() {
 fn no_transaction_begins_before_the_upgrade_is_finalized() {
     let mut world = World::new(1);
     let partition = TopicPartition::new(world.topic("t", 1, &[]), 0);
-    let mut scene = Scene { connection: world.connect(), world, partition, version: 9 };
-    scene.send(0, 0);
-    assert_eq!((scene.produced(), scene.world.routed.len()), (Some((ErrorCode::InvalidTxnState, -1)), 0));
+    let mut fixture = Fixture { connection: world.connect(), world, partition, version: 9 };
+    fixture.send(0, 0);
+    assert_eq!((fixture.produced(), fixture.world.routed.len()), (Some((ErrorCode::InvalidTxnState, -1)), 0));
 }

@@ -14,7 +14,7 @@ use millrace_types::{ErrorCode, Instant, SaslMechanism};
 use crate::api;
 use crate::wire::{self, Frame, RequestHeader, Response};
 
-/// The text of every failed login. A text that named the cause would tell strangers which users exist.
+/// The text of every failed login. A text that named the cause would tell unauthenticated clients which users exist.
 const FAILED: &str = "Authentication failed: invalid user name, password or token";
 
 /// The content of a frame that arrives during a login.
@@ -28,14 +28,14 @@ pub(super) enum Content {
 }
 
 /// A frame of a login, as far as its answer depends on it.
-pub(super) struct Asked {
+pub(super) struct LoginFrame {
     /// The time at which the broker began to handle the frame.
     pub(super) at: Instant,
     /// The request's header; `None` for a bare token, and for bytes that are no request.
     pub(super) header: Option<RequestHeader>,
 }
 
-impl Asked {
+impl LoginFrame {
     /// Reads a frame, which is a bare token if `is_bare`.
     pub(super) fn read(at: Instant, mut frame: Bytes, is_bare: bool) -> (Self, Content) {
         if is_bare {

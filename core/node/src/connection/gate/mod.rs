@@ -19,14 +19,14 @@ use millrace_types::{Instant, Now};
 use super::ConnectionEffect;
 use crate::connection_state::{ConnectionState, Origin};
 use crate::front_state::FrontState;
-use crate::login::Verdict;
+use crate::login::LoginDecision;
 use phases::Login;
 
 /// The login of a connection. It is empty on a listener without SASL, where every frame passes.
 pub(super) struct Gate(Option<Box<Login>>);
 
 /// The parts of a connection that its gate uses in one step.
-pub(super) struct Turn<'a> {
+pub(super) struct GateContext<'a> {
     pub(super) now: Now,
     pub(super) state: &'a mut ConnectionState,
     pub(super) out: &'a mut Vec<ConnectionEffect>,
@@ -66,15 +66,15 @@ impl Gate {
     }
 
     /// Keeps the result of a worker thread for [`Gate::proceed`].
-    pub(super) fn verified(&mut self, verdict: Verdict) {
+    pub(super) fn verified(&mut self, decision: LoginDecision) {
         if let Some(login) = &mut self.0 {
-            login.verified(verdict);
+            login.verified(decision);
         }
     }
 
     /// Continues the login. The connection calls this whenever it has no request in flight. An error is the reason to
     /// close the connection.
-    pub(super) fn proceed(&mut self, mut turn: Turn<'_>) -> Result<(), &'static str> {
+    pub(super) fn proceed(&mut self, mut turn: GateContext<'_>) -> Result<(), &'static str> {
         self.0.as_mut().map_or(Ok(()), |login| login.proceed(&mut turn))
     }
 
@@ -82,7 +82,7 @@ impl Gate {
     ///
     /// The requests before it are still answered. When none of them is left (`is_first`), the result is an error with
     /// the reason to close the connection.
-    pub(super) fn admits(&mut self, is_first: bool, mut turn: Turn<'_>) -> Result<bool, &'static str> {
+    pub(super) fn admits(&mut self, is_first: bool, mut turn: GateContext<'_>) -> Result<bool, &'static str> {
         let Some(login) = &mut self.0 else { return Ok(true) };
         let end = login.session.as_mut().and_then(|session| session.end(turn.now.instant, &login.shared.directory));
         match end {

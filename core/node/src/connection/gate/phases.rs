@@ -7,19 +7,21 @@ use kafka_protocol::messages::ApiKey;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Instant, SaslMechanism};
 
-use super::Turn;
-use super::asked::{Asked, Content};
+use super::GateContext;
+use super::asked::{Content, LoginFrame};
 use crate::connection::ConnectionEffect;
 use crate::front_state::FrontState;
-use crate::login::{Exchange, Identity, LoginResult, LoginSettings, Progress, Refusal, Session, Surroundings, Verdict};
+use crate::login::{
+    Exchange, Identity, LoginContext, LoginDecision, LoginResult, LoginSettings, Progress, Refusal, Session,
+};
 use crate::wire::Frame;
 
 /// The most ApiVersions requests before a login. A client needs two, if the broker does not know the version of the
-/// first. Without a limit, a stranger could fill the broker's memory with responses by not reading them.
+/// first. Without a limit, an unauthenticated client could fill the broker's memory with responses by not reading them.
 const GREETINGS: u8 = 8;
 
-/// The most characters of a client id that are kept for the audit log. A stranger can send 32,767, and the limit on the
-/// memory of strangers counts only their socket buffers.
+/// The most characters of a client id that are kept for the audit log. An unauthenticated client can send 32,767, and
+/// the limit on the memory of unauthenticated clients counts only their socket buffers.
 const KEPT_CLIENT_ID_CHARS: usize = 256;
 
 /// ```text
@@ -41,7 +43,7 @@ enum Phase {
 /// An event that waits until the connection has no request in flight.
 enum Input {
     Frame(Bytes),
-    Verdict(SaslMechanism, Verdict),
+    Decision(SaslMechanism, LoginDecision),
 }
 
 /// The login state of a connection on a SASL listener.
@@ -51,7 +53,7 @@ pub(super) struct Login {
     phase: Phase,
     input: Option<Input>,
     /// The latest frame that was handled.
-    pub(super) asked: Asked,
+    pub(super) asked: LoginFrame,
     /// The client id of the latest request. A bare token has none of its own.
     pub(super) client_id: String,
     /// The mechanism of the latest handshake that was accepted.
@@ -71,7 +73,7 @@ impl Login {
             shared: Arc::clone(shared),
             phase: Phase::Greeting(GREETINGS),
             input: None,
-            asked: Asked { at: Instant::ZERO, header: None },
+            asked: LoginFrame { at: Instant::ZERO, header: None },
             client_id: String::new(),
             mechanism: None,
             is_bare: false,
@@ -104,7 +106,7 @@ impl Login {
     }
 
     /// Decides by the API key alone whether the API handlers get a frame. Outside a session they get only ApiVersions,
-    /// so a stranger cannot make the broker decode anything else (security S2).
+    /// so an unauthenticated client cannot make the broker decode anything else (security S2).
     #[mutation(ServeWithoutLogin => !frame.starts_with(&[0, 17]) && !frame.starts_with(&[0, 36]))]
     fn is_for_handlers(&self, frame: &[u8]) -> bool {
         let has_key = |key: ApiKey| frame.starts_with(&(key as i16).to_be_bytes());
@@ -115,17 +117,17 @@ impl Login {
         }
     }
 
-    pub(super) fn verified(&mut self, verdict: Verdict) {
+    pub(super) fn verified(&mut self, decision: LoginDecision) {
         if let Phase::Verifying(mechanism) = self.phase {
-            self.input = Some(Input::Verdict(mechanism, verdict));
+            self.input = Some(Input::Decision(mechanism, decision));
         }
     }
 
-    pub(super) fn proceed(&mut self, turn: &mut Turn<'_>) -> Result<(), &'static str> {
+    pub(super) fn proceed(&mut self, turn: &mut GateContext<'_>) -> Result<(), &'static str> {
         match self.input.take() {
             Some(Input::Frame(frame)) => self.read(frame, turn)?,
-            Some(Input::Verdict(mechanism, verdict)) => {
-                self.advance(mechanism, Progress::after(mechanism, verdict), turn)?;
+            Some(Input::Decision(mechanism, decision)) => {
+                self.advance(mechanism, Progress::after(mechanism, decision), turn)?;
             }
             None => {}
         }
@@ -138,8 +140,8 @@ impl Login {
         }
     }
 
-    fn read(&mut self, frame: Bytes, turn: &mut Turn<'_>) -> Result<(), &'static str> {
-        let (mut asked, content) = Asked::read(turn.now.instant, frame, self.expects_bare_token());
+    fn read(&mut self, frame: Bytes, turn: &mut GateContext<'_>) -> Result<(), &'static str> {
+        let (mut asked, content) = LoginFrame::read(turn.now.instant, frame, self.expects_bare_token());
         if let Some(header) = &mut asked.header {
             self.client_id = std::mem::take(&mut header.client_id).chars().take(KEPT_CLIENT_ID_CHARS).collect();
         }
@@ -149,7 +151,7 @@ impl Login {
             (Phase::Greeting(_) | Phase::Serving, Content::Handshake(name)) => return self.shake_hands(&name, turn),
             (Phase::Exchanging(mechanism, exchange), Content::Token(token)) => {
                 let (image, origin) = (self.shared.directory.image(), &turn.state.origin);
-                let around = Surroundings {
+                let around = LoginContext {
                     now: turn.now.wall,
                     image: &image,
                     settings: &self.settings,
@@ -175,7 +177,7 @@ impl Login {
         Ok(())
     }
 
-    fn shake_hands(&mut self, name: &str, turn: &mut Turn<'_>) -> Result<(), &'static str> {
+    fn shake_hands(&mut self, name: &str, turn: &mut GateContext<'_>) -> Result<(), &'static str> {
         let enabled = &self.settings.mechanisms;
         self.mechanism = enabled.iter().copied().find(|mechanism| mechanism.name() == name);
         let Some(mechanism) = self.mechanism else {
@@ -189,7 +191,12 @@ impl Login {
         send(self.asked.handshake(ErrorCode::None, enabled), turn)
     }
 
-    fn advance(&mut self, mechanism: SaslMechanism, next: Progress, turn: &mut Turn<'_>) -> Result<(), &'static str> {
+    fn advance(
+        &mut self,
+        mechanism: SaslMechanism,
+        next: Progress,
+        turn: &mut GateContext<'_>,
+    ) -> Result<(), &'static str> {
         match next {
             Progress::Challenge(exchange, token) => {
                 self.phase = Phase::Exchanging(mechanism, exchange);
@@ -220,7 +227,7 @@ impl Login {
         mechanism: SaslMechanism,
         identity: Identity,
         token: Vec<u8>,
-        turn: &mut Turn<'_>,
+        turn: &mut GateContext<'_>,
     ) -> Result<(), &'static str> {
         let mut session = Session::new(turn.now, mechanism, identity, self.settings.max_lifetime(mechanism));
         let is_other = self.session.as_ref().is_some_and(|previous| !previous.is_continued_by(&session));
@@ -237,7 +244,7 @@ impl Login {
         send(answer, turn)
     }
 
-    fn refuse(&mut self, refusal: Refusal, answer: Option<Frame>, turn: &mut Turn<'_>) {
+    fn refuse(&mut self, refusal: Refusal, answer: Option<Frame>, turn: &mut GateContext<'_>) {
         self.report_refusal(refusal, turn);
         self.fail(answer);
     }
@@ -250,7 +257,7 @@ impl Login {
     }
 }
 
-fn send(answer: Option<Frame>, turn: &mut Turn<'_>) -> Result<(), &'static str> {
+fn send(answer: Option<Frame>, turn: &mut GateContext<'_>) -> Result<(), &'static str> {
     turn.out.push(ConnectionEffect::Send(answer.ok_or("the response cannot be written")?));
     Ok(())
 }

@@ -5,41 +5,41 @@ use std::sync::Arc;
 use kafka_protocol::messages::ApiKey;
 use millrace_types::SaslMechanism;
 
-use super::Turn;
+use super::GateContext;
 use super::phases::Login;
 use crate::audit::{AuditEvent, Decision};
 use crate::connection::ConnectionEffect;
 use crate::login::{LoginResult, Refusal};
 
 impl Login {
-    pub(super) fn count(&self, result: LoginResult, turn: &mut Turn<'_>) {
+    pub(super) fn count(&self, result: LoginResult, turn: &mut GateContext<'_>) {
         turn.out.push(ConnectionEffect::LoginEnded(self.mechanism, result));
     }
 
-    pub(super) fn report_refusal(&self, refusal: Refusal, turn: &mut Turn<'_>) {
+    pub(super) fn report_refusal(&self, refusal: Refusal, turn: &mut GateContext<'_>) {
         self.report(LoginResult::Refused, refusal.reason, turn);
         let key = self.asked.served().map_or(ApiKey::SaslAuthenticate, |(key, _)| key);
         self.audit(key, refusal, turn);
     }
 
-    pub(super) fn report_undecided(&self, reason: &'static str, turn: &mut Turn<'_>) {
+    pub(super) fn report_undecided(&self, reason: &'static str, turn: &mut GateContext<'_>) {
         self.report(LoginResult::Undecided, reason, turn);
     }
 
-    pub(super) fn report_end_of_session(&self, reason: &'static str, turn: &mut Turn<'_>) {
+    pub(super) fn report_end_of_session(&self, reason: &'static str, turn: &mut GateContext<'_>) {
         self.report(LoginResult::SessionEnded, reason, turn);
         self.audit(ApiKey::SaslAuthenticate, Refusal::of(turn.state.principal.name(), reason), turn);
     }
 
     /// The claimed user is left out of the log, because a client that has mixed up its settings sends its password there.
-    fn report(&self, result: LoginResult, reason: &'static str, turn: &mut Turn<'_>) {
+    fn report(&self, result: LoginResult, reason: &'static str, turn: &mut GateContext<'_>) {
         self.count(result, turn);
         let (connection, origin) = (turn.state.id.0, &turn.state.origin);
         let (client, listener, mechanism) = (&*origin.client_host, &*origin.listener, self.mechanism_name());
         tracing::info!(connection, client, listener, mechanism, reason, "closing a connection without a valid login");
     }
 
-    fn audit(&self, request: ApiKey, Refusal { user, reason }: Refusal, turn: &mut Turn<'_>) {
+    fn audit(&self, request: ApiKey, Refusal { user, reason }: Refusal, turn: &mut GateContext<'_>) {
         turn.out.push(ConnectionEffect::Audit(Box::new(AuditEvent {
             principal: turn.state.principal.clone(),
             host: Arc::clone(&turn.state.origin.client_host),

@@ -88,12 +88,12 @@ impl Hosts {
             let Some((_, due, seen)) = self.cores.get_mut(&at) else { continue };
             let changes = self.cluster.view(at).changes();
             let is_due = *due <= self.cluster.now.instant;
-            let is_news = std::mem::replace(seen, changes) != changes;
+            let is_changed = std::mem::replace(seen, changes) != changes;
             if is_due {
                 *due = Instant::NEVER;
                 self.step(at, GroupEvent::Timer);
             }
-            if is_news {
+            if is_changed {
                 self.step(at, GroupEvent::View);
             }
         }

@@ -33,7 +33,7 @@ impl Recorder {
             me: world.storage.me(),
             disk: Arc::new(world.storage.disk.clone()),
             journal: millrace_storage::SharedJournal::default(),
-            room: Arc::clone(&world.storage.room),
+            send_budget: Arc::clone(&world.storage.send_budget),
             timing: Settings::default(),
             has_peers: true,
         };

@@ -27,7 +27,7 @@ fn only_a_replica_without_peers_that_may_have_lost_its_disk_asks_the_store() {
     let is_seeded = |is_older, epoch, keys: &[ReplicaKey]| {
         let config = LogConfig { tier: Some(Arc::clone(&tier)), ..LogConfig::default() };
         let (voters, mut remembered) =
-            (keys.iter().map(|key| Voter { key: *key, role: VoterRole::Data }).collect(), Remembered::default());
+            (keys.iter().map(|key| Voter { key: *key, role: VoterRole::Data }).collect(), StoredHardState::default());
         remembered.hard_state.epoch = epoch;
         let log = LogToOpen { partition: TopicPartition::new(topic, 0), config, voters, remembered };
         Seeding::default().admit(log, is_older, &world.shared.directory.image(), &host).is_none()

@@ -1,7 +1,7 @@
 //! Tests of the start, stop and removal of partitions and coordinators.
 
 use millrace_metadata::CONSUMER_OFFSETS;
-use millrace_replica::{Part, ReplicaEvent};
+use millrace_replica::{ReplicaEvent, ReplicaKind};
 use millrace_storage::{CrashKind, Disk, DiskError, LogConfig, partition_dir};
 use millrace_types::{TopicId, TopicPartition};
 use uuid::Uuid;
@@ -25,7 +25,7 @@ fn start(world: &World, number: i32) -> SupervisorEvent {
 }
 
 fn retired() -> SupervisorEvent {
-    SupervisorEvent::Stopped { retired: Some((Part::Replica, Box::default())), is_flushed: false }
+    SupervisorEvent::Stopped { retired: Some((ReplicaKind::Replica, Box::default())), is_flushed: false }
 }
 
 /// Sets up a supervisor that runs `count` replicas.

@@ -35,12 +35,12 @@ struct Node {
 /// Brokers 1 to 3. The test controls time and messages.
 struct Cluster {
     nodes: BTreeMap<i32, Node>,
-    mail: VecDeque<(i32, MetadataEvent)>,
+    mailbox: VecDeque<(i32, MetadataEvent)>,
     /// Brokers whose messages are lost, in both directions.
     silent: BTreeSet<i32>,
     /// Input for the next broker that the test starts: the replicas and witnesses that it finds on disk although its
     /// metadata does not assign them to it.
-    left: Vec<(TopicPartition, millrace_replica::Part)>,
+    left: Vec<(TopicPartition, millrace_replica::ReplicaKind)>,
     /// Partitions that are on a disk without a running replica, until they are deleted.
     stored: Vec<TopicPartition>,
     /// The broker that hosts only witnesses, if there is one.
@@ -70,7 +70,7 @@ impl Cluster {
     fn new(witness: Option<i32>) -> Self {
         let mut cluster = Self {
             nodes: BTreeMap::new(),
-            mail: VecDeque::new(),
+            mailbox: VecDeque::new(),
             silent: BTreeSet::new(),
             left: Vec::new(),
             stored: Vec::new(),
@@ -136,16 +136,16 @@ impl Cluster {
                     if let Some(snapshot) = snapshot {
                         node.journal = snapshot;
                     }
-                    self.mail.push_back((id, MetadataEvent::Persisted { token, result: Ok(()) }));
+                    self.mailbox.push_back((id, MetadataEvent::Persisted { token, result: Ok(()) }));
                 }
                 MetadataEffect::Replace { token, snapshot } => {
                     node.journal = snapshot;
-                    self.mail.push_back((id, MetadataEvent::Persisted { token, result: Ok(()) }));
+                    self.mailbox.push_back((id, MetadataEvent::Persisted { token, result: Ok(()) }));
                 }
                 MetadataEffect::SendPeer { to, bytes } => {
                     if !self.silent.contains(&id) && !self.silent.contains(&to.0) {
                         let from = node.process;
-                        self.mail.push_back((to.0, MetadataEvent::PeerMessage { from, bytes }));
+                        self.mailbox.push_back((to.0, MetadataEvent::PeerMessage { from, bytes }));
                     }
                 }
                 MetadataEffect::Registered { start } => node.registered.push(start),
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     fn settle(&mut self) {
-        while let Some((id, event)) = self.mail.pop_front() {
+        while let Some((id, event)) = self.mailbox.pop_front() {
             self.step(id, event);
         }
     }
@@ -291,7 +291,7 @@ fn every_broker_deletes_the_offsets_of_a_deleted_topic_before_the_answer() {
     let topics = vec![TopicRef::Name("t".to_owned())];
     let token = cluster.send(2, Command::DeleteTopics(DeleteTopics { topics }));
     while cluster.answer(2, token).is_none() {
-        let (id, event) = cluster.mail.pop_front().expect("the answer comes when all brokers have the entry");
+        let (id, event) = cluster.mailbox.pop_front().expect("the answer comes when all brokers have the entry");
         cluster.step(id, event);
     }
     assert!(cluster.nodes.values().all(|node| node.forgotten == ["t"]), "any broker may have coordinators");

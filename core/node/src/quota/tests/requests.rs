@@ -15,7 +15,7 @@ fn records(bytes: usize) -> Bytes {
 }
 
 /// A topic `t` with one batch for each of `sizes`, and a connection.
-fn scene(sizes: &[usize]) -> (World, ConnectionId) {
+fn fixture(sizes: &[usize]) -> (World, ConnectionId) {
     let mut world = World::new(1);
     world.topic("t", 1, &[]);
     let connection = world.connect();
@@ -39,7 +39,7 @@ fn wait_out(world: &mut World, connection: ConnectionId, millis: i32) {
 #[test]
 pub(super) fn a_produce_is_answered_at_once_and_mutes_its_connection() {
     for version in [3, 9] {
-        let (mut world, connection) = scene(&[]);
+        let (mut world, connection) = fixture(&[]);
         world.limit_client(&[(ProducerByteRate, 1_000.0)]);
         let request = produce(-1, "t", &[(0, records(6_000))]);
         assert_eq!(world.request(connection, version, &request).throttle_time_ms, 0);
@@ -53,7 +53,7 @@ pub(super) fn a_produce_is_answered_at_once_and_mutes_its_connection() {
 
 #[test]
 fn held_requests_without_acknowledgement_begin_one_mute_after_another() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     world.limit_client(&[(ProducerByteRate, 1_000.0)]);
     world.send(connection, 12, 0, &fetch("t", &[(0, 0)]));
     (1..=2).for_each(|id| world.send(connection, 9, id, &produce(0, "t", &[(0, records(15_000))])));
@@ -74,7 +74,7 @@ fn held_requests_without_acknowledgement_begin_one_mute_after_another() {
 #[test]
 fn a_changed_quota_ends_the_mute() {
     for rates in [&[(ProducerByteRate, 1e6)][..], &[]] {
-        let (mut world, connection) = scene(&[]);
+        let (mut world, connection) = fixture(&[]);
         world.limit_client(&[(ProducerByteRate, 1.0)]);
         let request = produce(1, "t", &[(0, records(10_000))]);
         assert_eq!(world.request(connection, 9, &request).throttle_time_ms, 3_600_000);
@@ -90,7 +90,7 @@ fn a_changed_quota_ends_the_mute() {
 
 #[test]
 fn a_fetch_reads_at_most_a_window_but_at_least_a_batch() {
-    let (mut world, connection) = scene(&[4_000, 4_000, 4_000, 50_000]);
+    let (mut world, connection) = fixture(&[4_000, 4_000, 4_000, 50_000]);
     world.limit_client(&[(ConsumerByteRate, 1_000.0)]);
     let response = world.request(connection, 12, &fetch("t", &[(0, 0)]).with_min_bytes(1 << 20));
     assert_eq!((fetched(&response), response.throttle_time_ms), (2 * records(4_000).len(), 0));
@@ -101,7 +101,7 @@ fn a_fetch_reads_at_most_a_window_but_at_least_a_batch() {
 
 #[test]
 fn a_fetch_over_the_quota_is_empty_and_keeps_its_session() {
-    let (mut world, greedy) = scene(&[20_000]);
+    let (mut world, greedy) = fixture(&[20_000]);
     world.limit_client(&[(ConsumerByteRate, 1_000.0)]);
     let (old, new) = (world.connect(), world.connect());
     let in_session = |id, epoch, offset| fetch("t", &[(0, offset)]).with_session_id(id).with_session_epoch(epoch);
@@ -119,7 +119,7 @@ fn a_fetch_over_the_quota_is_empty_and_keeps_its_session() {
 
 #[test]
 pub(super) fn a_fetch_that_has_waited_gets_records() {
-    let (mut world, greedy) = scene(&[20_000]);
+    let (mut world, greedy) = fixture(&[20_000]);
     world.limit_client(&[(ConsumerByteRate, 1_000.0)]);
     let (late, request) = (world.connect(), fetch("t", &[(0, 0)]));
     world.request(greedy, 12, &request);
@@ -130,7 +130,7 @@ pub(super) fn a_fetch_that_has_waited_gets_records() {
 
 #[test]
 fn thread_time_mutes_every_connection_of_the_client() {
-    let (mut world, connection) = scene(&[]);
+    let (mut world, connection) = fixture(&[]);
     let request = MetadataRequest::default();
     assert!(!world.connection(connection).is_timed());
     world.limit_client(&[(RequestPercentage, 1.0)]);

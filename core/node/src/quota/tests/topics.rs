@@ -13,7 +13,7 @@ use crate::call::Answer;
 use crate::testing::{World, topic_name};
 
 /// A broker whose client may change 11 partitions at once, and then one per second.
-fn scene() -> World {
+fn fixture() -> World {
     let world = World::new(1);
     world.limit_client(&[(QuotaKey::ControllerMutationRate, 1.0)]);
     world
@@ -51,7 +51,7 @@ fn create(world: &mut World, version: i16, request: &CreateTopicsRequest) -> (Ve
 
 #[test]
 pub(super) fn topics_over_the_quota_are_refused() {
-    let (mut world, ok, over) = (scene(), ErrorCode::None, ThrottlingQuotaExceeded);
+    let (mut world, ok, over) = (fixture(), ErrorCode::None, ThrottlingQuotaExceeded);
     let request = creation(&[("a", 8, 1), ("b", 8, 1), ("c", 1, 1)]);
     assert_eq!(create(&mut world, 6, &request), (vec![ok, ok, over], 5_000));
     assert_eq!(create(&mut world, 7, &request), (vec![TopicAlreadyExists, TopicAlreadyExists, over], 5_000));
@@ -74,7 +74,7 @@ pub(super) fn topics_over_the_quota_are_refused() {
 
 #[test]
 fn topics_that_are_not_created_cost_nothing() {
-    let mut world = scene();
+    let mut world = fixture();
     assert_eq!(create(&mut world, 6, &creation(&[("a", 50, 9)])), (vec![InvalidReplicationFactor], 0));
     let request = creation(&[("a", 50, 1)]);
     assert_eq!(create(&mut world, 6, &request.clone().with_validate_only(true)), (vec![ErrorCode::None], 0));

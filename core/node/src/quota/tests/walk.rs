@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::quota::QuotaKey;
 use millrace_types::{Instant, Principal};
 
@@ -30,10 +30,10 @@ fn serve(throttle: &mut Throttle, quotas: &Quotas, now: Instant, key: ApiKey, ba
 }
 
 fn walk(seed: u64) {
-    let (world, mut dice) = (World::new(seed), Dice::congruential(seed));
+    let (world, mut rng) = (World::new(seed), SeededRng::congruential(seed));
     world.limit_client(&[QuotaKey::ProducerByteRate, QuotaKey::ConsumerByteRate].map(|key| (key, QUOTA as f64)));
     let key = if seed.is_multiple_of(2) { ApiKey::Produce } else { ApiKey::Fetch };
-    let (count, largest) = (1 + dice.below(8), [2_000, 50_000, 300_000][seed as usize / 2 % 3]);
+    let (count, largest) = (1 + rng.below(8), [2_000, 50_000, 300_000][seed as usize / 2 % 3]);
     let mut connections: Vec<_> = (0..count).map(|_| (Instant::ZERO, Throttle::default(), 0)).collect();
     let (quotas, mut total) = (&world.shared.quotas, 0);
     loop {
@@ -44,11 +44,10 @@ fn walk(seed: u64) {
         }
         throttle.wake(quotas, now);
         if !throttle.is_muted() {
-            let bytes = serve(throttle, quotas, now, key, 1 + dice.below(largest) as usize) as u64;
+            let bytes = serve(throttle, quotas, now, key, 1 + rng.below(largest) as usize) as u64;
             (total, *served) = (total + bytes, *served + bytes);
         }
-        *next =
-            if throttle.is_muted() { throttle.deadline() } else { now.after(Duration::from_millis(dice.below(20))) };
+        *next = if throttle.is_muted() { throttle.deadline() } else { now.after(Duration::from_millis(rng.below(20))) };
         // Besides the quota, there is the first burst, and one request of each connection that it has yet to wait for.
         let allowed = QUOTA * (now.since(Instant::ZERO).as_secs() + 13) + count * largest;
         assert!(total <= allowed, "seed {seed}: {total} bytes at {now:?}, where {allowed} are allowed");

@@ -1,5 +1,5 @@
-//! The members for which compaction keeps tombstones and markers (compaction K9). Without that, a slow copy of the log
-//! could be restarted for ever.
+//! The members for which compaction keeps tombstones and transaction markers (compaction K9). Without that, a slow copy
+//! of the log could be restarted for ever.
 
 use litemap::LiteMap;
 use millrace_mutation::mutation;
@@ -31,9 +31,9 @@ impl Member {
 
 /// The other members that have a log.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Awaited(LiteMap<ReplicaKey, Member>);
+pub(super) struct FetchedOffsets(LiteMap<ReplicaKey, Member>);
 
-impl Awaited {
+impl FetchedOffsets {
     /// A replica that was keeping tombstones does not know for whom. So it waits for each member's first fetch.
     pub(super) fn of_new_leader(state: &State) -> Self {
         let unknown =
@@ -67,20 +67,20 @@ impl Awaited {
             let member = self.0.entry(key).or_default();
             let is_behind = member.offset < Some(state.log.end());
             member.stuck_since = is_behind.then(|| member.stuck_since.unwrap_or(now));
-            member.is_given_up = patience_ends(member, state) <= now;
+            member.is_given_up = timeout_ends(member, state) <= now;
         }
         state.copying.keep_tombstones(self.0.values().any(Member::is_copying));
     }
 
     pub(super) fn deadline(&self, state: &State) -> Instant {
         let awaited = self.0.values().filter(|member| !member.is_given_up && state.copying.own().compared > 0);
-        awaited.map(|member| patience_ends(member, state)).min().unwrap_or(Instant::NEVER)
+        awaited.map(|member| timeout_ends(member, state)).min().unwrap_or(Instant::NEVER)
     }
 }
 
 impl Leader {
-    /// Returns the offset below which the leader may remove tombstones and markers without forcing a reachable member
-    /// to copy the log.
+    /// Returns the offset below which the leader may remove tombstones and transaction markers without forcing a
+    /// reachable member to copy the log.
     #[mutation(RemoveAheadOfMembers => Offset::MAX)]
     pub(crate) fn removal_limit(&self, state: &State) -> Offset {
         let member = |key| self.awaited.0.get(&key).copied().unwrap_or_default();
@@ -96,6 +96,6 @@ fn others(state: &State) -> impl Iterator<Item = ReplicaKey> + '_ {
 }
 
 #[mutation(AwaitForEver => Instant::NEVER)]
-fn patience_ends(member: &Member, state: &State) -> Instant {
-    member.stuck_since.map_or(Instant::NEVER, |since| since.after(state.settings().copy_patience))
+fn timeout_ends(member: &Member, state: &State) -> Instant {
+    member.stuck_since.map_or(Instant::NEVER, |since| since.after(state.settings().copy_timeout))
 }

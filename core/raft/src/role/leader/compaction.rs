@@ -46,7 +46,7 @@ fn has_same_records(prefix: Prefix, request: &FetchRequest, state: &State) -> bo
 }
 
 /// Whether the leader has removed nothing since the follower began its copy. Only then do the records that the follower
-/// has copied so far still have their tombstones and markers in the leader's log.
+/// has copied so far still have their tombstones and transaction markers in the leader's log.
 #[mutation(CopyAcrossRemovals => true)]
 fn is_unchanged(since: u64, removals: u64) -> bool {
     since == removals

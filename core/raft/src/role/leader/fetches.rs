@@ -142,12 +142,14 @@ impl Leader {
         }
         let upto = limit.unwrap_or(position.offset).max(position.offset);
         let newest = newest_epoch_for(limit, state);
-        let is_new =
-            |marker: &EpochStart| marker.epoch > position.epoch && marker.epoch <= newest && marker.start <= upto;
+        let is_new = |epoch_marker: &EpochStart| {
+            epoch_marker.epoch > position.epoch && epoch_marker.epoch <= newest && epoch_marker.start <= upto
+        };
         let epochs = state.log.epochs();
-        let markers = if position.epoch < newest { epochs.starts().filter(is_new).collect() } else { Vec::new() };
-        let has_update = upto > position.offset || !markers.is_empty() || self.has_update(follower, request, state);
-        has_update.then_some(FetchBody::Records { upto, markers, spans: Vec::new() })
+        let epoch_markers = if position.epoch < newest { epochs.starts().filter(is_new).collect() } else { Vec::new() };
+        let has_update =
+            upto > position.offset || !epoch_markers.is_empty() || self.has_update(follower, request, state);
+        has_update.then_some(FetchBody::Records { upto, epoch_markers, spans: Vec::new() })
     }
 
     /// Returns the offset up to which the log may be sent to replica `key`, or `None` if nothing may be sent yet.
@@ -201,9 +203,12 @@ impl State {
     /// Lets a data replica whose log matches this one skip the records that are in the store (rule B8).
     fn tail_for(&self, follower: ReplicaKey, request: &FetchRequest) -> Option<FetchBody> {
         let tail = self.log.tiers().tail_for(request.log_start, request.position.offset)?;
-        let is_skipped = |marker: &EpochStart| marker.epoch > request.position.epoch && marker.start <= tail.offset;
+        let is_skipped = |epoch_marker: &EpochStart| {
+            epoch_marker.epoch > request.position.epoch && epoch_marker.start <= tail.offset
+        };
         let has_log = !self.configuration().is_witness(follower);
-        has_log.then(|| FetchBody::Tail { tail, markers: self.log.epochs().starts().filter(is_skipped).collect() })
+        has_log
+            .then(|| FetchBody::Tail { tail, epoch_markers: self.log.epochs().starts().filter(is_skipped).collect() })
     }
 
     /// The tiered offset, if the follower needs it and knows another one.
@@ -278,7 +283,7 @@ fn can_truncate(request: &FetchRequest, end: Offset) -> bool {
     end >= request.log_start
 }
 
-/// Returns the newest epoch whose start marker may be sent to a follower.
+/// Returns the newest epoch whose epoch marker may be sent to a follower.
 ///
 /// `limit` is the offset up to which the log may be sent to that follower. It is `None` for a witness (a voter without
 /// records) until the data replicas have acknowledged the current epoch. The result is then 0: the witness gets no

@@ -73,7 +73,7 @@ impl Leader {
         self.held_by_majority(next, state) >= self.commit
     }
 
-    /// Whether the voter durably holds the start marker of the leader's epoch.
+    /// Whether the voter durably holds the epoch marker of the leader's epoch.
     #[mutation(ChangeBeforeEpoch => true)]
     fn is_in_epoch(&self, key: ReplicaKey, state: &State) -> bool {
         self.match_of(key, state).is_some()

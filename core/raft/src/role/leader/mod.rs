@@ -26,15 +26,15 @@ use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, Offset};
 
 use crate::configuration::Configuration;
-use crate::counters::End;
+use crate::counters::ResignReason;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::state::State;
-use awaited::Awaited;
+use awaited::FetchedOffsets;
 use confirmation::Confirmation;
 use in_sync::InSync;
 pub use members::ChangeBlocked;
-use newcomers::Newcomers;
-use news::WatermarkNews;
+use newcomers::NewMembers;
+use news::WatermarkUpdate;
 use pause::Pauses;
 use probes::Probes;
 use progress::Progress;
@@ -51,10 +51,10 @@ pub(crate) struct Leader {
     commit: Option<Offset>,
     /// The replicas that have fetched in this epoch.
     progress: LiteMap<ReplicaKey, Progress>,
-    newcomers: Newcomers,
+    newcomers: NewMembers,
     in_sync: InSync,
-    news: WatermarkNews,
-    awaited: Awaited,
+    news: WatermarkUpdate,
+    awaited: FetchedOffsets,
     confirmation: Confirmation,
     probes: Probes,
     pauses: Pauses,
@@ -76,7 +76,7 @@ pub(crate) struct Leader {
 /// Why a leader resigns, and the successor that it has chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Resignation {
-    pub(crate) why: End,
+    pub(crate) why: ResignReason,
     pub(crate) successor: Option<ReplicaKey>,
 }
 
@@ -95,10 +95,10 @@ impl Leader {
             since: now,
             commit: None,
             progress: LiteMap::with_capacity(members.members().count().saturating_sub(1)),
-            newcomers: Newcomers::of_new_leader(members),
+            newcomers: NewMembers::of_new_leader(members),
             in_sync: InSync::of_new_leader(now, state),
-            news: WatermarkNews::new(state.log.high_watermark()),
-            awaited: Awaited::of_new_leader(state),
+            news: WatermarkUpdate::new(state.log.high_watermark()),
+            awaited: FetchedOffsets::of_new_leader(state),
             confirmation: Confirmation::default(),
             probes: Probes::default(),
             pauses: Pauses::default(),

@@ -9,7 +9,7 @@ use crate::identity::ReplicaKey;
 
 /// For each new member or voter, the first configuration that gives it this role.
 #[derive(Debug, Clone)]
-pub(super) struct Newcomers {
+pub(super) struct NewMembers {
     /// New members. Their acknowledgements count only when they know of their membership. Earlier acknowledgements may
     /// refer to the log of a previous membership, which the replica has discarded since.
     joined: BTreeMap<ReplicaKey, ConfigurationId>,
@@ -18,7 +18,7 @@ pub(super) struct Newcomers {
     promoted: BTreeMap<ReplicaKey, ConfigurationId>,
 }
 
-impl Newcomers {
+impl NewMembers {
     pub(super) fn of_new_leader(members: &Configuration) -> Self {
         let joined = untrusted(members).into_iter().map(|key| (key, members.id)).collect();
         Self { joined, promoted: BTreeMap::new() }

@@ -9,7 +9,7 @@ use millrace_types::{Instant, Offset};
 
 /// The last rise of the high watermark.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct WatermarkNews {
+pub(super) struct WatermarkUpdate {
     high_watermark: Offset,
     /// A rise before this time makes the partition busy.
     busy_until: Instant,
@@ -17,7 +17,7 @@ pub(super) struct WatermarkNews {
     is_held: bool,
 }
 
-impl WatermarkNews {
+impl WatermarkUpdate {
     pub(super) fn new(high_watermark: Offset) -> Self {
         Self { high_watermark, ..Self::default() }
     }
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn a_rise_waits_only_if_it_follows_another_closely() {
-        let (mut news, at) = (WatermarkNews::new(0), |millis: u64| Instant::from_micros(millis * 1_000));
+        let (mut news, at) = (WatermarkUpdate::new(0), |millis: u64| Instant::from_micros(millis * 1_000));
         let mut settle = |millis, high_watermark| {
             news.settle(at(millis), high_watermark, Duration::from_millis(100));
             news.is_held().then(|| news.deadline())
@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn without_a_delay_nothing_waits() {
-        let mut news = WatermarkNews::new(0);
+        let mut news = WatermarkUpdate::new(0);
         for high_watermark in 1..3 {
             news.settle(Instant::ZERO, high_watermark, Duration::ZERO);
             assert!(!news.is_held());

@@ -12,11 +12,11 @@ use super::Leader;
 use crate::identity::ReplicaKey;
 use crate::state::State;
 
-/// The time between two pauses is this many times the first one, and at least [`LEAST_REST`].
-const REST: u32 = 10;
-const LEAST_REST: Duration = Duration::from_millis(100);
+/// The time between two pauses is this many times the first one, and at least [`MIN_REST`].
+const REST_FACTOR: u32 = 10;
+const MIN_REST: Duration = Duration::from_millis(100);
 /// A pause that has reached its target lasts for the host's present turn, in which it can change the members.
-const LAST_MOMENT: Duration = Duration::from_micros(1);
+const FINAL_TURN_TIME: Duration = Duration::from_micros(1);
 
 /// The pauses of one leader.
 #[derive(Debug, Clone, Default)]
@@ -40,14 +40,14 @@ struct Pause {
 
 /// Tries whether a pause would succeed, without making one. So a replica that hangs, or is far behind, causes none.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Pace {
+pub(super) struct PauseTrial {
     /// The commit that the replica has to reach, and by when.
     trial: Option<(Offset, Instant)>,
     /// Whether it has reached the last one in time.
     is_kept: bool,
 }
 
-impl Pace {
+impl PauseTrial {
     fn settle(&mut self, now: Instant, matched: Option<Offset>, next: (Offset, Instant)) {
         let (target, until) = *self.trial.get_or_insert(next);
         if matched >= Some(target) || until < now {
@@ -102,7 +102,7 @@ impl Leader {
         if let Some(pause) = self.pauses.running.filter(|pause| !pause.is_reached)
             && self.awaited_by_pause(pause.target, state).next().is_none()
         {
-            self.pauses.running = Some(Pause { until: now.after(LAST_MOMENT), is_reached: true, ..pause });
+            self.pauses.running = Some(Pause { until: now.after(FINAL_TURN_TIME), is_reached: true, ..pause });
         }
     }
 
@@ -132,5 +132,5 @@ impl Leader {
 /// A learner whose promotion is blocked thus costs a tenth of the time.
 #[mutation(PauseWithoutRest => Duration::ZERO)]
 fn rest_after(pause: Duration) -> Duration {
-    (pause * REST).max(LEAST_REST)
+    (pause * REST_FACTOR).max(MIN_REST)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, LeaderEpoch, Offset};
 
-use super::pause::Pace;
+use super::pause::PauseTrial;
 use super::stream::Stream;
 use crate::configuration::ConfigurationId;
 use crate::message::FetchRequest;
@@ -28,13 +28,13 @@ struct Lag {
 pub(crate) struct Progress {
     incarnation: Incarnation,
     /// The offset up to which the replica durably holds the leader's log. `None` until the replica has acknowledged the
-    /// start marker of the leader's epoch.
+    /// epoch marker of the leader's epoch.
     matched: Option<Offset>,
     is_recovering: bool,
     /// Whether the replica's last fetch named a twin of one of the leader's epochs (rule R24).
     is_in_twin_epoch: bool,
-    /// Whether the replica has reported that it is unfit to lead.
-    is_unfit: bool,
+    /// Whether the replica has reported that it is ineligible to lead.
+    is_ineligible: bool,
     /// The id of the replica's durable configuration.
     configuration: ConfigurationId,
     /// The replica's durable log start offset.
@@ -47,7 +47,7 @@ pub(crate) struct Progress {
     is_waiting: bool,
     /// Set while responses may follow each other without a fetch; never while a fetch waits.
     stream: Option<Stream>,
-    pub(super) pace: Pace,
+    pub(super) pace: PauseTrial,
     /// The numbers of its first and its latest fetch, among all that the leader has got.
     fetches: (u64, u64),
     /// The last probe that it has answered.
@@ -62,14 +62,14 @@ impl Progress {
             matched: None,
             is_recovering: false,
             is_in_twin_epoch: false,
-            is_unfit: false,
+            is_ineligible: false,
             configuration: ConfigurationId::default(),
             log_start: 0,
             has_fetched: false,
             request: None,
             is_waiting: false,
             stream: None,
-            pace: Pace::default(),
+            pace: PauseTrial::default(),
             fetches: (first_fetch, first_fetch),
             probed: 0,
             lag: None,
@@ -88,8 +88,8 @@ impl Progress {
         self.is_recovering
     }
 
-    pub(super) const fn is_unfit(&self) -> bool {
-        self.is_unfit
+    pub(super) const fn is_ineligible(&self) -> bool {
+        self.is_ineligible
     }
 
     pub(super) const fn configuration(&self) -> ConfigurationId {
@@ -151,7 +151,7 @@ impl Progress {
         self.fetched_recovering(request.recovering);
         self.configuration = request.configuration;
         self.log_start = request.log_start;
-        self.is_unfit = request.unfit;
+        self.is_ineligible = request.ineligible;
         self.request = Some(request);
         self.has_fetched = true;
     }

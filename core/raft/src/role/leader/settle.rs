@@ -3,7 +3,7 @@
 use millrace_types::Instant;
 
 use super::{Leader, Resignation};
-use crate::counters::End;
+use crate::counters::ResignReason;
 use crate::effect::Effect;
 use crate::state::State;
 
@@ -12,12 +12,12 @@ impl Leader {
     pub(crate) fn settle(&mut self, now: Instant, state: &mut State, out: &mut Vec<Effect>) -> Option<Resignation> {
         self.establish_configuration(state);
         if self.quorum_deadline(state) <= now {
-            return Some(Resignation { why: End::NoMajority, successor: None });
+            return Some(Resignation { why: ResignReason::NoMajority, successor: None });
         }
         self.settle_pause(now, state);
         self.update_commit(state);
         if self.cannot_commit(state) {
-            return Some(Resignation { why: End::TooManyRecover, successor: None });
+            return Some(Resignation { why: ResignReason::TooManyRecover, successor: None });
         }
         let has_changed = self.update_in_sync(now, state);
         self.update_high_watermark(state);

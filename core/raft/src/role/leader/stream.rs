@@ -16,7 +16,7 @@ use crate::state::State;
 /// The memory of a response besides its records, so that the window also bounds the number of small ones.
 const OVERHEAD: usize = 256;
 /// A window opens in at most so many steps.
-const MARKS: usize = 128;
+const MAX_WINDOW_STEPS: usize = 128;
 
 /// A host sends a backlog on a connection of its own, and a stream must keep to one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Stream {
     }
 
     #[mutation(StreamWithoutWindow => true)]
-    fn has_room(&self, window: usize) -> bool {
+    fn has_capacity(&self, window: usize) -> bool {
         self.marked_bytes() + self.unmarked < window
     }
 
@@ -87,7 +87,7 @@ impl Stream {
             (self.serving, self.kind) = (None, Kind::Backlog);
         }
         self.unmarked += bytes + OVERHEAD;
-        if self.unmarked >= window / MARKS {
+        if self.unmarked >= window / MAX_WINDOW_STEPS {
             self.marks.push((offsets.end, std::mem::take(&mut self.unmarked)));
         }
     }
@@ -126,11 +126,11 @@ impl Leader {
         response: &FetchResponse,
         state: &State,
     ) -> bool {
-        let FetchBody::Records { upto, markers, .. } = &response.body else { return false };
+        let FetchBody::Records { upto, epoch_markers, .. } = &response.body else { return false };
         request.stream != 0
             && state.settings().stream_window > 0
             && state.may_confirm(to)
-            && markers.is_empty()
+            && epoch_markers.is_empty()
             && response.position.epoch == response.epoch
             && response.compacted == Compacted::default()
             && (self.in_sync.is_full(to) || (*upto > response.position.offset && !state.configuration().is_witness(to)))
@@ -148,7 +148,7 @@ impl Leader {
                 && stream.sent < state.log.end()
                 && (stream.kind == Kind::Live) == self.in_sync.is_full(follower.key)
         };
-        progress.stream().filter(is_due).filter(|stream| stream.has_room(state.settings().stream_window))?;
+        progress.stream().filter(is_due).filter(|stream| stream.has_capacity(state.settings().stream_window))?;
         let request = progress.fetch_ahead()?;
         let has_records =
             |body: &FetchBody| matches!(body, FetchBody::Records { upto, .. } if *upto > request.position.offset);

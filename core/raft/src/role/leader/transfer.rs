@@ -6,7 +6,7 @@ use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
 
 use super::{Leader, Resignation};
-use crate::counters::End;
+use crate::counters::ResignReason;
 use crate::effect::Effect;
 use crate::identity::ReplicaKey;
 use crate::state::State;
@@ -40,7 +40,7 @@ impl Leader {
     ) -> Option<Resignation> {
         let Transfer { to, until } = self.transfer?;
         if self.holds_everything(to, state) {
-            return Some(Resignation { why: End::HandedOver, successor: Some(to) });
+            return Some(Resignation { why: ResignReason::HandedOver, successor: Some(to) });
         }
         if until <= now {
             self.transfer = None;
@@ -54,10 +54,10 @@ impl Leader {
         self.match_of(key, state) == Some(state.log.end())
     }
 
-    /// Whether replica `key` may be the successor, meaning that it has not reported itself as unfit to lead.
-    #[mutation(TransferToUnfit => true)]
+    /// Whether replica `key` may be the successor, meaning that it has not reported itself as ineligible to lead.
+    #[mutation(TransferToIneligible => true)]
     fn is_fit(&self, key: ReplicaKey) -> bool {
-        !self.progress.get(&key).is_some_and(|progress| progress.is_unfit())
+        !self.progress.get(&key).is_some_and(|progress| progress.is_ineligible())
     }
 
     /// Whether the leader accepts appends. It refuses them during a transfer, so that the successor can catch up.

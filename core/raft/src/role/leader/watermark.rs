@@ -23,7 +23,7 @@ impl Leader {
     }
 
     /// Returns the offset up to which replica `key` durably holds this leader's log, or `None` if the replica has not
-    /// acknowledged the start marker of the current epoch.
+    /// acknowledged the epoch marker of the current epoch.
     pub(crate) fn match_of(&self, key: ReplicaKey, state: &State) -> Option<Offset> {
         if key == state.key() {
             return state.own_match();
@@ -33,7 +33,7 @@ impl Leader {
 
     /// The offset up to which a majority of the voters in the configuration `of` holds the log.
     ///
-    /// A voter counts only once it holds the start marker of the current epoch. So no record of an earlier epoch is
+    /// A voter counts only once it holds the epoch marker of the current epoch. So no record of an earlier epoch is
     /// committed just by counting its copies (Raft 5.4.2).
     pub(super) fn held_by_majority(&self, of: &Configuration, state: &State) -> Option<Offset> {
         let held = of.voters.iter().filter_map(|voter| self.match_of(voter.key, state));
@@ -105,7 +105,7 @@ impl Leader {
 }
 
 impl State {
-    /// Returns the offset up to which this replica's own log is durable, or `None` until the start marker of the
+    /// Returns the offset up to which this replica's own log is durable, or `None` until the epoch marker of the
     /// current epoch is durable.
     pub(crate) fn own_match(&self) -> Option<Offset> {
         let held = self.acknowledged();

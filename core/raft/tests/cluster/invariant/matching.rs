@@ -27,10 +27,10 @@ pub(super) fn check(ghost: &mut Ghost, host: &Host, from: Offset, end: Offset) -
         }
     }
     let Some(raft) = &host.raft else { return Ok(()) };
-    for marker in raft.epochs().rev().take(2) {
-        let start = *ghost.starts.entry(marker.epoch).or_insert(marker.start);
-        if start != marker.start {
-            return Err(format!("epoch {} begins at {start} and at {}", marker.epoch, marker.start));
+    for epoch_marker in raft.epochs().rev().take(2) {
+        let start = *ghost.starts.entry(epoch_marker.epoch).or_insert(epoch_marker.start);
+        if start != epoch_marker.start {
+            return Err(format!("epoch {} begins at {start} and at {}", epoch_marker.epoch, epoch_marker.start));
         }
     }
     Ok(())

@@ -5,7 +5,7 @@
 //! | `election.rs` | I1: one leader per epoch | Raft 5.2 |
 //! | `matching.rs` | I2: an offset and an epoch identify a record and everything before it | Raft 5.3 |
 //! | `completeness.rs` | I3: committed records are in the log of every later leader, and never change | Raft 5.4 |
-//! | `markers.rs` | I4: after recovery no epoch begins above the log's end | rule R8 |
+//! | `epoch_markers.rs` | I4: after recovery no epoch begins above the log's end | rule R8 |
 //! | `acked.rs` | I5, I8: records below the high watermark are in the log of every later leader, and followers have the same ones | KIP-101, KIP-966 |
 //! | `latest.rs` | I6: the latest offset never falls | KIP-207 |
 //! | `unclean.rs` | I7: votes and acknowledgements of a recovering replica do not count | KIP-966 |
@@ -23,9 +23,9 @@ mod completeness;
 mod configurations;
 mod deletion;
 mod election;
+mod epoch_markers;
 mod incarnation;
 mod latest;
-mod markers;
 mod matching;
 mod unclean;
 mod watermark;
@@ -125,7 +125,7 @@ impl World {
 
     /// Checks the state that host `at` has restored at startup.
     pub(crate) fn check_boot(&mut self, at: usize, restored: &Restored) {
-        self.judge("I4", markers::check(restored));
+        self.judge("I4", epoch_markers::check(restored));
         let grows = incarnation::check(&mut self.ghost, &self.hosts[at]);
         self.judge("I9", grows);
     }

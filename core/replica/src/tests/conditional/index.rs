@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use millrace_protocol::{BatchHeader, Codec, HEADER_LEN, RawRecord};
-use millrace_storage::{CompactionConfig, Upkeep};
+use millrace_storage::{CompactionConfig, Scrubber};
 use millrace_types::TransactionFlow;
 
 use super::*;
@@ -13,7 +13,7 @@ use crate::tests::transactions::abort;
 
 /// Each segment holds one batch, so each batch needs a load of its own. No scrub runs.
 fn small_segments() -> LogConfig {
-    LogConfig { segment_bytes: 120, initial_segment_bytes: 120, upkeep: Upkeep::new(0), ..config(1_000) }
+    LogConfig { segment_bytes: 120, initial_segment_bytes: 120, integrity: Scrubber::new(0), ..config(1_000) }
 }
 
 #[test]

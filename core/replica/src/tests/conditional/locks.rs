@@ -40,7 +40,7 @@ pub(super) fn a_new_leader_gives_a_lease_its_whole_time() {
 }
 
 #[test]
-fn leases_end_once_a_full_disk_has_room_again() {
+fn leases_end_once_a_full_disk_has_capacity_again() {
     let config = LogConfig { segment_bytes: 12_000, initial_segment_bytes: 12_000, ..config(1 << 20) };
     let mut store = KvStore::of(Cluster::new(1, 1, config, 1));
     store.write(&(0..300).map(|n| format!("{n}= lease.ms=100")).collect::<Vec<_>>().join(", "), "at 0");

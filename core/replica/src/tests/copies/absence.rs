@@ -4,7 +4,7 @@ use millrace_raft::mutation::Mutation as RaftMutation;
 use millrace_storage::CrashKind;
 
 use super::*;
-use crate::FORCE_PATIENCE;
+use crate::FORCE_TIMEOUT;
 use crate::mutation::{Mutation, assert_noticed};
 
 /// All replicas have a value of the key `k`. One follower then stops, and misses the tombstone. Returns that follower.
@@ -102,15 +102,15 @@ fn a_delayed_response_does_not_skip_a_removed_tombstone() {
     let mut copies = Copies::new(1, 0);
     let (leader, _, slow) = copies.roles();
     copies.put("k", Some("old"));
-    let (room, instance) = (copies.cluster.room(leader), copies.cluster.nodes[slow].storage.me());
+    let (send_budget, instance) = (copies.cluster.send_budget(leader), copies.cluster.nodes[slow].storage.me());
     let (broker, last_frame) = (instance.key.broker, copies.cluster.now.instant);
     copies.cluster.run(10);
-    room.set_queued(broker, 1 << 30);
+    send_budget.set_queued(broker, 1 << 30);
     copies.cluster.step(leader, ReplicaEvent::SessionDown { broker, last_frame });
     copies.put("k", None);
     copies.pad(9);
     copies.purge(leader);
-    room.set_queued(broker, 0);
+    send_budget.set_queued(broker, 0);
     copies.cluster.run(100);
     copies.cluster.step(leader, ReplicaEvent::SessionUp(instance));
     copies.expect_everywhere(None);
@@ -128,7 +128,7 @@ fn a_forced_recovery_brings_the_older_value_back_everywhere() {
     [one, other].into_iter().for_each(|at| copies.compact(at));
     [one, other].into_iter().for_each(|at| copies.cluster.crash(at, CrashKind::Process));
     copies.cluster.start(survivor);
-    copies.cluster.run(u64::try_from(FORCE_PATIENCE.as_millis()).expect("small") + 100);
+    copies.cluster.run(u64::try_from(FORCE_TIMEOUT.as_millis()).expect("small") + 100);
     let voters = vec![copies.cluster.nodes[survivor].storage.me().key.broker];
     copies.cluster.step(survivor, ReplicaEvent::Force { token: 1, voters });
     copies.cluster.run_until("the survivor leads", |cluster| cluster.leader() == Some(survivor));

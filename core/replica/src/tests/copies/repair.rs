@@ -20,7 +20,7 @@ impl Copies {
     }
 
     pub(super) fn repairs(&self) -> u64 {
-        self.config.upkeep.snapshot().repaired.iter().map(|(ranges, _)| ranges).sum()
+        self.config.integrity.snapshot().repaired.iter().map(|(ranges, _)| ranges).sum()
     }
 
     /// Runs until `count` ranges have been repaired since the start of the test.
@@ -74,8 +74,8 @@ fn a_borrowed_value_is_compacted_before_its_tombstone_goes() {
     copies.expect_everywhere(None);
 }
 
-/// The leader lends the value and then falls silent. The other replica has removed the tombstone.
-fn a_repair_begins_again_with_another_lender() {
+/// The leader serves the value and then falls silent. The other replica has removed the tombstone.
+fn a_repair_begins_again_with_another_repair_source() {
     let mut copies = deleted();
     let (leader, hurt, other) = copies.roles();
     [hurt, other].into_iter().for_each(|at| copies.purge(at));
@@ -85,7 +85,7 @@ fn a_repair_begins_again_with_another_lender() {
     copies.cluster.run_until("the corruption is found", is_found);
     // The first response makes the replica plan the repair, and the second brings the first segment.
     for _ in 0..2 {
-        let is_reading = |cluster: &Cluster| format!("{:?}", cluster.nodes[leader].storage.work).contains("upkeep");
+        let is_reading = |cluster: &Cluster| format!("{:?}", cluster.nodes[leader].storage.work).contains("integrity");
         copies.cluster.run_until("the leader reads", is_reading);
         copies.cluster.work(leader);
     }
@@ -103,7 +103,7 @@ fn a_repair_from_another_compaction_keeps_deleted_keys_deleted() {
         (Mutation::BorrowAnyRange, a_repair_brings_no_value_back_whose_tombstone_is_removed),
         (Mutation::BorrowAnyRange, a_repair_takes_no_tombstone_away_from_its_value),
         (Mutation::StayCleanAfterRepair, a_borrowed_value_is_compacted_before_its_tombstone_goes),
-        (Mutation::BorrowFromAnyLender, a_repair_begins_again_with_another_lender),
+        (Mutation::RepairFromAnySource, a_repair_begins_again_with_another_repair_source),
     ];
     stories.iter().for_each(|(_, story)| story());
     assert_noticed("a_repair_from_another_compaction_keeps_deleted_keys_deleted", &stories);

@@ -23,7 +23,7 @@ struct Walk {
 
 impl Walk {
     fn roll(&mut self, sides: usize) -> usize {
-        usize::try_from(self.copies.cluster.dice.below(sides as u64)).expect("small")
+        usize::try_from(self.copies.cluster.rng.below(sides as u64)).expect("small")
     }
 
     fn append(&mut self, write: Write) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use millrace_storage::{LogConfig, LogView, TierSizes};
-use millrace_tier::{Entry, Footer, Manifest, MemoryStore, Name, Place, Request, Trouble};
+use millrace_tier::{Entry, Footer, Manifest, MemoryStore, Name, PartitionPath, Request, TieringProblem};
 use millrace_types::TierSettings;
 
 use crate::ReplicaEvent;
@@ -36,8 +36,8 @@ pub(super) fn config(settings: TierSettings) -> LogConfig {
     }
 }
 
-pub(super) fn place() -> Place {
-    Place::new(&settings().path, 0)
+pub(super) fn place() -> PartitionPath {
+    PartitionPath::new(&settings().path, 0)
 }
 
 pub(super) struct Stage {
@@ -63,8 +63,8 @@ impl Stage {
         self.cluster.view(at).log.clone()
     }
 
-    pub(super) fn trouble(&self, at: usize) -> Option<Trouble> {
-        self.cluster.view(at).tier_status()?.trouble.clone()
+    pub(super) fn problem(&self, at: usize) -> Option<TieringProblem> {
+        self.cluster.view(at).tier_status()?.problem.clone()
     }
 
     pub(super) fn configure(&mut self, config: &LogConfig) {

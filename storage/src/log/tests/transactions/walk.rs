@@ -46,7 +46,7 @@ impl Walk {
         self.log.view().set_high_watermark(self.high_watermark);
     }
 
-    /// Opens the log again: after a clean stop, after a crash, or after the loss of some sidecars and snapshots.
+    /// Opens the log again: after a clean stop, after a crash, or after the loss of some index files and snapshots.
     fn restart(&mut self, kind: i64) {
         if kind == 0 {
             finish(&mut self.log);
@@ -56,7 +56,7 @@ impl Walk {
                 self.disk.remove_file(&Path::new(DIR).join(name)).expect("removes");
             }
         }
-        let known = Known { flushed: Some(self.log.flushed_offset()), clean: true, ..Known::default() };
+        let known = RecoveryInput { flushed: Some(self.log.flushed_offset()), clean: true, ..RecoveryInput::default() };
         let (mut log, recovery) = open_known(&self.disk, small(), &known);
         recovery.flush.into_iter().for_each(|work| work.run().expect("flushes"));
         log.flushed(log.log_end());

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 /// Byte position of the length field in a batch. The length excludes the batch's first `BEFORE_LENGTH_ENDS` bytes.
 const LENGTH_AT: usize = 8;
@@ -104,9 +104,9 @@ impl Damage {
     ///
     /// # Errors
     /// The file cannot be read or written.
-    pub(crate) fn inflict(kind: Corruption, segment: Segment, dice: &mut Dice) -> io::Result<Self> {
+    pub(crate) fn inflict(kind: Corruption, segment: Segment, rng: &mut SeededRng) -> io::Result<Self> {
         let intact = batches(&segment)?;
-        Ok(Self { description: corrupt(kind, &segment, dice)?, segment, intact })
+        Ok(Self { description: corrupt(kind, &segment, rng)?, segment, intact })
     }
 
     /// Whether the segment has its former bytes again.
@@ -125,14 +125,14 @@ fn batches(segment: &Segment) -> io::Result<Vec<u8>> {
 ///
 /// # Errors
 /// The file cannot be written.
-pub(crate) fn corrupt(kind: Corruption, segment: &Segment, dice: &mut Dice) -> io::Result<String> {
+pub(crate) fn corrupt(kind: Corruption, segment: &Segment, rng: &mut SeededRng) -> io::Result<String> {
     let file = OpenOptions::new().read(true).write(true).open(&segment.path)?;
-    let place = dice.below(segment.used);
+    let place = rng.below(segment.used);
     let description = match kind {
         Corruption::Flip => {
             let mut byte = [0];
             file.read_exact_at(&mut byte, place)?;
-            let bit = dice.below(8);
+            let bit = rng.below(8);
             file.write_all_at(&[byte[0] ^ 1 << bit], place)?;
             format!("bit {bit} of byte {place} flipped")
         }
@@ -198,17 +198,17 @@ mod tests {
         let data = folder();
         let segment = segments(&data, true).unwrap().remove(0);
         let before = std::fs::read(&segment.path).unwrap();
-        let mut dice = Dice::xorshift(1, 0);
-        corrupt(Corruption::Flip, &segment, &mut dice).unwrap();
+        let mut rng = SeededRng::xorshift(1, 0);
+        corrupt(Corruption::Flip, &segment, &mut rng).unwrap();
         let flipped = std::fs::read(&segment.path).unwrap();
         let bits: u32 = before.iter().zip(&flipped).map(|(a, b)| (a ^ b).count_ones()).sum();
         assert_eq!(bits, 1);
-        corrupt(Corruption::Tail, &segment, &mut dice).unwrap();
+        corrupt(Corruption::Tail, &segment, &mut rng).unwrap();
         let torn = std::fs::read(&segment.path).unwrap();
         assert!(torn.len() == 100 && torn[99] == 0, "the last byte is zero");
-        corrupt(Corruption::Zero, &segment, &mut dice).unwrap();
+        corrupt(Corruption::Zero, &segment, &mut rng).unwrap();
         assert_eq!(std::fs::read(&segment.path).unwrap(), [0; 100]);
-        corrupt(Corruption::Truncate, &segment, &mut dice).unwrap();
+        corrupt(Corruption::Truncate, &segment, &mut rng).unwrap();
         assert!(std::fs::read(&segment.path).unwrap().len() < 100);
         std::fs::remove_dir_all(data).unwrap();
     }

@@ -8,7 +8,7 @@ use millrace_client::Admin;
 use millrace_driver::error::BenchError;
 use millrace_driver::watched::POLL;
 use millrace_kit::http::metric;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use rustix::process::Signal;
 use serde::Serialize;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -21,7 +21,7 @@ use super::corruption::{Corruption, Damage, Segment, segments};
 use super::{Kind, Planned, Target};
 
 /// Time limit for the start of a broker, and for a repair.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time limit for a graceful stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -195,9 +195,9 @@ impl Injector {
     /// Corrupts a random segment of `broker`. Returns `None` if no segment is suitable.
     fn corrupt(&self, broker: Node, kind: Corruption, fault: &Planned) -> Result<Option<Damage>, BenchError> {
         let data = self.cluster().data(broker);
-        let mut dice = Dice::xorshift(fault.bits, 0);
+        let mut rng = SeededRng::xorshift(fault.bits, 0);
         let done = segments(&data, kind != Corruption::Tail).and_then(|segments: Vec<Segment>| {
-            dice.choose(&segments).cloned().map(|segment| Damage::inflict(kind, segment, &mut dice)).transpose()
+            rng.choose(&segments).cloned().map(|segment| Damage::inflict(kind, segment, &mut rng)).transpose()
         });
         let done = done.map_err(|source| BenchError::Io {
             address: data.display().to_string(),
@@ -222,7 +222,7 @@ impl Injector {
             let text = self.metrics(broker).await.unwrap_or_default();
             let (found, repaired) = (metric(&text, FOUND) as u64, metric(&text, REPAIRED) as u64);
             let is_repaired = found > before && repaired >= found && metric(&text, WAITING) == 0.0;
-            if is_repaired || begun.elapsed() > PATIENCE {
+            if is_repaired || begun.elapsed() > TIMEOUT {
                 self.count(|tally| {
                     tally.found += found.saturating_sub(before);
                     tally.repaired += repaired.saturating_sub(before);
@@ -260,9 +260,9 @@ impl Injector {
                 return Ok(());
             }
             self.is_running(broker)?;
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 let what = format!("broker {broker} is not ready");
-                return Err(BenchError::Timeout { what, seconds: PATIENCE.as_secs() });
+                return Err(BenchError::Timeout { what, seconds: TIMEOUT.as_secs() });
             }
             sleep(POLL).await;
         }
@@ -302,8 +302,8 @@ impl Injector {
 
     /// Disturbs the network connections of a broker for some time.
     async fn network(&self, broker: Node, fault: &Planned) {
-        let mut dice = Dice::xorshift(fault.bits, 1);
-        let (pairs, route) = self.affected(broker, fault.kind, &mut dice);
+        let mut rng = SeededRng::xorshift(fault.bits, 1);
+        let (pairs, route) = self.affected(broker, fault.kind, &mut rng);
         self.record(Phase::Info, &format!("{route:?} on {pairs:?}"));
         let routes = Arc::clone(&self.cluster().network().routes);
         for (from, to) in pairs {
@@ -314,22 +314,22 @@ impl Injector {
     }
 
     /// Returns the (from, to) pairs of nodes that a network fault affects, and the cut, delay or loss to apply to them.
-    fn affected(&self, broker: Node, kind: Kind, dice: &mut Dice) -> (Vec<(Node, Node)>, Route) {
+    fn affected(&self, broker: Node, kind: Kind, rng: &mut SeededRng) -> (Vec<(Node, Node)>, Route) {
         let mut others: Vec<Node> = (1..=self.brokers).filter(|other| *other != broker).collect();
-        dice.shuffle(&mut others);
-        if dice.one_in(3) {
+        rng.shuffle(&mut others);
+        if rng.one_in(3) {
             others.truncate(1);
         }
         // If client traffic also passes through the faulty network, one fault in three affects the clients too.
-        if dice.one_in(3) && self.cluster().network().carries_clients() {
+        if rng.one_in(3) && self.cluster().network().carries_clients() {
             others.push(CLIENTS);
         }
         let route = match kind {
-            Kind::Delay => Route { delay: Duration::from_millis(dice.between(5, 149)), ..Route::default() },
-            Kind::Loss => Route { loss: dice.between(2, 24) as f64 / 100.0, ..Route::default() },
+            Kind::Delay => Route { delay: Duration::from_millis(rng.between(5, 149)), ..Route::default() },
+            Kind::Loss => Route { loss: rng.between(2, 24) as f64 / 100.0, ..Route::default() },
             _ => Route { is_cut: true, ..Route::default() },
         };
-        let is_out = dice.one_in(2);
+        let is_out = rng.one_in(2);
         let pairs = others.into_iter().flat_map(|other| [(broker, other), (other, broker)]);
         let pairs = pairs.filter(|(from, _)| kind != Kind::OneWay || (*from == broker) == is_out);
         (pairs.collect(), route)

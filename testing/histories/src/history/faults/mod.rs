@@ -6,7 +6,7 @@ pub(crate) mod inject;
 use std::time::Duration;
 
 use clap::ValueEnum;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use serde::Serialize;
 
 use super::network::Node;
@@ -105,25 +105,25 @@ const QUIET_MS: (u64, u64) = (500, 3_000);
 pub(crate) fn plan(seed: u64, kinds: &[Kind], shape: Shape) -> [Vec<Planned>; 2] {
     [true, false].map(|of_processes| {
         let kinds: Vec<Kind> = kinds.iter().copied().filter(|kind| kind.is_of_processes() == of_processes).collect();
-        lane(Dice::xorshift(seed, u64::from(of_processes)), &kinds, shape)
+        lane(SeededRng::xorshift(seed, u64::from(of_processes)), &kinds, shape)
     })
 }
 
-fn lane(mut dice: Dice, kinds: &[Kind], shape: Shape) -> Vec<Planned> {
+fn lane(mut rng: SeededRng, kinds: &[Kind], shape: Shape) -> Vec<Planned> {
     let mut planned = Vec::new();
     let mut round: Vec<Kind> = Vec::new();
     let mut at = Duration::ZERO;
     loop {
         if round.is_empty() {
             round = kinds.to_vec();
-            dice.shuffle(&mut round);
+            rng.shuffle(&mut round);
         }
         let Some(kind) = round.pop() else { return planned };
-        at += Duration::from_millis(dice.between(QUIET_MS.0, QUIET_MS.1 - 1));
+        at += Duration::from_millis(rng.between(QUIET_MS.0, QUIET_MS.1 - 1));
         let (least, most) = kind.lasts();
-        let lasts = Duration::from_millis(dice.between(least, most - 1));
-        let target = target(&mut dice, shape);
-        let bits = dice.number();
+        let lasts = Duration::from_millis(rng.between(least, most - 1));
+        let target = target(&mut rng, shape);
+        let bits = rng.number();
         if at + lasts > shape.length {
             return planned;
         }
@@ -132,11 +132,11 @@ fn lane(mut dice: Dice, kinds: &[Kind], shape: Shape) -> Vec<Planned> {
     }
 }
 
-fn target(dice: &mut Dice, shape: Shape) -> Target {
-    match dice.below(4) {
-        0 => Target::Broker(1 + dice.below(u64::from(shape.brokers)) as Node),
+fn target(rng: &mut SeededRng, shape: Shape) -> Target {
+    match rng.below(4) {
+        0 => Target::Broker(1 + rng.below(u64::from(shape.brokers)) as Node),
         1 => Target::Coordinator,
-        _ => Target::Leader(dice.below(shape.partitions.unsigned_abs().into()) as i32),
+        _ => Target::Leader(rng.below(shape.partitions.unsigned_abs().into()) as i32),
     }
 }
 

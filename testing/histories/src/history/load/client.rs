@@ -9,7 +9,7 @@ use millrace_client::{
     Acks, Consumer, OffsetReset, OffsetSpec, Producer, ProducerConfig, ProducerRecord, TopicPartition,
 };
 use millrace_driver::error::BenchError;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -27,7 +27,7 @@ const DELIVERY_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::fro
 struct Client {
     process: u32,
     load: Arc<Load>,
-    dice: Dice,
+    rng: SeededRng,
     next: u64,
     producer: Producer,
     consumer: Consumer,
@@ -38,17 +38,17 @@ struct Client {
 /// # Errors
 /// The client library refuses the settings.
 pub(crate) async fn client(process: u32, load: Arc<Load>) -> Result<(), BenchError> {
-    let dice = Dice::xorshift(load.seed, 1 << 20 | u64::from(process));
+    let rng = SeededRng::xorshift(load.seed, 1 << 20 | u64::from(process));
     let (producer, consumer) = clients(process, &load)?;
     // The process number goes into the high bits, so record values are unique across processes.
     let next = u64::from(process) << 40;
-    let mut client = Client { process, load, dice, next, producer, consumer };
+    let mut client = Client { process, load, rng, next, producer, consumer };
     client.assign_all()?;
     let mut tick = interval(Duration::from_millis(1_000 / OPERATIONS));
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     while !client.load.is_over() {
         tick.tick().await;
-        match client.dice.below(1_000) {
+        match client.rng.below(1_000) {
             0..600 => client.send().await?,
             600..990 => client.poll().await?,
             990..998 => client.assign_some()?,
@@ -88,11 +88,11 @@ impl Client {
         // Only six in ten operations are sends. `mean` is the average number of records that each send needs to reach
         // the configured rate. The actual count is random, from 50% to 150% of `mean`.
         let mean = (self.load.rate * 10).div_ceil(OPERATIONS * 6).max(1);
-        let count = self.dice.between(mean.div_ceil(2), mean + mean / 2);
+        let count = self.rng.between(mean.div_ceil(2), mean + mean / 2);
         let partitions = u64::from(self.load.partitions.unsigned_abs());
         let mut sends = Vec::new();
         for _ in 0..count {
-            let partition = self.dice.below(partitions) as i32;
+            let partition = self.rng.below(partitions) as i32;
             sends.push((partition, Sent { key: key(TOPIC, partition), value: self.next, offset: None }));
             self.next += 1;
         }
@@ -153,9 +153,9 @@ impl Client {
     /// beginning.
     fn assign_some(&mut self) -> Result<(), BenchError> {
         let mut partitions = self.load.partitions();
-        self.dice.shuffle(&mut partitions);
-        partitions.truncate(1 + self.dice.below(partitions.len() as u64) as usize);
-        let from_start = self.dice.one_in(5);
+        self.rng.shuffle(&mut partitions);
+        partitions.truncate(1 + self.rng.below(partitions.len() as u64) as usize);
+        let from_start = self.rng.one_in(5);
         self.assign(partitions, from_start)
     }
 

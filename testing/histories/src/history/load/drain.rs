@@ -14,7 +14,7 @@ use super::shared::{Load, key, places};
 /// Time that a poll waits for records.
 const POLL: Duration = Duration::from_millis(500);
 /// Time without a record after which a consumer gives up.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads everything once. Returns whether the consumer has reached the end of every partition.
 ///
@@ -43,7 +43,7 @@ async fn drain(process: u32, load: &Load) -> Result<bool, BenchError> {
             }
             Err(error) => recorder.record_error(process, Phase::Fail, Op::Poll { polls: BTreeMap::new() }, &error),
         }
-        if last_record.elapsed() > PATIENCE {
+        if last_record.elapsed() > TIMEOUT {
             return Ok(false);
         }
     }

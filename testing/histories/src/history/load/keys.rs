@@ -8,7 +8,7 @@ use millrace_client::ClientError;
 use millrace_client::kv::{ABSENT, Entry, Lock, LockConfig, Store, StoreConfig, Write};
 use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use tokio::time::sleep;
 
 use super::super::event::{KeyCall, KeyKind, Op, Phase};
@@ -21,7 +21,7 @@ struct User {
     process: u32,
     load: Arc<Load>,
     store: Store,
-    dice: Dice,
+    rng: SeededRng,
     group: u64,
     /// The last answer for each key of the group.
     read: BTreeMap<u64, Option<Entry>>,
@@ -38,13 +38,13 @@ pub(crate) async fn user(process: u32, load: Arc<Load>) -> Result<(), BenchError
         // These processes give up during an election, so that some outcomes are unknown.
         config.client.api_timeout = Duration::from_millis(500);
     }
-    let (store, dice) = (Store::open(config).await?, Dice::xorshift(load.seed, process.into()));
-    let mut user = User { process, load, store, dice, group: 0, read: BTreeMap::new() };
+    let (store, rng) = (Store::open(config).await?, SeededRng::xorshift(load.seed, process.into()));
+    let mut user = User { process, load, store, rng, group: 0, read: BTreeMap::new() };
     while !user.load.is_over() {
         if std::mem::replace(&mut user.group, now_ns() / GROUP_NS) != user.group {
             user.read.clear();
         }
-        if user.dice.one_in(8) { user.hold().await } else { user.work(None).await }
+        if user.rng.one_in(8) { user.hold().await } else { user.work(None).await }
     }
     Ok(())
 }
@@ -70,11 +70,11 @@ impl User {
 
     /// Reads a key, and writes it unless it is the lock.
     async fn work(&mut self, fence: Option<i64>) {
-        let key = self.dice.below(4);
+        let key = self.rng.below(4);
         let revision = self.get(key).await;
-        sleep(Duration::from_micros(self.dice.below(2_000_000 / self.load.rate))).await;
+        sleep(Duration::from_micros(self.rng.below(2_000_000 / self.load.rate))).await;
         if key > 0 {
-            let expected = revision.filter(|_| !self.dice.one_in(4));
+            let expected = revision.filter(|_| !self.rng.one_in(4));
             self.write(key, expected, fence).await;
         }
     }
@@ -82,7 +82,7 @@ impl User {
     async fn get(&mut self, key: u64) -> Option<i64> {
         let mut call = self.call(KeyKind::Get, key);
         let result = match self.read.get(&key) {
-            Some(stale) if self.load.is_weak && self.dice.one_in(200) => Ok(stale.clone()),
+            Some(stale) if self.load.is_weak && self.rng.one_in(200) => Ok(stale.clone()),
             _ => self.store.get(self.name(key)).await,
         };
         let entry = result.inspect_err(|error| self.record(call.clone(), Some(error))).ok()?;
@@ -95,7 +95,7 @@ impl User {
     }
 
     async fn write(&mut self, key: u64, expected: Option<i64>, fence: Option<i64>) {
-        let value = (!self.dice.one_in(6)).then(|| self.dice.number() >> 16);
+        let value = (!self.rng.one_in(6)).then(|| self.rng.number() >> 16);
         let (call, write) = match value {
             Some(value) => (self.call(KeyKind::Put, key), Write::put(self.name(key), value.to_string())),
             None => (self.call(KeyKind::Delete, key), Write::delete(self.name(key))),
@@ -109,16 +109,16 @@ impl User {
 
     /// Works under the lock if it gets it. Some holders sleep beyond their lease, and then write with its token.
     async fn hold(&mut self) {
-        let (value, ttl) = (self.dice.number() >> 16, Duration::from_millis(self.dice.between(150, 899)));
+        let (value, ttl) = (self.rng.number() >> 16, Duration::from_millis(self.rng.between(150, 899)));
         let Some(lock) = self.acquire(value, ttl).await else { return };
         let fence = Some(lock.token());
-        for _ in 0..self.dice.between(1, 2) {
+        for _ in 0..self.rng.between(1, 2) {
             self.work(fence).await;
             let call = KeyCall { value: Some(value), fence, ..self.call(KeyKind::Renew, 0) };
             let result = lock.renew().await;
             self.record(KeyCall { until: result.is_ok().then(|| until(&lock)), ..call }, result.as_ref().err());
         }
-        if self.dice.one_in(6) {
+        if self.rng.one_in(6) {
             sleep(ttl + ttl / 4).await;
             self.write(1, None, fence).await;
         }
@@ -130,7 +130,7 @@ impl User {
         let mut config = LockConfig::new(self.name(0), value.to_string(), ttl);
         config.auto_renew = false;
         let call = KeyCall { value: Some(value), expected: Some(ABSENT), ..self.call(KeyKind::Acquire, 0) };
-        let result = self.store.acquire_within(config, Duration::from_millis(100 * self.dice.below(2))).await;
+        let result = self.store.acquire_within(config, Duration::from_millis(100 * self.rng.below(2))).await;
         if Duration::from_nanos(now_ns() - call.called) > ttl / 3 && !matches!(result, Ok(None)) {
             // The client renews a grant that has taken long, before it returns.
             let renewal = KeyCall { kind: KeyKind::Renew, expected: None, ..call.clone() };

@@ -13,7 +13,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::routes::{Node, Routes};
@@ -70,7 +70,7 @@ impl Switch {
                 node,
                 ends: Arc::clone(&ends),
                 routes: Arc::clone(routes),
-                dice: Dice::xorshift(seed, u64::from(node)),
+                rng: SeededRng::xorshift(seed, u64::from(node)),
                 late: late.clone(),
                 stop: Arc::clone(&stop),
             };
@@ -86,7 +86,7 @@ struct Port {
     node: Node,
     ends: Arc<BTreeMap<Node, File>>,
     routes: Arc<Routes>,
-    dice: Dice,
+    rng: SeededRng,
     late: SyncSender<Late>,
     stop: Arc<AtomicBool>,
 }
@@ -115,7 +115,7 @@ impl Port {
     fn pass(&mut self, to: Node, number: u64, frame: &[u8]) {
         let route = self.routes.get(self.node, to);
         let parts = 1_000_000;
-        if route.is_cut || (self.dice.below(parts) as f64) < route.loss * parts as f64 {
+        if route.is_cut || (self.rng.below(parts) as f64) < route.loss * parts as f64 {
             return;
         }
         if route.delay.is_zero() {
@@ -144,9 +144,9 @@ fn write(ends: &BTreeMap<Node, File>, to: Node, frame: &[u8]) {
 fn deliver(queue: &Receiver<Late>, ends: &BTreeMap<Node, File>) {
     let mut waiting = BinaryHeap::new();
     loop {
-        let patience =
+        let timeout =
             waiting.peek().map_or(STOP_CHECK, |Reverse((at, ..)): &Late| at.saturating_duration_since(Instant::now()));
-        match queue.recv_timeout(patience) {
+        match queue.recv_timeout(timeout) {
             Ok(late) => waiting.push(late),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,

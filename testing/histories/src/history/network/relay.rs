@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use millrace_driver::error::BenchError;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -55,9 +55,9 @@ impl Relays {
                 let address = addresses.relay(from, to);
                 let listener = TcpListener::bind(&address).await;
                 let listener = listener.map_err(|source| BenchError::Io { address, operation: "listen on", source })?;
-                let dice = Dice::xorshift(seed, u64::from(from) << 8 | u64::from(to));
-                let dice = Arc::new(Mutex::new(dice));
-                let direction = Direction { from, to, routes: Arc::clone(routes), dice };
+                let rng = SeededRng::xorshift(seed, u64::from(from) << 8 | u64::from(to));
+                let rng = Arc::new(Mutex::new(rng));
+                let direction = Direction { from, to, routes: Arc::clone(routes), rng };
                 relays.0.push(tokio::spawn(accept(listener, addresses.peer(to), direction)));
             }
         }
@@ -71,7 +71,7 @@ struct Direction {
     from: Node,
     to: Node,
     routes: Arc<Routes>,
-    dice: Arc<Mutex<Dice>>,
+    rng: Arc<Mutex<SeededRng>>,
 }
 
 impl Direction {
@@ -83,7 +83,7 @@ impl Direction {
     fn arrival(&self) -> Instant {
         let route = self.routes.get(self.from, self.to);
         let parts = 1_000_000;
-        let drawn = self.dice.lock().unwrap_or_else(PoisonError::into_inner).below(parts);
+        let drawn = self.rng.lock().unwrap_or_else(PoisonError::into_inner).below(parts);
         let is_lost = (drawn as f64) < route.loss * parts as f64;
         Instant::now() + route.delay + if is_lost { RETRANSMISSION } else { Duration::ZERO }
     }
@@ -156,8 +156,12 @@ mod tests {
         let target = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = relay.local_addr().unwrap();
-        let direction =
-            Direction { from: 1, to: 2, routes: Arc::clone(routes), dice: Arc::new(Mutex::new(Dice::xorshift(1, 0))) };
+        let direction = Direction {
+            from: 1,
+            to: 2,
+            routes: Arc::clone(routes),
+            rng: Arc::new(Mutex::new(SeededRng::xorshift(1, 0))),
+        };
         let task = tokio::spawn(accept(relay, target.local_addr().unwrap().to_string(), direction));
         let near = TcpStream::connect(address).await.unwrap();
         let (far, _) = target.accept().await.unwrap();

@@ -1,4 +1,4 @@
-//! The connections, the clock and the dice of a drill.
+//! The connections, the clock and the random generator of a drill.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -12,7 +12,7 @@ use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 use millrace_client::core::{ConnectionId, NetOutput};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Instant, Now};
 
 use crate::accounts::{ADMIN, WORKER};
@@ -66,7 +66,7 @@ struct State {
     now: Now,
     wake: Instant,
     has_asked: bool,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 /// A handle that a drill shares with its story.
@@ -77,10 +77,10 @@ pub(super) struct Desk {
 }
 
 impl Desk {
-    pub(super) fn new(name: &'static str, pause_ms: u64, options: &Options, dice: Dice) -> Self {
+    pub(super) fn new(name: &'static str, pause_ms: u64, options: &Options, rng: SeededRng) -> Self {
         let lines = [WORKER, ADMIN].map(|account| Raw::of(account, options));
         let (now, wake) = (Clock::default().now(0), Instant::NEVER);
-        let state = State { name, round: 0, pause_ms, lines, pinned: [None; 2], now, wake, has_asked: false, dice };
+        let state = State { name, round: 0, pause_ms, lines, pinned: [None; 2], now, wake, has_asked: false, rng };
         Self { options: Rc::new(options.clone()), state: Rc::new(RefCell::new(state)) }
     }
 
@@ -116,7 +116,7 @@ impl Desk {
     }
 
     pub(super) fn below(&self, bound: u64) -> u64 {
-        self.state.borrow_mut().dice.below(bound)
+        self.state.borrow_mut().rng.below(bound)
     }
 
     pub(super) async fn sleep(&self, millis: u64) {

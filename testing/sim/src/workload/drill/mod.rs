@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{self, Poll, Waker};
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Offset};
 
 use self::desk::{Desk, Stop};
@@ -35,7 +35,7 @@ pub struct Drill {
 
 impl Drill {
     /// Creates the drills of a run.
-    pub fn all(options: &Options, dice: &mut Dice) -> Vec<Self> {
+    pub fn all(options: &Options, rng: &mut SeededRng) -> Vec<Self> {
         let has_drills = options.exactly_once.as_ref().is_some_and(|own| own.has_drills);
         let (faults, is_secured) = (&options.faults, options.security.is_some());
         // A coordinator measures a timeout on wall clocks, and cannot abort while its disk fails.
@@ -53,7 +53,7 @@ impl Drill {
             ("toggle", options.tiered.is_some_and(|own| own.toggles), 1_500, |desk| Box::pin(tiering::toggle(desk))),
         ];
         let drill = |(name, _, pause_ms, story)| Self {
-            desk: Desk::new(name, pause_ms, options, dice.split()),
+            desk: Desk::new(name, pause_ms, options, rng.split()),
             story,
             running: None,
         };

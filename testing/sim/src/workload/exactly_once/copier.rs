@@ -10,7 +10,7 @@ use std::time::Duration;
 use millrace_client::core::Machine;
 use millrace_client::core::consumer::{ConsumerEvent, Polled, Rebalance};
 use millrace_client::{Assignor, ClientError, ConsumerRecord, GroupOffsets, Isolation, ProducerRecord};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset, TransactionOutcome};
 
 use super::pair::Pair;
@@ -39,7 +39,7 @@ pub struct Copier {
     restart: Instant,
     last_error: Option<ClientError>,
     remade: bool,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Copier {
@@ -52,23 +52,23 @@ impl Copier {
         name: String,
         options: &Options,
         own: &ExactlyOnceOptions,
-        mut dice: Dice,
+        mut rng: SeededRng,
     ) -> Result<Self, ClientError> {
-        let instance = dice.chance(20).then(|| name.clone());
-        let pair = start(now, false, &name, instance.clone(), options, &mut dice)?;
-        let mishap = now.instant.after(Duration::from_millis(dice.between(300, 3_000)));
+        let instance = rng.chance(20).then(|| name.clone());
+        let pair = start(now, false, &name, instance.clone(), options, &mut rng)?;
+        let mishap = now.instant.after(Duration::from_millis(rng.between(300, 3_000)));
         let (id, own, restart) = (name.clone(), own.clone(), Instant::NEVER);
-        Ok(Self { pair, name, id, instance, own, work: None, mishap, restart, last_error: None, remade: false, dice })
+        Ok(Self { pair, name, id, instance, own, work: None, mishap, restart, last_error: None, remade: false, rng })
     }
 
     fn later(&mut self, cx: &Context<'_>, longest_ms: u64) -> Instant {
-        cx.now.instant.after(Duration::from_millis(1 + self.dice.below(longest_ms)))
+        cx.now.instant.after(Duration::from_millis(1 + self.rng.below(longest_ms)))
     }
 
     fn start_over(&mut self, cx: &mut Context<'_>) {
         cx.history.owners.revoked(&self.name, |_| true);
         (self.work, self.restart, self.remade) = (None, Instant::NEVER, true);
-        match start(cx.now, cx.calm, &self.id, self.instance.clone(), cx.options, &mut self.dice) {
+        match start(cx.now, cx.calm, &self.id, self.instance.clone(), cx.options, &mut self.rng) {
             Ok(pair) => self.pair = pair,
             Err(error) => cx.history.violated("simulator", format!("cannot create a copier: {error}")),
         }
@@ -76,12 +76,12 @@ impl Copier {
 
     fn have_mishap(&mut self, cx: &mut Context<'_>, stage: Stage) {
         self.mishap = self.later(cx, 4_000);
-        match self.dice.below(4) {
+        match self.rng.below(4) {
             0 if self.own.mishap_percent > 0 => self.hang(cx),
             1 if self.own.mishap_percent > 0 => {
                 // With a new transactional id, the successor does not abort the open transaction. The offsets in that
                 // transaction then hold up the group until the transaction times out.
-                self.id.extend(self.dice.chance(30).then_some('+'));
+                self.id.extend(self.rng.chance(30).then_some('+'));
                 self.start_over(cx);
             }
             _ if matches!(stage, Stage::Ready | Stage::Ended(_)) => {
@@ -102,7 +102,7 @@ impl Copier {
     fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let consumer = &mut self.pair.consumer;
         consumer.poll_begun(cx.now);
-        match consumer.poll(self.dice.pick(&[1, 5, 100])) {
+        match consumer.poll(self.rng.pick(&[1, 5, 100])) {
             Ok(Polled::Nothing) => {
                 // The poll may have used up markers and aborted batches, so that the next fetch is due.
                 Machine::advance(consumer, cx.now);
@@ -117,7 +117,7 @@ impl Copier {
                 cx.history.reads += records.len() as u64;
                 self.work = Some((records.into(), offsets));
                 self.pair.session.begin(cx);
-                if !cx.calm && self.dice.chance(self.own.mishap_percent / 2) {
+                if !cx.calm && self.rng.chance(self.own.mishap_percent / 2) {
                     self.hang(cx);
                 }
             }
@@ -161,7 +161,7 @@ impl Copier {
             }
             records.pop_front();
         }
-        let commits = self.pair.session.send_offsets(cx, offsets) && (cx.calm || self.dice.chance(90));
+        let commits = self.pair.session.send_offsets(cx, offsets) && (cx.calm || self.rng.chance(90));
         self.pair.session.end(cx, if commits { TransactionOutcome::Commit } else { TransactionOutcome::Abort });
         true
     }
@@ -174,22 +174,22 @@ fn start(
     id: &str,
     instance: Option<String>,
     options: &Options,
-    dice: &mut Dice,
+    rng: &mut SeededRng,
 ) -> Result<Pair, ClientError> {
-    let mut config = consumer_config(id, options, dice);
+    let mut config = consumer_config(id, options, rng);
     (config.group_id, config.group_instance_id) = (Some(COPIERS.to_owned()), instance);
     config.isolation = Isolation::ReadCommitted;
     config.fetch_max_wait = config.fetch_max_wait.max(Duration::from_millis(50));
     config.session_timeout =
         Duration::from_millis(options.exactly_once.as_ref().map_or(0, |own| own.session_timeout_ms));
-    config.heartbeat_interval = Duration::from_millis(dice.pick(&[100, 300]));
+    config.heartbeat_interval = Duration::from_millis(rng.pick(&[100, 300]));
     config.max_poll_interval = Duration::from_secs(10);
     // All classic members of a group need a common assignor, so the choice must be the same in the whole run.
     config.assignors =
         vec![if options.safety_ms.is_multiple_of(2) { Assignor::Range } else { Assignor::CooperativeSticky }];
     // A pattern must match a whole name, so the second alternative must not select the output topic.
-    let (consumer, _) = group_consumer(now, config, PAYMENTS, "pay.*|cop", options, dice)?;
-    let session = Session::new(Some(id.to_owned()), options, calm, dice)?;
+    let (consumer, _) = group_consumer(now, config, PAYMENTS, "pay.*|cop", options, rng)?;
+    let session = Session::new(Some(id.to_owned()), options, calm, rng)?;
     Ok(Pair { consumer, session, hangs_until: Instant::ZERO, hangs: false })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, ConsumerRecord, Isolation, OffsetSpec, TopicPartition};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use crate::invariant::isolation;
@@ -27,7 +27,7 @@ pub struct Reader {
     /// How often the partitions of the topic have lost their end. The consumer's positions are void after that.
     losses: u64,
     last_error: Option<ClientError>,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Reader {
@@ -35,16 +35,16 @@ impl Reader {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(now: Now, topic: &TopicOptions, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
-        let mut config = consumer_config(&format!("reader-{}", topic.name), options, &mut dice);
+    pub fn new(now: Now, topic: &TopicOptions, options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
+        let mut config = consumer_config(&format!("reader-{}", topic.name), options, &mut rng);
         config.isolation = Isolation::ReadCommitted;
         config.fetch_max_wait = config.fetch_max_wait.max(Duration::from_millis(50));
-        let mut core = ConsumerCore::new(config, Random::new(dice.number()))?;
+        let mut core = ConsumerCore::new(config, Random::new(rng.number()))?;
         let partitions: Vec<_> = (0..topic.partitions).map(|number| TopicPartition::new(topic.name, number)).collect();
         core.assign(now, &partitions)?;
         let checked = partitions.into_iter().map(|partition| (partition, 0)).collect();
-        let restart = now.instant.after(Duration::from_millis(dice.between(500, 5_000)));
-        Ok(Self { core, checked, restart, losses: 0, last_error: None, dice })
+        let restart = now.instant.after(Duration::from_millis(rng.between(500, 5_000)));
+        Ok(Self { core, checked, restart, losses: 0, last_error: None, rng })
     }
 
     fn read(&mut self, cx: &mut Context<'_>, received: ConsumerRecord) {
@@ -92,7 +92,7 @@ impl Client for Reader {
             |partition: &TopicPartition| cx.history.ledgers.get(&Part::new(&partition.topic, partition.partition));
         let losses: u64 = self.checked.keys().filter_map(ledger).map(|ledger| ledger.losses).sum();
         if std::mem::replace(&mut self.losses, losses) < losses || self.restart <= cx.now.instant {
-            self.restart = cx.now.instant.after(Duration::from_millis(self.dice.between(500, 5_000)));
+            self.restart = cx.now.instant.after(Duration::from_millis(self.rng.between(500, 5_000)));
             self.checked.retain(|partition, _| self.core.seek_to(partition, OffsetSpec::Earliest).is_ok());
             self.checked.values_mut().for_each(|checked| *checked = 0);
             return true;

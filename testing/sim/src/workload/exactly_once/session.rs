@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent, TransactionState};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, GroupOffsets, ProducerConfig, ProducerRecord, TransactionConfig};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::TransactionOutcome;
 
 use crate::invariant::atomic::{Attempt, Told};
@@ -45,21 +45,26 @@ pub(super) struct Session {
 
 impl Session {
     /// Starts a producer. After the faults (`calm`), its transactions get enough time on the slowest network.
-    pub(super) fn new(id: Option<String>, options: &Options, calm: bool, dice: &mut Dice) -> Result<Self, ClientError> {
+    pub(super) fn new(
+        id: Option<String>,
+        options: &Options,
+        calm: bool,
+        rng: &mut SeededRng,
+    ) -> Result<Self, ClientError> {
         let mut config = ProducerConfig::new(BOOTSTRAP);
-        config.client = client_config(dice, id.as_deref().unwrap_or("keyed"), options);
-        config.linger = Duration::from_micros(dice.pick(&[0, 500, 5_000]));
+        config.client = client_config(rng, id.as_deref().unwrap_or("keyed"), options);
+        config.linger = Duration::from_micros(rng.pick(&[0, 500, 5_000]));
         config.batch_size = usize::try_from(options.batch_bytes).unwrap_or(1_000);
-        config.delivery_timeout = config.client.request_timeout + Duration::from_millis(dice.pick(&[500, 5_000]));
-        config.max_in_flight = dice.pick(&[1, 2, 5]);
+        config.delivery_timeout = config.client.request_timeout + Duration::from_millis(rng.pick(&[500, 5_000]));
+        config.max_in_flight = rng.pick(&[1, 2, 5]);
         config.codec = codec(options.codec);
-        let random = Random::new(dice.number());
+        let random = Random::new(rng.number());
         let core = if let Some(id) = &id {
             let mut transactions = TransactionConfig::new(id.as_str());
             let longest = options.exactly_once.as_ref().map_or(0, |own| own.max_timeout_ms);
-            let timeout = dice.pick(&[300, 1_000, 1_000, longest]);
+            let timeout = rng.pick(&[300, 1_000, 1_000, longest]);
             transactions.timeout = Duration::from_millis(if calm { longest } else { timeout });
-            transactions.force_v1 = options.exactly_once.as_ref().is_some_and(|own| dice.chance(own.v1_percent));
+            transactions.force_v1 = options.exactly_once.as_ref().is_some_and(|own| rng.chance(own.v1_percent));
             let mut core = ProducerCore::transactional(config, transactions, random)?;
             core.init_transactions()?;
             core

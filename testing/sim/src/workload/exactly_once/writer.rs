@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use millrace_client::{ClientError, ProducerRecord};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Offset, TransactionOutcome};
 
 use super::session::{Session, Stage};
@@ -31,7 +31,7 @@ pub struct Writer {
     /// Whether the application has finished: the faults have ended, and it has committed a transaction since then.
     is_done: bool,
     remade: bool,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Writer {
@@ -43,11 +43,11 @@ impl Writer {
         id: Option<String>,
         options: &Options,
         own: &ExactlyOnceOptions,
-        mut dice: Dice,
+        mut rng: SeededRng,
     ) -> Result<Self, ClientError> {
         Ok(Self {
-            session: Session::new(id.clone(), options, false, &mut dice)?,
-            gap: if id.is_some() && options.adoption.is_none() { dice.pick(&[20_000, 60_000]) } else { own.keyed_gap },
+            session: Session::new(id.clone(), options, false, &mut rng)?,
+            gap: if id.is_some() && options.adoption.is_none() { rng.pick(&[20_000, 60_000]) } else { own.keyed_gap },
             id,
             own: own.clone(),
             left: 0,
@@ -55,12 +55,12 @@ impl Writer {
             crash: Instant::NEVER,
             is_done: false,
             remade: false,
-            dice,
+            rng,
         })
     }
 
     fn later(&mut self, cx: &Context<'_>, longest: u64) -> Instant {
-        cx.now.instant.after(Duration::from_micros(1 + self.dice.below(longest)))
+        cx.now.instant.after(Duration::from_micros(1 + self.rng.below(longest)))
     }
 
     /// Replaces the producer. If the transactional id changes too, only its timeout ends the open transaction.
@@ -68,7 +68,7 @@ impl Writer {
         if let Some(id) = self.id.as_mut().filter(|_| changes_id) {
             id.push('+');
         }
-        match Session::new(self.id.clone(), cx.options, cx.calm, &mut self.dice) {
+        match Session::new(self.id.clone(), cx.options, cx.calm, &mut self.rng) {
             Ok(session) => (self.session, self.remade, self.crash) = (session, true, Instant::NEVER),
             Err(error) => cx.history.violated("simulator", format!("cannot create a producer: {error}")),
         }
@@ -76,8 +76,8 @@ impl Writer {
 
     fn begin(&mut self, cx: &mut Context<'_>) {
         self.session.begin(cx);
-        self.left = self.dice.between(1, 6);
-        if !cx.calm && self.dice.chance(self.own.mishap_percent) {
+        self.left = self.rng.between(1, 6);
+        if !cx.calm && self.rng.chance(self.own.mishap_percent) {
             self.crash = self.later(cx, 5 * self.gap);
         }
     }
@@ -85,21 +85,21 @@ impl Writer {
     fn send(&mut self, cx: &mut Context<'_>) {
         let is_mixed = cx.options.tiered.is_some() || cx.options.adoption.is_some() || cx.options.share.is_some();
         let name =
-            if (self.id.is_some() || is_mixed) && !self.dice.chance(self.own.table_percent) { PAYMENTS } else { TABLE };
+            if (self.id.is_some() || is_mixed) && !self.rng.chance(self.own.table_percent) { PAYMENTS } else { TABLE };
         let partitions = cx.options.topics.iter().find(|topic| topic.name == name).map_or(1, |topic| topic.partitions);
-        let partition = i32::try_from(self.dice.below(partitions.unsigned_abs().into())).unwrap_or(0);
+        let partition = i32::try_from(self.rng.below(partitions.unsigned_abs().into())).unwrap_or(0);
         // Low keys are more frequent. The last record of a rare key then stays the last one through many passes.
-        let bound = self.dice.between(1, self.own.keys);
-        let mut record = ProducerRecord::to(name).partition(partition).key(format!("key-{}", self.dice.below(bound)));
+        let bound = self.rng.between(1, self.own.keys);
+        let mut record = ProducerRecord::to(name).partition(partition).key(format!("key-{}", self.rng.below(bound)));
         if is_mixed && name == PAYMENTS {
             // Searches and retention must not rely on ascending timestamps.
-            record = record.timestamp(cx.now.wall + self.dice.pick(&[0, 0, 0, 0, 0, -300, -50, 200]));
+            record = record.timestamp(cx.now.wall + self.rng.pick(&[0, 0, 0, 0, 0, -300, -50, 200]));
         }
-        if let Some(longest) = cx.options.delay_ms(name).filter(|_| self.dice.chance(50)) {
-            record = record.timestamp(cx.now.wall + self.dice.below(longest).cast_signed());
+        if let Some(longest) = cx.options.delay_ms(name).filter(|_| self.rng.chance(50)) {
+            record = record.timestamp(cx.now.wall + self.rng.below(longest).cast_signed());
         }
-        let is_tombstone = name == TABLE && self.dice.chance(self.own.tombstone_percent);
-        let padding = self.dice.below(cx.options.padding + 1);
+        let is_tombstone = name == TABLE && self.rng.chance(self.own.tombstone_percent);
+        let padding = self.rng.below(cx.options.padding + 1);
         if self.session.send(cx, record, (!is_tombstone).then_some(padding)) {
             self.left = self.left.saturating_sub(1);
         }
@@ -107,9 +107,9 @@ impl Writer {
 
     /// Ends the open transaction, or hangs for so long that the transaction may time out.
     fn end(&mut self, cx: &mut Context<'_>) {
-        if !cx.calm && self.dice.chance(self.own.mishap_percent / 2) {
-            (self.next, self.left) = (self.later(cx, 1_500_000), self.dice.below(2));
-        } else if !cx.calm && self.dice.chance(25) {
+        if !cx.calm && self.rng.chance(self.own.mishap_percent / 2) {
+            (self.next, self.left) = (self.later(cx, 1_500_000), self.rng.below(2));
+        } else if !cx.calm && self.rng.chance(25) {
             self.session.end(cx, TransactionOutcome::Abort);
         } else {
             self.session.end(cx, TransactionOutcome::Commit);
@@ -129,12 +129,12 @@ impl Client for Writer {
             return false;
         }
         if self.crash <= cx.now.instant && !cx.calm {
-            let changes_id = self.dice.chance(30);
+            let changes_id = self.rng.chance(30);
             self.restart(cx, changes_id);
             return true;
         }
         // In a pause of the keyed producer, compaction can reach the end of the log.
-        let longest = if self.id.is_none() && self.dice.chance(2) { 800_000 } else { self.gap };
+        let longest = if self.id.is_none() && self.rng.chance(2) { 800_000 } else { self.gap };
         self.next = self.later(cx, longest);
         match stage {
             Stage::Waiting | Stage::Ended(_) => return false,
@@ -149,7 +149,7 @@ impl Client for Writer {
             Stage::Open if self.left > 0 || self.id.is_none() => self.send(cx),
             Stage::Open => self.end(cx),
             // The pause lets another application with the same transactional id commit before this one fences it.
-            Stage::Failed if self.dice.chance(85) => return false,
+            Stage::Failed if self.rng.chance(85) => return false,
             Stage::Failed => {
                 cx.history.reached.fenced += 1;
                 self.restart(cx, false);

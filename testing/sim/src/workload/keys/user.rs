@@ -8,7 +8,7 @@ use millrace_client::ClientError;
 use millrace_client::core::kv::{CallId, Grant, LockConfig, Reply, StoreConfig, StoreCore, Write};
 use millrace_client::core::{Machine, Random};
 use millrace_protocol::conditional::{ABSENT, Condition, Query};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Offset};
 
 use super::call::{Call, Kind};
@@ -33,7 +33,7 @@ pub struct User {
     /// The time at which the process is killed or paused.
     mishap: Instant,
     is_remade: bool,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl User {
@@ -41,38 +41,38 @@ impl User {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(number: u64, options: &Options, own: KeysOptions, mut dice: Dice) -> Result<Self, ClientError> {
+    pub fn new(number: u64, options: &Options, own: KeysOptions, mut rng: SeededRng) -> Result<Self, ClientError> {
         let mut config = StoreConfig::new(BOOTSTRAP, STORE);
-        config.client = client_config(&mut dice, "user", options);
-        config.client.request_timeout = Duration::from_millis(dice.pick(&[150, 300, 1_000]));
-        config.client.api_timeout = config.client.request_timeout * dice.pick(&[2, 10]);
+        config.client = client_config(&mut rng, "user", options);
+        config.client.request_timeout = Duration::from_millis(rng.pick(&[150, 300, 1_000]));
+        config.client.api_timeout = config.client.request_timeout * rng.pick(&[2, 10]);
         (config.client.retry_backoff, config.client.reconnect_backoff) = (super::BACKOFF, super::BACKOFF);
-        let clock = Clock { drift: MOST_DRIFT.cast_signed() * dice.pick(&[-1, -1, 0, 1]), ..Clock::default() };
-        let host = Host { core: StoreCore::new(config, Random::new(dice.number()))?, clock, paused_until: None };
+        let clock = Clock { drift: MOST_DRIFT.cast_signed() * rng.pick(&[-1, -1, 0, 1]), ..Clock::default() };
+        let host = Host { core: StoreCore::new(config, Random::new(rng.number()))?, clock, paused_until: None };
         let (next, mishap) = (Instant::ZERO, Instant::NEVER);
-        Ok(Self { number, own, host, call: None, grant: None, next, mishap, is_remade: false, dice })
+        Ok(Self { number, own, host, call: None, grant: None, next, mishap, is_remade: false, rng })
     }
 
     fn draw_kind(&mut self, cx: &Context<'_>) -> Kind {
         use Kind::{Acquire, Delete, Get, List, Put, Release, Renew};
         match &self.grant {
             _ if cx.calm => Acquire,
-            _ if self.number == 0 => self.dice.pick(&[Get, List]),
-            Some(grant) if grant.renew_at() <= self.host.own(cx.now).instant => self.dice.pick(&[Renew, Renew, Put]),
-            Some(_) => self.dice.pick(&[Get, Put, Put, Delete, Renew, Release]),
-            None => self.dice.pick(&[Get, List, Put, Put, Put, Delete, Acquire]),
+            _ if self.number == 0 => self.rng.pick(&[Get, List]),
+            Some(grant) if grant.renew_at() <= self.host.own(cx.now).instant => self.rng.pick(&[Renew, Renew, Put]),
+            Some(_) => self.rng.pick(&[Get, Put, Put, Delete, Renew, Release]),
+            None => self.rng.pick(&[Get, List, Put, Put, Put, Delete, Acquire]),
         }
     }
 
     fn draw_change(&mut self, cx: &mut Context<'_>, kind: Kind) -> Change {
-        let (dice, value) = (&mut self.dice, Some(encode(cx.history.new_value(), 0)));
-        let group = self.grant.as_ref().map_or_else(|| dice.below(self.own.groups) as u8, |grant| grant.lock.key[0]);
+        let (rng, value) = (&mut self.rng, Some(encode(cx.history.new_value(), 0)));
+        let group = self.grant.as_ref().map_or_else(|| rng.below(self.own.groups) as u8, |grant| grant.lock.key[0]);
         let lock = Change { key: [group, 0], ..Change::default() };
         let fence = self.grant.as_ref().map(|grant| grant.token);
         match (kind, &self.grant) {
-            (Kind::Get | Kind::List, _) => Change { key: [group, dice.pick(&[0, 1, 2, 3])], ..lock },
+            (Kind::Get | Kind::List, _) => Change { key: [group, rng.pick(&[0, 1, 2, 3])], ..lock },
             (Kind::Acquire, _) => {
-                let ttl = if cx.calm { 100_000 } else { dice.pick(&[100_000, 250_000, 600_000]) };
+                let ttl = if cx.calm { 100_000 } else { rng.pick(&[100_000, 250_000, 600_000]) };
                 Change { value, expected: Some(ABSENT), lease: Some(ttl), ..lock }
             }
             (Kind::Renew, Some(Grant { lock: held, .. })) => {
@@ -81,10 +81,10 @@ impl User {
             (Kind::Renew | Kind::Release, _) => Change { fence, ..lock },
             (Kind::Put | Kind::Delete, _) => {
                 // The conditions come from a recent state, as if the user had read it.
-                let (key, log) = ([group, dice.pick(&[1, 1, 2, 3])], &cx.history.keys.log);
-                let end = log.end - dice.pick(&[0, 0, 5]);
-                let expected = dice.chance(60).then(|| log.entry(key, end).map_or(ABSENT, |(revision, ..)| revision));
-                let offset = dice.chance(10).then_some(log.end);
+                let (key, log) = ([group, rng.pick(&[1, 1, 2, 3])], &cx.history.keys.log);
+                let end = log.end - rng.pick(&[0, 0, 5]);
+                let expected = rng.chance(60).then(|| log.entry(key, end).map_or(ABSENT, |(revision, ..)| revision));
+                let offset = rng.chance(10).then_some(log.end);
                 Change { key, value: value.filter(|_| kind == Kind::Put), offset, expected, fence, lease: None }
             }
         }
@@ -98,7 +98,7 @@ impl User {
             (Kind::List, _) => core.read(now, Query { from: Bytes::new(), prefix: Some(Bytes::new()), limit: 100 }),
             (Kind::Acquire, _) => {
                 let lock = LockConfig::new(key, value, Duration::from_micros(change.lease.unwrap_or(0)));
-                core.acquire(now, lock, Duration::from_millis(if cx.calm { 900 } else { self.dice.pick(&[0, 200]) }))
+                core.acquire(now, lock, Duration::from_millis(if cx.calm { 900 } else { self.rng.pick(&[0, 200]) }))
             }
             (Kind::Renew, Some(grant)) => core.renew(now, grant),
             (Kind::Release, Some(grant)) => {
@@ -120,11 +120,11 @@ impl User {
         self.send(cx, kind, &change)?;
         let (called, begun, missed) = (cx.now.instant.as_micros(), cx.history.keys.log.end, cx.history.keys.missed);
         self.call = Some(Call { process: self.number, kind, change, called, begun, missed });
-        if !cx.calm && self.dice.chance(self.own.mishap_percent * if self.grant.is_some() { 3 } else { 1 }) {
-            self.mishap = cx.now.instant.after(Duration::from_micros(self.dice.pick(&[0, 500, 10_000])));
+        if !cx.calm && self.rng.chance(self.own.mishap_percent * if self.grant.is_some() { 3 } else { 1 }) {
+            self.mishap = cx.now.instant.after(Duration::from_micros(self.rng.pick(&[0, 500, 10_000])));
         }
-        if cx.options.faults.clock_ms > 0 && self.dice.chance(10) {
-            self.host.clock.ahead = self.dice.pick(&[-300_000, 0, 300_000]);
+        if cx.options.faults.clock_ms > 0 && self.rng.chance(10) {
+            self.host.clock.ahead = self.rng.pick(&[-300_000, 0, 300_000]);
         }
         Ok(())
     }
@@ -134,7 +134,7 @@ impl User {
             Ok(reply) => call.done(cx, reply, self.host.clock),
             Err(error) => call.failed(cx, Some(error)),
         }
-        self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.own.gap)));
+        self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.own.gap)));
         match result {
             Ok(Reply::Granted(_)) if cx.calm && call.kind == Kind::Acquire => self.next = Instant::NEVER,
             Ok(Reply::Granted(grant)) => self.grant = Some(grant),
@@ -146,11 +146,11 @@ impl User {
 
     fn kill_or_pause(&mut self, cx: &mut Context<'_>) -> Result<(), ClientError> {
         self.mishap = Instant::NEVER;
-        if self.dice.chance(60) {
-            self.host.paused_until = Some(cx.now.instant.after(Duration::from_millis(self.dice.between(50, 800))));
+        if self.rng.chance(60) {
+            self.host.paused_until = Some(cx.now.instant.after(Duration::from_millis(self.rng.between(50, 800))));
         } else {
             self.call.iter().for_each(|call| call.failed(cx, None));
-            *self = Self { is_remade: true, ..Self::new(self.number, cx.options, self.own, self.dice.split())? };
+            *self = Self { is_remade: true, ..Self::new(self.number, cx.options, self.own, self.rng.split())? };
         }
         Ok(())
     }

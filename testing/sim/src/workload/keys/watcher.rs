@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::consumer::{ConsumerCore, Polled};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, TopicPartition};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use crate::coverage::Case;
@@ -26,7 +26,7 @@ pub struct Watcher {
     /// The leader under which the watch last fetched a gap again.
     source: Option<(Option<usize>, usize)>,
     restart: Instant,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Watcher {
@@ -34,16 +34,16 @@ impl Watcher {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(now: Now, options: &Options, mut dice: Dice) -> Result<Self, ClientError> {
-        let mut config = consumer_config("watcher", options, &mut dice);
+    pub fn new(now: Now, options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
+        let mut config = consumer_config("watcher", options, &mut rng);
         (config.client.retry_backoff, config.client.reconnect_backoff) = (super::BACKOFF, super::BACKOFF);
         (config.fetch_max_wait, config.client_rack) = (Duration::from_millis(100), None);
         // A fetch for each record would make up most of the events.
         (config.fetch_min_bytes, config.fetch_max_bytes, config.max_partition_fetch_bytes) = (500, 2_000, 2_000);
-        let mut core = ConsumerCore::new(config, Random::new(dice.number()))?;
+        let mut core = ConsumerCore::new(config, Random::new(rng.number()))?;
         let partition = TopicPartition::new(STORE, 0);
         core.assign(now, std::slice::from_ref(&partition))?;
-        Ok(Self { core, partition, from: 0, source: None, restart: now.instant, dice })
+        Ok(Self { core, partition, from: 0, source: None, restart: now.instant, rng })
     }
 }
 
@@ -55,9 +55,9 @@ impl Client for Watcher {
     fn work(&mut self, cx: &mut Context<'_>) -> bool {
         while self.core.poll_event().is_some() {}
         if self.restart <= cx.now.instant {
-            let pause = Duration::from_millis(self.dice.between(100, 800));
+            let pause = Duration::from_millis(self.rng.between(100, 800));
             self.restart = if cx.calm { Instant::NEVER } else { cx.now.instant.after(pause) };
-            self.from = self.dice.below(self.from.unsigned_abs()).cast_signed();
+            self.from = self.rng.below(self.from.unsigned_abs()).cast_signed();
             return self.core.seek(&self.partition, self.from).is_ok();
         }
         self.core.poll_begun(cx.now);

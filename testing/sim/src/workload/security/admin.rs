@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{AlterClientQuotasRequest, ApiKey, ResponseKind};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::acl::Acl;
 use millrace_types::quota::QuotaKey::{ConsumerByteRate, ProducerByteRate, RequestPercentage};
 use millrace_types::{ErrorCode, Instant, Offset};
@@ -56,16 +56,16 @@ pub struct SecurityAdmin {
     acls: Vec<Acl>,
     has_set_final_values: bool,
     next: Instant,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl SecurityAdmin {
     /// Creates the administrator.
     #[must_use]
-    pub fn new(options: &Options, own: SecurityOptions, dice: Dice) -> Self {
+    pub fn new(options: &Options, own: SecurityOptions, rng: SeededRng) -> Self {
         let tasks = rules::SECURED_TOPICS.map(Task::CreateTopic).into_iter().chain([Task::CreateFixedAcls]).collect();
         let raw = Raw::of(ADMIN, options);
-        Self { raw, own, tasks, asked: None, acls: Vec::new(), has_set_final_values: false, next: Instant::ZERO, dice }
+        Self { raw, own, tasks, asked: None, acls: Vec::new(), has_set_final_values: false, next: Instant::ZERO, rng }
     }
 
     fn ask<R: kafka_protocol::protocol::Request>(&mut self, cx: &Context<'_>, version: i16, request: &R) {
@@ -76,7 +76,7 @@ impl SecurityAdmin {
     fn begin(&mut self, cx: &mut Context<'_>, task: Task) {
         match task {
             Task::CreateTopic(name) => {
-                let replicas = self.dice.between(cx.options.replicas_min(), cx.options.data_brokers() as u64);
+                let replicas = self.rng.between(cx.options.replicas_min(), cx.options.data_brokers() as u64);
                 self.ask(cx, CREATE, &create(name, 1, replicas, &[]));
             }
             Task::CreateFixedAcls => self.ask(cx, ACLS, &create_acls(&rules::fixed(cx.options))),
@@ -99,28 +99,28 @@ impl SecurityAdmin {
 
     /// Makes one random change. Its result does not matter, since the checkers read the brokers' images.
     fn change(&mut self, cx: &mut Context<'_>) {
-        if self.dice.chance(50) {
-            self.raw.move_to(self.dice.below(cx.options.cluster.brokers as u64));
+        if self.rng.chance(50) {
+            self.raw.move_to(self.rng.below(cx.options.cluster.brokers as u64));
         }
-        match (self.dice.below(100), self.own.byte_rate) {
+        match (self.rng.below(100), self.own.byte_rate) {
             (0..25, Some(lowest)) => {
-                let key = self.dice.pick(&[ProducerByteRate, ConsumerByteRate, RequestPercentage]);
+                let key = self.rng.pick(&[ProducerByteRate, ConsumerByteRate, RequestPercentage]);
                 let lowest = if key == RequestPercentage { 2 } else { lowest };
-                let rate = Some(lowest * self.dice.pick(&[1, 1, 3, 20])).filter(|_| self.dice.chance(80));
-                let entry = quota_entry(self.dice.pick(&ENTITIES), &[(key, rate)]);
+                let rate = Some(lowest * self.rng.pick(&[1, 1, 3, 20])).filter(|_| self.rng.chance(80));
+                let entry = quota_entry(self.rng.pick(&ENTITIES), &[(key, rate)]);
                 self.ask(cx, 1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
             }
             (roll, _) if roll >= 88 || (roll >= 40 && cx.history.guest.password.is_none()) => {
-                cx.history.guest.password = Some(self.dice.pick(&GUEST_PASSWORDS)).filter(|_| self.dice.chance(85));
+                cx.history.guest.password = Some(self.rng.pick(&GUEST_PASSWORDS)).filter(|_| self.rng.chance(85));
                 self.ask(cx, 0, &set_password(self.own.mechanism, cx.history.guest.password));
             }
-            _ if self.dice.below(8) < self.acls.len() as u64 => {
-                let at = usize::try_from(self.dice.below(self.acls.len() as u64)).unwrap_or(0);
+            _ if self.rng.below(8) < self.acls.len() as u64 => {
+                let at = usize::try_from(self.rng.below(self.acls.len() as u64)).unwrap_or(0);
                 let acl = self.acls.swap_remove(at);
                 self.ask(cx, ACLS, &delete_acls([acl].into_iter()));
             }
             _ => {
-                let acls: Vec<Acl> = (0..self.dice.between(1, 3)).map(|_| rules::draw(&mut self.dice)).collect();
+                let acls: Vec<Acl> = (0..self.rng.between(1, 3)).map(|_| rules::draw(&mut self.rng)).collect();
                 self.ask(cx, ACLS, &create_acls(&acls));
                 self.acls.extend(acls);
             }
@@ -153,7 +153,7 @@ impl Client for SecurityAdmin {
         {
             let done = matches!(reply, Reply::Body(body) if has_succeeded(asked, body.clone()));
             let longest = if self.tasks.is_empty() { self.own.change_ms } else { 20 };
-            let mut pause = Duration::from_micros(1 + self.dice.below(1_000 * longest));
+            let mut pause = Duration::from_micros(1 + self.rng.below(1_000 * longest));
             if self.tasks.pop_front_if(|_| done) == Some(Task::SetFinalQuotas) {
                 (self.has_set_final_values, pause) = (true, REPEAT);
             }

@@ -1,4 +1,4 @@
-//! The clients of the runs with security: an administrator, guests whose rights come and go, and a stranger.
+//! The clients of the runs with security: an administrator, guests whose rights come and go, and an outsider.
 
 mod admin;
 pub(super) mod requests;

@@ -4,12 +4,12 @@
 //! a refusal as they treat any unexpected error.
 
 use millrace_metadata::Image;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::acl::Operation::{self, All, Alter, Describe, IdempotentWrite, Read, Write};
 use millrace_types::acl::PatternType::{self, Literal, Prefixed};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Permission, ResourceType, WILDCARD};
 
-use crate::accounts::{GUEST, STRANGER, WORKER};
+use crate::accounts::{GUEST, OUTSIDER, WORKER};
 use crate::options::Options;
 
 /// The guest's topic that it may use after the faults.
@@ -52,21 +52,20 @@ pub(super) fn fixed(options: &Options) -> Vec<Acl> {
     ]);
     // With a wildcard ACL every topic has an ACL, and `allow.everyone.if.no.acl.found` would have no effect.
     if options.security.is_some_and(|own| !own.allows_everyone) {
-        acls.push(acl(Permission::Deny, STRANGER.user, All, (WILDCARD, Literal)));
+        acls.push(acl(Permission::Deny, OUTSIDER.user, All, (WILDCARD, Literal)));
     }
     acls
 }
 
 /// Draws one of the changing ACLs.
-pub(super) fn draw(dice: &mut Dice) -> Acl {
-    let (pattern, operation) =
-        (dice.pick(&PATTERNS), dice.pick(&[Read, Read, Write, Write, All, All, Describe, Alter]));
-    let permission = if dice.chance(70) { Permission::Allow } else { Permission::Deny };
+pub(super) fn draw(rng: &mut SeededRng) -> Acl {
+    let (pattern, operation) = (rng.pick(&PATTERNS), rng.pick(&[Read, Read, Write, Write, All, All, Describe, Alter]));
+    let permission = if rng.chance(70) { Permission::Allow } else { Permission::Deny };
     let mut acl = acl(permission, GUEST, operation, pattern);
-    if pattern.0 != WILDCARD && dice.chance(25) {
+    if pattern.0 != WILDCARD && rng.chance(25) {
         ANY_USER.clone_into(&mut acl.principal);
     }
-    dice.pick(&[WILDCARD, WILDCARD, WILDCARD, "10.0.0.1", "10.0.0.2"]).clone_into(&mut acl.host);
+    rng.pick(&[WILDCARD, WILDCARD, WILDCARD, "10.0.0.1", "10.0.0.2"]).clone_into(&mut acl.host);
     acl
 }
 

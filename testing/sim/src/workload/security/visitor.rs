@@ -15,13 +15,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Request;
 use millrace_protocol::{BatchBuilder, Codec};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Instant, Offset};
 use uuid::Uuid;
 
 use super::requests::{ACLS, create_acls, text};
 use super::rules::{self, CLOSED, OPEN, SECURED_TOPICS};
-use crate::accounts::{Account, FINAL_PASSWORD, GUEST, GUEST_PASSWORDS, STRANGER};
+use crate::accounts::{Account, FINAL_PASSWORD, GUEST, GUEST_PASSWORDS, OUTSIDER};
 use crate::observed::Part;
 use crate::options::{Options, SecurityOptions};
 use crate::workload::raw::{Raw, Reply};
@@ -36,7 +36,7 @@ pub enum Role {
     /// The user whose rights and password come and go.
     Guest,
     /// The user without rights. It also sends requests without a login, and guesses the passwords of others.
-    Stranger,
+    Outsider,
 }
 
 /// A result that the guest must get after the faults.
@@ -50,7 +50,7 @@ enum Goal {
     Read,
 }
 
-/// A guest or a stranger.
+/// A guest or an outsider.
 #[derive(Debug)]
 pub struct Visitor {
     raw: Raw,
@@ -67,13 +67,13 @@ pub struct Visitor {
     is_calm: bool,
     next: Instant,
     every: u64,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Visitor {
     /// Creates the client.
     #[must_use]
-    pub fn new(role: Role, options: &Options, own: SecurityOptions, mut dice: Dice) -> Self {
+    pub fn new(role: Role, options: &Options, own: SecurityOptions, mut rng: SeededRng) -> Self {
         let goals = (0..options.cluster.brokers as u64).map(Goal::Rights).chain([Goal::Write, Goal::Read]);
         Self {
             raw: Raw::new(options.cluster.brokers),
@@ -85,45 +85,45 @@ impl Visitor {
             goals: goals.filter(|_| role == Role::Guest).collect(),
             is_calm: false,
             next: Instant::ZERO,
-            every: dice.pick(&[5_000, 20_000, 60_000]),
-            dice,
+            every: rng.pick(&[5_000, 20_000, 60_000]),
+            rng,
         }
     }
 
     fn ask<R: Request>(&mut self, cx: &Context<'_>, version: i16, request: &R) {
         self.asked = ApiKey::try_from(R::KEY).ok().map(|key| (key, version));
         // Copies wait inside the broker, where a mute or the end of the session can overtake them.
-        let copies = if self.is_calm { 0 } else { self.dice.pick(&[0, 0, 0, 2]) };
+        let copies = if self.is_calm { 0 } else { self.rng.pick(&[0, 0, 0, 2]) };
         self.raw.ask_with_copies(cx.now, version, request, copies);
     }
 
     /// Draws how the next connection logs in.
     fn draw_login(&mut self, cx: &Context<'_>) -> Option<Sasl> {
-        let guess = self.dice.pick(&GUEST_PASSWORDS);
-        let account = match (self.role, self.dice.below(10)) {
-            (Role::Stranger, 0..3) => return None,
-            (Role::Stranger, 3) => Account { user: self.dice.pick(&["admin", "nobody"]), password: guess },
-            (Role::Stranger, _) => STRANGER,
+        let guess = self.rng.pick(&GUEST_PASSWORDS);
+        let account = match (self.role, self.rng.below(10)) {
+            (Role::Outsider, 0..3) => return None,
+            (Role::Outsider, 3) => Account { user: self.rng.pick(&["admin", "nobody"]), password: guess },
+            (Role::Outsider, _) => OUTSIDER,
             (Role::Guest, 0) => Account { user: GUEST, password: guess },
             (Role::Guest, _) => Account { user: GUEST, password: cx.history.guest.password.unwrap_or(guess) },
         };
         let mut sasl = Sasl::new(account, self.own.mechanism);
-        (sasl.is_plain, sasl.renews) = (self.dice.chance(2), self.dice.chance(70));
+        (sasl.is_plain, sasl.renews) = (self.rng.chance(2), self.rng.chance(70));
         Some(sasl)
     }
 
     fn try_anything(&mut self, cx: &mut Context<'_>) {
-        if self.dice.chance(5) || !self.raw.is_connected() {
-            let any = self.dice.below(cx.options.cluster.brokers as u64);
-            self.raw.move_to(if self.dice.chance(50) { cx.history.guest.leader } else { any });
+        if self.rng.chance(5) || !self.raw.is_connected() {
+            let any = self.rng.below(cx.options.cluster.brokers as u64);
+            self.raw.move_to(if self.rng.chance(50) { cx.history.guest.leader } else { any });
             self.raw.sasl = self.draw_login(cx);
-        } else if let Some(sasl) = self.raw.sasl.as_mut().filter(|_| self.dice.chance(1)) {
+        } else if let Some(sasl) = self.raw.sasl.as_mut().filter(|_| self.rng.chance(1)) {
             // The next renewal of the session is that of another user.
-            sasl.account = STRANGER;
+            sasl.account = OUTSIDER;
         }
-        let topic = self.dice.pick(&[OPEN, OPEN, OPEN, CLOSED, CLOSED, rules::VAULT]);
-        let id = cx.history.guest.topic_ids.get(topic).copied().filter(|_| self.dice.chance(50));
-        match self.dice.below(20) {
+        let topic = self.rng.pick(&[OPEN, OPEN, OPEN, CLOSED, CLOSED, rules::VAULT]);
+        let id = cx.history.guest.topic_ids.get(topic).copied().filter(|_| self.rng.chance(50));
+        match self.rng.below(20) {
             0..7 => self.produce(cx, topic, id),
             7..14 => self.fetch_in_session(cx),
             14..16 => self.ask(cx, METADATA, &MetadataRequest::default().with_topics(None)),
@@ -133,13 +133,13 @@ impl Visitor {
                 self.ask(cx, METADATA, &MetadataRequest::default().with_topics(Some(vec![topic])));
             }
             18 => self.ask(cx, 0, &DescribeTopicPartitionsRequest::default()),
-            _ if self.dice.chance(50) => self.ask(cx, 4, &DescribeLogDirsRequest::default().with_topics(None)),
+            _ if self.rng.chance(50) => self.ask(cx, 4, &DescribeLogDirsRequest::default().with_topics(None)),
             _ => self.ask(cx, ACLS, &create_acls(&[rules::usurped()])),
         }
     }
 
     fn produce(&mut self, cx: &Context<'_>, topic: &str, id: Option<Uuid>) {
-        let value = encode(0, self.dice.below(cx.options.padding + 1));
+        let value = encode(0, self.rng.below(cx.options.padding + 1));
         let batch = BatchBuilder::new(cx.now.wall, Codec::None).push(None, Some(&value)).build();
         let partition = PartitionProduceData::default().with_records(batch.ok());
         let data = TopicProduceData::default().with_partition_data(vec![partition]);
@@ -151,12 +151,12 @@ impl Visitor {
         self.ask(cx, version, &request);
     }
 
-    /// Continues a fetch session, or opens one. The stranger tries to continue that of a guest.
+    /// Continues a fetch session, or opens one. The outsider tries to continue that of a guest.
     fn fetch_in_session(&mut self, cx: &Context<'_>) {
-        let (id, epoch) = if self.role == Role::Stranger { cx.history.guest.fetch_session } else { self.fetch_session };
-        let wait = self.dice.pick(&[0, 20, 400]);
-        let request = FetchRequest::default().with_max_wait_ms(wait).with_min_bytes(self.dice.pick(&[1, 1, 100_000]));
-        if id != 0 && self.dice.chance(80) {
+        let (id, epoch) = if self.role == Role::Outsider { cx.history.guest.fetch_session } else { self.fetch_session };
+        let wait = self.rng.pick(&[0, 20, 400]);
+        let request = FetchRequest::default().with_max_wait_ms(wait).with_min_bytes(self.rng.pick(&[1, 1, 100_000]));
+        if id != 0 && self.rng.chance(80) {
             return self.ask(cx, 12, &request.with_session_id(id).with_session_epoch(epoch));
         }
         self.fetch_session = (0, 0);
@@ -190,7 +190,7 @@ impl Visitor {
         let listed = |name: &str| {
             response.topics.iter().find(|topic| topic.error_code == 0 && topic.name == Some(TopicName(text(name))))
         };
-        // The ids are shared with the stranger, and kept after the right to see them is gone.
+        // The ids are shared with the outsider, and kept after the right to see them is gone.
         cx.history
             .guest
             .topic_ids
@@ -243,7 +243,7 @@ impl Client for Visitor {
                 Some(Goal::Write | Goal::Read) => self.goals.push_front(Goal::Rights(self.leader)),
                 Some(Goal::Rights(_)) | None => {}
             }
-            self.next = cx.now.instant.after(Duration::from_micros(1 + self.dice.below(self.every)));
+            self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.every)));
         }
         if self.asked.is_some() || self.next > cx.now.instant {
             return false;

@@ -15,7 +15,7 @@ use millrace_types::{ErrorCode, Instant, Offset};
 
 use crate::accounts::ADMIN;
 use crate::observed::Part;
-use crate::options::{LETTERS, Options, ShareOptions, WORKERS};
+use crate::options::{DEAD_LETTERS, Options, ShareOptions, WORKERS};
 use crate::workload::admin::{CREATE, create};
 use crate::workload::raw::{Raw, Reply};
 use crate::workload::{Client, Context, Wire};
@@ -36,7 +36,7 @@ pub struct ShareAdmin {
     to_add: Option<(Part, i32)>,
     has_asked_to_add: bool,
     /// The time in milliseconds from which the dead-letter topic is created, until it exists.
-    letters_after_ms: Option<u64>,
+    dead_letters_after_ms: Option<u64>,
     next: Instant,
 }
 
@@ -50,7 +50,7 @@ impl ShareAdmin {
             must_configure: own.from_earliest,
             to_add: topic.map(|topic| (Part::new(topic.name, own.first_partitions), topic.partitions)),
             has_asked_to_add: false,
-            letters_after_ms: own.queue.and_then(|queue| queue.letters_after_ms),
+            dead_letters_after_ms: own.queue.and_then(|queue| queue.dead_letters_after_ms),
             next: Instant::ZERO,
         }
     }
@@ -70,13 +70,13 @@ impl ShareAdmin {
             self.raw.ask(cx.now, ALTER_CONFIGS, &request);
             return true;
         }
-        if self.letters_after_ms.is_some_and(|time| cx.now.instant.as_micros() >= 1_000 * time) {
+        if self.dead_letters_after_ms.is_some_and(|time| cx.now.instant.as_micros() >= 1_000 * time) {
             let configs =
                 [("errors.deadletterqueue.group.enable", "true".to_owned()), ("retention.ms", "-1".to_owned())];
             // A cluster whose brokers have left may be too small for the usual number.
             let may_have_shrunk = cx.calm && cx.options.membership.is_some();
             let replicas = if may_have_shrunk { 1 } else { cx.options.cluster.offsets_replicas as u64 };
-            self.raw.ask(cx.now, CREATE, &create(LETTERS, 2, replicas, &configs));
+            self.raw.ask(cx.now, CREATE, &create(DEAD_LETTERS, 2, replicas, &configs));
             return true;
         }
         let Some((first, count)) = &self.to_add else { return false };
@@ -100,9 +100,9 @@ impl ShareAdmin {
         if self.must_configure {
             let response = IncrementalAlterConfigsResponse::decode(&mut body, ALTER_CONFIGS).ok()?;
             self.must_configure = response.responses.first()?.error_code != 0;
-        } else if self.letters_after_ms.is_some() {
+        } else if self.dead_letters_after_ms.is_some() {
             let code = CreateTopicsResponse::decode(&mut body, CREATE).ok()?.topics.first()?.error_code;
-            self.letters_after_ms
+            self.dead_letters_after_ms
                 .take_if(|_| matches!(ErrorCode::from_code(code), ErrorCode::None | ErrorCode::TopicAlreadyExists));
         } else {
             let code = CreatePartitionsResponse::decode(&mut body, CREATE_PARTITIONS).ok()?.results.first()?.error_code;
@@ -114,7 +114,7 @@ impl ShareAdmin {
     }
 
     const fn has_work(&self) -> bool {
-        self.must_configure || self.to_add.is_some() || self.letters_after_ms.is_some()
+        self.must_configure || self.to_add.is_some() || self.dead_letters_after_ms.is_some()
     }
 }
 
@@ -139,7 +139,7 @@ impl Client for ShareAdmin {
     }
 
     fn missing(&mut self, _ends: &BTreeMap<Part, Offset>) -> Option<String> {
-        let open = (self.must_configure, &self.to_add, self.letters_after_ms);
+        let open = (self.must_configure, &self.to_add, self.dead_letters_after_ms);
         self.has_work().then(|| format!("the share group lacks its settings, partitions or letters: {open:?}"))
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_client::core::share::{ShareCore, ShareEvent};
 use millrace_client::core::{Machine, Random};
 use millrace_client::{Acknowledgement, AcknowledgementMode, ClientError, ShareConfig, ShareRecord};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Instant, Now, Offset};
 
 use crate::invariant::delivered::Decided;
@@ -32,7 +32,7 @@ pub struct Worker {
     is_waiting: bool,
     next: Instant,
     remade: bool,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Worker {
@@ -40,24 +40,24 @@ impl Worker {
     ///
     /// # Errors
     /// The randomly drawn client configuration is invalid.
-    pub fn new(now: Now, options: &Options, own: ShareOptions, mut dice: Dice) -> Result<Self, ClientError> {
+    pub fn new(now: Now, options: &Options, own: ShareOptions, mut rng: SeededRng) -> Result<Self, ClientError> {
         let mut config = ShareConfig::new(BOOTSTRAP, WORKERS);
-        config.client = client_config(&mut dice, "worker", options);
+        config.client = client_config(&mut rng, "worker", options);
         config.acknowledgement_mode =
-            if dice.chance(25) { AcknowledgementMode::Implicit } else { AcknowledgementMode::Explicit };
-        config.max_poll_records = dice.pick(&[1, 5, 500, 500]);
-        config.max_poll_interval = Duration::from_millis(dice.pick(&[900, 300_000]));
-        config.fetch_max_wait = Duration::from_millis(dice.pick(&[50, 250, 250]));
+            if rng.chance(25) { AcknowledgementMode::Implicit } else { AcknowledgementMode::Explicit };
+        config.max_poll_records = rng.pick(&[1, 5, 500, 500]);
+        config.max_poll_interval = Duration::from_millis(rng.pick(&[900, 300_000]));
+        config.fetch_max_wait = Duration::from_millis(rng.pick(&[50, 250, 250]));
         config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
-        let core = subscribed(now, &config, options, &mut dice)?;
+        let core = subscribed(now, &config, options, &mut rng)?;
         let (hand, open, next) =
-            (Vec::new(), BTreeMap::new(), now.instant.after(Duration::from_millis(dice.below(500))));
-        Ok(Self { own, config, core, hand, open, last_empty: 0, is_waiting: false, next, remade: false, dice })
+            (Vec::new(), BTreeMap::new(), now.instant.after(Duration::from_millis(rng.below(500))));
+        Ok(Self { own, config, core, hand, open, last_empty: 0, is_waiting: false, next, remade: false, rng })
     }
 
     /// Replaces the consumer by one with another member id. The group is told nothing, and the connections end.
     fn restart(&mut self, cx: &mut Context<'_>) {
-        match subscribed(cx.now, &self.config, cx.options, &mut self.dice) {
+        match subscribed(cx.now, &self.config, cx.options, &mut self.rng) {
             Ok(core) => self.core = core,
             Err(error) => cx.history.violated("simulator", format!("cannot create a worker: {error}")),
         }
@@ -69,7 +69,7 @@ impl Worker {
 
     /// Does nothing for up to `longest` microseconds.
     fn rest(&mut self, now: Now, longest: Micros) {
-        (self.is_waiting, self.next) = (false, now.instant.after(Duration::from_micros(1 + self.dice.below(longest))));
+        (self.is_waiting, self.next) = (false, now.instant.after(Duration::from_micros(1 + self.rng.below(longest))));
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) {
@@ -81,7 +81,7 @@ impl Worker {
             Ok(records) => {
                 records.iter().for_each(|record| check(cx, self.core.member_id(), record));
                 self.hand = records;
-                let hangs = !cx.calm && self.dice.chance(self.own.mishap_percent);
+                let hangs = !cx.calm && self.rng.chance(self.own.mishap_percent);
                 self.rest(cx.now, if hangs { self.own.lock_ms.min(2_000) * 2_000 } else { 10_000 });
             }
             // Brokers refuse share groups until the cluster has finalized its features.
@@ -99,20 +99,20 @@ impl Worker {
             check_alone(cx, poison, &self.hand, self.own.delivery_limit);
             return self.restart(cx);
         }
-        let has_mishap = !cx.calm && self.dice.chance(self.own.mishap_percent);
-        if has_mishap && self.dice.chance(50) {
+        let has_mishap = !cx.calm && self.rng.chance(self.own.mishap_percent);
+        if has_mishap && self.rng.chance(50) {
             return self.restart(cx);
         }
         let mut hand = std::mem::take(&mut self.hand);
         if has_mishap {
-            let done = if self.is_explicit() { self.dice.below(hand.len() as u64 + 1) } else { 0 };
+            let done = if self.is_explicit() { self.rng.below(hand.len() as u64 + 1) } else { 0 };
             hand.truncate(usize::try_from(done).unwrap_or(0));
         }
         hand.iter().for_each(|record| self.decide(cx, record));
         if has_mishap {
             self.core.leave(cx.now);
             (self.is_waiting, self.next) = (false, Instant::NEVER);
-        } else if self.dice.chance(50) {
+        } else if self.rng.chance(50) {
             self.core.commit();
         }
     }
@@ -122,7 +122,7 @@ impl Worker {
     }
 
     fn decide(&mut self, cx: &mut Context<'_>, record: &ShareRecord) {
-        let decision = match self.dice.below(400) {
+        let decision = match self.rng.below(400) {
             _ if !self.is_explicit() => Acknowledgement::Accept,
             roll if roll < self.own.release_percent => Acknowledgement::Reject,
             roll if roll < 5 * self.own.release_percent => Acknowledgement::Release,
@@ -176,8 +176,13 @@ impl Worker {
     }
 }
 
-fn subscribed(now: Now, config: &ShareConfig, options: &Options, dice: &mut Dice) -> Result<ShareCore, ClientError> {
-    let mut core = ShareCore::new(config.clone(), Random::new(dice.number()))?;
+fn subscribed(
+    now: Now,
+    config: &ShareConfig,
+    options: &Options,
+    rng: &mut SeededRng,
+) -> Result<ShareCore, ClientError> {
+    let mut core = ShareCore::new(config.clone(), Random::new(rng.number()))?;
     let topics = options.topics.iter().map(|topic| topic.name).filter(|name| options.shares(name));
     core.subscribe(now, &topics.collect::<Vec<_>>())?;
     Ok(core)

@@ -35,10 +35,8 @@ impl World {
         handle.spawn(Owner::Run("the source's group"), use_source(handle.clone()));
         handle.spawn(Owner::Run("the consumer"), consume(handle.clone(), own.promotion.is_some()));
         if own.promotion.is_some() {
-            handle.spawn(
-                Owner::Run("the new producer"),
-                produce_here(handle.clone(), self.dice.pick(&[TABLE, PAYMENTS])),
-            );
+            handle
+                .spawn(Owner::Run("the new producer"), produce_here(handle.clone(), self.rng.pick(&[TABLE, PAYMENTS])));
         }
         if own.promotion.is_some() && self.adoption.source.cluster.is_some() {
             handle.spawn(Owner::Run("the producer that moves"), move_producer(handle.clone()));
@@ -62,9 +60,9 @@ impl World {
     /// Draws an offset below which the source's records are to be deleted.
     fn draw_deletion(&mut self) -> Option<(&'static str, Offset)> {
         let source = self.adoption.source.cluster.as_mut()?;
-        let topic = source.options.topics.iter().find(|topic| topic.trimmed && self.dice.chance(50))?.name;
+        let topic = source.options.topics.iter().find(|topic| topic.trimmed && self.rng.chance(50))?.name;
         let part = Part::new(topic, 0);
-        let before = (source.history.ledgers.get(&part)?.end - self.dice.pick(&[0, 1, 4])).max(0);
+        let before = (source.history.ledgers.get(&part)?.end - self.rng.pick(&[0, 1, 4])).max(0);
         source.history.parts.entry(part).and_modify(|known| known.trim_asked = known.trim_asked.max(before));
         Some((topic, before))
     }
@@ -225,7 +223,7 @@ async fn consume(handle: Handle, is_promoted: bool) {
         }
         handle.sleep(200_000).await;
     };
-    if handle.with(|world| world.dice.chance(30)).await {
+    if handle.with(|world| world.rng.chance(30)).await {
         // The search for hanging transactions needs coordinators, and this request creates them.
         let request = FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![text("any")]);
         let _unused = application.line.ask(Target::Any, request.into()).await;

@@ -1,4 +1,4 @@
-//! Hosts the follower and the executor on each broker. Their tasks end with the broker's process.
+//! Hosts the fetcher and the executor on each broker. Their tasks end with the broker's process.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,8 +14,8 @@ use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::adoption::{AdoptionCommand, Promotion};
 use millrace_metadata::{Command, CommandResult, Image};
 use millrace_mirror::executor;
-use millrace_mirror::follower::{Effect, Event, Follower, TICK, outcome};
-use millrace_mirror::host::Here;
+use millrace_mirror::fetcher::{Effect, Event, MirrorFetcher, TICK, outcome};
+use millrace_mirror::host::LocalCluster;
 use millrace_mirror::report::{Reports, newest};
 use millrace_mirror::timing::Timing;
 use millrace_node::host::is_executor;
@@ -32,7 +32,7 @@ pub(super) const TIMING: Timing = Timing {
     round: Duration::from_millis(400),
     still: Duration::from_millis(300),
     // Half of it must cover two waits of a fetch and a tick, or a source without topic ids is never confirmed.
-    patience: Duration::from_millis(1_400),
+    retry_budget: Duration::from_millis(1_400),
     poll: Duration::from_millis(100),
     note: Duration::from_millis(1_000),
     markers: Duration::from_millis(700),
@@ -53,10 +53,10 @@ impl Host {
         let has_adopted = |image: &Image| image.link().is_some() || image.topics().any(|topic| topic.adopted.is_some());
         self.until(|directory| has_adopted(&directory.image())).await;
         self.spawn(self.clone().execute());
-        let follower = RefCell::new(Follower::new(Arc::clone(&self.directory)));
-        let copier = Rc::new(Copier { follower, line: self.connect().await, host: self.clone() });
+        let fetcher = RefCell::new(MirrorFetcher::new(Arc::clone(&self.directory)));
+        let copier = Rc::new(Copier { fetcher, line: self.connect().await, host: self.clone() });
         let (process, weak) = (self.process, Rc::downgrade(&copier));
-        self.handle.act(move |world| drop(world.adoption.followers.insert(process, weak)));
+        self.handle.act(move |world| drop(world.adoption.fetchers.insert(process, weak)));
         loop {
             copier.step(Event::Tick);
             self.sleep(TICK).await;
@@ -79,7 +79,7 @@ impl Host {
     }
 }
 
-impl Here for Host {
+impl LocalCluster for Host {
     fn image(&self) -> Arc<Image> {
         self.directory.image()
     }
@@ -114,9 +114,9 @@ impl Here for Host {
     }
 }
 
-/// A follower with its connections.
+/// A fetcher with its connections.
 pub(super) struct Copier {
-    follower: RefCell<Follower>,
+    fetcher: RefCell<MirrorFetcher>,
     line: Line,
     host: Host,
 }
@@ -124,7 +124,7 @@ pub(super) struct Copier {
 impl Copier {
     fn step(self: &Rc<Self>, event: Event) {
         let mut effects = Vec::new();
-        self.follower.borrow_mut().step(self.host.now(), event, &mut effects);
+        self.fetcher.borrow_mut().step(self.host.now(), event, &mut effects);
         effects.into_iter().for_each(|effect| self.host.spawn(Rc::clone(self).carry_out(effect)));
     }
 
@@ -132,7 +132,7 @@ impl Copier {
         match effect {
             Effect::Ask(token, to, request) => {
                 let response = self.line.ask(to, *request).await;
-                if self.host.handle.with(World::has_trouble).await {
+                if self.host.handle.with(World::has_problem).await {
                     self.host.handle.pause(900_000).await;
                 }
                 self.step(Event::Answered(token, Box::new(response)));
@@ -153,7 +153,7 @@ impl Copier {
 
 impl World {
     /// Starts the tasks of the new process on machine `at`.
-    pub(in crate::world) fn start_follower(&self, at: usize) {
+    pub(in crate::world) fn start_fetcher(&self, at: usize) {
         if let Some(host) = self.options.adopts().and_then(|_| self.host(at)) {
             host.spawn(host.clone().follow());
         }
@@ -163,7 +163,7 @@ impl World {
     pub(super) fn reports(&self, at: usize) -> Reports {
         let is_open = |other| !self.wires.is_blocked(at, other) && !self.wires.is_blocked(other, at);
         let reached = self.brokers.iter().enumerate().filter(|(other, one)| one.paused.is_none() && is_open(*other));
-        let copiers = reached.filter_map(|(_, machine)| self.adoption.followers.get(&machine.number())?.upgrade());
-        newest(copiers.flat_map(|copier| copier.follower.borrow().reports()))
+        let copiers = reached.filter_map(|(_, machine)| self.adoption.fetchers.get(&machine.number())?.upgrade());
+        newest(copiers.flat_map(|copier| copier.fetcher.borrow().reports()))
     }
 }

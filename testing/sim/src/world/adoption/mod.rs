@@ -2,7 +2,7 @@
 //!
 //! | file | content |
 //! | --- | --- |
-//! | `host.rs` | the follower and the executor of a broker |
+//! | `host.rs` | the fetcher and the executor of a broker |
 //! | `operator.rs`, `applications.rs` | the commands; clients that move |
 //! | `script.rs`, `script_front.rs` | the logs and the answers of the scripted source |
 //! | `faults.rs` | the faults that aim at the races of rule E11 |
@@ -21,7 +21,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::rc::Weak;
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Offset, TopicPartition};
 
 pub(super) use self::script::SCRIPT_HOST;
@@ -39,7 +39,7 @@ use crate::trace::Trace;
 #[derive(Default)]
 pub(super) struct Adoption {
     pub(super) source: Source,
-    followers: BTreeMap<u64, Weak<host::Copier>>,
+    fetchers: BTreeMap<u64, Weak<host::Copier>>,
     mirrors: BTreeMap<Part, Mirrored>,
     imports: Imports,
     /// Each replica as last seen, by process and partition.
@@ -80,9 +80,9 @@ impl World {
     /// Creates the source, the operator and the applications.
     pub(super) fn prepare_adoption(&mut self, kinds: Kinds, print: bool) {
         let Some(own) = self.options.adopts() else { return };
-        let seed = self.dice.number();
-        if let Some(options) = Options::draw_source(own, &mut self.dice, kinds) {
-            let mut source = Self::new(seed, Dice::new(seed), options, Trace::new(print).labelled("source "));
+        let seed = self.rng.number();
+        if let Some(options) = Options::draw_source(own, &mut self.rng, kinds) {
+            let mut source = Self::new(seed, SeededRng::new(seed), options, Trace::new(print).labelled("source "));
             source.prepare();
             self.adoption.source.cluster = Some(Box::new(source));
         } else {

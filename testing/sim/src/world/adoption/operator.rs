@@ -12,8 +12,8 @@ use millrace_metadata::adoption::Promotion;
 use millrace_mirror::error::{Error, Result};
 use millrace_mirror::job::{self, Job, Kind, Progress};
 use millrace_mirror::plan;
-use millrace_mirror::promotion::{self, Order};
-use millrace_mirror::readiness::{self, Condition, Unmet};
+use millrace_mirror::promotion::{self, PromotionOrder};
+use millrace_mirror::readiness::{self, Condition, FailedCondition};
 
 use super::host::TIMING;
 use super::told::Told;
@@ -57,9 +57,9 @@ async fn operate(handle: Handle, own: AdoptionOptions, safety: u64) {
     handle.sleep(safety / 4).await;
     handle.pause(safety / 2).await;
     if kind == Promotion::Forced && !own.aims {
-        handle.act(|world| world.adoption.is_cut_off = world.dice.chance(50));
+        handle.act(|world| world.adoption.is_cut_off = world.rng.chance(50));
     }
-    let has_rival = own.fences && kind == Promotion::Checked && handle.with(|world| world.dice.chance(30)).await;
+    let has_rival = own.fences && kind == Promotion::Checked && handle.with(|world| world.rng.chance(30)).await;
     if has_rival {
         let mut rival = Operator::new(&handle);
         handle.spawn(Owner::Run("the rival"), async move { _ = rival.promote(kind, true, false).await });
@@ -75,10 +75,10 @@ async fn link(host: &Host) -> Result<plan::Plan> {
 
 async fn check(mut operator: Operator, safety: u64) {
     operator.handle.pause(safety).await;
-    if operator.handle.with(|world| world.dice.chance(50)).await {
+    if operator.handle.with(|world| world.rng.chance(50)).await {
         let wait = async |host: &Host, waived: &[Condition]| {
             let unmet = readiness::level(&host.connect().await, host, TIMING, waived).await?;
-            if unmet.iter().any(Unmet::blocks) { Err(Error::Refused(Vec::new())) } else { Ok((unmet, ())) }
+            if unmet.iter().any(FailedCondition::blocks) { Err(Error::Refused(Vec::new())) } else { Ok((unmet, ())) }
         };
         if let Some(Ok((told, ()))) = operator.command("status --wait", wait).await {
             operator.handle.act(move |world| world.check_waited(&told));
@@ -102,7 +102,7 @@ impl Operator {
     async fn command<T: 'static>(
         &mut self,
         command: &'static str,
-        work: impl AsyncFnOnce(&Host, &[Condition]) -> Result<(Vec<Unmet>, T)> + 'static,
+        work: impl AsyncFnOnce(&Host, &[Condition]) -> Result<(Vec<FailedCondition>, T)> + 'static,
     ) -> Option<Result<(Told, T)>> {
         let (began, waived) = (self.handle.with(|world| world.before_command()).await, self.waived.clone());
         let noted = async move |host: &Host| {
@@ -131,8 +131,13 @@ impl Operator {
             let had_mirrors = host.directory.image().topics().any(|topic| topic.is_mirror());
             let promoted = match kind {
                 Promotion::Checked => {
-                    promotion::promote(&host.connect().await, host, TIMING, Order { topics: None, fence, waived })
-                        .await?
+                    promotion::promote(
+                        &host.connect().await,
+                        host,
+                        TIMING,
+                        PromotionOrder { topics: None, fence, waived },
+                    )
+                    .await?
                 }
                 Promotion::Forced => promotion::force(host, TIMING, None).await?,
             };
@@ -164,7 +169,7 @@ impl Operator {
     async fn leave(&mut self) {
         let draw = |world: &mut World| {
             [30, if world.adoption.source.cluster.is_some() { 0 } else { 50 }, 50]
-                .map(|percent| world.dice.chance(percent))
+                .map(|percent| world.rng.chance(percent))
         };
         let [verifies, returns, ends] = self.handle.with(draw).await;
         self.handle.pause(600_000).await;

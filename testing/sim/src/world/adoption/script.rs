@@ -9,7 +9,7 @@ use millrace_fake::{Kafka, Request, Topic, TopicAcl};
 use millrace_metadata::adoption::Stop;
 use millrace_protocol::legacy::legacy_message;
 use millrace_protocol::{BatchBuilder, Codec, marker_batch};
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{LeaderEpoch, Marker, Now, Offset, Producer, TransactionFlow, TransactionOutcome};
 use uuid::Uuid;
 
@@ -83,22 +83,22 @@ impl Script {
         self.kafka.topics = topics.into();
     }
 
-    fn step(&mut self, now: Now, dice: &mut Dice) {
-        let chosen = usize::try_from(dice.below(self.logs.len() as u64)).unwrap_or(0);
+    fn step(&mut self, now: Now, rng: &mut SeededRng) {
+        let chosen = usize::try_from(rng.below(self.logs.len() as u64)).unwrap_or(0);
         let Some((part, log)) = self.logs.iter_mut().nth(chosen) else { return };
-        match dice.below(100) {
+        match rng.below(100) {
             0..3 => log.elect(),
             3..12 if part.topic == PAYMENTS && self.fate.is_none() => {
-                log.ledger.start = log.ledger.start.max(log.ledger.end - dice.pick(&[0, 1, 5, 10]));
+                log.ledger.start = log.ledger.start.max(log.ledger.end - rng.pick(&[0, 1, 5, 10]));
             }
             12 if self.fate.is_none() => drop(self.logs.entry(Part::new(PAYMENTS, 1)).or_default()),
             _ if self.kafka.acls.contains(&(part.topic.to_string(), TopicAcl::DenyWrite)) => {
                 if log.ledger.open_of(PRODUCER.id).is_some() {
-                    log.end_transaction(now, dice);
+                    log.end_transaction(now, rng);
                 }
             }
             _ => {
-                (0..dice.between(1, 2)).for_each(|_| log.append(now, dice));
+                (0..rng.between(1, 2)).for_each(|_| log.append(now, rng));
                 if part.topic == TABLE {
                     log.compact(now.instant.as_micros(), 1_000 * self.delete_retention_ms);
                 }
@@ -106,7 +106,7 @@ impl Script {
         }
     }
 
-    fn strike(&mut self, mishap: Mishap, now: Now, dice: &mut Dice) {
+    fn strike(&mut self, mishap: Mishap, now: Now, rng: &mut SeededRng) {
         let log = self.logs.entry(Part::new(PAYMENTS, 0)).or_default();
         match mishap {
             Mishap::None => {}
@@ -114,15 +114,15 @@ impl Script {
             Mishap::Recreation => self.fate = Some(Stop::Recreated),
             Mishap::Truncation => {
                 let bases = log.ledger.entries.range(log.ledger.start..).map(|(base, _)| *base);
-                let Some(end) = bases.rev().take(dice.pick(&[1, 2, 5])).min() else { return };
+                let Some(end) = bases.rev().take(rng.pick(&[1, 2, 5])).min() else { return };
                 log.ledger.lose(end);
                 log.batches.retain(|last, _| *last < end);
                 log.epochs.retain(|_, start| *start < end);
                 log.elect();
-                (0..dice.pick(&[0, 3, 8])).for_each(|_| log.append(now, dice));
+                (0..rng.pick(&[0, 3, 8])).for_each(|_| log.append(now, rng));
             }
             Mishap::OldFormat => {
-                let (offset, format, value) = (log.ledger.end, dice.pick(&[0, 1]), dice.number().to_be_bytes());
+                let (offset, format, value) = (log.ledger.end, rng.pick(&[0, 1]), rng.number().to_be_bytes());
                 let at = if format == 0 { -1 } else { now.wall };
                 BatchBuilder::new(at, Codec::None)
                     .push(None, Some(&value))
@@ -140,7 +140,7 @@ impl Script {
     }
 }
 
-fn broker(is_old: bool, own: AdoptionOptions, dice: &mut Dice) -> Kafka {
+fn broker(is_old: bool, own: AdoptionOptions, rng: &mut SeededRng) -> Kafka {
     let mut versions = vec![
         (ApiKey::ApiVersions, 3),
         (ApiKey::Metadata, if is_old { 9 } else { 12 }),
@@ -163,9 +163,9 @@ fn broker(is_old: bool, own: AdoptionOptions, dice: &mut Dice) -> Kafka {
         ("segment.bytes", "16384"),
         ("segment.ms", "500"),
     ]);
-    (kafka.allows_everyone, kafka.takes_any_first_sequence) = (own.fences && dice.chance(50), true);
+    (kafka.allows_everyone, kafka.takes_any_first_sequence) = (own.fences && rng.chance(50), true);
     if kafka.allows_everyone {
-        kafka.config.push(("allow.everyone.if.no.acl.found", dice.pick(&["true", "hidden"]).to_owned()));
+        kafka.config.push(("allow.everyone.if.no.acl.found", rng.pick(&["true", "hidden"]).to_owned()));
     }
     kafka
 }
@@ -192,24 +192,24 @@ impl Log {
         self.epochs.insert(self.epoch, self.ledger.end);
     }
 
-    fn append(&mut self, now: Now, dice: &mut Dice) {
-        if self.ledger.open_of(PRODUCER.id).is_some() && dice.chance(25) {
-            return self.end_transaction(now, dice);
+    fn append(&mut self, now: Now, rng: &mut SeededRng) {
+        if self.ledger.open_of(PRODUCER.id).is_some() && rng.chance(25) {
+            return self.end_transaction(now, rng);
         }
-        let (mut batch, records) = (BatchBuilder::new(now.wall, Codec::None), dice.pick(&[1, 1, 1, 2]));
-        if dice.chance(20) {
+        let (mut batch, records) = (BatchBuilder::new(now.wall, Codec::None), rng.pick(&[1, 1, 1, 2]));
+        if rng.chance(20) {
             batch = batch.producer(PRODUCER.id, PRODUCER.epoch, self.sequence).transactional();
             self.sequence += records;
         }
         for _ in 0..records {
-            let (key, value) = (dice.below(5).to_be_bytes(), dice.number().to_be_bytes());
-            batch = batch.push(Some(&key), dice.chance(60).then_some(&value));
+            let (key, value) = (rng.below(5).to_be_bytes(), rng.number().to_be_bytes());
+            batch = batch.push(Some(&key), rng.chance(60).then_some(&value));
         }
         batch.build().into_iter().for_each(|batch| self.push(now, &batch));
     }
 
-    fn end_transaction(&mut self, now: Now, dice: &mut Dice) {
-        let outcome = dice.pick(&[TransactionOutcome::Commit, TransactionOutcome::Abort]);
+    fn end_transaction(&mut self, now: Now, rng: &mut SeededRng) {
+        let outcome = rng.pick(&[TransactionOutcome::Commit, TransactionOutcome::Abort]);
         let marker =
             Marker { producer: PRODUCER, outcome, flow: TransactionFlow::V1, coordinator_epoch: 3, decided_at: None };
         marker_batch(&marker, now.wall).into_iter().for_each(|batch| self.push(now, &batch));
@@ -254,7 +254,7 @@ impl World {
         let (Source::Script(mishap) | Source::OldScript(mishap)) = own.source else { return };
         self.adoption.source.script = Script {
             logs: [TABLE, PAYMENTS].map(|topic| (Part::new(topic, 0), Log::default())).into(),
-            kafka: broker(own.source == Source::OldScript(mishap), own, &mut self.dice),
+            kafka: broker(own.source == Source::OldScript(mishap), own, &mut self.rng),
             is_writing: true,
             delete_retention_ms: own.delete_retention_ms,
             ..Script::default()
@@ -265,12 +265,12 @@ impl World {
         handle.spawn(Owner::Run("the mishap"), async move {
             striker.until(|world| world.adoption.mirrors.len() > 1).await;
             striker.pause(end.saturating_sub(striker.micros())).await;
-            striker.act(move |world| world.change_script(|script, now, dice| script.strike(mishap, now, dice)));
+            striker.act(move |world| world.change_script(|script, now, rng| script.strike(mishap, now, rng)));
             striker.until(|world| !world.adoption.source.script.is_writing).await;
             striker.act(|world| {
-                world.change_script(|script, now, dice| {
+                world.change_script(|script, now, rng| {
                     let open = script.logs.values_mut().filter(|log| log.ledger.open_of(PRODUCER.id).is_some());
-                    open.for_each(|log| log.end_transaction(now, dice));
+                    open.for_each(|log| log.end_transaction(now, rng));
                 });
             });
         });
@@ -283,9 +283,9 @@ impl World {
         });
     }
 
-    fn change_script(&mut self, change: impl FnOnce(&mut Script, Now, &mut Dice)) {
+    fn change_script(&mut self, change: impl FnOnce(&mut Script, Now, &mut SeededRng)) {
         let (moment, script) = (self.micros(), &mut self.adoption.source.script);
-        change(script, self.now, &mut self.dice);
+        change(script, self.now, &mut self.rng);
         script.publish();
         let logs: Vec<_> = script.logs.values().map(|log| (log.ledger.start..log.ledger.end, log.epoch)).collect();
         self.trace.line(moment, format_args!("script {logs:?} {:?}", script.fate));

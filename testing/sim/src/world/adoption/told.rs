@@ -5,7 +5,7 @@
 
 use millrace_fake::TopicAcl;
 use millrace_mirror::job::Progress;
-use millrace_mirror::readiness::{Condition, Unmet};
+use millrace_mirror::readiness::{Condition, FailedCondition};
 use millrace_types::{Offset, TransactionOutcome};
 
 use crate::coverage::Case;
@@ -19,7 +19,7 @@ use crate::world::World;
 pub(super) struct Told {
     pub(super) command: &'static str,
     pub(super) began: Before,
-    pub(super) unmet: Vec<Unmet>,
+    pub(super) unmet: Vec<FailedCondition>,
 }
 
 /// The state at the start of a command.

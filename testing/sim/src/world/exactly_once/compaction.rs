@@ -48,14 +48,14 @@ impl World {
             let raft = self.brokers[at].process.as_deref().and_then(|process| process.consensus(partition));
             self.history.reached.recopied += u64::from(raft.is_some_and(|raft| raft.is_reset_for_purge(previous_end)));
         }
-        // A repair takes over the purged offset of its lender.
+        // A repair takes over the purged offset of its repair source.
         let has_purged = has_led && before.purged < progress.purged && !self.brokers[at].corrupted.contains(&partition);
-        // With little patience, a leader gives up members that are merely slow.
-        let has_purged = has_purged && self.options.cluster.timing.copy_patience >= Settings::default().copy_patience;
+        // With a short timeout, a leader gives up members that are merely slow.
+        let has_purged = has_purged && self.options.cluster.timing.copy_timeout >= Settings::default().copy_timeout;
         let waited =
             if has_purged { claims::check_waited(progress.purged, self.ends_of_members(at, view)) } else { Ok(()) };
         if before.compared < progress.compared {
-            self.interrupt_exchange(at);
+            self.interrupt_swap(at);
         }
         if end > previous_end && led.is_some() {
             // The next leader will lack this marker, so this replica has to truncate it.
@@ -72,8 +72,7 @@ impl World {
     /// Hands the leadership over in some cases, while the copy of the replica `view` is interrupted.
     fn replace_source(&mut self, view: &PartitionView) {
         let leader = view.leader().and_then(|(broker, _)| self.place_of(broker));
-        if let Some(leader) =
-            leader.filter(|at| self.brokers[*at].paused.is_none() && self.exactly_once.dice.chance(60))
+        if let Some(leader) = leader.filter(|at| self.brokers[*at].paused.is_none() && self.exactly_once.rng.chance(60))
         {
             self.transfer_partition(leader, view.partition);
         }

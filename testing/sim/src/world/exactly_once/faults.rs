@@ -40,10 +40,10 @@ impl World {
             ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ConsumerGroupHeartbeat => (0, true),
             _ => return false,
         };
-        let (dice, handling) = (&mut self.exactly_once.dice, self.options.delay.1 + 4 * self.options.flush_delay.1);
-        let (unseats, is_late) = (key != ApiKey::Produce && dice.chance(own.unseat_percent), dice.chance(late_percent));
-        let (moment, longest) = (dice.below(handling), dice.pick(&[1, 50_000, 300_000, 1_500_000]));
-        let delay = dice.below(longest);
+        let (rng, handling) = (&mut self.exactly_once.rng, self.options.delay.1 + 4 * self.options.flush_delay.1);
+        let (unseats, is_late) = (key != ApiKey::Produce && rng.chance(own.unseat_percent), rng.chance(late_percent));
+        let (moment, longest) = (rng.below(handling), rng.pick(&[1, 50_000, 300_000, 1_500_000]));
+        let delay = rng.below(longest);
         if unseats {
             self.after(moment, Happening::Unseat(home(link)));
         }
@@ -73,11 +73,11 @@ impl World {
 
     /// In some cases, cuts the power of machine `at` within the next disk operations. One of its replicas is about to
     /// replace segments (compaction K11).
-    pub(super) fn interrupt_exchange(&mut self, at: usize) {
+    pub(super) fn interrupt_swap(&mut self, at: usize) {
         let percent = self.options.exactly_once.as_ref().map_or(0, |own| own.interrupt_percent);
-        let (machine, dice) = (&self.brokers[at], &mut self.exactly_once.dice);
-        if self.phase == Phase::Safety && machine.may_restart() && dice.chance(percent) {
-            let (process, changes) = (machine.number(), dice.below(25));
+        let (machine, rng) = (&self.brokers[at], &mut self.exactly_once.rng);
+        if self.phase == Phase::Safety && machine.may_restart() && rng.chance(percent) {
+            let (process, changes) = (machine.number(), rng.below(25));
             self.arm_power(at, changes);
             self.after(10 * self.options.flush_delay.1, Happening::Crash { process, power: true });
         }
@@ -91,13 +91,13 @@ impl World {
         }
         match self.options.cluster.corrupt_machine {
             Some(at)
-                if self.exactly_once.dice.chance(10)
+                if self.exactly_once.rng.chance(10)
                     && self.brokers[at].is_ready()
                     && self.brokers[at].may_restart() =>
             {
                 self.crash(at, false);
             }
-            None if self.exactly_once.dice.chance(20) => {
+            None if self.exactly_once.rng.chance(20) => {
                 let at = self.any_machine();
                 self.cut_off(at);
             }
@@ -111,11 +111,11 @@ impl World {
         let (percent, cuts_coordinators) = (options.isolate_percent, options.cuts_coordinators);
         let (shortest, longest) = if cuts_coordinators { (1_300, 1_600) } else { (100, 600) };
         let (now, own) = (self.micros(), &mut self.exactly_once);
-        if self.phase != Phase::Safety || now < own.isolated_until || !own.dice.chance(percent) {
+        if self.phase != Phase::Safety || now < own.isolated_until || !own.rng.chance(percent) {
             return false;
         }
         let session = Micros::try_from(self.options.cluster.sessions.session_timeout.as_micros()).unwrap_or(0);
-        let length = session + 1_000 * own.dice.between(shortest, longest);
+        let length = session + 1_000 * own.rng.between(shortest, longest);
         own.isolated_until = now + length;
         let at = if cuts_coordinators { self.transaction_coordinator().unwrap_or(at) } else { at };
         self.block(|from, to| from == at || to == at, |_| length);
@@ -143,7 +143,7 @@ impl World {
         }
         let producer = Producer {
             id: i64::MAX - i64::from(self.exactly_once.aged),
-            epoch: i16::MAX - self.exactly_once.dice.pick(&[1, 2, 4]),
+            epoch: i16::MAX - self.exactly_once.rng.pick(&[1, 2, 4]),
         };
         let (key, value) = prepared::idle_record(&id, producer, now.wall);
         let batch = BatchBuilder::new(now.wall, Codec::None).push(Some(&key), Some(&value)).build().ok();
@@ -185,10 +185,10 @@ impl World {
             return;
         }
         self.history.reached.unseated += 1;
-        if self.options.faults.kill_ms > 0 && machine.may_restart() && self.exactly_once.dice.chance(30) {
+        if self.options.faults.kill_ms > 0 && machine.may_restart() && self.exactly_once.rng.chance(30) {
             self.crash(at, false);
         } else {
-            let partition = self.exactly_once.dice.pick(&led);
+            let partition = self.exactly_once.rng.pick(&led);
             self.age_an_id(at, partition);
             self.transfer_partition(at, partition);
         }

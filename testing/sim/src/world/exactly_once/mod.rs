@@ -7,7 +7,7 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{Offset, TopicPartition};
 
 use super::World;
@@ -21,7 +21,7 @@ use crate::workload::{Copier, Drill, Reader, Writer};
 #[derive(Debug)]
 pub(super) struct ExactlyOnce {
     /// The random source of the clients and faults of these runs.
-    dice: Dice,
+    rng: SeededRng,
     /// The last complete check of each replica's log, by machine index and partition.
     scans: BTreeMap<(usize, TopicPartition), watch::Scan>,
     /// The compaction of each replica as last seen, by machine index and partition.
@@ -41,9 +41,9 @@ pub(super) struct ExactlyOnce {
 impl ExactlyOnce {
     pub(super) fn new(seed: u64) -> Self {
         // The inverted seed gives a stream that no other part of the run draws from.
-        let dice = Dice::new(!seed);
+        let rng = SeededRng::new(!seed);
         Self {
-            dice,
+            rng,
             scans: BTreeMap::new(),
             seen: BTreeMap::new(),
             aged: 0,
@@ -61,14 +61,14 @@ impl World {
         let Some(own) = self.options.exactly_once.clone() else { return };
         let id = |number: u64| format!("writer-{}", if own.has_twins { number.max(1) } else { number });
         for id in (0..own.writers).map(|number| Some(id(number))).chain([None]) {
-            let dice = self.exactly_once.dice.split();
-            self.seat_made(Writer::new(id, &self.options, &own, dice));
+            let rng = self.exactly_once.rng.split();
+            self.seat_made(Writer::new(id, &self.options, &own, rng));
         }
         for number in 0..own.copiers {
-            let dice = self.exactly_once.dice.split();
-            self.seat_made(Copier::new(self.now, format!("copier-{number}"), &self.options, &own, dice));
+            let rng = self.exactly_once.rng.split();
+            self.seat_made(Copier::new(self.now, format!("copier-{number}"), &self.options, &own, rng));
         }
-        for drill in Drill::all(&self.options, &mut self.exactly_once.dice) {
+        for drill in Drill::all(&self.options, &mut self.exactly_once.rng) {
             self.seat(Box::new(drill));
         }
         self.seat_committed_readers();
@@ -81,8 +81,8 @@ impl World {
         }
         let has_transactions = |topic: &&TopicOptions| topic.kind != TopicKind::Plain && topic.name != STORE;
         for topic in self.options.topics.clone().iter().filter(has_transactions) {
-            let dice = self.exactly_once.dice.split();
-            self.seat_made(Reader::new(self.now, topic, &self.options, dice));
+            let rng = self.exactly_once.rng.split();
+            self.seat_made(Reader::new(self.now, topic, &self.options, rng));
         }
     }
 }

@@ -64,8 +64,8 @@ impl World {
             let commit = Commit { offset, invoked: 0, acked: Some(0), epoch: 0 };
             self.history.commits.insert((COPIERS.to_owned(), Part::new(PAYMENTS, partition)), vec![commit]);
         }
-        let dice = self.exactly_once.dice.split();
-        self.seat_made(CommittedOffsets::new(COPIERS, &topic, &self.options, dice));
+        let rng = self.exactly_once.rng.split();
+        self.seat_made(CommittedOffsets::new(COPIERS, &topic, &self.options, rng));
     }
 
     /// Checks every replica's whole log, that no record of a client is lost, and that no deleted record is back.

@@ -22,12 +22,12 @@ impl World {
             Phase::Healing | Phase::Comparison | Phase::Done => return,
         };
         if self.phase == Phase::Safety {
-            let action = self.fault_dice.pick(&membership.actions);
+            let action = self.fault_rng.pick(&membership.actions);
             self.operate(action);
         } else if self.is_founding_disturbed() {
             self.disturb_founding();
         }
-        let delay = self.fault_dice.between(1, gap);
+        let delay = self.fault_rng.between(1, gap);
         self.after(delay, Happening::Action);
     }
 
@@ -43,12 +43,12 @@ impl World {
     fn disturb_founding(&mut self) {
         let at = self.any_machine();
         let may_restart = self.brokers[at].may_restart() && self.brokers[at].number() > 0;
-        match self.fault_dice.below(5) {
+        match self.fault_rng.below(5) {
             0 if may_restart => self.crash(at, false),
             1 if may_restart => self.crash(at, true),
             2 => self.block_routes(at),
             3 => {
-                let length = self.fault_dice.between(1_000, 1_000_000);
+                let length = self.fault_rng.between(1_000, 1_000_000);
                 self.pause(at, length);
             }
             _ => self.wipe_founder(at),
@@ -59,8 +59,8 @@ impl World {
     /// cuts that broker off from the network at this moment.
     pub(super) fn cut_off_founder(&mut self, at: usize) {
         self.operator.founded_at = self.micros();
-        if self.is_founding_disturbed() && self.fault_dice.chance(50) {
-            self.block(|from, to| from == at || to == at, |dice| dice.between(1_000, 1_500_000));
+        if self.is_founding_disturbed() && self.fault_rng.chance(50) {
+            self.block(|from, to| from == at || to == at, |rng| rng.between(1_000, 1_500_000));
         }
     }
 
@@ -73,7 +73,7 @@ impl World {
         let at = if let [founder] = bound[..] { founder } else { at };
         // A run wipes at most one disk during the founding, and the founder's disk is preferred. So a broker that has
         // not joined is wiped with a chance of only 20%.
-        let is_due = is_allowed && (bound == [at] || (!bound.contains(&at) && self.fault_dice.chance(20)));
+        let is_due = is_allowed && (bound == [at] || (!bound.contains(&at) && self.fault_rng.chance(20)));
         if !is_due || self.operator.has_wiped_founder {
             return;
         }
@@ -94,16 +94,16 @@ impl World {
         if self.has_intruder() {
             // Take no action while an intruder (a broker that the cluster must refuse) runs. The intruder may run on a
             // copy of a member's disk, and a broker that joined now could not tell it from that member.
-            if self.fault_dice.chance(50) {
+            if self.fault_rng.chance(50) {
                 self.expel_intruders();
             }
             return;
         }
-        if self.fault_dice.chance(50) {
+        if self.fault_rng.chance(50) {
             self.retire_removed();
         }
         let is_postponed = self.options.membership.as_ref().is_some_and(|own| own.postpones(action));
-        if self.is_upgrading(&image) && (is_postponed || self.fault_dice.chance(80)) {
+        if self.is_upgrading(&image) && (is_postponed || self.fault_rng.chance(80)) {
             return self.roll_upgrade();
         }
         self.trace.line(self.micros(), format_args!("action {action:?}"));
@@ -129,15 +129,15 @@ impl World {
         match action {
             Action::Drain => self.begin_operation(OperationKind::Drain { broker }),
             Action::Decommission => {
-                let reduce_replicas = may_reduce && self.fault_dice.chance(60);
+                let reduce_replicas = may_reduce && self.fault_rng.chance(60);
                 self.begin_operation(OperationKind::Decommission { broker, reduce_replicas });
             }
             Action::Replace => {
-                let newcomer = brokers.last().copied().filter(|_| self.fault_dice.chance(70));
+                let newcomer = brokers.last().copied().filter(|_| self.fault_rng.chance(70));
                 self.begin_operation(OperationKind::Replace { old: broker, new: newcomer.unwrap_or(other) });
             }
             Action::Rebalance => {
-                let replicas = self.fault_dice.pick(&[None, None, Some(2), Some(3)]);
+                let replicas = self.fault_rng.pick(&[None, None, Some(2), Some(3)]);
                 self.begin_operation(OperationKind::Rebalance { replicas });
             }
             Action::Cancel => {
@@ -165,11 +165,11 @@ impl World {
         if !self.may_destroy() {
             return;
         }
-        let id = self.brokers[at].key.map(|key| key.broker).filter(|_| self.fault_dice.chance(50));
+        let id = self.brokers[at].key.map(|key| key.broker).filter(|_| self.fault_rng.chance(50));
         self.operator.changes.destroyed += 1;
         self.operator.found.clear();
         self.retire(at);
-        if returns && self.fault_dice.chance(20) {
+        if returns && self.fault_rng.chance(20) {
             // The broker lists only itself in `--join`, as the first pod of a Kubernetes StatefulSet often does. It
             // must not found a second cluster, but wait until a member contacts it (membership J5).
             self.enlist_with(at, Duty::Member, Entry::Join { seeds: vec![self.brokers[at].peer.clone()], id });
@@ -181,11 +181,11 @@ impl World {
     /// Cuts one or two machines off from all others, unless a route is blocked already.
     fn isolate(&mut self) {
         let (first, other) = (self.any_machine(), self.any_machine());
-        let group = [first, self.fault_dice.pick(&[first, other])];
+        let group = [first, self.fault_rng.pick(&[first, other])];
         if self.wires.are_open() {
             self.block(
                 |from, to| group.contains(&from) != group.contains(&to),
-                |dice| dice.between(6_000_000, 12_000_000),
+                |rng| rng.between(6_000_000, 12_000_000),
             );
         }
     }
@@ -217,7 +217,7 @@ impl World {
     /// Restarts one broker with the other release, or tries to finalize the upgrade.
     fn roll_upgrade(&mut self) {
         let old = self.members_where(|machine| !machine.is_upgraded);
-        if self.fault_dice.chance(20) || old.is_empty() {
+        if self.fault_rng.chance(20) || old.is_empty() {
             return self.submit(MembershipCommand::Finalize);
         }
         // A broker may be downgraded only while no finalization can be under way. That is certain as long as some
@@ -225,7 +225,7 @@ impl World {
         let is_certain = !self.members_where(|machine| !machine.is_upgraded && !machine.was_upgraded).is_empty();
         let upgraded = self.members_where(|machine| machine.is_upgraded && machine.entry == Entry::File);
         let has_downgrades = self.options.membership.as_ref().is_some_and(MembershipOptions::has_downgrades);
-        let goes_back = has_downgrades && is_certain && self.fault_dice.chance(15);
+        let goes_back = has_downgrades && is_certain && self.fault_rng.chance(15);
         // Upgrade the last broker that never ran this release only after all downgraded brokers are upgraded again.
         // Otherwise the upgrade could be finalized while a broker is downgraded. A real broker of the previous release
         // would then stop (membership U6), but the simulated one would keep running.

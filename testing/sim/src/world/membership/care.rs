@@ -154,7 +154,7 @@ impl World {
             OperationKind::Replace { old: lost, new },
             OperationKind::Decommission { broker: lost, reduce_replicas: false },
         ];
-        let kind = self.fault_dice.pick(&kinds);
+        let kind = self.fault_rng.pick(&kinds);
         self.begin_operation(kind);
     }
 

@@ -149,8 +149,8 @@ impl World {
     fn machine_waits(&self, at: usize, newest: &Image) -> Vec<(Wait, String)> {
         let machine = &self.brokers[at];
         if machine.key.is_none() {
-            let cause = machine.blank.as_ref().and_then(super::Blank::waits_for);
-            let text = format!("the blank broker {} has not joined, and waits for {cause:?}", machine.peer);
+            let cause = machine.unformatted.as_ref().and_then(super::Unformatted::waits_for);
+            let text = format!("the unformatted broker {} has not joined, and waits for {cause:?}", machine.peer);
             let silent = cause.is_none().then(|| (Wait::SilentJoin(at), text.clone()));
             return silent.into_iter().chain([(Wait::Join(at), text)]).collect();
         }

@@ -4,15 +4,15 @@
 //! of an earlier broker.
 
 mod actions;
-mod blank;
 mod budget;
 mod care;
 mod checks;
+mod discoveries;
 mod intruders;
-mod knocks;
 mod operator;
 mod roster;
+mod unformatted;
 
-pub(super) use blank::Blank;
-pub(super) use knocks::Door;
+pub(super) use discoveries::DiscoveryState;
 pub(super) use operator::Operator;
+pub(super) use unformatted::Unformatted;

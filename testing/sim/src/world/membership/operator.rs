@@ -74,7 +74,7 @@ impl World {
 
     /// Submits the command that begins an operation. One time in three, it sets a low limit on the bytes per second.
     pub(super) fn begin_operation(&mut self, kind: OperationKind) {
-        let bytes_per_second = self.fault_dice.pick(&[None, None, Some(100_000)]);
+        let bytes_per_second = self.fault_rng.pick(&[None, None, Some(100_000)]);
         self.submit(MembershipCommand::Begin { kind, bytes_per_second });
     }
 
@@ -102,6 +102,6 @@ impl World {
 
     /// Draws one of `choices`; `None` if there is none.
     pub(super) fn draw<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
-        (!choices.is_empty()).then(|| self.fault_dice.pick(choices))
+        (!choices.is_empty()).then(|| self.fault_rng.pick(choices))
     }
 }

@@ -17,7 +17,7 @@ impl World {
         let Some(membership) = &self.options.membership else { return };
         let (first, origin) = (membership.first, membership.origin);
         let peers: Vec<PeerAddress> = self.brokers[..first].iter().map(|machine| machine.peer.clone()).collect();
-        let is_ring = self.fault_dice.chance(30);
+        let is_ring = self.fault_rng.chance(30);
         let has_file = matches!(origin, Origin::File | Origin::OldRelease);
         self.cluster.brokers.truncate(if has_file { first } else { 0 });
         for (at, machine) in self.brokers.iter_mut().enumerate() {
@@ -54,7 +54,7 @@ impl World {
     /// that new brokers never found a cluster of their own.
     pub(super) fn draw_seeds(&mut self) -> Vec<PeerAddress> {
         let bound = self.members_where(|machine| machine.key.is_some());
-        let chosen: BTreeSet<usize> = (0..self.fault_dice.between(1, 3)).filter_map(|_| self.draw(&bound)).collect();
+        let chosen: BTreeSet<usize> = (0..self.fault_rng.between(1, 3)).filter_map(|_| self.draw(&bound)).collect();
         chosen.into_iter().map(|at| self.brokers[at].peer.clone()).collect()
     }
 
@@ -68,14 +68,14 @@ impl World {
         self.trace.line(self.micros(), format_args!("machine {} is a {duty:?}: {entry:?}", at + 1));
         let machine = &mut self.brokers[at];
         (machine.duty, machine.entry, machine.is_upgraded) = (duty, entry, true);
-        let delay = self.fault_dice.between(1, 50_000);
+        let delay = self.fault_rng.between(1, 50_000);
         self.after(delay, Happening::Start(at));
     }
 
     /// Switches machine `at` off, and destroys its disk.
     pub(super) fn retire(&mut self, at: usize) {
         let (broker, duty) = (self.brokers[at].broker, self.brokers[at].duty);
-        let disk = SimDisk::new(self.fault_dice.number(), self.plan.clone());
+        let disk = SimDisk::new(self.fault_rng.number(), self.plan.clone());
         self.swap(at, disk);
         let machine = &mut self.brokers[at];
         (machine.duty, machine.broker, machine.off, machine.image) = (Duty::Spare, NO_BROKER, true, None);

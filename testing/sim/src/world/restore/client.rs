@@ -92,7 +92,7 @@ impl Client {
     }
 
     pub(super) async fn chance(&self, percent: u64) -> bool {
-        self.handle.with(move |world| world.dice.chance(percent)).await
+        self.handle.with(move |world| world.rng.chance(percent)).await
     }
 
     pub(super) async fn wall(&self) -> Timestamp {

@@ -1,6 +1,6 @@
 //! A source of orders, an exactly-once job that deletes its input, and a job without transactions.
 
-use millrace_backup::{Backup, Shelf};
+use millrace_backup::{Backup, BackupFolder};
 use millrace_metadata::tiering::cluster_folder;
 use millrace_types::Offset;
 
@@ -92,7 +92,7 @@ pub(super) async fn copy(client: &Client) -> Option<()> {
 impl World {
     /// The points of this cluster.
     pub(super) fn points(&self) -> impl Iterator<Item = Backup> {
-        let folder = Shelf::Points.of(&cluster_folder(self.cluster.id));
+        let folder = BackupFolder::Points.of(&cluster_folder(self.cluster.id));
         let inside =
             self.tiering.store.objects.range(folder.clone()..).take_while(move |(path, _)| path.starts_with(&folder));
         inside.filter_map(|(_, bytes)| Backup::decode(bytes).ok())

@@ -1,6 +1,6 @@
 //! Listings that succeed, but lack objects.
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_tier::{MemoryStore, Outcome, Request, Response};
 
 /// The most objects that a listing lags behind.
@@ -8,7 +8,7 @@ const MOST_LAG: u64 = 30;
 
 #[derive(Debug)]
 pub(in crate::world) struct Listings {
-    pub(super) dice: Dice,
+    pub(super) rng: SeededRng,
     /// The paths, in the order in which they came into the store.
     created: Vec<String>,
     has_lied: bool,
@@ -16,7 +16,7 @@ pub(in crate::world) struct Listings {
 
 impl Default for Listings {
     fn default() -> Self {
-        Self { dice: Dice::new(0), created: Vec::new(), has_lied: false }
+        Self { rng: SeededRng::new(0), created: Vec::new(), has_lied: false }
     }
 }
 
@@ -25,7 +25,7 @@ impl Listings {
     pub(in crate::world) fn call(&mut self, store: &mut MemoryStore, request: &Request, percent: u64) -> Outcome {
         match request {
             Request::Put(path, _) if !store.objects.contains_key(path) => self.created.push(path.clone()),
-            Request::List { .. } if percent > 0 && self.dice.chance(percent) => {
+            Request::List { .. } if percent > 0 && self.rng.chance(percent) => {
                 let (right, wrong) = (store.call(request), self.lie(store, request));
                 self.has_lied |= right != wrong;
                 return wrong;
@@ -36,13 +36,13 @@ impl Listings {
     }
 
     fn lie(&mut self, store: &mut MemoryStore, request: &Request) -> Outcome {
-        let lag = if self.dice.chance(50) { self.dice.between(1, MOST_LAG) as usize } else { 0 };
+        let lag = if self.rng.chance(50) { self.rng.between(1, MOST_LAG) as usize } else { 0 };
         let hidden = self.created.iter().rev().take(lag);
         let hidden: Vec<_> = hidden.filter_map(|path| store.objects.remove_entry(path)).collect();
         let mut outcome = store.call(request);
         store.objects.extend(hidden);
         if let (0, Ok(Response::Page { objects, has_more })) = (lag, &mut outcome) {
-            objects.truncate(self.dice.below(objects.len() as u64) as usize);
+            objects.truncate(self.rng.below(objects.len() as u64) as usize);
             *has_more = false;
         }
         outcome

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use millrace_schemas::registry::Id;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::Offset;
 
 use self::listings::Listings;
@@ -86,8 +86,8 @@ impl World {
 
     /// Ends this cluster with all its disks, and returns an empty one. Calls that are on their way still reach the store.
     pub(super) fn successor(mut self, print: bool) -> Self {
-        let (seed, earlier) = (self.dice.number(), self.report(0));
-        let mut next = Self::new(seed, Dice::new(seed), self.options.clone(), Trace::new(print));
+        let (seed, earlier) = (self.rng.number(), self.report(0));
+        let mut next = Self::new(seed, SeededRng::new(seed), self.options.clone(), Trace::new(print));
         let Restore { mut truth, listings, .. } = take(&mut self.restore);
         truth.losses += 1;
         // The new cluster begins an hour later.
@@ -102,8 +102,8 @@ impl World {
                 Happening::LateCall(request) => request,
                 _ => continue,
             };
-            let delay = next.dice.pick(&[1, 300_000, 2_000_000]);
-            let delay = next.dice.below(delay);
+            let delay = next.rng.pick(&[1, 300_000, 2_000_000]);
+            let delay = next.rng.below(delay);
             next.after(delay, Happening::LateCall(request));
         }
         next.prepare();
@@ -119,7 +119,7 @@ impl World {
     /// Holds some markers back, so that a point meets a transaction which has only some of them.
     pub(super) fn marker_delay(&mut self) -> Option<Micros> {
         let percent = self.options.restore?.slow_marker_percent;
-        self.fault_dice.chance(percent).then(|| self.fault_dice.between(1, 80_000))
+        self.fault_rng.chance(percent).then(|| self.fault_rng.between(1, 80_000))
     }
 
     fn has_ordered(&self) -> bool {

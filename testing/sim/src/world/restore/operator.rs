@@ -3,12 +3,12 @@
 use std::sync::Mutex;
 
 use millrace_ask::Clock;
-use millrace_backup::restore::{Each, Plan, Source, Step, Wishes, take_step};
-use millrace_backup::{Error, Shelf, point};
+use millrace_backup::restore::{ParallelFor, Plan, RestoreChoices, Source, Step, take_step};
+use millrace_backup::{BackupFolder, Error, point};
 use millrace_metadata::tiering::cluster_folder;
 use millrace_metadata::{Command, CommandResult, CreateTopics, NewTopic, SCHEMAS};
 use millrace_tier::restore::{Archive, RestoreError};
-use millrace_tier::{Failure, Place, Request, StoreError};
+use millrace_tier::{Failure, PartitionPath, Request, StoreError};
 
 use super::client::persist;
 use super::host::Broker;
@@ -19,7 +19,7 @@ use crate::world::host::{Host, run};
 use crate::world::tasks::{Handle, Owner};
 use crate::world::{Phase, World};
 
-const IN_TURN: Each<'static> = &|_, count, work| (0..count).try_for_each(work);
+const IN_TURN: ParallelFor<'static> = &|_, count, work| (0..count).try_for_each(work);
 
 impl World {
     pub(super) fn start_restorer(&self, own: RestoreOptions) {
@@ -38,7 +38,7 @@ impl World {
             let failed = || StoreError { failure: Failure::Unavailable, cause: "the store fails".to_owned() };
             let (store, listings) = &mut *state.lock().map_err(|_| failed())?;
             let outcome = listings.call(store, request, percent);
-            if listings.dice.below(2_000) < percent { Err(failed()) } else { outcome }
+            if listings.rng.below(2_000) < percent { Err(failed()) } else { outcome }
         }));
         let error = match result {
             Ok(result) => return Some(result),
@@ -53,10 +53,11 @@ impl World {
 
     fn read_source(&mut self) -> Option<Plan> {
         let (from, into, nonce) =
-            (cluster_folder(CLUSTERS[self.restore.truth.source]), self.cluster.id, self.dice.number());
-        let plan = self
-            .with_archive(|archive| Plan::new(Source::read(archive, &from, into, None, nonce)?, Wishes::default()))?;
-        let folder = Shelf::Points.of(&from);
+            (cluster_folder(CLUSTERS[self.restore.truth.source]), self.cluster.id, self.rng.number());
+        let plan = self.with_archive(|archive| {
+            Plan::new(Source::read(archive, &from, into, None, nonce)?, RestoreChoices::default())
+        })?;
+        let folder = BackupFolder::Points.of(&from);
         let newest =
             self.tiering.store.objects.keys().rfind(|path| path.starts_with(&folder) && path.ends_with("json"));
         if plan.source.points.first() != newest {
@@ -85,7 +86,7 @@ impl World {
         let archive = Archive(&|request| store.lock().unwrap_or_else(std::sync::PoisonError::into_inner).call(request));
         for topic in plan.topics.iter().filter(|topic| !topic.checked.exists) {
             for (folder, (number, origin)) in topic.saved.folder.iter().cycle().zip((0..).zip(&topic.origins)) {
-                let place = Place::new(folder, number);
+                let place = PartitionPath::new(folder, number);
                 let survey = archive.survey(&place).unwrap_or_default();
                 let later = survey.entries.iter().filter(|entry| entry.base >= origin.offsets.end);
                 let later: Vec<_> = later.map(|entry| place.data(entry.name)).collect();
@@ -102,14 +103,14 @@ impl World {
 /// Loses the cluster at a random moment after its first point, or during its restore.
 async fn lose(handle: Handle, losses: usize) {
     handle.until(|world| world.phase != Phase::Setup).await;
-    let is_early = losses > 0 && handle.with(|world| world.dice.chance(50)).await;
+    let is_early = losses > 0 && handle.with(|world| world.rng.chance(50)).await;
     if !is_early {
-        if handle.with(|world| world.dice.chance(85)).await {
+        if handle.with(|world| world.rng.chance(85)).await {
             handle.until(World::has_ordered).await;
         }
         handle.until(|world| world.points().next().is_some()).await;
     }
-    handle.pause(handle.with(|world| world.dice.pick(&[400_000, 1_500_000, 3_000_000])).await).await;
+    handle.pause(handle.with(|world| world.rng.pick(&[400_000, 1_500_000, 3_000_000])).await).await;
     handle.act(move |world| {
         let has_point = world.points().next().is_some();
         world.history.coverage.count(Case::LostInRestore, !has_point);
@@ -120,7 +121,7 @@ async fn lose(handle: Handle, losses: usize) {
 
 async fn operate(handle: Handle, losses: usize, is_last: bool) {
     handle.until(|world| world.phase != Phase::Setup).await;
-    handle.act(|world| world.restore.listings.dice = world.dice.split());
+    handle.act(|world| world.restore.listings.rng = world.rng.split());
     while losses > 0 && restore(&handle).await.is_none() {
         handle.pause(300_000).await;
     }
@@ -158,7 +159,7 @@ async fn create_late(handle: &Handle, name: &'static str) {
     handle
         .pause(
             handle
-                .with(|world| if world.restore.truth.losses == 0 { world.dice.pick(&[1, 1, 1_500_000]) } else { 1 })
+                .with(|world| if world.restore.truth.losses == 0 { world.rng.pick(&[1, 1, 1_500_000]) } else { 1 })
                 .await,
         )
         .await;

@@ -2,8 +2,8 @@
 
 use millrace_cluster::calls::CALL_TIMEOUT;
 use millrace_node::host::Message;
-use millrace_replica::{FORCE_PATIENCE, PartitionOp, ReplicaEvent};
-use millrace_tier::{Request, Trouble};
+use millrace_replica::{FORCE_TIMEOUT, PartitionOp, ReplicaEvent};
+use millrace_tier::{Request, TieringProblem};
 
 use crate::broker::{Event, Happening, NOBODY, Recovery};
 use crate::queue::Micros;
@@ -19,15 +19,15 @@ impl World {
         let (now, percent) = (self.micros(), self.options.tiered.map_or(0, |own| own.depose_percent));
         let (Request::Put(path, _) | Request::List { folder: path, .. }) = request else { return 0 };
         let is_due = self.phase == Phase::Safety && now >= self.tiering.deposed_until;
-        let Some((partition, _)) = self.tiering.owner(path).filter(|_| is_due && self.tiering.dice.chance(percent))
+        let Some((partition, _)) = self.tiering.owner(path).filter(|_| is_due && self.tiering.rng.chance(percent))
         else {
             return 0;
         };
-        let length = self.tiering.dice.between(NOTICED, 2 * NOTICED);
+        let length = self.tiering.rng.between(NOTICED, 2 * NOTICED);
         self.tiering.deposed_until = now + length + NOTICED / 2;
         self.delay_news(at, partition, length);
         self.block(|from, to| from == at || to == at, |_| length);
-        self.tiering.dice.between(NOTICED / 2, length)
+        self.tiering.rng.between(NOTICED / 2, length)
     }
 
     /// Deletes the records that a forced leader finds in neither tier, as its alarm tells the operator. This concerns
@@ -37,7 +37,7 @@ impl World {
             return;
         }
         for (part, view) in self.leaders() {
-            if let Some(Trouble::Gap(_, before)) = view.tier_status().and_then(|status| status.trouble.clone())
+            if let Some(TieringProblem::Gap(_, before)) = view.tier_status().and_then(|status| status.problem.clone())
                 && self.history.ledgers.get(&part).is_some_and(|ledger| before <= ledger.start)
                 && let Some(at) = view.leader().and_then(|(broker, _)| self.place_of(broker))
             {
@@ -50,8 +50,8 @@ impl World {
 
     /// Schedules the steps of a forced recovery (rule R15). The last one ends the faults.
     pub(in crate::world) fn plan_recovery(&mut self) {
-        let (at, behind) = (self.any_machine(), self.tiering.dice.between(200_000, 900_000));
-        let lost = behind + self.tiering.dice.between(200_000, 800_000);
+        let (at, behind) = (self.any_machine(), self.tiering.rng.between(200_000, 900_000));
+        let lost = behind + self.tiering.rng.between(200_000, 800_000);
         self.after(behind, Happening::Recovery(at, Recovery::FallBehind));
         self.after(lost, Happening::Recovery(at, Recovery::LoseMajority));
         self.after(lost + NOTICED, Happening::Recovery(at, Recovery::Force));
@@ -67,7 +67,7 @@ impl World {
                 self.block(touches, |_| NOTICED / 4);
                 self.after(NOTICED / 2, Happening::Recovery(at, Recovery::Rejoin));
                 // Waiting for that long would take most of the run's events.
-                self.brokers[at].clock.skipped += Micros::try_from(FORCE_PATIENCE.as_micros()).unwrap_or(0);
+                self.brokers[at].clock.skipped += Micros::try_from(FORCE_TIMEOUT.as_micros()).unwrap_or(0);
                 for (partition, part) in self.names.clone() {
                     self.tiering.forced.insert(partition);
                     self.brokers.iter_mut().for_each(|machine| machine.watermarks.forget(partition));

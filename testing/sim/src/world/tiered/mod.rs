@@ -8,8 +8,8 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use millrace_support::Dice;
-use millrace_tier::{MemoryStore, Place};
+use millrace_support::SeededRng;
+use millrace_tier::{MemoryStore, PartitionPath};
 use millrace_types::{FolderId, LeaderEpoch, Offset, TopicPartition};
 
 use super::World;
@@ -23,8 +23,8 @@ use crate::workload::Seeker;
 
 /// The place of one partition in a folder that its topic has or had.
 #[derive(Debug)]
-struct Shelf {
-    place: Place,
+struct StoreState {
+    place: PartitionPath,
     part: Part,
     stored: Stored,
     /// The highest local start offset of any replica.
@@ -37,7 +37,7 @@ struct Shelf {
 #[derive(Debug)]
 pub(super) struct Tiering {
     /// The random source of the store and the faults of these runs.
-    dice: Dice,
+    rng: SeededRng,
     pub(super) store: MemoryStore,
     /// The bytes of each name of a partition that was ever put, and the time of its last put.
     written: BTreeMap<String, (Bytes, Micros)>,
@@ -47,7 +47,7 @@ pub(super) struct Tiering {
     late_until: Micros,
     /// No further leader is deposed before this time.
     deposed_until: Micros,
-    shelves: BTreeMap<(TopicPartition, FolderId), Shelf>,
+    store_states: BTreeMap<(TopicPartition, FolderId), StoreState>,
     /// The downloads of each process.
     cached: BTreeMap<u64, Cached>,
     retained: BTreeMap<TopicPartition, Retained>,
@@ -63,13 +63,13 @@ impl Tiering {
     pub(super) fn new(seed: u64, options: &Options) -> Self {
         Self {
             // No other part of the run draws from this stream.
-            dice: Dice::new(seed ^ (1 << 63)),
+            rng: SeededRng::new(seed ^ (1 << 63)),
             store: MemoryStore { page_len: options.tiered.map_or(1, |own| own.page_len), ..MemoryStore::default() },
             written: BTreeMap::new(),
             down_until: 0,
             late_until: 0,
             deposed_until: 0,
-            shelves: BTreeMap::new(),
+            store_states: BTreeMap::new(),
             cached: BTreeMap::new(),
             retained: BTreeMap::new(),
             seen: BTreeMap::new(),
@@ -80,15 +80,18 @@ impl Tiering {
 
     /// The partition and the folder that `path` belongs to.
     fn owner(&self, path: &str) -> Option<(TopicPartition, FolderId)> {
-        self.shelves.iter().rfind(|(_, shelf)| path.starts_with(shelf.place.folder())).map(|(key, _)| *key)
+        self.store_states
+            .iter()
+            .rfind(|(_, store_state)| path.starts_with(store_state.place.folder()))
+            .map(|(key, _)| *key)
     }
 }
 
 impl World {
     pub(super) fn seat_seeker(&mut self) {
         if self.options.tiered.is_some() && self.options.restore.is_none() {
-            let dice = self.tiering.dice.split();
-            self.seat(Box::new(Seeker::new(&self.options, dice)));
+            let rng = self.tiering.rng.split();
+            self.seat(Box::new(Seeker::new(&self.options, rng)));
         }
     }
 }

@@ -42,17 +42,17 @@ impl World {
         if self.brokers[at].duty == Duty::Intruder && matches!(call.request, Request::Put(..) | Request::Delete(_)) {
             return;
         }
-        let delay = self.tiering.dice.between(1, own.delay) + self.depose(at, &call.request);
+        let delay = self.tiering.rng.between(1, own.delay) + self.depose(at, &call.request);
         self.after(delay, Happening::StoreCall(process, call));
     }
 
     fn draw_store_fault(&mut self, percent: u64) -> Option<Fault> {
         use Fault::{FailsAfter, FailsBefore, FlipsBit, GoesDown, LandsLate, LandsTwice, SlowAnswer, SlowCall};
-        let (is_down, dice) = (self.micros() < self.tiering.down_until, &mut self.tiering.dice);
-        (self.phase == Phase::Safety && (is_down || dice.chance(percent))).then(|| match is_down {
+        let (is_down, rng) = (self.micros() < self.tiering.down_until, &mut self.tiering.rng);
+        (self.phase == Phase::Safety && (is_down || rng.chance(percent))).then(|| match is_down {
             true => FailsBefore,
-            false if dice.chance(4) => GoesDown,
-            false => dice.pick(&[SlowCall, SlowAnswer, FailsBefore, FailsAfter, LandsLate, LandsTwice, FlipsBit]),
+            false if rng.chance(4) => GoesDown,
+            false => rng.pick(&[SlowCall, SlowAnswer, FailsBefore, FailsAfter, LandsLate, LandsTwice, FlipsBit]),
         })
     }
 
@@ -62,8 +62,8 @@ impl World {
         let (now, fault) = (self.micros(), self.draw_store_fault(own.fault_percent));
         self.trace.line(now, format_args!("store {call:?} of process {process}, fault {fault:?}"));
         self.history.coverage.count(Case::Fault, fault.is_some());
-        let longest = self.tiering.dice.pick(&[LONGEST / 10, LONGEST]);
-        let [long, mut delay] = [longest, own.delay].map(|most| self.tiering.dice.between(1, most));
+        let longest = self.tiering.rng.pick(&[LONGEST / 10, LONGEST]);
+        let [long, mut delay] = [longest, own.delay].map(|most| self.tiering.rng.between(1, most));
         match fault {
             Some(Fault::SlowCall) => return self.after(long, Happening::StoreCall(process, call)),
             Some(Fault::SlowAnswer) => delay += long,
@@ -82,7 +82,7 @@ impl World {
         };
         if let Ok(Response::Bytes(bytes)) = &mut outcome {
             if fault == Some(Fault::FlipsBit) {
-                let bit = self.tiering.dice.below(8 * bytes.len() as u64);
+                let bit = self.tiering.rng.below(8 * bytes.len() as u64);
                 *bytes =
                     bytes.iter().zip(0..).map(|(byte, at)| byte ^ (u8::from(at == bit / 8) << (bit % 8))).collect();
             }

@@ -4,7 +4,7 @@ use millrace_replica::PartitionView;
 use millrace_tier::Name;
 use millrace_types::{TierSettings, Tiered};
 
-use super::Shelf;
+use super::StoreState;
 use crate::invariant::stored;
 use crate::ledger::Batch;
 use crate::options::SWEEP_INTERVAL_MS;
@@ -20,43 +20,47 @@ impl World {
         if let Some(purge) = image.tiering().purges.iter().next() {
             return Some(format!("{purge:?} has not ended"));
         }
-        own.shelves.iter().find_map(|((partition, _), shelf)| {
-            let mut paths = stored::paths(&own.store, shelf.place.folder());
-            if let Some(since) = shelf.gone_since {
+        own.store_states.iter().find_map(|((partition, _), store_state)| {
+            let mut paths = stored::paths(&own.store, store_state.place.folder());
+            if let Some(since) = store_state.gone_since {
                 // A purge cannot find a put that lands after its second listing. Clocks drift by up to 2 %.
                 let left = paths.find(|path| own.written[*path].1 < since + 980 * SWEEP_INTERVAL_MS)?;
                 return Some(format!("the purge has left {left}"));
             }
             let tier = image.topic_by_id(partition.topic)?.settings.tier.as_ref()?;
             // Without uploads, a compacted copy from before a recovery stays as it is (rule B17).
-            let valid_from = self.history.ledgers.get(&shelf.part).map_or(0, |ledger| ledger.valid_from);
-            if !tier.copies && shelf.stored.manifest.compared > 0 && shelf.stored.name.epoch < valid_from {
+            let valid_from = self.history.ledgers.get(&store_state.part).map_or(0, |ledger| ledger.valid_from);
+            if !tier.copies && store_state.stored.manifest.compared > 0 && store_state.stored.name.epoch < valid_from {
                 return None;
             }
             let behind = self.brokers.iter().find_map(|machine| {
                 let view = machine.process.as_deref()?.view(*partition)?;
-                let (what, status) = (self.lag(shelf, tier, view)?, view.tier_status());
-                Some(format!("{} ({partition}) on {}: {what}, {status:?}", shelf.part, machine.broker))
+                let (what, status) = (self.lag(store_state, tier, view)?, view.tier_status());
+                Some(format!("{} ({partition}) on {}: {what}, {status:?}", store_state.part, machine.broker))
             });
             // The claims of the manifest's epoch and of later ones still fence earlier leaders.
-            let fences = |name: Name| name.is_claim() && name.epoch >= shelf.stored.name.epoch;
+            let fences = |name: Name| name.is_claim() && name.epoch >= store_state.stored.name.epoch;
             // A cut spares its names for some time, which a jump of a wall clock can stretch to minutes.
             let spared =
-                shelf.stored.manifest.spared.filter(|_| self.options.faults.clock_ms > 0).map(|(name, _)| name);
-            let stays = |name: Name| fences(name) || Some(name) <= spared || shelf.stored.manifest.is_unexplained(name);
-            let is_orphan = |path: &&String| !shelf.stored.listed.contains(*path) && !Name::of(path).is_some_and(stays);
-            behind.or_else(|| Some(format!("manifest {} does not name {}", shelf.stored.name, paths.find(is_orphan)?)))
+                store_state.stored.manifest.spared.filter(|_| self.options.faults.clock_ms > 0).map(|(name, _)| name);
+            let stays =
+                |name: Name| fences(name) || Some(name) <= spared || store_state.stored.manifest.is_unexplained(name);
+            let is_orphan =
+                |path: &&String| !store_state.stored.listed.contains(*path) && !Name::of(path).is_some_and(stays);
+            behind.or_else(|| {
+                Some(format!("manifest {} does not name {}", store_state.stored.name, paths.find(is_orphan)?))
+            })
         })
     }
 
-    fn lag(&self, shelf: &Shelf, tier: &TierSettings, view: &PartitionView) -> Option<String> {
+    fn lag(&self, store_state: &StoreState, tier: &TierSettings, view: &PartitionView) -> Option<String> {
         let (start, local, end) = (view.log.log_start(), view.log.local_start(), view.log.log_end());
         let tiered = view.log.tiered();
         if tier.copies && start < end && tiered != (Tiered { folder: tier.folder, offset: end }) {
             return Some(format!("the log ends at {end}, but has {tiered:?}"));
         }
         view.leader_epoch()?;
-        if let Some(first) = shelf.stored.entries.first().filter(|first| first.end <= start) {
+        if let Some(first) = store_state.stored.entries.first().filter(|first| first.end <= start) {
             return Some(format!("the log begins at {start}, but the manifest has {first:?}"));
         }
         // A wall clock that has jumped back keeps segments young for minutes.
@@ -66,8 +70,9 @@ impl World {
 
     /// The batches that the replica `view` has only in the store.
     pub(in crate::world) fn remote_batches(&self, view: &PartitionView) -> Vec<Batch> {
-        let shelf = self.tiering.shelves.get(&(view.partition, view.log.tiered().folder));
-        let batches = shelf.into_iter().flat_map(|shelf| shelf.stored.batches()).map(|(batch, _)| batch);
+        let store_state = self.tiering.store_states.get(&(view.partition, view.log.tiered().folder));
+        let batches =
+            store_state.into_iter().flat_map(|store_state| store_state.stored.batches()).map(|(batch, _)| batch);
         batches.filter(|batch| batch.offsets.start < view.log.local_start()).cloned().collect()
     }
 }

@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use millrace_metadata::Image;
 use millrace_replica::PartitionView;
-use millrace_tier::{Name, Place, Trouble};
+use millrace_tier::{Name, PartitionPath, TieringProblem};
 use millrace_types::{Offset, Tiered, TopicPartition};
 
-use super::{Shelf, Tiering};
+use super::{StoreState, Tiering};
 use crate::coverage::{Case, Coverage};
 use crate::invariant::stored::{self, Stored};
 use crate::invariant::{retained, tail};
@@ -35,22 +35,25 @@ impl Tiering {
         is_forced: bool,
         coverage: &mut Coverage,
     ) {
-        for (_, shelf) in self.shelves.iter_mut().filter(|((own, _), _)| *own == partition) {
-            let (is_cut, stored) = (shelf.stored.manifest.end() > end, &mut shelf.stored);
-            if shelf.part.topic == TABLE && (is_cut || is_forced) {
+        for (_, store_state) in self.store_states.iter_mut().filter(|((own, _), _)| *own == partition) {
+            let (is_cut, stored) = (store_state.stored.manifest.end() > end, &mut store_state.stored);
+            if store_state.part.topic == TABLE && (is_cut || is_forced) {
                 // A compacted copy may lack values because of the lost records, so the leader may drop all of it.
                 (stored.outdated, stored.tiered) = (end, 0);
             } else if is_cut {
                 stored.tiered = stored.tiered.min(end);
             }
-            coverage.count(Case::Cut, is_cut && shelf.gone_since.is_none());
+            coverage.count(Case::Cut, is_cut && store_state.gone_since.is_none());
         }
     }
 
     /// The offset below which `partition` has given up records together with a folder (tiered storage B15).
     pub(in crate::world) fn given_up(&self, partition: TopicPartition) -> Offset {
-        let gone = self.shelves.iter().filter(|((own, _), shelf)| *own == partition && shelf.gone_since.is_some());
-        gone.map(|(_, shelf)| shelf.local_start).max().unwrap_or(0)
+        let gone = self
+            .store_states
+            .iter()
+            .filter(|((own, _), store_state)| *own == partition && store_state.gone_since.is_some());
+        gone.map(|(_, store_state)| store_state.local_start).max().unwrap_or(0)
     }
 }
 
@@ -58,23 +61,30 @@ impl World {
     /// Follows the folders in the newest metadata.
     pub(in crate::world) fn watch_folders(&mut self, image: &Image) {
         let (now, own) = (self.micros(), &mut self.tiering);
-        for ((partition, folder), shelf) in own.shelves.iter_mut().filter(|(_, shelf)| shelf.gone_since.is_none()) {
+        for ((partition, folder), store_state) in
+            own.store_states.iter_mut().filter(|(_, store_state)| store_state.gone_since.is_none())
+        {
             let tier = image.topic_by_id(partition.topic).and_then(|topic| topic.settings.tier.as_ref());
             if tier.is_none_or(|tier| tier.folder != *folder) {
-                shelf.gone_since = Some(now);
-                self.trace.line(now, format_args!("tier {} gives up {}", shelf.part, shelf.place.folder()));
-                let has_objects = stored::paths(&own.store, shelf.place.folder()).next().is_some();
+                store_state.gone_since = Some(now);
+                self.trace.line(now, format_args!("tier {} gives up {}", store_state.part, store_state.place.folder()));
+                let has_objects = stored::paths(&own.store, store_state.place.folder()).next().is_some();
                 self.history.coverage.count(Case::Purge, has_objects);
             }
         }
         for (topic, tier) in image.topics().filter_map(|topic| Some((topic, topic.settings.tier.as_ref()?))) {
             for number in 0..topic.partition_count() {
-                let (place, part) = (Place::new(&tier.path, number), Part::new(&topic.name, number));
-                if own.shelves.values().any(|shelf| shelf.place == place && shelf.gone_since.is_some()) {
+                let (place, part) = (PartitionPath::new(&tier.path, number), Part::new(&topic.name, number));
+                if own
+                    .store_states
+                    .values()
+                    .any(|store_state| store_state.place == place && store_state.gone_since.is_some())
+                {
                     self.history.violated("stored", format!("{part} uses {}, which it has given up", tier.path));
                 }
-                let shelf = Shelf { place, part, stored: Stored::default(), local_start: 0, gone_since: None };
-                own.shelves.entry((TopicPartition::new(topic.id, number), tier.folder)).or_insert(shelf);
+                let store_state =
+                    StoreState { place, part, stored: Stored::default(), local_start: 0, gone_since: None };
+                own.store_states.entry((TopicPartition::new(topic.id, number), tier.folder)).or_insert(store_state);
             }
         }
     }
@@ -82,8 +92,8 @@ impl World {
     /// Checks the store after the object at `path` was put or deleted.
     pub(super) fn watch_store(&mut self, path: &str) -> Result<(), String> {
         let (now, own, coverage) = (self.micros(), &mut self.tiering, &mut self.history.coverage);
-        let Some(shelf) = own.owner(path).and_then(|key| own.shelves.get_mut(&key)) else { return Ok(()) };
-        let Shelf { place, part, stored, gone_since, .. } = shelf;
+        let Some(store_state) = own.owner(path).and_then(|key| own.store_states.get_mut(&key)) else { return Ok(()) };
+        let StoreState { place, part, stored, gone_since, .. } = store_state;
         let Some(bytes) = own.store.objects.get(path) else {
             let is_needed = gone_since.is_none() && stored.listed.contains(path);
             return if is_needed { Err(format!("manifest {} names it", stored.name)) } else { Ok(()) };
@@ -122,7 +132,7 @@ impl World {
             return;
         };
         let (own, coverage, who) = (&mut self.tiering, &mut self.history.coverage, process.broker());
-        if view.tier_status().is_some_and(|status| matches!(status.trouble, Some(Trouble::Fenced(_)))) {
+        if view.tier_status().is_some_and(|status| matches!(status.problem, Some(TieringProblem::Fenced(_)))) {
             coverage.count(Case::Fenced, own.fenced.insert((partition, view.epoch())));
         }
         let (offsets @ [start, local, end], tiered) =
@@ -142,26 +152,31 @@ impl World {
         let is_valid = !status.is_busy && ledger.is_none_or(|ledger| status.position.epoch >= ledger.valid_from);
         let mut found = Vec::new();
         // A leader with stale metadata finds a purged folder empty, and takes the tiered offset back (rule B7).
-        let is_gone = own.shelves.get(&(partition, tiered.folder)).is_some_and(|shelf| shelf.gone_since.is_some());
+        let is_gone = own
+            .store_states
+            .get(&(partition, tiered.folder))
+            .is_some_and(|store_state| store_state.gone_since.is_some());
         let is_purged = is_gone && tiered.offset == 0;
         if is_valid && !is_purged && local > ledger.map_or(start, |ledger| ledger.start).max(start).max(tiered.offset) {
             found.push(("stored", Err(format!("its disk begins at {local}, but it has {tiered:?}"))));
         }
-        if let Some(shelf) = own.shelves.get_mut(&(partition, tiered.folder)) {
-            shelf.local_start = shelf.local_start.max(local);
-            if shelf.gone_since.is_none() && tiered.offset > local {
-                found.push(("stored", shelf.stored.check_confirmed(status.epoch, tiered.offset)));
+        if let Some(store_state) = own.store_states.get_mut(&(partition, tiered.folder)) {
+            store_state.local_start = store_state.local_start.max(local);
+            if store_state.gone_since.is_none() && tiered.offset > local {
+                found.push(("stored", store_state.stored.check_confirmed(status.epoch, tiered.offset)));
             }
-            if is_valid && shelf.gone_since.is_none() && tiered.offset > shelf.stored.tiered.max(shelf.stored.outdated)
+            if is_valid
+                && store_state.gone_since.is_none()
+                && tiered.offset > store_state.stored.tiered.max(store_state.stored.outdated)
             {
-                shelf.stored.tiered = tiered.offset;
-                found.push(("stored", shelf.stored.check_covers(ledger.map_or(0, |ledger| ledger.start))));
-                found.extend(ledger.map(|ledger| ("stored", shelf.stored.check_tiered(ledger))));
+                store_state.stored.tiered = tiered.offset;
+                found.push(("stored", store_state.stored.check_covers(ledger.map_or(0, |ledger| ledger.start))));
+                found.extend(ledger.map(|ledger| ("stored", store_state.stored.check_tiered(ledger))));
             }
             let was_always_tiered = self.options.tiered.is_some_and(|own| !own.toggles);
             let uploaded = ledger
                 .filter(|ledger| was_always_tiered && ledger.losses == 0)
-                .map(|ledger| ledger.start.max(shelf.stored.tiered).max(shelf.stored.outdated));
+                .map(|ledger| ledger.start.max(store_state.stored.tiered).max(store_state.stored.outdated));
             if let Some(uploaded) = uploaded.filter(|uploaded| compared > *uploaded) {
                 found.push(("stored", Err(format!("it compacts below {compared}, but only {uploaded} is tiered"))));
             }
@@ -194,8 +209,8 @@ impl World {
         let Some((key, limit)) = self.retention_of(part).filter(|_| !deleted.is_empty()) else { return };
         self.history.coverage.count(Case::Expiry, true);
         let mut most = self.tiering.retained.get(&partition).copied().unwrap_or_default();
-        let shelves = self.tiering.shelves.iter().filter(|((own, _), _)| *own == partition);
-        most.bytes += shelves.map(|(_, shelf)| shelf.stored.cut_bytes(deleted.end)).sum::<u64>();
+        let store_states = self.tiering.store_states.iter().filter(|((own, _), _)| *own == partition);
+        most.bytes += store_states.map(|(_, store_state)| store_state.stored.cut_bytes(deleted.end)).sum::<u64>();
         let result = most.check(&self.history.ledgers[part], key, limit, deleted);
         self.judge("retained", partition, result);
     }

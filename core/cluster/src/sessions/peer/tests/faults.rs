@@ -22,11 +22,11 @@ impl World {
             Profile::Disks => (0, 11),
         };
         let side = self.pick(2);
-        match first + self.dice.below(kinds) {
+        match first + self.rng.below(kinds) {
             0 => self.break_connection(true),
             1 => self.break_connection(false),
             2 => self.silence(),
-            3 => self.blocked[side] = self.now + self.dice.below(600_000),
+            3 => self.blocked[side] = self.now + self.rng.below(600_000),
             4 => self.crash(side, true, false),
             5 => self.crash(side, false, false),
             6 => self.duplicate(),
@@ -35,12 +35,12 @@ impl World {
             9 => self.restore(side),
             _ => self.crash(side, true, true),
         }
-        let pause = self.dice.below(self.plan.pause * 2);
+        let pause = self.rng.below(self.plan.pause * 2);
         self.after(pause, Action::Fault);
     }
 
     fn pick(&mut self, sides: usize) -> usize {
-        usize::try_from(self.dice.below(sides.max(1) as u64)).expect("small")
+        usize::try_from(self.rng.below(sides.max(1) as u64)).expect("small")
     }
 
     fn living(&self, side: usize) -> Vec<usize> {
@@ -83,7 +83,7 @@ impl World {
         let process = living[self.pick(living.len())];
         let disk = self.kill(process, resets);
         let disk = if wiped { self.format() } else { disk };
-        let delay = self.dice.below(500_000);
+        let delay = self.rng.below(500_000);
         self.after(delay, Action::Restart { side, disk });
     }
 
@@ -94,7 +94,7 @@ impl World {
                 if self.connections[connection].ends[end] == Some(process) {
                     self.connections[connection].closed[end] = true;
                     if resets && !self.connections[connection].mute[1 - end] {
-                        let delay = 1 + self.dice.below(self.plan.delay);
+                        let delay = 1 + self.rng.below(self.plan.delay);
                         self.after(delay, Action::Reset { connection, end: 1 - end });
                     }
                 }
@@ -106,7 +106,7 @@ impl World {
     /// Replays the last hello to the accepting broker, on a new connection that has no process at its other end.
     fn duplicate(&mut self) {
         let (Some(hello), Some(process)) = (self.hellos[1].clone(), self.living(1).first().copied()) else { return };
-        self.connections.push(Connection::new(None, process, hello.shard));
+        self.connections.push(Connection::new(None, process, hello.channel));
         let connection = self.connections.len() - 1;
         self.connections[connection].greeted = true;
         self.step(process, accepted(name(connection, 1), &hello));
@@ -115,7 +115,7 @@ impl World {
     fn lag(&mut self, side: usize) {
         let Some(process) = self.living(side).first().copied() else { return };
         self.processes[process].ever_lagged = true;
-        let lag = Duration::from_millis(self.dice.below(300));
+        let lag = Duration::from_millis(self.rng.below(300));
         self.step(process, SessionsEvent::Lag(lag));
     }
 
@@ -129,7 +129,7 @@ impl World {
         let disk = self.kill(living[0], true);
         self.disks.push(self.disks[disk].clone());
         for disk in [disk, self.disks.len() - 1] {
-            let delay = self.dice.below(300_000);
+            let delay = self.rng.below(300_000);
             self.after(delay, Action::Restart { side, disk });
         }
     }
@@ -145,7 +145,7 @@ impl World {
         self.restarts += 1;
         self.kill(process, true);
         self.disks.push(older);
-        let (delay, disk) = (self.dice.below(300_000), self.disks.len() - 1);
+        let (delay, disk) = (self.rng.below(300_000), self.disks.len() - 1);
         self.after(delay, Action::Restart { side, disk });
     }
 }

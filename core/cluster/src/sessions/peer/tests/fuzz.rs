@@ -6,7 +6,7 @@ use millrace_types::{Instant, Now};
 
 use super::process::{accepted, io_event};
 use super::stories::{accepted_hello, local_core};
-use crate::sessions::codec::{Start, sealed};
+use crate::sessions::codec::{StartId, sealed};
 use crate::sessions::settings::PeerSettings;
 use crate::sessions::{PeerEvent, SessionsEffect, SessionsEvent, SocketEffect};
 
@@ -20,7 +20,7 @@ fn event(side: usize, choice: u8, number: u8, bytes: &[u8]) -> SessionsEvent {
         2 => PeerEvent::Remembered { token: number.into() },
         3 => {
             hello.attempt = bytes.len() as u64;
-            hello.starts.extend(bytes.iter().map(|byte| Start { incarnation: u64::from(*byte), nonce: 1 }));
+            hello.starts.extend(bytes.iter().map(|byte| StartId { incarnation: u64::from(*byte), nonce: 1 }));
             return accepted(connection, &hello);
         }
         4 => PeerEvent::Frame { connection, frame: Bytes::copy_from_slice(bytes) },
@@ -41,12 +41,12 @@ fn arbitrary_events_break_nothing() {
                 let instant = Instant::from_micros(1_000_000 + at * 50_000);
                 core.step(Now { instant, wall: 0 }, event(side, *choice, *number, bytes), &mut out);
                 let connected = out.drain(..).find_map(|effect| match effect {
-                    SessionsEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => Some((shard, attempt)),
+                    SessionsEffect::Socket(SocketEffect::Dial { channel, attempt, .. }) => Some((channel, attempt)),
                     _ => None,
                 });
-                if let Some((shard, attempt)) = connected {
+                if let Some((channel, attempt)) = connected {
                     let connection = 10 + u64::from(*number % 8);
-                    let event = io_event(side, PeerEvent::Connected { shard, attempt, connection });
+                    let event = io_event(side, PeerEvent::Connected { channel, attempt, connection });
                     core.step(Now { instant, wall: 0 }, event, &mut out);
                 }
             }

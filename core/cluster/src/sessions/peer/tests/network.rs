@@ -9,7 +9,7 @@ use crate::sessions::LinkId;
 pub(crate) struct Connection {
     /// The dialing and the accepting process.
     pub(crate) ends: [Option<usize>; 2],
-    pub(crate) shard: u8,
+    pub(crate) channel: u8,
     /// For each end, whether it has closed the connection or seen it closed.
     pub(crate) closed: [bool; 2],
     /// For each end, whether frames to it are dropped.
@@ -23,10 +23,10 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    pub(crate) fn new(dialer: Option<usize>, acceptor: usize, shard: u8) -> Self {
+    pub(crate) fn new(dialer: Option<usize>, acceptor: usize, channel: u8) -> Self {
         Self {
             ends: [dialer, Some(acceptor)],
-            shard,
+            channel,
             closed: [false; 2],
             mute: [false; 2],
             arrived: [Instant::ZERO; 2],

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 
 use crate::sessions::settings::PeerSettings;
 
@@ -39,40 +39,40 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn draw(seed: u64, profile: Option<Profile>) -> Self {
-        let dice = &mut Dice::congruential(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        let rng = &mut SeededRng::congruential(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
         let (calm, doubles, faults, disks) = (Profile::Calm, Profile::Doubles, Profile::Faults, Profile::Disks);
         let profiles = [calm, doubles, faults, faults, disks, disks];
-        let profile = profile.unwrap_or_else(|| profiles[usize::try_from(dice.below(6)).expect("small")]);
-        let settings = [settings(dice), settings(dice)];
+        let profile = profile.unwrap_or_else(|| profiles[usize::try_from(rng.below(6)).expect("small")]);
+        let settings = [settings(rng), settings(rng)];
         Self {
             seed,
             profile,
             settings,
-            delay: 200 + dice.below(15_000),
-            wal_write: 100 + dice.below(30_000),
-            pause: 60_000 + dice.below(300_000),
-            records: 1 + dice.below(3_000),
-            messages: 1 + dice.below(6),
+            delay: 200 + rng.below(15_000),
+            wal_write: 100 + rng.below(30_000),
+            pause: 60_000 + rng.below(300_000),
+            records: 1 + rng.below(3_000),
+            messages: 1 + rng.below(6),
         }
     }
 }
 
-fn settings(dice: &mut Dice) -> PeerSettings {
-    let timeout = Duration::from_millis(120 + dice.below(300));
-    let mut size = |least: u64, most: u64| usize::try_from(least + dice.below(most - least)).expect("small");
+fn settings(rng: &mut SeededRng) -> PeerSettings {
+    let timeout = Duration::from_millis(120 + rng.below(300));
+    let mut size = |least: u64, most: u64| usize::try_from(least + rng.below(most - least)).expect("small");
     PeerSettings {
         window: size(1, 8_000),
         frame_bytes: size(1, 8_000),
         frame_messages: size(1, 20),
         queue_bytes: size(8_000, 100_000),
-        shards: u8::try_from(1 + dice.below(3)).expect("small"),
+        channels: u8::try_from(1 + rng.below(3)).expect("small"),
         session_timeout: timeout,
         keepalive: timeout / 4,
-        handshake_timeout: Duration::from_millis(400 + dice.below(800)),
-        backoff_min: Duration::from_millis(1 + dice.below(20)),
-        backoff_max: Duration::from_millis(20 + dice.below(200)),
-        refused_pause: Duration::from_millis(50 + dice.below(200)),
-        catch_up_rate: if dice.below(3) == 0 { 20_000 + dice.below(40_000) } else { 1 << 20 },
+        handshake_timeout: Duration::from_millis(400 + rng.below(800)),
+        backoff_min: Duration::from_millis(1 + rng.below(20)),
+        backoff_max: Duration::from_millis(20 + rng.below(200)),
+        refused_pause: Duration::from_millis(50 + rng.below(200)),
+        catch_up_rate: if rng.below(3) == 0 { 20_000 + rng.below(40_000) } else { 1 << 20 },
         ..PeerSettings::default()
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use millrace_metadata::{Image, Local};
+use millrace_metadata::{Image, LocalState};
 use millrace_raft::{
     Acknowledged, ConfigurationId, FetchBody, FetchRequest, FetchResponse, Message, Position, ReplicaKey,
 };
@@ -14,9 +14,9 @@ use uuid::Uuid;
 
 use crate::directory::Directory;
 use crate::frame::Frame;
-use crate::sessions::codec::{Hello, LENGTH_LEN, PeerMessage, Start, hello_frame};
+use crate::sessions::codec::{Hello, LENGTH_LEN, PeerMessage, StartId, hello_frame};
 use crate::sessions::settings::{LocalBroker, PeerSettings};
-use crate::sessions::{LinkId, PeerEvent, Remembered, Sessions, SessionsEvent, shard_of};
+use crate::sessions::{LinkId, PeerEvent, Sessions, SessionsEvent, StoredStart, channel_of};
 
 pub(crate) const PARTITIONS: usize = 6;
 /// The message classes: control, fetch responses, and catch-up responses. A *slot* is one class of one partition.
@@ -36,8 +36,8 @@ pub(crate) fn partition(slot: usize) -> TopicPartition {
 
 /// Creates a sessions core that hosts all partitions of the test. The core knows no leader for them. So when a session
 /// ends, it notifies them all at once, instead of staggering their elections.
-pub(crate) fn new_core(local: &LocalBroker, seen: &[Remembered], settings: &PeerSettings, seed: u64) -> Sessions {
-    let image = Image::new(Local { broker: Some(local.broker), ..Local::default() });
+pub(crate) fn new_core(local: &LocalBroker, seen: &[StoredStart], settings: &PeerSettings, seed: u64) -> Sessions {
+    let image = Image::new(LocalState { broker: Some(local.broker), ..LocalState::default() });
     let mut core = Sessions::new(local, [0, 1].map(broker), seen, settings, Arc::new(Directory::new(image)), seed);
     for slot in (0..SLOTS).step_by(CLASSES) {
         core.step(at_ms(0), SessionsEvent::Hosted(partition(slot)), &mut Vec::new());
@@ -62,12 +62,12 @@ pub(crate) fn send_event(side: usize, message: PeerMessage, catch_up: bool) -> S
     SessionsEvent::Send { partition, to, message, records: records.to_bytes(), catch_up }
 }
 
-/// Returns the number of the connection (shard) for the messages of `slot`: one message class of one partition.
-pub(crate) fn shard(slot: usize, shards: u8) -> u8 {
+/// Returns the number of the channel for the messages of `slot`: one message class of one partition.
+pub(crate) fn channel(slot: usize, channels: u8) -> u8 {
     match slot % CLASSES {
         CONTROL => 0,
-        CATCH_UP => shards + 1,
-        _ => shard_of(partition(slot), shards),
+        CATCH_UP => channels + 1,
+        _ => channel_of(partition(slot), channels),
     }
 }
 
@@ -79,13 +79,13 @@ const KEPT: usize = 8;
 pub(crate) struct Disk {
     pub(crate) directory: DirectoryId,
     /// All process starts on this disk, oldest first.
-    pub(crate) starts: Vec<Start>,
+    pub(crate) starts: Vec<StartId>,
     /// This disk's newest process start that the peer is known to have stored.
-    pub(crate) reported: Option<Start>,
-    pub(crate) remembered: BTreeMap<DirectoryId, Start>,
+    pub(crate) reported: Option<StartId>,
+    pub(crate) remembered: BTreeMap<DirectoryId, StartId>,
     /// For each data directory of the peer, the process start with which the last session began. Only the invariant
     /// checks use it.
-    pub(crate) accepted: BTreeMap<DirectoryId, Start>,
+    pub(crate) accepted: BTreeMap<DirectoryId, StartId>,
 }
 
 #[derive(Debug)]
@@ -95,21 +95,21 @@ pub(crate) struct Process {
     pub(crate) core: Sessions,
     pub(crate) alive: bool,
     /// All process starts on this process's disk, up to and including its own.
-    pub(crate) history: Vec<Start>,
+    pub(crate) history: Vec<StartId>,
     pub(crate) directory: DirectoryId,
     pub(crate) settings: PeerSettings,
     /// The number of the latest timer. Earlier timers are ignored.
     pub(crate) timer: u64,
     pub(crate) up: bool,
-    /// The shard whose connection opened last. A `Refetch` notification names no shard, so the test attributes it to
-    /// this one.
+    /// The channel whose connection opened last. A `Refetch` notification names no channel, so the test attributes it
+    /// to this one.
     pub(crate) opened: u8,
     pub(crate) ever_lagged: bool,
     /// The start time of the process, in microseconds.
     pub(crate) born: u64,
     /// The time at which the last WAL write becomes durable. Writes complete in order.
     pub(crate) wal_write: u64,
-    /// Bytes written to the catch-up shard.
+    /// Bytes written to the catch-up channel.
     pub(crate) caught_up: usize,
     pub(crate) sessions: u64,
     /// For each partition and message class, the number of messages passed to the core while the session was up.
@@ -126,7 +126,7 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn new(side: usize, disk: usize, store: &mut Disk, settings: PeerSettings, nonce: u64) -> Self {
         let incarnation = store.starts.last().map_or(1, |start| start.incarnation + 1);
-        store.starts.push(Start { incarnation, nonce });
+        store.starts.push(StartId { incarnation, nonce });
         let history = store.starts.clone();
         let local = LocalBroker {
             cluster_id: "millrace".to_owned(),
@@ -137,11 +137,11 @@ impl Process {
             generation: 1,
         };
         let other = broker(1 - side);
-        let seen = store.remembered.iter().map(|(directory, start)| Remembered {
+        let seen = store.remembered.iter().map(|(directory, start)| StoredStart {
             broker: other,
             directory: *directory,
             start: *start,
-            beats: 0,
+            wal_heartbeats: 0,
         });
         let core = new_core(&local, &seen.collect::<Vec<_>>(), &settings, nonce);
         Self {
@@ -167,7 +167,7 @@ impl Process {
         }
     }
 
-    pub(crate) fn start(&self) -> Start {
+    pub(crate) fn start(&self) -> StartId {
         *self.history.last().expect("it has started")
     }
 
@@ -190,7 +190,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             position: Position::default(),
             acknowledged: Acknowledged::default(),
             recovering: false,
-            unfit: false,
+            ineligible: false,
             configuration: ConfigurationId::default(),
             high_watermark: serial,
             log_start: sender,
@@ -217,7 +217,7 @@ pub(crate) fn message(slot: usize, from: usize, serial: i64, records: Frame) -> 
             keeps_tombstones: false,
             tiered: None,
             stream: 0,
-            body: FetchBody::Records { upto: 0, markers: Vec::new(), spans: Vec::new() },
+            body: FetchBody::Records { upto: 0, epoch_markers: Vec::new(), spans: Vec::new() },
         })
     };
     PeerMessage { partition: partition(slot), to: DirectoryId::from_u128(1), message, records }

@@ -12,10 +12,12 @@ use super::process::{CLASSES, PARTITIONS, accepted, broker, io_event, message, n
 use crate::frame::Frame;
 use crate::mutation::{Mutation, assert_noticed};
 use crate::sessions::codec::{
-    Hello, LENGTH_LEN, PROTOCOL, PeerFrame, Refusal, Start, decode, hello_frame, keepalive_frame,
+    Hello, LENGTH_LEN, PROTOCOL, PeerFrame, Refusal, StartId, decode, hello_frame, keepalive_frame,
 };
 use crate::sessions::settings::{LocalBroker, PeerSettings};
-use crate::sessions::{LinkId, News, PeerEvent, Sessions, SessionsEffect, SessionsEvent, SocketEffect, shard_of};
+use crate::sessions::{
+    LinkId, PeerEvent, SessionNotice, Sessions, SessionsEffect, SessionsEvent, SocketEffect, channel_of,
+};
 
 const KEY: u128 = 0xd0;
 
@@ -24,14 +26,14 @@ fn local(side: usize) -> LocalBroker {
         cluster_id: "millrace".to_owned(),
         broker: broker(side),
         directory: DirectoryId::from_u128(KEY + side as u128),
-        starts: vec![Start { incarnation: 4, nonce: 40 }],
+        starts: vec![StartId { incarnation: 4, nonce: 40 }],
         reported: BTreeMap::new(),
         generation: 1,
     }
 }
 
-/// Builds the hello that the broker on `side` sends for connection attempt 1 of `shard`.
-fn hello(side: usize, shard: u8) -> Hello {
+/// Builds the hello that the broker on `side` sends for connection attempt 1 of `channel`.
+fn hello(side: usize, channel: u8) -> Hello {
     let local = local(side);
     Hello {
         cluster_id: local.cluster_id,
@@ -41,8 +43,8 @@ fn hello(side: usize, shard: u8) -> Hello {
         directory: local.directory,
         starts: local.starts,
         generation: 1,
-        shard,
-        shards: 2,
+        channel,
+        channels: 2,
         attempt: 1,
     }
 }
@@ -53,8 +55,8 @@ pub(super) fn local_core(side: usize, settings: PeerSettings) -> Sessions {
 }
 
 /// A valid hello for the accepting side.
-pub(super) fn accepted_hello(shard: u8) -> Hello {
-    hello(0, shard)
+pub(super) fn accepted_hello(channel: u8) -> Hello {
+    hello(0, channel)
 }
 
 /// The sessions core under test, and the scenario's current time.
@@ -80,12 +82,12 @@ impl Story {
         out
     }
 
-    /// Creates the accepting broker with all four connections open. Their ids are 10 for the control shard, 11 and 12
-    /// for the partition shards, and 13 for the catch-up shard.
+    /// Creates the accepting broker with all four connections open. Their ids are 10 for the control channel, 11 and 12
+    /// for the partition channels, and 13 for the catch-up channel.
     fn accepted(settings: PeerSettings) -> Self {
         let mut story = Self::new(1, settings);
-        for (shard, connection) in (0_u8..).zip(10..14) {
-            story.step(accepted(connection, &hello(0, shard)));
+        for (channel, connection) in (0_u8..).zip(10..14) {
+            story.step(accepted(connection, &hello(0, channel)));
             story.io(PeerEvent::Remembered { token: 1 });
             story.keepalive(connection);
         }
@@ -133,13 +135,13 @@ fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
         SessionsEffect::Reachable(_) => "up",
         SessionsEffect::Unreachable(_) => "down",
         SessionsEffect::Deliver { .. } => "deliver",
-        SessionsEffect::Notify { news: News::Refetch, .. } => "refetch",
+        SessionsEffect::Notify { notices: SessionNotice::Refetch, .. } => "refetch",
         SessionsEffect::Notify { .. } => "notify",
         SessionsEffect::Refused { .. } => "refused",
         SessionsEffect::Timer(_) => "timer",
-        SessionsEffect::Plane { .. } => "plane",
+        SessionsEffect::Subsystem { .. } => "subsystem",
         SessionsEffect::Reported { .. } => "reported",
-        SessionsEffect::Beat(_) => "beat",
+        SessionsEffect::WalHeartbeat(_) => "WAL heartbeat",
         SessionsEffect::CallsLost(_) => "calls lost",
     };
     effects.iter().map(name).filter(|name| !["timer", "notify"].contains(name)).collect()
@@ -149,7 +151,7 @@ fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
 fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
     let mut story = Story::new(0, PeerSettings::default());
     assert_eq!(names(&story.step(SessionsEvent::Start)), ["dial"]);
-    let effects = story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    let effects = story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     assert!(matches!(frames(&effects)[..], [(7, PeerFrame::Hello(_))]));
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
     assert_eq!(names(&story.io(PeerEvent::Frame { connection: 7, frame })), ["remember"]);
@@ -178,8 +180,8 @@ fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
         (|hello| hello.protocol = crate::sessions::OLDEST_PROTOCOL - 1, Refusal::Protocol),
         (|hello| hello.generation = 2, Refusal::Generation),
         (|hello| hello.starts.clear(), Refusal::Malformed),
-        (|hello| hello.shard = 4, Refusal::Malformed),
-        (|hello| hello.shards = 200, Refusal::Malformed),
+        (|hello| hello.channel = 4, Refusal::Malformed),
+        (|hello| hello.channels = 200, Refusal::Malformed),
     ];
     for (change, expected) in cases {
         let mut story = Story::new(1, PeerSettings::default());
@@ -195,7 +197,7 @@ fn hellos_that_are_not_meant_for_this_broker_are_refused_with_the_reason() {
 fn the_dialer_refuses_a_hello_from_another_broker_than_it_dialed() {
     let mut story = Story::new(0, PeerSettings::default());
     story.step(SessionsEvent::Start);
-    story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&Hello { broker: broker(2), ..hello(1, 0) }).slice(LENGTH_LEN..);
     let effects = story.io(PeerEvent::Frame { connection: 7, frame });
     assert_eq!(names(&effects), ["write", "refused", "close"]);
@@ -218,7 +220,7 @@ fn a_thousand_votes_leave_in_few_frames() {
 fn a_vote_does_not_wait_for_fetch_responses() {
     let mut story = Story::accepted(PeerSettings { window: 100_000, frame_bytes: 50_000, ..PeerSettings::default() });
     (1..=40).for_each(|serial| drop(story.send(1, serial, 40_000)));
-    let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
+    let connection = 10 + LinkId::from(channel_of(super::process::partition(0), 2));
     let begun = frames(&story.step(SessionsEvent::TurnEnded));
     assert_eq!(begun.len(), 3, "no more than the window and a frame");
     assert!(begun.iter().all(|(by, _)| *by == connection && connection != 10));
@@ -252,7 +254,7 @@ fn a_slow_frame_does_not_time_out() {
 /// first has been written and a session timeout has passed.
 fn a_response_is_in_flight() {
     let mut story = Story::accepted(PeerSettings { frame_bytes: 50_000, ..PeerSettings::default() });
-    let connection = 10 + LinkId::from(shard_of(super::process::partition(0), 2));
+    let connection = 10 + LinkId::from(channel_of(super::process::partition(0), 2));
     let answer = |story: &mut Story, offset: i64, bytes: usize| {
         let records = Frame::from(Bytes::from(vec![0; bytes]));
         let mut message = message(1, 0, 1, records);
@@ -289,11 +291,11 @@ fn a_duplicate_of_a_response_in_flight_is_dropped() {
 #[test]
 fn a_lost_response_is_sent_again() {
     let mut story = Story::accepted(PeerSettings::default());
-    let shard = shard_of(super::process::partition(0), 2);
+    let channel = channel_of(super::process::partition(0), 2);
     story.send(1, 1, 3_000_000);
     assert_eq!(frames(&story.step(SessionsEvent::TurnEnded)).len(), 1);
-    story.io(PeerEvent::Closed { connection: 10 + LinkId::from(shard) });
-    story.step(accepted(20, &Hello { attempt: 2, ..hello(0, shard) }));
+    story.io(PeerEvent::Closed { connection: 10 + LinkId::from(channel) });
+    story.step(accepted(20, &Hello { attempt: 2, ..hello(0, channel) }));
     assert_eq!(names(&story.keepalive(20)), ["keepalives", "refetch"]);
     story.send(1, 1, 3_000_000);
     assert_eq!(frames(&story.step(SessionsEvent::TurnEnded)).len(), 1);
@@ -318,7 +320,9 @@ fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     story.now = last + timeout;
     let ended = story.timer();
     let last_received = ended.iter().find_map(|effect| match effect {
-        SessionsEffect::Notify { news: News::Down { last_received, .. }, .. } => Some(last_received.as_micros()),
+        SessionsEffect::Notify { notices: SessionNotice::Down { last_received, .. }, .. } => {
+            Some(last_received.as_micros())
+        }
         _ => None,
     });
     assert_eq!(last_received, Some(last));
@@ -337,7 +341,7 @@ fn a_timer_that_is_handled_late_does_not_end_the_session() {
 }
 
 #[test]
-fn traffic_on_other_shards_does_not_keep_control_alive() {
+fn traffic_on_other_channels_does_not_keep_control_alive() {
     let mut story = Story::accepted(PeerSettings::default());
     for _ in 0..5 {
         story.now += 100_000;
@@ -350,7 +354,7 @@ fn traffic_on_other_shards_does_not_keep_control_alive() {
 #[test]
 fn a_full_queue_ends_the_connection_and_both_sides_ask_again() {
     let mut story = Story::accepted(PeerSettings { queue_bytes: 1_200, ..PeerSettings::default() });
-    let slot = (0..PARTITIONS).find(|slot| shard_of(super::process::partition(slot * CLASSES), 2) == 1).expect("one");
+    let slot = (0..PARTITIONS).find(|slot| channel_of(super::process::partition(slot * CLASSES), 2) == 1).expect("one");
     (1..=3).for_each(|serial| assert!(names(&story.send(slot * CLASSES + 1, serial, 0)).is_empty()));
     assert_eq!(names(&story.send(slot * CLASSES + 1, 4, 0)), ["close"], "the other end sees it");
     assert_eq!((story.core.peer().status().queued_messages, story.core.peer().status().dropped), (0, 4));
@@ -404,14 +408,14 @@ fn silence_ends_the_session_and_lag_of_our_own_delays_that() {
 }
 
 #[test]
-fn a_refused_dial_of_any_shard_ends_the_session() {
+fn a_refused_dial_of_any_channel_ends_the_session() {
     let mut story = Story::new(0, PeerSettings::default());
     story.step(SessionsEvent::Start);
-    story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     let frame = hello_frame(&hello(1, 0)).slice(LENGTH_LEN..);
     story.io(PeerEvent::Frame { connection: 7, frame });
     story.io(PeerEvent::Remembered { token: 1 });
-    let effects = story.io(PeerEvent::DialFailed { shard: 1, attempt: 1, refused: true });
+    let effects = story.io(PeerEvent::DialFailed { channel: 1, attempt: 1, refused: true });
     assert_eq!(names(&effects), ["close", "down"]);
 }
 
@@ -419,7 +423,7 @@ fn a_refused_dial_of_any_shard_ends_the_session() {
 fn a_later_start_ends_the_session_of_the_earlier_one() {
     let mut story = Story::accepted(PeerSettings::default());
     let mut restarted = hello(0, 0);
-    restarted.starts.push(Start { incarnation: 5, nonce: 50 });
+    restarted.starts.push(StartId { incarnation: 5, nonce: 50 });
     let effects = story.step(accepted(30, &restarted));
     assert_eq!(names(&effects), ["down", "close", "close", "close", "close", "remember"]);
     assert!(story.keepalive(10).is_empty(), "frames of the earlier start are dropped");
@@ -430,13 +434,13 @@ fn a_later_start_ends_the_session_of_the_earlier_one() {
 /// Returns the incarnations that a broker lists in its first hello. `kept` are the recent incarnations on its disk, and
 /// `reported` is the incarnation that the peer has stored for it.
 fn starts_in_hello(kept: std::ops::Range<u64>, reported: Option<u64>) -> Vec<u64> {
-    let start = |incarnation| Start { incarnation, nonce: incarnation * 10 };
+    let start = |incarnation| StartId { incarnation, nonce: incarnation * 10 };
     let reported = reported.map(|reported| (broker(1), start(reported))).into_iter().collect();
     let local = LocalBroker { starts: kept.map(start).collect(), reported, ..local(0) };
     let core = new_core(&local, &[], &PeerSettings::default(), 7);
     let mut story = Story { core, side: 0, now: 1_000_000 };
     story.step(SessionsEvent::Start);
-    let effects = story.io(PeerEvent::Connected { shard: 0, attempt: 1, connection: 7 });
+    let effects = story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
     let [(7, PeerFrame::Hello(hello))] = &frames(&effects)[..] else { panic!("{effects:?}") };
     assert!(hello.is_well_formed() && hello.starts.iter().all(|start| start.nonce == start.incarnation * 10));
     hello.starts.iter().map(|start| start.incarnation).collect()

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use millrace_replica::Core;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{DirectoryId, Instant, Now, TopicPartition};
 
 use super::invariant;
 use super::network::{Connection, name, of_name};
 use super::plan::{Plan, Profile};
 use super::process::{
-    CATCH_UP, CLASSES, CONTROL, Disk, Process, SLOTS, accepted, io_event, message, partition, send_event, shard,
+    CATCH_UP, CLASSES, CONTROL, Disk, Process, SLOTS, accepted, channel, io_event, message, partition, send_event,
 };
 use crate::frame::Frame;
 use crate::sessions::codec::{Hello, LENGTH_LEN, PeerFrame, decode, keepalive_frame};
-use crate::sessions::{LinkId, News, PeerEvent, Remembered, SessionsEffect, SessionsEvent, SocketEffect};
+use crate::sessions::{LinkId, PeerEvent, SessionNotice, SessionsEffect, SessionsEvent, SocketEffect, StoredStart};
 
 /// The simulated time at which fault injection ends, in microseconds.
 pub(crate) const FAULTS_END: u64 = 1_800_000;
@@ -34,13 +34,13 @@ pub(crate) struct Violated {
 
 #[derive(Debug)]
 pub(crate) enum Action {
-    Dial { process: usize, shard: u8, attempt: u64 },
+    Dial { process: usize, channel: u8, attempt: u64 },
     Bytes { connection: usize, end: usize, frame: Bytes },
     Reset { connection: usize, end: usize },
     Keepalive { connection: usize, end: usize, every: u64 },
     Timer { process: usize, number: u64 },
     Written { process: usize, link: LinkId, bytes: usize },
-    Store { process: usize, token: u64, seen: Remembered },
+    Store { process: usize, token: u64, seen: StoredStart },
     Turn { process: usize },
     Fault,
     Restart { side: usize, disk: usize },
@@ -51,7 +51,7 @@ pub(crate) enum Action {
 /// The complete state of a simulated run.
 pub(crate) struct World {
     pub(crate) plan: Plan,
-    pub(crate) dice: Dice,
+    pub(crate) rng: SeededRng,
     pub(crate) now: u64,
     number: u64,
     pub(crate) actions: BTreeMap<(u64, u64), Action>,
@@ -72,10 +72,10 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(plan: Plan) -> Self {
-        let dice = Dice::congruential(plan.seed.wrapping_add(77));
+        let rng = SeededRng::congruential(plan.seed.wrapping_add(77));
         let mut world = Self {
             plan,
-            dice,
+            rng,
             now: 1_000,
             number: 0,
             actions: BTreeMap::new(),
@@ -109,7 +109,7 @@ impl World {
 
     /// Starts a process on a disk.
     pub(crate) fn boot(&mut self, side: usize, disk: usize) -> usize {
-        let nonce = self.dice.below(1 << 30);
+        let nonce = self.rng.below(1 << 30);
         let settings = self.plan.settings[side].clone();
         let mut process = Process::new(side, disk, &mut self.disks[disk], settings, nonce);
         process.born = self.now;
@@ -137,7 +137,7 @@ impl World {
     /// Runs the whole plan.
     pub(crate) fn run(&mut self) {
         if self.plan.profile != Profile::Calm {
-            let pause = self.dice.below(self.plan.pause * 2);
+            let pause = self.rng.below(self.plan.pause * 2);
             self.after(pause, Action::Fault);
         }
         self.after(PROBE, Action::Probe);
@@ -161,7 +161,7 @@ impl World {
 
     fn act(&mut self, action: Action) {
         match action {
-            Action::Dial { process, shard, attempt } => self.dial(process, shard, attempt),
+            Action::Dial { process, channel, attempt } => self.dial(process, channel, attempt),
             Action::Bytes { connection, end, frame } => self.arrive(connection, end, frame),
             Action::Reset { connection, end } => self.reset(connection, end),
             Action::Keepalive { connection, end, every } => {
@@ -204,19 +204,19 @@ impl World {
     }
 
     /// Connects `process` to a random live process of the other side. The dial is refused if none is alive.
-    fn dial(&mut self, process: usize, shard: u8, attempt: u64) {
+    fn dial(&mut self, process: usize, channel: u8, attempt: u64) {
         let other = 1 - self.processes[process].side;
         let living: Vec<usize> = (0..self.processes.len())
             .filter(|at| self.processes[*at].side == other && self.processes[*at].alive)
             .collect();
         let Some(drawn) =
-            self.dice.below(living.len().max(1) as u64).try_into().ok().and_then(|at: usize| living.get(at))
+            self.rng.below(living.len().max(1) as u64).try_into().ok().and_then(|at: usize| living.get(at))
         else {
-            return self.io(process, PeerEvent::DialFailed { shard, attempt, refused: true });
+            return self.io(process, PeerEvent::DialFailed { channel, attempt, refused: true });
         };
-        self.connections.push(Connection::new(Some(process), *drawn, shard));
+        self.connections.push(Connection::new(Some(process), *drawn, channel));
         let connection = name(self.connections.len() - 1, 0);
-        self.io(process, PeerEvent::Connected { shard, attempt, connection });
+        self.io(process, PeerEvent::Connected { channel, attempt, connection });
     }
 
     /// Sends a frame from an end of a connection to the other.
@@ -229,7 +229,7 @@ impl World {
 
     /// Picks a random arrival time for data sent to `end` now, such that the data never overtakes earlier data.
     fn arrival(&mut self, connection: usize, end: usize) -> u64 {
-        let delay = 1 + self.dice.below(self.plan.delay);
+        let delay = 1 + self.rng.below(self.plan.delay);
         let Some(process) = self.connections[connection].ends[end] else { return self.now + delay };
         let blocked = self.blocked[self.processes[process].side];
         let arrived = &mut self.connections[connection].arrived[end];
@@ -267,8 +267,8 @@ impl World {
             return;
         }
         if self.now < PROBE - 1_000_000 {
-            for _ in 0..self.dice.below(self.plan.messages + 1) {
-                let slot = usize::try_from(self.dice.below(SLOTS as u64)).expect("small");
+            for _ in 0..self.rng.below(self.plan.messages + 1) {
+                let slot = usize::try_from(self.rng.below(SLOTS as u64)).expect("small");
                 self.send(process, slot);
             }
             self.step(process, SessionsEvent::TurnEnded);
@@ -278,7 +278,7 @@ impl World {
 
     /// Sends the next test message of `slot` (one message class of one partition), if the session is up.
     pub(crate) fn send(&mut self, process: usize, slot: usize) {
-        let length = usize::try_from(self.dice.below(self.plan.records)).expect("small");
+        let length = usize::try_from(self.rng.below(self.plan.records)).expect("small");
         let source = &mut self.processes[process];
         if !source.up || !source.alive {
             return;
@@ -313,25 +313,25 @@ impl World {
     fn refetch(&mut self, process: usize, partitions: &[TopicPartition]) {
         *self.seen.entry("refetch").or_default() += 1;
         let process = &mut self.processes[process];
-        let (opened, shards) = (process.opened, process.core.peer().shards());
-        process.notify(|slot| shard(slot, shards) == opened && partitions.contains(&partition(slot)));
+        let (opened, channels) = (process.opened, process.core.peer().channels());
+        process.notify(|slot| channel(slot, channels) == opened && partitions.contains(&partition(slot)));
     }
 
     fn carry_out(&mut self, process: usize, effect: SessionsEffect) {
         match effect {
-            SessionsEffect::Socket(SocketEffect::Dial { shard, attempt, .. }) => {
-                let delay = 1 + self.dice.below(self.plan.delay);
-                self.after(delay, Action::Dial { process, shard, attempt });
+            SessionsEffect::Socket(SocketEffect::Dial { channel, attempt, .. }) => {
+                let delay = 1 + self.rng.below(self.plan.delay);
+                self.after(delay, Action::Dial { process, channel, attempt });
             }
             SessionsEffect::Socket(SocketEffect::Write { connection: link, frame }) => {
                 let (connection, end) = of_name(link);
-                let (delay, bytes) = (self.dice.below(2_000), frame.len());
+                let (delay, bytes) = (self.rng.below(2_000), frame.len());
                 self.after(delay, Action::Written { process, link, bytes });
                 self.transmit(connection, end, frame.to_bytes());
             }
             SessionsEffect::Socket(SocketEffect::Keepalives { connection: link, every }) => {
                 let ((connection, end), every) = (of_name(link), u64::try_from(every.as_micros()).expect("small"));
-                self.processes[process].opened = self.connections[connection].shard;
+                self.processes[process].opened = self.connections[connection].channel;
                 self.after(0, Action::Keepalive { connection, end, every });
             }
             SessionsEffect::Socket(SocketEffect::Close { connection: link, .. }) => {
@@ -343,12 +343,12 @@ impl World {
                 }
             }
             SessionsEffect::Remember { token, seen } => {
-                let at = (self.now + 1 + self.dice.below(self.plan.wal_write)).max(self.processes[process].wal_write);
+                let at = (self.now + 1 + self.rng.below(self.plan.wal_write)).max(self.processes[process].wal_write);
                 self.processes[process].wal_write = at;
                 self.after(at - self.now, Action::Store { process, token, seen });
             }
-            SessionsEffect::Beat(_) | SessionsEffect::CallsLost(_) => {
-                unreachable!("these brokers neither beat nor call")
+            SessionsEffect::WalHeartbeat(_) | SessionsEffect::CallsLost(_) => {
+                unreachable!("these brokers send neither WAL heartbeats nor calls")
             }
             SessionsEffect::Reported { start, .. } => {
                 let disk = self.processes[process].disk;
@@ -361,12 +361,13 @@ impl World {
                 process.notify(|_| true);
             }
             SessionsEffect::Unreachable(_) => {
-                let process = &mut self.processes[process];
-                process.up = false;
-                process.notify(|_| true);
+                self.processes[process].up = false;
+                self.processes[process].notify(|_| true);
             }
             SessionsEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
-            SessionsEffect::Notify { partitions, news: News::Refetch } => self.refetch(process, &partitions),
+            SessionsEffect::Notify { partitions, notices: SessionNotice::Refetch } => {
+                self.refetch(process, &partitions)
+            }
             SessionsEffect::Refused { reason, .. } => {
                 let name = match reason {
                     crate::sessions::codec::Refusal::Stale { .. } => "stale",
@@ -377,7 +378,7 @@ impl World {
                 };
                 *self.seen.entry(name).or_default() += 1;
             }
-            SessionsEffect::Plane { .. } | SessionsEffect::Notify { .. } => {}
+            SessionsEffect::Subsystem { .. } | SessionsEffect::Notify { .. } => {}
             SessionsEffect::Timer(at) => {
                 self.number += 1;
                 let (number, at) = (self.number, at.as_micros().max(self.now + 1_000));

@@ -4,21 +4,21 @@ use bytes::Bytes;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest};
-use millrace_coordinator::{Cause, DeadJob, DelayRoom};
-use millrace_metadata::config::{LETTER_COPY, LETTER_TOPIC, LETTER_USER, TAKES_LETTERS};
+use millrace_coordinator::{Cause, DeadJob, DelayCapacity};
+use millrace_metadata::config::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, TAKES_DEAD_LETTERS};
 use millrace_protocol::{BatchBuilder, CRC_START, Codec, HEADER_LEN, RecordFields, RecordIter, crc32c};
 use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{ErrorCode, Principal};
 
-use super::{EARLIEST, Scene, acquired};
-use crate::letters::{Envelope, Obstacle};
+use super::{EARLIEST, Fixture, acquired};
+use crate::dead_letters::{DeadLetterError, Envelope};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::admin::text;
 use crate::testing::{fetch, produce};
 
 const SCHEDULED: &[(&str, &str)] = &[("delivery.mode", "scheduled"), ("delivery.max.delay.ms", "86400000")];
 
-impl Scene {
+impl Fixture {
     /// Writes one batch of keys with their delays to partition 0, and returns the error.
     fn schedule(&mut self, codec: Codec, jobs: &[(&str, i64)]) -> ErrorCode {
         let now = self.world.now.wall;
@@ -47,23 +47,23 @@ impl Scene {
         let image = self.world.shared.directory.image();
         let result =
             Envelope::new(&image, &self.world.shared.settings.authorizer, "g".into(), image.topic("t").unwrap(), 1);
-        result.map_err(|(Obstacle::Refused(text) | Obstacle::Missing(text))| text)
+        result.map_err(|(DeadLetterError::Refused(text) | DeadLetterError::Missing(text))| text)
     }
 }
 
 #[test]
 fn a_share_group_judges_each_record_of_a_batch_and_gets_only_the_batches_it_needs() {
-    let mut scene = Scene::with_topic(&[EARLIEST], SCHEDULED);
-    assert_eq!(scene.schedule(Codec::None, &[("a", 86_400_001)]), ErrorCode::InvalidTimestamp);
-    scene.schedule(Codec::Lz4, &[("a", 86_400_000), ("b", 0), ("c", 300)]);
-    scene.schedule(Codec::None, &[("between", 0)]);
-    scene.schedule(Codec::None, &[("d", 300)]);
-    assert_eq!(acquired(&scene.fetch("a", 9)), [(1, 1, 1), (3, 3, 1)]);
-    scene.send("a", |_| {});
-    scene.pass(200);
-    assert_eq!(scene.received("a"), None);
-    scene.pass(100);
-    let response = scene.received("a").expect("the jobs are due");
+    let mut fixture = Fixture::with_topic(&[EARLIEST], SCHEDULED);
+    assert_eq!(fixture.schedule(Codec::None, &[("a", 86_400_001)]), ErrorCode::InvalidTimestamp);
+    fixture.schedule(Codec::Lz4, &[("a", 86_400_000), ("b", 0), ("c", 300)]);
+    fixture.schedule(Codec::None, &[("between", 0)]);
+    fixture.schedule(Codec::None, &[("d", 300)]);
+    assert_eq!(acquired(&fixture.fetch("a", 9)), [(1, 1, 1), (3, 3, 1)]);
+    fixture.send("a", |_| {});
+    fixture.pass(200);
+    assert_eq!(fixture.received("a"), None);
+    fixture.pass(100);
+    let response = fixture.received("a").expect("the jobs are due");
     assert_eq!(acquired(&response), [(2, 2, 1), (4, 4, 1)]);
     let records = response.responses[0].partitions[0].records.clone().unwrap();
     assert!(!records.windows(7).any(|bytes| bytes == b"between"));
@@ -71,150 +71,152 @@ fn a_share_group_judges_each_record_of_a_batch_and_gets_only_the_batches_it_need
 
 #[test]
 fn a_fetch_ends_in_front_of_a_batch_that_is_not_due() {
-    let mut scene = Scene::with_topic(&[], SCHEDULED);
+    let mut fixture = Fixture::with_topic(&[], SCHEDULED);
     for delay in [0, 300, 0] {
-        scene.schedule(Codec::None, &[("a", delay)]);
+        fixture.schedule(Codec::None, &[("a", delay)]);
     }
-    let connection = scene.sessions["a"].0;
-    let size = |scene: &mut Scene| {
-        let (_, response) = scene.world.receive::<FetchRequest>(connection, 12)?;
+    let connection = fixture.sessions["a"].0;
+    let size = |fixture: &mut Fixture| {
+        let (_, response) = fixture.world.receive::<FetchRequest>(connection, 12)?;
         response.responses[0].partitions[0].records.as_ref().map(Bytes::len)
     };
-    scene.world.send(connection, 12, 0, &fetch("t", &[(0, 0)]));
-    let first = size(&mut scene).expect("the first batch");
-    scene.world.send(connection, 12, 0, &fetch("t", &[(0, 1)]));
-    scene.pass(200);
-    assert_eq!(size(&mut scene), None);
-    scene.pass(100);
-    assert_eq!(size(&mut scene), Some(2 * first));
+    fixture.world.send(connection, 12, 0, &fetch("t", &[(0, 0)]));
+    let first = size(&mut fixture).expect("the first batch");
+    fixture.world.send(connection, 12, 0, &fetch("t", &[(0, 1)]));
+    fixture.pass(200);
+    assert_eq!(size(&mut fixture), None);
+    fixture.pass(100);
+    assert_eq!(size(&mut fixture), Some(2 * first));
 }
 
 #[test]
 fn a_partition_refuses_jobs_while_its_coordinator_lacks_memory() {
-    let mut scene = Scene::with_topic(&[EARLIEST], SCHEDULED);
-    scene.schedule(Codec::None, &[("a", 60_000); 600]);
+    let mut fixture = Fixture::with_topic(&[EARLIEST], SCHEDULED);
+    fixture.schedule(Codec::None, &[("a", 60_000); 600]);
     let (taken, refused) = (ErrorCode::None, ErrorCode::PolicyViolation);
-    for (room, codes) in
-        [(DelayRoom::Full, [refused; 2]), (DelayRoom::Scarce, [refused, taken]), (DelayRoom::Ample, [taken; 2])]
-    {
-        scene.shard.set_delay_room(room);
-        scene.fetch("a", 9);
-        assert_eq!([60_000, 0].map(|delay| scene.schedule(Codec::None, &[("b", delay)])), codes);
+    for (room, codes) in [
+        (DelayCapacity::Full, [refused; 2]),
+        (DelayCapacity::Scarce, [refused, taken]),
+        (DelayCapacity::Ample, [taken; 2]),
+    ] {
+        fixture.shard.set_delay_capacity(room);
+        fixture.fetch("a", 9);
+        assert_eq!([60_000, 0].map(|delay| fixture.schedule(Codec::None, &[("b", delay)])), codes);
     }
 }
 
 #[test]
 fn a_fetch_does_not_wait_for_a_job_that_waits_for_its_own_member() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
-    scene.schedule(Codec::None, &[("a", 0), ("a", 0)]);
-    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
-    ["a", "b"].into_iter().for_each(|member| scene.send(member, |_| {}));
-    scene.pass(100);
-    assert_eq!(acquired(&scene.received("a").expect("the acknowledgement needs the connection")), []);
-    assert_eq!(scene.received("b"), None);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    fixture.schedule(Codec::None, &[("a", 0), ("a", 0)]);
+    assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1)]);
+    ["a", "b"].into_iter().for_each(|member| fixture.send(member, |_| {}));
+    fixture.pass(100);
+    assert_eq!(acquired(&fixture.received("a").expect("the acknowledgement needs the connection")), []);
+    assert_eq!(fixture.received("b"), None);
 }
 
 #[test]
 fn a_fetch_does_not_wait_if_only_the_last_of_many_jobs_of_its_member_has_a_successor() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
     let keys: Vec<String> = (0..100).chain([99]).map(|key| key.to_string()).collect();
-    scene.schedule(Codec::None, &keys.iter().map(|key| (key.as_str(), 0)).collect::<Vec<_>>());
-    assert_eq!(acquired(&scene.fetch("a", 200)), [(0, 99, 1)]);
-    scene.send("a", |_| {});
-    scene.pass(100);
-    assert_eq!(acquired(&scene.received("a").expect("the acknowledgement needs the connection")), []);
+    fixture.schedule(Codec::None, &keys.iter().map(|key| (key.as_str(), 0)).collect::<Vec<_>>());
+    assert_eq!(acquired(&fixture.fetch("a", 200)), [(0, 99, 1)]);
+    fixture.send("a", |_| {});
+    fixture.pass(100);
+    assert_eq!(acquired(&fixture.received("a").expect("the acknowledgement needs the connection")), []);
 }
 
 #[test]
 fn a_broken_connection_frees_no_key() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
-    scene.schedule(Codec::None, &[("a", 0)]);
-    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
-    scene.world.disconnect(scene.sessions["a"].0);
-    scene.coordinate();
-    assert_eq!(acquired(&scene.fetch("b", 9)), []);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    fixture.schedule(Codec::None, &[("a", 0)]);
+    assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1)]);
+    fixture.world.disconnect(fixture.sessions["a"].0);
+    fixture.coordinate();
+    assert_eq!(acquired(&fixture.fetch("b", 9)), []);
 }
 
 #[test]
 fn the_keys_of_compressed_batches_keep_their_order() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
-    scene.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
-    scene.produce(0, &["no key", "no key"]);
-    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1), (2, 2, 1), (4, 5, 1)]);
-    scene.send("b", |_| {});
-    assert_eq!(scene.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
-    assert_eq!(acquired(&scene.received("b").expect("the key is free")), [(1, 1, 1)]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    fixture.schedule(Codec::Zstd, &[("a", 0), ("a", 0), ("", 0), ("", 0)]);
+    fixture.produce(0, &["no key", "no key"]);
+    assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1), (2, 2, 1), (4, 5, 1)]);
+    fixture.send("b", |_| {});
+    assert_eq!(fixture.acknowledge("a", 0, 0, &[1]), ErrorCode::None);
+    assert_eq!(acquired(&fixture.received("b").expect("the key is free")), [(1, 1, 1)]);
 }
 
 #[test]
 fn one_call_finishes_a_job_and_acquires_the_next_one_of_its_key() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
-    scene.schedule(Codec::None, &[("a", 0); 3]);
-    assert_eq!(acquired(&scene.fetch("a", 9)), [(0, 0, 1)]);
-    let (calls, topic) = (scene.callers.len(), FetchTopic::default().with_topic_id(scene.topic.0));
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    fixture.schedule(Codec::None, &[("a", 0); 3]);
+    assert_eq!(acquired(&fixture.fetch("a", 9)), [(0, 0, 1)]);
+    let (calls, topic) = (fixture.callers.len(), FetchTopic::default().with_topic_id(fixture.topic.0));
     let accepted = AcknowledgementBatch::default().with_acknowledge_types(vec![1]);
     let partitions = vec![FetchPartition::default().with_acknowledgement_batches(vec![accepted])];
-    scene.send("a", |request| request.topics = vec![topic.with_partitions(partitions)]);
-    assert_eq!((acquired(&scene.received("a").unwrap()), scene.callers.len()), (vec![(1, 1, 1)], calls + 1));
+    fixture.send("a", |request| request.topics = vec![topic.with_partitions(partitions)]);
+    assert_eq!((acquired(&fixture.received("a").unwrap()), fixture.callers.len()), (vec![(1, 1, 1)], calls + 1));
 }
 
 #[test]
 fn a_batch_that_cannot_be_decompressed_runs_alone() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.ordering", "key")]);
-    scene.schedule(Codec::None, &[("a", 0)]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.ordering", "key")]);
+    fixture.schedule(Codec::None, &[("a", 0)]);
     let mut batch =
-        BatchBuilder::new(scene.world.now.wall, Codec::Zstd).push(Some(b"a"), None).build().unwrap().to_vec();
+        BatchBuilder::new(fixture.world.now.wall, Codec::Zstd).push(Some(b"a"), None).build().unwrap().to_vec();
     batch[HEADER_LEN..].fill(0xff);
     let checksum = crc32c(&batch[CRC_START..]);
     batch[CRC_START - 4..CRC_START].copy_from_slice(&checksum.to_be_bytes());
-    scene.world.request(scene.sessions["c"].0, 9, &produce(-1, "t", &[(0, batch.into())]));
-    scene.schedule(Codec::None, &[("b", 0), ("c", 0)]);
+    fixture.world.request(fixture.sessions["c"].0, 9, &produce(-1, "t", &[(0, batch.into())]));
+    fixture.schedule(Codec::None, &[("b", 0), ("c", 0)]);
     for (first, last) in [(0, 0), (1, 1), (2, 3)] {
-        assert_eq!(acquired(&scene.fetch("a", 9)), [(first, last, 1)]);
-        assert_eq!(scene.acknowledge("a", first, last, &[3]), ErrorCode::None);
+        assert_eq!(acquired(&fixture.fetch("a", 9)), [(first, last, 1)]);
+        assert_eq!(fixture.acknowledge("a", first, last, &[3]), ErrorCode::None);
     }
 }
 
 #[test]
-fn letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them() {
-    let mut scene = Scene::new(&[]);
+fn dead_letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them() {
+    let mut fixture = Fixture::new(&[]);
     let refused =
-        |scene: &Scene, cause: &str| assert!(scene.envelope().is_err_and(|text| text.contains(cause)), "{cause}");
-    scene.configure("bob", &[(LETTER_TOPIC.name, "other")]);
-    refused(&scene, "does not begin with 'dlq.'");
-    scene.configure("bob", &[(LETTER_TOPIC.name, "dlq.g")]);
-    refused(&scene, "does not exist");
-    scene.world.topic("dlq.g", 1, &[]);
-    refused(&scene, "takes no letters");
-    scene.world.topic("dlq.h", 1, &[(TAKES_LETTERS.name, "true")]);
-    scene.configure("bob", &[(LETTER_TOPIC.name, "dlq.h")]);
-    assert!(scene.envelope().is_ok());
-    scene.world.acl(Permission::Allow, "alice", Operation::Write, ResourceType::Topic, "dlq.h");
-    refused(&scene, "lacks the permission Write");
-    scene.configure("bob", &[(LETTER_USER.name, "User:alice@127.0.0.1"), (LETTER_COPY.name, "false")]);
-    refused(&scene, "'User:bob@");
-    scene.world.acl(Permission::Allow, "alice", Operation::Describe, ResourceType::Topic, "t");
-    scene.configure("alice", &[(LETTER_TOPIC.name, "dlq.h")]);
-    scene.configure("bob", &[("share.ordering", "key")]);
-    assert!(scene.envelope().is_ok());
-    scene.configure("alice", &[(LETTER_COPY.name, "true")]);
-    refused(&scene, "lacks the permission Read");
+        |fixture: &Fixture, cause: &str| assert!(fixture.envelope().is_err_and(|text| text.contains(cause)), "{cause}");
+    fixture.configure("bob", &[(DEAD_LETTER_TOPIC.name, "other")]);
+    refused(&fixture, "does not begin with 'dlq.'");
+    fixture.configure("bob", &[(DEAD_LETTER_TOPIC.name, "dlq.g")]);
+    refused(&fixture, "does not exist");
+    fixture.world.topic("dlq.g", 1, &[]);
+    refused(&fixture, "takes no letters");
+    fixture.world.topic("dlq.h", 1, &[(TAKES_DEAD_LETTERS.name, "true")]);
+    fixture.configure("bob", &[(DEAD_LETTER_TOPIC.name, "dlq.h")]);
+    assert!(fixture.envelope().is_ok());
+    fixture.world.acl(Permission::Allow, "alice", Operation::Write, ResourceType::Topic, "dlq.h");
+    refused(&fixture, "lacks the permission Write");
+    fixture.configure("bob", &[(DEAD_LETTER_USER.name, "User:alice@127.0.0.1"), (DEAD_LETTER_COPY.name, "false")]);
+    refused(&fixture, "'User:bob@");
+    fixture.world.acl(Permission::Allow, "alice", Operation::Describe, ResourceType::Topic, "t");
+    fixture.configure("alice", &[(DEAD_LETTER_TOPIC.name, "dlq.h")]);
+    fixture.configure("bob", &[("share.ordering", "key")]);
+    assert!(fixture.envelope().is_ok());
+    fixture.configure("alice", &[(DEAD_LETTER_COPY.name, "true")]);
+    refused(&fixture, "lacks the permission Read");
 }
 
 #[test]
-fn a_letter_has_its_record_and_kafkas_headers() {
-    let mut scene = Scene::new(&[]);
-    let target = scene.world.topic("dlq.g", 3, &[(TAKES_LETTERS.name, "true"), ("max.message.bytes", "1000")]);
-    scene.configure("bob", &[(LETTER_TOPIC.name, "dlq.g"), (LETTER_COPY.name, "true")]);
+fn a_dead_letter_has_its_record_and_kafkas_headers() {
+    let mut fixture = Fixture::new(&[]);
+    let target = fixture.world.topic("dlq.g", 3, &[(TAKES_DEAD_LETTERS.name, "true"), ("max.message.bytes", "1000")]);
+    fixture.configure("bob", &[(DEAD_LETTER_TOPIC.name, "dlq.g"), (DEAD_LETTER_COPY.name, "true")]);
     let mut source = BatchBuilder::new(1, Codec::Gzip);
     let headers = [(&b"trace"[..], None), (b"__dlq.errors.offset", Some(&b"forged"[..]))].into_iter();
     source.append(1, &RecordFields { key: Some(b"k"), value: Some(&[0; 1_000]), headers: headers.clone() });
     source.append(1, &RecordFields { key: Some(b"k"), value: Some(b"v"), headers });
     let job = |offset, cause| DeadJob { offset, count: 3, cause };
     let jobs = [job(0, Cause::Rejected), job(1, Cause::Rejected), job(2, Cause::Exhausted)];
-    let letters = scene.envelope().unwrap().compose(&jobs, &[source.build().unwrap()], 77);
-    assert!(letters.problem.is_some_and(|text| text.contains("offset 0 needs")));
-    let (partition, batch, offsets) = letters.batch.unwrap();
+    let dead_letters = fixture.envelope().unwrap().compose(&jobs, &[source.build().unwrap()], 77);
+    assert!(dead_letters.problem.is_some_and(|text| text.contains("offset 0 needs")));
+    let (partition, batch, offsets) = dead_letters.batch.unwrap();
     assert_eq!((partition.topic, partition.partition, offsets), (target, 1, vec![1, 2]));
     let (mut records, show) =
         (RecordIter::new(&batch).unwrap(), |bytes: Option<&[u8]>| bytes.unwrap_or(b"null").escape_ascii().to_string());
@@ -230,7 +232,7 @@ fn a_letter_has_its_record_and_kafkas_headers() {
             ))
         })
     })
-    .map(|text| text.unwrap().replace("__dlq.errors.", "").replace(&scene.topic.to_string(), "ID"))
+    .map(|text| text.unwrap().replace("__dlq.errors.", "").replace(&fixture.topic.to_string(), "ID"))
     .collect();
     assert_eq!(
         shown,
@@ -248,8 +250,8 @@ fn broken_rules_of_queues_are_noticed() {
         &[
             (Mutation::FetchBeforeDue, a_fetch_ends_in_front_of_a_batch_that_is_not_due),
             (
-                Mutation::WriteLettersForAnybody,
-                letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them,
+                Mutation::WriteDeadLettersForAnybody,
+                dead_letters_need_their_topic_and_the_rights_of_the_user_who_has_configured_them,
             ),
         ],
     );

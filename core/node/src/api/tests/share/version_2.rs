@@ -5,7 +5,7 @@ use kafka_protocol::protocol::{Decodable, Request};
 
 use super::*;
 
-impl Scene {
+impl Fixture {
     /// Sends a request of version 2, which has `added` at the byte `at` of version 1.
     fn send_version_2<R: Request>(&mut self, addressed: (ConnectionId, R), at: usize, added: &[u8]) {
         let (connection, request) = addressed;
@@ -35,9 +35,9 @@ impl Scene {
 
 #[test]
 fn the_acquire_mode_decides_whether_a_batch_is_cut() {
-    let mut scene = Scene::new(&[EARLIEST]);
-    scene.produce(0, &["0", "1", "2", "3", "4"]);
-    let mut fetch = |mode| scene.fetch_version_2([mode, 0], |request| request.max_records = 2);
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    fixture.produce(0, &["0", "1", "2", "3", "4"]);
+    let mut fetch = |mode| fixture.fetch_version_2([mode, 0], |request| request.max_records = 2);
     assert_eq!(acquired(&fetch(1)), [(0, 1, 1)]);
     assert_eq!(acquired(&fetch(0)), [(2, 4, 1)]);
     assert_eq!(fetch(2).error_code, ErrorCode::InvalidRequest.code());
@@ -45,31 +45,31 @@ fn the_acquire_mode_decides_whether_a_batch_is_cut() {
 
 #[test]
 fn both_requests_renew_locks() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.record.lock.duration.ms", "15000")]);
-    scene.produce(0, &["0"]);
-    scene.fetch("a", 1);
-    scene.pass(10_000);
-    assert_eq!(scene.renew(0), (ErrorCode::InvalidRequest, 15_000));
-    assert_eq!(scene.renew(1), (ErrorCode::None, 15_000));
-    scene.pass(10_000);
-    scene.produce(0, &["1"]);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.record.lock.duration.ms", "15000")]);
+    fixture.produce(0, &["0"]);
+    fixture.fetch("a", 1);
+    fixture.pass(10_000);
+    assert_eq!(fixture.renew(0), (ErrorCode::InvalidRequest, 15_000));
+    assert_eq!(fixture.renew(1), (ErrorCode::None, 15_000));
+    fixture.pass(10_000);
+    fixture.produce(0, &["1"]);
     let batch = share_fetch_request::AcknowledgementBatch::default().with_acknowledge_types(vec![4]);
     let partition = FetchPartition::default().with_acknowledgement_batches(vec![batch]);
-    let topic = FetchTopic::default().with_topic_id(scene.topic.0).with_partitions(vec![partition]);
-    let response = scene.fetch_version_2([0, 1], |request| {
+    let topic = FetchTopic::default().with_topic_id(fixture.topic.0).with_partitions(vec![partition]);
+    let response = fixture.fetch_version_2([0, 1], |request| {
         (request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records) = (0, 0, 0, 0);
         request.topics.push(topic);
     });
     assert_eq!((response.responses[0].partitions[0].acknowledge_error_code, acquired(&response)), (0, vec![]));
-    scene.pass(10_000);
-    assert_eq!(acquired(&scene.fetch("b", 100)), [(1, 1, 1)]);
-    assert_eq!(scene.fetch_version_2([0, 1], |_| {}).error_code, ErrorCode::InvalidRequest.code());
+    fixture.pass(10_000);
+    assert_eq!(acquired(&fixture.fetch("b", 100)), [(1, 1, 1)]);
+    assert_eq!(fixture.fetch_version_2([0, 1], |_| {}).error_code, ErrorCode::InvalidRequest.code());
 }
 
 #[test]
 fn a_group_can_forbid_renewals() {
-    let mut scene = Scene::new(&[EARLIEST, ("share.renew.acknowledge.enable", "false")]);
-    scene.produce(0, &["0"]);
-    scene.fetch("a", 1);
-    assert_eq!(scene.renew(1).0, ErrorCode::InvalidRecordState);
+    let mut fixture = Fixture::new(&[EARLIEST, ("share.renew.acknowledge.enable", "false")]);
+    fixture.produce(0, &["0"]);
+    fixture.fetch("a", 1);
+    assert_eq!(fixture.renew(1).0, ErrorCode::InvalidRecordState);
 }

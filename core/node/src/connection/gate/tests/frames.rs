@@ -11,7 +11,7 @@ use millrace_types::SaslMechanism::{self, OAuthBearer, Plain, ScramSha256};
 use super::client::{Client, authenticate, broker, frame, handshake};
 use crate::api::APIS;
 use crate::connection::ConnectionEvent;
-use crate::login::{LoginResult, Verdict};
+use crate::login::{LoginDecision, LoginResult};
 use crate::testing::World;
 
 #[test]
@@ -64,9 +64,12 @@ fn api_versions_is_answered_a_few_times_before_the_login() {
     assert_eq!(client.log_in(Plain, "alice", "a"), Ok(()));
     assert!((0..20).all(|_| client.call(0, &ApiVersionsRequest::default()).is_some()), "a user has no limit");
 
-    let mut stranger = Client::new(&shared);
-    assert_eq!((0..20).take_while(|_| stranger.call(0, &ApiVersionsRequest::default()).is_some()).count(), 8);
-    assert!(stranger.closed.is_some());
+    let mut unauthenticated_client = Client::new(&shared);
+    assert_eq!(
+        (0..20).take_while(|_| unauthenticated_client.call(0, &ApiVersionsRequest::default()).is_some()).count(),
+        8
+    );
+    assert!(unauthenticated_client.closed.is_some());
 }
 
 #[test]
@@ -119,8 +122,8 @@ fn a_failure_is_answered_after_the_delay_and_no_frame_is_taken_meanwhile() {
     assert!(!client.core.wants_frames() && !client.core.is_idle(), "the password is being checked");
     assert!(!format!("{:?} {:?}", client.job, client.core).contains("hunter2"));
     client.advance(40);
-    let verdict = client.job.take().unwrap().run();
-    client.step(ConnectionEvent::Verified(verdict));
+    let decision = client.job.take().unwrap().run();
+    client.step(ConnectionEvent::Verified(decision));
     client.advance(259);
     assert!(client.received.is_empty() && client.closed.is_none() && !client.core.wants_frames());
     client.advance(1);
@@ -159,7 +162,7 @@ pub(super) fn a_broker_that_cannot_decide_closes_without_an_answer() {
     let mut busy = Client::new(&shared);
     busy.shake_hands(Plain);
     busy.send(frame(1, &authenticate("\0alice\0a")));
-    busy.step(ConnectionEvent::Verified(Verdict::Undecided("busy")));
+    busy.step(ConnectionEvent::Verified(LoginDecision::Undecided("busy")));
     let mut without_key = Client::new(&shared);
     assert_eq!(without_key.log_in(OAuthBearer, "", "new-key"), Err(None));
 

@@ -1,7 +1,7 @@
 //! Random logins, password changes and waits against a model of the session, and random damage to the frames of logins.
 
 use bytes::Bytes;
-use millrace_support::Dice;
+use millrace_support::SeededRng;
 use millrace_types::{SaslMechanism, ScramMechanism};
 
 use super::client::{Client, attribute, authenticate, bearer, broker, frame, prove, set_password};
@@ -13,8 +13,8 @@ fn seeds() -> std::ops::Range<u64> {
     0..std::env::var_os("MILLRACE_LOGIN_SEEDS").map_or(150, |seeds| seeds.to_str().unwrap().parse().unwrap())
 }
 
-fn pick<T: Copy>(dice: &mut Dice, items: &[T]) -> T {
-    items[usize::try_from(dice.below(items.len() as u64)).unwrap()]
+fn pick<T: Copy>(rng: &mut SeededRng, items: &[T]) -> T {
+    items[usize::try_from(rng.below(items.len() as u64)).unwrap()]
 }
 
 /// The model of a session.
@@ -40,15 +40,16 @@ fn requests_are_served_exactly_while_the_model_has_a_session() {
     renew(0);
     let (mut current, mut served) = (renew(1), 0);
     for seed in seeds() {
-        let (mut dice, mut client, mut session) = (Dice::congruential(seed), Client::new(&shared), None::<Modelled>);
-        client.version = pick(&mut dice, &[None, Some(0), Some(1), Some(2)]);
+        let (mut rng, mut client, mut session) =
+            (SeededRng::congruential(seed), Client::new(&shared), None::<Modelled>);
+        client.version = pick(&mut rng, &[None, Some(0), Some(1), Some(2)]);
         while client.closed.is_none() {
-            match dice.below(if session.is_some() { 12 } else { 6 }) {
+            match rng.below(if session.is_some() { 12 } else { 6 }) {
                 0..=3 => {
-                    let other = (pick(&mut dice, SaslMechanism::EVERY), pick(&mut dice, &[0, 1]));
+                    let other = (pick(&mut rng, SaslMechanism::EVERY), pick(&mut rng, &[0, 1]));
                     let same = session.map(|session| (session.mechanism, session.user));
-                    let (mechanism, user) = same.filter(|_| dice.below(10) > 0).unwrap_or(other);
-                    let is_right = dice.below(10) > 0;
+                    let (mechanism, user) = same.filter(|_| rng.below(10) > 0).unwrap_or(other);
+                    let is_right = rng.below(10) > 0;
                     let secret = match mechanism {
                         SaslMechanism::OAuthBearer if is_right => format!("{};idp;kafka;99999999;", USERS[user]),
                         _ => (current[user] - u64::from(!is_right)).to_string(),
@@ -58,8 +59,8 @@ fn requests_are_served_exactly_while_the_model_has_a_session() {
                     assert_eq!(client.closed.is_none(), expected, "seed {seed}");
                     session = Some(Modelled { mechanism, user, ends: client.ms + LIFETIME, password: current[user] });
                 }
-                4 => current = renew(pick(&mut dice, &[0, 1])),
-                6 | 7 => client.advance(dice.below(LIFETIME)),
+                4 => current = renew(pick(&mut rng, &[0, 1])),
+                6 | 7 => client.advance(rng.below(LIFETIME)),
                 _ => {
                     let expected = session.is_some_and(|session| {
                         let is_token = session.mechanism == SaslMechanism::OAuthBearer;
@@ -75,12 +76,12 @@ fn requests_are_served_exactly_while_the_model_has_a_session() {
 }
 
 /// Changes, inserts or removes a few bytes.
-fn damage(dice: &mut Dice, bytes: &[u8]) -> Bytes {
+fn damage(rng: &mut SeededRng, bytes: &[u8]) -> Bytes {
     let mut bytes = bytes.to_vec();
-    for _ in 0..=dice.below(3) {
-        let at = usize::try_from(dice.below(bytes.len() as u64 + 1)).unwrap();
-        let byte = pick(dice, b"\0\x01,=an \x7f\xc3\xff");
-        match dice.below(8) {
+    for _ in 0..=rng.below(3) {
+        let at = usize::try_from(rng.below(bytes.len() as u64 + 1)).unwrap();
+        let byte = pick(rng, b"\0\x01,=an \x7f\xc3\xff");
+        match rng.below(8) {
             0 => bytes.truncate(at),
             1..=3 => bytes.insert(at, byte),
             _ => drop(bytes.splice(at..bytes.len().min(at + 1), (byte != b'a').then_some(byte))),
@@ -93,12 +94,12 @@ fn damage(dice: &mut Dice, bytes: &[u8]) -> Bytes {
 fn damaged_frames_without_the_password_are_answered_or_close_the_connection() {
     let shared = broker(&[]);
     for seed in 0..10 * seeds().end {
-        let (mut dice, mut client) = (Dice::congruential(seed), Client::new(&shared));
-        let mechanism = pick(&mut dice, SaslMechanism::EVERY);
-        client.version = pick(&mut dice, &[None, None, Some(0), Some(2)]);
+        let (mut rng, mut client) = (SeededRng::congruential(seed), Client::new(&shared));
+        let mechanism = pick(&mut rng, SaslMechanism::EVERY);
+        client.version = pick(&mut rng, &[None, None, Some(0), Some(2)]);
         client.shake_hands(mechanism);
         let token = match mechanism.scram() {
-            Some(hash) if dice.below(2) == 0 => {
+            Some(hash) if rng.below(2) == 0 => {
                 let challenge = client.token("n,,n=alice,r=x").unwrap();
                 let last = format!("c=biws,r={}", attribute(&challenge, "r"));
                 prove(hash, "wrong", ["n=alice,r=x", &challenge, &last]).0
@@ -112,7 +113,7 @@ fn damaged_frames_without_the_password_are_answered_or_close_the_connection() {
         for _ in 0..2 {
             if client.closed.is_none() {
                 client.received.clear();
-                client.send(damage(&mut dice, &whole));
+                client.send(damage(&mut rng, &whole));
                 client.settle();
                 assert!(client.closed.is_some() || client.received.len() == 1, "seed {seed}");
             }

@@ -47,7 +47,7 @@ fn hole_23_a_broker_that_missed_both_changes_has_replicas_of_the_new_topic_only(
 
 #[test]
 fn hole_23_a_restarted_broker_removes_the_replica_of_the_old_topic() {
-    use millrace_replica::Part;
+    use millrace_replica::ReplicaKind;
     let mut cluster = Cluster::founded();
     cluster.create(1, topic("t", 1, 3));
     cluster.pass(3_000);
@@ -59,7 +59,7 @@ fn hole_23_a_restarted_broker_removes_the_replica_of_the_old_topic() {
     cluster.create(1, topic("t", 1, 3));
     cluster.pass(3_000);
     cluster.silent.clear();
-    cluster.left = vec![(left, Part::Replica)];
+    cluster.left = vec![(left, ReplicaKind::Replica)];
     cluster.start(3, 2, journal);
     cluster.pass(5_000);
     let new = TopicPartition::new(id_of(&cluster, 3, "t"), 0);

@@ -1,7 +1,7 @@
 //! Tests of reassignments: which replicas and witnesses start and retire, and when.
 
 use millrace_metadata::{AlterReassignments, ReassignPartition};
-use millrace_replica::{HardState, Part};
+use millrace_replica::{HardState, ReplicaKind};
 
 use super::*;
 use crate::metadata_core::{Orphans, target};
@@ -9,7 +9,7 @@ use crate::mutation::{Mutation, assert_noticed};
 
 /// Creates a cluster and the topic `t`, with one partition on the brokers `replicas`. `witness` is the broker that
 /// stores no records, if any.
-fn scene(replicas: &[i32], witness: Option<i32>) -> (Cluster, TopicPartition) {
+fn fixture(replicas: &[i32], witness: Option<i32>) -> (Cluster, TopicPartition) {
     let mut cluster = Cluster::founded_with(witness);
     let assignments = vec![(0, replicas.iter().map(|id| BrokerId(*id)).collect())];
     cluster.create(1, NewTopic { assignments, ..NewTopic::with_defaults("t") });
@@ -60,7 +60,7 @@ fn hosts(cluster: &Cluster) -> (Vec<i32>, Vec<i32>) {
 /// Moves a partition from brokers 1 and 2 to brokers 2 and 3. Broker 1's replica must be told to retire when the
 /// reassignment completes, not when it starts.
 fn a_replica_moves() {
-    let (mut cluster, partition) = scene(&[1, 2], None);
+    let (mut cluster, partition) = fixture(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
     assert_eq!(cluster.nodes[&3].replicas.get(&partition), Some(&Vec::new()), "it does not know the voters yet");
     assert!(cluster.nodes.values().all(|node| node.retiring.is_empty()));
@@ -86,7 +86,7 @@ fn a_replica_retires_when_the_target_is_reached() {
 /// The request to retire is repeated until the replica is gone, since the leader may be unknown when the first request
 /// is sent.
 fn the_request_to_retire_is_repeated() {
-    let (mut cluster, partition) = scene(&[1, 2], None);
+    let (mut cluster, partition) = fixture(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
     let reminders = |cluster: &Cluster| cluster.nodes[&1].reminded;
@@ -118,7 +118,7 @@ fn a_retiring_replica_is_reminded_until_it_is_gone() {
 
 #[test]
 fn a_new_replica_waits_until_the_old_one_has_retired() {
-    let (mut cluster, partition) = scene(&[1, 2], None);
+    let (mut cluster, partition) = fixture(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
     // The partition is assigned to broker 1 again before its replica is reported as retired, so the core cancels the
@@ -162,7 +162,7 @@ fn a_witness_retires_before_a_replica_takes_its_place() {
     // Broker 3 restarts before its witness has retired. The witness may still be a Raft member, so it runs again and
     // the new replica keeps waiting.
     let journal = cluster.nodes[&3].journal.clone();
-    cluster.left = vec![(partition, Part::Witness)];
+    cluster.left = vec![(partition, ReplicaKind::Witness)];
     cluster.start(3, 2, journal);
     cluster.pass(1_200);
     assert_eq!(hosts(&cluster), (vec![1, 2], vec![3]));
@@ -178,7 +178,7 @@ fn a_witness_retires_before_a_replica_takes_its_place() {
 
 #[test]
 fn a_witness_that_has_not_stored_its_configuration_is_no_orphan() {
-    let (cluster, partition) = scene(&[1, 2], Some(3));
+    let (cluster, partition) = fixture(&[1, 2], Some(3));
     let image = cluster.nodes[&3].core.image();
     let me = target(image.topic("t").expect("there"), 0, image).voters[2].key;
     let restored = HardState { recovering: true, ..HardState::default() };
@@ -190,7 +190,7 @@ fn a_witness_that_has_not_stored_its_configuration_is_no_orphan() {
 
 #[test]
 fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
-    let (cluster, partition) = scene(&[1, 2], None);
+    let (cluster, partition) = fixture(&[1, 2], None);
     let image = cluster.nodes[&3].core.image();
     let voters = target(image.topic("t").expect("there"), 0, image).voters;
     let me = millrace_raft::ReplicaKey { broker: BrokerId(3), ..voters[0].key };
@@ -198,12 +198,12 @@ fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
     let removed = HardState { epoch: 1, epochs: vec![(1, 0)], configuration, ..HardState::default() };
     let find = |state| Orphans::find(image, &[(partition, state)].into(), &[partition].into(), me);
     assert_eq!(find(removed.retired()).retired().len(), 1);
-    assert_eq!(find(removed).left_behind(), [(partition, Part::Replica)]);
+    assert_eq!(find(removed).left_behind(), [(partition, ReplicaKind::Replica)]);
 }
 
 #[test]
 fn a_replica_that_has_retired_and_returned_does_not_open_its_old_log() {
-    let (cluster, partition) = scene(&[1, 2], None);
+    let (cluster, partition) = fixture(&[1, 2], None);
     let image = cluster.nodes[&1].core.image();
     let mut voters = target(image.topic("t").expect("there"), 0, image).voters;
     let me = voters.remove(0).key;
@@ -217,12 +217,12 @@ fn a_replica_that_has_retired_and_returned_does_not_open_its_old_log() {
 
 #[test]
 fn a_replica_found_at_the_start_runs_until_it_can_retire() {
-    let (mut cluster, partition) = scene(&[1, 2], None);
+    let (mut cluster, partition) = fixture(&[1, 2], None);
     move_to(&mut cluster, Some(&[2, 3]));
     finish(&mut cluster, 2, partition);
     let journal = cluster.nodes[&1].journal.clone();
     let gone = TopicPartition::new(millrace_types::TopicId(uuid::Uuid::from_u128(1)), 0);
-    cluster.left = vec![(partition, Part::Replica), (gone, Part::Replica)];
+    cluster.left = vec![(partition, ReplicaKind::Replica), (gone, ReplicaKind::Replica)];
     cluster.stored = vec![gone];
     cluster.start(1, 2, journal);
     cluster.pass(1_200);

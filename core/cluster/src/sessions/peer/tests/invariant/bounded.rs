@@ -1,4 +1,4 @@
-//! Checks that queue sizes, frame sizes and the catch-up shard's rate stay within their limits.
+//! Checks that queue sizes, frame sizes and the catch-up channel's rate stay within their limits.
 
 use crate::frame::Frame;
 use crate::sessions::LinkId;
@@ -32,13 +32,13 @@ pub(crate) fn queues(world: &mut World, process: usize) {
 
 pub(crate) fn frame(world: &mut World, process: usize, link: LinkId, frame: &Frame) {
     let Ok(PeerFrame::Messages(messages)) = decode(frame.to_bytes().slice(LENGTH_LEN..)) else { return };
-    let shard = world.connections[of_name(link).0].shard;
+    let channel = world.connections[of_name(link).0].channel;
     let now = world.now;
     let source = &mut world.processes[process];
     let settings = &source.settings;
     let count = messages.len();
     let fits = count == 1 || (count <= settings.frame_messages && frame.len() <= settings.frame_bytes + OVERHEAD);
-    if shard == source.core.peer().catch_up_shard() {
+    if channel == source.core.peer().catch_up_channel() {
         source.caught_up += frame.len();
     }
     let micros = u64::try_from(LONGEST.max(settings.frame_bytes)).expect("small") * 1_000_000 / settings.catch_up_rate;

@@ -16,7 +16,7 @@ pub(crate) fn session(world: &mut World, process: usize, from: ReplicaInstance) 
     let (side, disk) = (world.processes[process].side, world.processes[process].disk);
     let accepted = world.disks[disk].accepted.get(&from.key.directory).copied();
     let fits =
-        |start: &crate::sessions::codec::Start| accepted.is_none_or(|known| start.incarnation >= known.incarnation);
+        |start: &crate::sessions::codec::StartId| accepted.is_none_or(|known| start.incarnation >= known.incarnation);
     let last = world.disks[disk].remembered.get(&from.key.directory).copied();
     let start = world.processes.iter().find(|other| {
         let is_it = other.directory == from.key.directory && other.start().incarnation == from.incarnation;

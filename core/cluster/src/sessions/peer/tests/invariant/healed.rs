@@ -1,9 +1,9 @@
-//! After the faults end, the session is up, every shard is open, and all messages have arrived.
+//! After the faults end, the session is up, every channel is open, and all messages have arrived.
 
 use std::time::Duration;
 
 use crate::sessions::peer::tests::plan::Profile;
-use crate::sessions::peer::tests::process::{CATCH_UP, CLASSES, SLOTS, shard};
+use crate::sessions::peer::tests::process::{CATCH_UP, CLASSES, SLOTS, channel};
 use crate::sessions::peer::tests::world::World;
 
 pub(crate) fn check(world: &mut World) {
@@ -25,7 +25,7 @@ pub(crate) fn check(world: &mut World) {
         // queue dropped it and the loss was reported. `paid` means that the rate limit has delayed nothing for 200 ms.
         let paid = sender.core.peer().quota.ready().after(Duration::from_millis(200)) < world.instant();
         let late = |slot: usize| {
-            let link = &sender.core.peer().links[usize::from(shard(slot, sender.core.peer().shards()))];
+            let link = &sender.core.peer().links[usize::from(channel(slot, sender.core.peer().channels()))];
             let notified = sender.notified[slot] == sender.sent[slot] && receiver.excused[slot];
             let waits = slot % CLASSES == CATCH_UP && !(link.queue.is_empty() && paid);
             received[slot] != sender.sent[slot] && !notified && !waits

@@ -9,7 +9,7 @@ mod losses;
 mod urgent;
 
 use super::world::World;
-use crate::sessions::{News, SessionsEffect, SocketEffect};
+use crate::sessions::{SessionNotice, SessionsEffect, SocketEffect};
 
 /// Checks the invariants that apply before an effect is carried out.
 pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffect) {
@@ -19,7 +19,7 @@ pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffe
             fenced::session(world, process, *from);
             liveness::alternates(world, process, true);
         }
-        SessionsEffect::Notify { news: News::Down { last_received, .. }, .. } => {
+        SessionsEffect::Notify { notices: SessionNotice::Down { last_received, .. }, .. } => {
             liveness::alternates(world, process, false);
             liveness::is_past(world, process, *last_received);
         }

@@ -10,11 +10,11 @@ use crate::sessions::peer::tests::world::World;
 
 pub(crate) fn check(world: &mut World, link: LinkId, frame: &Frame) {
     let Ok(PeerFrame::Messages(messages)) = decode(frame.to_bytes().slice(LENGTH_LEN..)) else { return };
-    let shard = world.connections[of_name(link).0].shard;
+    let channel = world.connections[of_name(link).0].channel;
     for message in &messages {
         let (slot, _, serial) = read(message);
-        if (slot % CLASSES == CONTROL) != (shard == 0) {
-            world.violate("urgent", format!("slot {slot} number {serial} goes by shard {shard}"));
+        if (slot % CLASSES == CONTROL) != (channel == 0) {
+            world.violate("urgent", format!("slot {slot} number {serial} goes by channel {channel}"));
         }
     }
 }

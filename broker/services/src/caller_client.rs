@@ -1,0 +1,82 @@
+//! This cluster's brokers and its clock, as `millrace_ask` needs them.
+
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use kafka_protocol::protocol::Request;
+use millrace_ask::{Brokers, Cause, Clock};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_types::{BrokerId, ErrorCode, Now};
+
+use crate::caller::Caller;
+use crate::error::{ServiceError, StatusCode};
+
+/// Asks in the name of a caller.
+pub(crate) struct CallerClient<'a> {
+    pub(crate) caller: &'a Caller,
+    /// Replaces the time limit of [`Caller::ask`].
+    pub(crate) timeout: Option<Duration>,
+}
+
+impl<'a> CallerClient<'a> {
+    pub(crate) const fn new(caller: &'a Caller) -> Self {
+        Self { caller, timeout: None }
+    }
+
+    async fn send<R: Request>(&self, to: BrokerId, request: &R, version: i16) -> Result<R::Response, ServiceError> {
+        self.caller
+            .ask_within(to, request, version, self.timeout.unwrap_or_else(|| self.caller.timeout(to, R::KEY)))
+            .await
+    }
+}
+
+impl Clock for Caller {
+    fn now(&self) -> Now {
+        self.host.now()
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        self.host.sleep(time)
+    }
+}
+
+impl Cause for ServiceError {
+    fn may_pass(&self) -> bool {
+        self.status() >= StatusCode::INTERNAL_SERVER_ERROR
+    }
+}
+
+impl Brokers for CallerClient<'_> {
+    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        let to = if let Target::Broker(id) = to { BrokerId(id) } else { self.caller.me() };
+        Box::pin(async move {
+            macro_rules! in_versions {
+                ($($api:ident $version:literal),*) => {
+                    match request {
+                        $(RequestKind::$api(request) => {
+                            (stringify!($api), self.send(to, &request, $version).await.map(ResponseKind::$api))
+                        })*
+                        _ => return Err(ClientError::State { reason: "no service sends this request" }),
+                    }
+                };
+            }
+            let (api, response) = in_versions!(
+                Metadata 12, Fetch 13, Produce 13, ListOffsets 7, OffsetForLeaderEpoch 4, ListGroups 4, OffsetFetch 8,
+                DescribeGroups 5, ConsumerGroupDescribe 0, ShareGroupDescribe 1, DescribeShareGroupOffsets 0
+            );
+            response.map_err(|error| {
+                let code = match error.status() {
+                    StatusCode::SERVICE_UNAVAILABLE => ErrorCode::BrokerNotAvailable,
+                    StatusCode::GATEWAY_TIMEOUT => ErrorCode::RequestTimedOut,
+                    StatusCode::FORBIDDEN => ErrorCode::PolicyViolation,
+                    StatusCode::CONFLICT => ErrorCode::UnsupportedVersion,
+                    _ if api == "Produce" => ErrorCode::BrokerNotAvailable,
+                    _ => ErrorCode::UnknownServerError,
+                };
+                ClientError::Broker { api, code, message: Some(error.message().into()) }
+            })
+        })
+    }
+}

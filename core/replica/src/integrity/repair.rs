@@ -1,0 +1,383 @@
+//! Repair: corrupt records are replaced by those of another replica.
+//!
+//! A replica requests records only if it still knows their offsets and epochs. Replicas that hold a
+//! record of the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late
+//! response does no harm. That does not hold for compacted records: `rebuilding.rs` has the rules for them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_raft::{Envelope, Message, Raft, RepairRequest, RepairResponse, ReplicaKey};
+use millrace_storage::{
+    CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, Log, Rebuild, RebuildStep, SegmentRepair,
+};
+use millrace_types::{Instant, Now, Offset};
+
+use super::IntegrityTasks;
+use super::rebuilding::{RebuildState, RepairSource, Stage};
+use crate::event::ReplicaEffect;
+use crate::job::DiskJob;
+use crate::lifecycle::Phase;
+use crate::log::LogFailed;
+use crate::state::State;
+
+/// The timeout of a repair request to another replica.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The retry interval of a repair whose records are not yet known to be committed.
+const UNTIL_COMMITTED: Duration = Duration::from_millis(500);
+/// The retry interval of a repair when no replica has sent the records, or writing them has failed.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// The repair of one range of records.
+#[derive(Debug)]
+pub(super) struct Repair {
+    segment: SegmentRepair,
+    cause: DetectedBy,
+    /// Where the repair continues: the byte position in the segment file, and the offset of the record that belongs
+    /// there.
+    at: (u64, Offset),
+    /// The token and deadline of the pending repair request.
+    asked: Option<(u64, Instant)>,
+    /// Records of a response that are not written yet.
+    received: Option<Bytes>,
+    /// Whether the error "no reachable replica has these corrupt records" has been logged. It is logged once per
+    /// repair.
+    is_reported: bool,
+    /// How many replicas in a row have been asked and have failed to supply the records.
+    refusals: usize,
+    /// The place of the replica that is asked first, among the other replicas. A rebuild stays with one that has helped.
+    first_asked: usize,
+    /// The earliest time for the next repair request.
+    again_at: Instant,
+    /// When the corruption was found.
+    since: Instant,
+    /// Set once it is known that the corrupt records are compacted, here or on the replica that was asked.
+    rebuilding: Option<RebuildState>,
+    /// The offset that a rebuild must reach, because a borrowed transaction ends there.
+    rebuild_upto: Offset,
+    /// Whether the replica that was asked last has sent records that only it can continue. It is then asked a second
+    /// time after a failure, since turning to another replica would lose the progress.
+    asks_again: bool,
+}
+
+impl Repair {
+    pub(super) fn new(segment: SegmentRepair, cause: DetectedBy, since: Instant) -> Self {
+        let at = segment.begins();
+        let (asked, received, again_at) = (None, None, Instant::ZERO);
+        let (rebuilding, rebuild_upto, asks_again) = (None, 0, false);
+        Self {
+            segment,
+            cause,
+            at,
+            asked,
+            received,
+            is_reported: false,
+            refusals: 0,
+            first_asked: 0,
+            again_at,
+            since,
+            rebuilding,
+            rebuild_upto,
+            asks_again,
+        }
+    }
+
+    pub(super) fn corrupt(&self) -> &CorruptRange {
+        self.segment.corrupt_range()
+    }
+
+    pub(super) fn overlaps(&self, other: &CorruptRange) -> bool {
+        self.corrupt().from < other.to && other.from < self.corrupt().to
+    }
+
+    pub(super) const fn cause(&self) -> DetectedBy {
+        self.cause
+    }
+
+    pub(super) const fn since(&self) -> Instant {
+        self.since
+    }
+
+    pub(super) fn due(&self) -> Instant {
+        if self.is_borrowing() { self.asked.map_or(self.again_at, |(_, until)| until) } else { Instant::NEVER }
+    }
+
+    /// Whether the repair needs records from another replica to go on.
+    fn is_borrowing(&self) -> bool {
+        self.rebuilding.as_ref().is_none_or(|rebuilding| matches!(rebuilding.stage, Stage::Borrow))
+    }
+
+    /// The offsets to request. A rebuild sets no end, because a filler of the other replica may reach beyond any end.
+    fn wanted(&self) -> Range<Offset> {
+        match self.rebuilding.as_ref().and_then(|rebuilding| rebuilding.files.as_ref()) {
+            Some(files) => files.next()..Offset::MAX,
+            None => self.at.1..self.corrupt().to,
+        }
+    }
+
+    /// Ends the rebuild, if there is one, and returns its unfinished segments.
+    pub(super) fn abandon_rebuild(&mut self) -> Option<Rebuild> {
+        self.rebuilding.take()?.files.map(|files| *files)
+    }
+
+    /// Whether part of the corrupt range is still uncommitted after the timeout `TIMEOUT`. The timeout starts when the
+    /// corruption was found or when this replica became the leader (`led`), whichever is later. See
+    /// [`IntegrityTasks::blocks_commit`].
+    pub(super) fn stays_uncommitted(&self, now: Instant, led: Instant, high_watermark: Offset) -> bool {
+        self.corrupt().to > high_watermark && self.since.max(led).after(TIMEOUT) <= now
+    }
+
+    fn is_committed(&self, state: &State) -> bool {
+        self.corrupt().to.max(state.log.compacted().compared) <= state.high_watermark()
+    }
+
+    /// Whether the repair must begin before its records are committed. A follower may have to truncate them, but no
+    /// follower gets past a leader's corrupt range, even if it has the corrupt batches.
+    #[mutation(RepairOnlyCommitted => false)]
+    fn cannot_wait(&self, state: &State) -> bool {
+        state.is_elected() && self.rebuilding.is_none() && self.corrupt().from >= state.log.compacted().compared
+    }
+
+    fn is_late(&self, log: &Log) -> bool {
+        log.remaining(self.corrupt()).is_none() || self.segment.is_late()
+    }
+
+    /// Counts a failed repair request, so that the next replica is asked. Once all other replicas have failed, starts a
+    /// backoff and returns `true`. `others` is the number of those replicas.
+    fn refused(&mut self, now: Instant, others: usize) -> bool {
+        self.asked = None;
+        if std::mem::take(&mut self.asks_again) {
+            return false;
+        }
+        self.refusals += 1;
+        let all = self.refusals >= others.max(1);
+        if all {
+            (self.refusals, self.again_at) = (0, now.after(PAUSE));
+        }
+        all
+    }
+
+    /// Takes the new segments back from a job that has ended with `step`. Returns the failure to handle, if it failed.
+    fn rebuild_advanced(
+        &mut self,
+        files: Box<Rebuild>,
+        step: RebuildStep,
+        abandoned: &mut Vec<Rebuild>,
+    ) -> Option<IntegrityResult> {
+        let rebuilding = self.rebuilding.as_mut()?;
+        if matches!(step, RebuildStep::Continue) && std::mem::take(&mut rebuilding.has_borrowed_alone) {
+            // The replicas that have failed at this corrupt range may still have the next one.
+            self.first_asked += std::mem::take(&mut self.refusals);
+        }
+        (rebuilding.files, rebuilding.stage) = (Some(files), Stage::Borrow);
+        match step {
+            RebuildStep::Borrow => {}
+            RebuildStep::Continue => rebuilding.stage = Stage::Write(None),
+            RebuildStep::Staged => rebuilding.stage = Stage::Staged,
+            RebuildStep::Widen(upto) => {
+                self.rebuild_upto = upto;
+                abandoned.extend(self.abandon_rebuild());
+            }
+            RebuildStep::Refused(reason) => {
+                self.asks_again = false;
+                return Some(IntegrityResult::Refused { reason });
+            }
+            RebuildStep::Failed(error) => return Some(IntegrityResult::Failed { error, fatal: false }),
+        }
+        None
+    }
+
+    /// Restarts the repair after a backoff.
+    fn begin_again(&mut self, now: Instant, segment: SegmentRepair) {
+        let again_at = now.after(PAUSE);
+        *self = Self {
+            again_at,
+            is_reported: self.is_reported,
+            rebuild_upto: self.rebuild_upto,
+            ..Self::new(segment, self.cause, self.since)
+        };
+    }
+}
+
+impl IntegrityTasks {
+    /// Advances the current repair: writes the records received from another replica, or requests more records.
+    pub(super) fn repair(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+        if self.is_busy {
+            return;
+        }
+        while self.repairs.front().is_some_and(|repair| repair.is_late(state.log.stored())) {
+            self.repair_is_late(state.log.stored());
+        }
+        let Some(repair) = self.repairs.front_mut() else { return };
+        let others = others(&state.raft);
+        let job = match &mut repair.rebuilding {
+            Some(rebuilding) => rebuilding.next_job(state, out),
+            None => repair.received.take().map(|records| IntegrityJob::fill(&repair.segment, repair.at, records)),
+        };
+        if let Some(job) = job {
+            self.is_busy = true;
+            return out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
+        }
+        if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
+            return self.all_refused(now, state.log.stored());
+        }
+        if !repair.is_borrowing() || repair.asked.is_some() || repair.again_at > now.instant {
+            return;
+        }
+        let is_due = repair.is_committed(state) || repair.cannot_wait(state);
+        let Some(to) = others.iter().cycle().nth(repair.first_asked + repair.refusals).filter(|_| is_due) else {
+            repair.again_at = now.instant.after(if others.is_empty() { PAUSE } else { UNTIL_COMMITTED });
+            return;
+        };
+        self.last_request += 1;
+        let token = self.last_request;
+        repair.asked = Some((token, now.instant.after(TIMEOUT)));
+        let Range { start: from, end: upto } = repair.wanted();
+        let message = Message::Repair(RepairRequest { token, from, upto });
+        out.push(ReplicaEffect::Send { to: *to, message, records: Bytes::new(), catch_up: false });
+    }
+
+    /// Whether a repair may be exchanging segments right now.
+    pub(super) fn is_exchanging(&self) -> bool {
+        let rebuilding = self.repairs.front().and_then(|repair| repair.rebuilding.as_ref());
+        rebuilding.is_some_and(|rebuilding| matches!(rebuilding.stage, Stage::Commit))
+    }
+
+    /// Handles a repair response. `records` is empty if the other replica could not supply the requested range.
+    pub(crate) fn borrowed(
+        &mut self,
+        now: Now,
+        envelope: &Envelope,
+        response: RepairResponse,
+        records: Bytes,
+        state: &mut State,
+    ) {
+        let is_mine = envelope.to == state.raft.me().key && state.lifecycle.phase() == Phase::Running;
+        let Some(repair) = self.repairs.front_mut().filter(|_| is_mine) else { return };
+        if repair.asked.is_none_or(|(token, _)| token != response.token) || response.from != repair.wanted().start {
+            return;
+        }
+        let (offset, own) = (response.from, state.log.compacted());
+        let repair_source = RepairSource { replica: envelope.from, compacted: response.compacted };
+        let is_compacted = repair.corrupt().from < own.compared.max(repair_source.compacted.compared);
+        let may_rebuild = repair.rebuilding.is_some() || repair.is_committed(state);
+        repair.asked = None;
+        match &mut repair.rebuilding {
+            None if !is_compacted && !records.is_empty() => return repair.received = Some(records),
+            Some(rebuilding) if !records.is_empty() && rebuilding.accepts(offset, repair_source, own) => {
+                repair.asks_again = rebuilding.needs_one_repair_source(offset);
+                return rebuilding.borrow(offset, repair_source, records);
+            }
+            Some(_) if records.is_empty() => {}
+            None if !is_compacted => {}
+            _ if state.log.is_truncating() || !may_rebuild => {}
+            // A rebuild begins, or begins again because this replica's records do not fit to those borrowed so far.
+            _ => {
+                self.abandoned.extend(repair.abandon_rebuild());
+                // The new plan must also cover the offset at which the previous rebuild was stuck.
+                let offsets = repair.corrupt().from.min(offset)..repair.corrupt().to.max(repair.rebuild_upto);
+                repair.rebuilding = RebuildState::begin(now, offsets, repair_source, state);
+                if repair.rebuilding.is_some() {
+                    return;
+                }
+            }
+        }
+        if repair.refused(now.instant, others(&state.raft).len()) {
+            self.all_refused(now, state.log.stored());
+        }
+    }
+
+    /// Called when no replica could supply the records for the current repair. Moves on to the next queued repair.
+    fn all_refused(&mut self, now: Now, log: &Log) {
+        let Some(mut repair) = self.repairs.pop_front() else { return };
+        let CorruptRange { from, to, .. } = *repair.corrupt();
+        self.abandoned.extend(repair.abandon_rebuild());
+        if !std::mem::replace(&mut repair.is_reported, true) {
+            tracing::error!(
+                partition = %log.partition(),
+                from,
+                to,
+                "no reachable replica has these corrupt records; the repair will be retried. Offsets `from` to `to` \
+                 are unreadable: bring back a replica with an intact copy, or delete all records below `to`"
+            );
+        }
+        match log.begin_repair(repair.corrupt()) {
+            Some(segment) => repair.begin_again(now.instant, segment),
+            None => return self.repairs.push_front(repair),
+        }
+        self.repairs.push_back(repair);
+    }
+
+    /// Handles the result of a storage job that writes repaired records.
+    pub(super) fn repair_step_done(
+        &mut self,
+        now: Now,
+        step: IntegrityResult,
+        state: &mut State,
+    ) -> Result<(), LogFailed> {
+        let others = others(&state.raft).len();
+        if matches!(step, IntegrityResult::Rebuilt(_)) {
+            state.log.count_replacement();
+        }
+        let Some(repair) = self.repairs.front_mut() else { return Ok(()) };
+        let (partition, log) = (state.partition(), state.log.stored());
+        let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
+        match step {
+            IntegrityResult::Checked { .. } | IntegrityResult::RepairData { .. } => {}
+            IntegrityResult::Filled { next } => (repair.at, repair.refusals) = (next, 0),
+            IntegrityResult::Rebuilding { rebuild, step } => {
+                if let Some(failure) = repair.rebuild_advanced(rebuild, step, &mut self.abandoned) {
+                    return self.repair_step_done(now, failure, state);
+                }
+            }
+            IntegrityResult::Rebuilt(offsets) => self.rebuilt(&offsets, log),
+            IntegrityResult::Refused { reason } => {
+                tracing::warn!(%partition, offset = repair.wanted().start, reason, "the records sent by another replica cannot repair the log");
+                if repair.refused(now.instant, others) {
+                    self.all_refused(now, log);
+                }
+            }
+            IntegrityResult::Repaired => {
+                tracing::info!(%partition, from, to, bytes, "corrupt records have been repaired");
+                log.integrity().repaired(repair.cause, bytes);
+                self.repairs.pop_front();
+            }
+            IntegrityResult::Late => self.repair_is_late(log),
+            IntegrityResult::Failed { error, fatal: true } => return Err(state.log.fail(&error)),
+            IntegrityResult::Failed { error, fatal: false } => {
+                tracing::warn!(%partition, %error, "cannot write repaired records; the repair will be retried");
+                self.abandoned.extend(repair.abandon_rebuild());
+                match log.begin_repair(repair.corrupt()) {
+                    Some(segment) => repair.begin_again(now.instant, segment),
+                    None => self.repair_is_late(log),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends all repairs within `offsets`, whose segments were written anew from intact batches.
+    fn rebuilt(&mut self, offsets: &Range<Offset>, log: &Log) {
+        self.repairs.retain(|repair| {
+            let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
+            let is_repaired = offsets.contains(&(to - 1));
+            if is_repaired {
+                tracing::info!(partition = %log.partition(), from, to, bytes, rewritten = ?offsets, "corrupt records of a compacted log have been repaired");
+                log.release(from..to);
+                log.integrity().repaired(repair.cause, bytes);
+            }
+            !is_repaired
+        });
+    }
+}
+
+/// The other replicas with a log, the leader first.
+fn others(raft: &Raft) -> Vec<ReplicaKey> {
+    let (me, leader) = (raft.me().key, raft.leader());
+    let members = raft.configuration();
+    let mut others: Vec<ReplicaKey> = members.members().filter(|key| *key != me && !members.is_witness(*key)).collect();
+    others.sort_by_key(|key| Some(*key) != leader);
+    others
+}

@@ -1,0 +1,24 @@
+//! Scrubbing and repair of flushed records. The scrub rereads them continuously at a bounded rate, and a repair
+//! replaces corrupt records with copies from another replica.
+//!
+//! A sealed segment never changes, and its metadata is stored separately: its size, offsets and index in its index
+//! file, and its epochs in the epoch cache. With this metadata, a check can recognise a corrupt batch and find
+//! the next good batch without parsing the bytes in between. If the active segment is corrupt, it is sealed first.
+
+mod check;
+mod handle;
+mod job;
+mod read_for_repair;
+mod rebuild;
+mod repair;
+#[cfg(test)]
+pub(crate) mod tests;
+
+pub use check::CorruptRange;
+pub(crate) use check::{STEP, verify};
+pub use handle::{DetectedBy, IntegritySnapshot, ScrubTurn, Scrubber};
+pub(crate) use job::Cursor;
+pub(crate) use job::REPAIR_READ;
+pub use job::{IntegrityJob, IntegrityResult, ScrubPosition};
+pub use rebuild::{Rebuild, RebuildStep};
+pub use repair::SegmentRepair;

@@ -1,0 +1,75 @@
+//! The last step of a swap: the new segments take the place of the old ones, on disk and for readers.
+
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+
+use super::Swap;
+use super::note::{Note, staged_path};
+use crate::disk::DiskError;
+use crate::segment::{Content, FileKind, Segment};
+
+impl Swap {
+    /// Durably replaces the old segments by the new ones, and shows the new ones to readers in one step. Bytes that
+    /// were read from the old segments stay valid.
+    ///
+    /// Returns `false` and changes nothing if the log was truncated, closed or changed by another swap since this
+    /// one began, or if one of the old segments has been deleted.
+    ///
+    /// # Errors
+    /// The disk fails, or the new batches do not cover all offsets. If files may have been renamed already, the log is
+    /// poisoned, and the next start finishes the swap. Otherwise the log is unchanged.
+    pub fn commit(mut self) -> Result<bool, DiskError> {
+        let committed = self.stage().and_then(|()| self.release()).and_then(|()| self.try_commit());
+        // After a failure that has poisoned the log, the next start may need the new files.
+        if !matches!(committed, Ok(true)) && !self.permit.poison.is_set() {
+            self.discard();
+        }
+        committed
+    }
+
+    /// Gives the swap up and removes its temporary files.
+    pub fn discard(self) {
+        let home = self.permit.home();
+        for content in self.staged.iter().chain(self.writer.as_ref().map(|writer| writer.content())) {
+            for kind in [FileKind::Log, FileKind::Index] {
+                if let Err(error) = home.disk.remove_if_there(&staged_path(home, self.id, content.base(), kind)) {
+                    tracing::warn!(%error, "cannot remove an unfinished segment; the next start removes it");
+                }
+            }
+        }
+    }
+
+    /// A replay of the shared journal would write old batches into the new files (rule F3).
+    #[mutation(SwapWithEntries => Ok(()))]
+    fn release(&self) -> Result<(), DiskError> {
+        self.permit.home().release(self.offsets().end)
+    }
+
+    fn try_commit(&self) -> Result<bool, DiskError> {
+        let (permit, home) = (&self.permit, self.permit.home());
+        if self.written_end() != self.offsets().end {
+            return Err(self.invalid(format!("the new segments end at offset {}", self.written_end())));
+        }
+        let _changing = permit.hold();
+        if permit.is_revoked() || !permit.published.holds(&self.replaced) {
+            return Ok(false);
+        }
+        let note =
+            Note { id: self.id, offsets: self.offsets(), bases: self.staged.iter().map(Content::base).collect() };
+        for base in &note.bases {
+            // Recovery takes a missing temporary file for one that was renamed already.
+            home.disk.open(&staged_path(home, self.id, *base, FileKind::Log), 0)?;
+        }
+        let mapped = self.replaced.iter().map(Segment::map_whole).collect::<Result<Vec<_>, _>>()?;
+        note.prepare(home)?;
+        permit.spend();
+        self.replaced.iter().for_each(|segment| segment.retire());
+        drop(mapped);
+        Note::commit(home).and_then(|()| note.carry_out(home)).inspect_err(|error| permit.poison.set(error))?;
+        let new: Vec<Arc<Segment>> =
+            self.staged.iter().map(|content| Segment::succeeding(home, content.clone(), &self.replaced)).collect();
+        permit.published.replace_segments(&self.replaced, &new);
+        Ok(true)
+    }
+}

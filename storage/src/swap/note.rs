@@ -1,0 +1,128 @@
+//! The swap note: the file whose existence commits a swap of segments. Its layout is in
+//! `docs/file_format.md`.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use bytes::BufMut;
+use millrace_mutation::mutation;
+use millrace_protocol::crc32c;
+use millrace_types::Offset;
+use millrace_types::field::{BigEndian, Reader, Writer};
+
+use crate::disk::DiskError;
+use crate::segment::{FileKind, SegmentDirectory, file_name, parse_file_name, read_whole};
+
+/// The name of the note in a partition's directory.
+pub(crate) const NOTE: &str = "exchange";
+/// The name of the note while it is being written.
+const UNCOMMITTED: &str = "exchange.tmp";
+const MAGIC: [u8; 4] = *b"MRX1";
+
+/// The temporary path of a file of the new segment `base`, written by the swap `id`.
+pub(super) fn staged_path(home: &SegmentDirectory, id: u64, base: Offset, kind: FileKind) -> PathBuf {
+    home.dir.join(format!("{}.{id}.tmp", file_name(base, kind)))
+}
+
+/// Whether `name` is that of a temporary file of a swap.
+pub(crate) fn is_staged(name: &str) -> bool {
+    let parts = name.strip_suffix(".tmp").and_then(|name| name.rsplit_once('.'));
+    name == UNCOMMITTED || parts.is_some_and(|(name, id)| parse_file_name(name).is_some() && id.parse::<u64>().is_ok())
+}
+
+/// Describes a swap completely enough to finish it after a crash.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Note {
+    pub(super) id: u64,
+    /// The offsets of the replaced segments.
+    pub(super) offsets: Range<Offset>,
+    /// The base offsets of the new segments, sorted.
+    pub(super) bases: Vec<Offset>,
+}
+
+impl Note {
+    /// Writes and flushes the note under its temporary name. This commits nothing yet.
+    pub(super) fn prepare(&self, home: &SegmentDirectory) -> Result<(), DiskError> {
+        let (path, bytes) = (home.dir.join(UNCOMMITTED), self.encode());
+        home.disk.remove_if_there(&path)?;
+        let file = home.disk.create(&path, bytes.len() as u64, bytes.len() as u64)?;
+        file.write_at(0, &[&bytes])?;
+        file.flush()
+    }
+
+    /// Commits the swap. The names of the new files must be durable before the note's name is.
+    #[mutation(NoSwapNote => home.disk.sync_dir(&home.dir))]
+    pub(super) fn commit(home: &SegmentDirectory) -> Result<(), DiskError> {
+        home.disk.sync_dir(&home.dir)?;
+        home.disk.rename(&home.dir.join(UNCOMMITTED), &home.dir.join(NOTE))
+    }
+
+    /// Gives the new files their final names, removes the other files of the replaced segments, and removes the note.
+    /// After a crash at any point, this can run again.
+    pub(super) fn carry_out(&self, home: &SegmentDirectory) -> Result<(), DiskError> {
+        let SegmentDirectory { disk, dir, .. } = home;
+        // The note must be durable before the first old file is lost.
+        disk.sync_dir(dir)?;
+        for base in &self.bases {
+            for kind in [FileKind::Log, FileKind::Index] {
+                match disk.rename(&staged_path(home, self.id, *base, kind), &dir.join(file_name(*base, kind))) {
+                    Err(error) if !error.is_not_found() => return Err(error),
+                    _ => {}
+                }
+            }
+        }
+        let is_obsolete = |offset| self.offsets.contains(&offset) && self.bases.binary_search(&offset).is_err();
+        for entry in disk.list(dir)? {
+            if parse_file_name(&entry.name).is_some_and(|(offset, _)| is_obsolete(offset)) {
+                disk.remove_if_there(&dir.join(&entry.name))?;
+            }
+        }
+        disk.sync_dir(dir)?;
+        disk.remove_if_there(&dir.join(NOTE))?;
+        // A note that came back after a crash would remove segments that a later truncation creates.
+        disk.sync_dir(dir)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut out = MAGIC.to_vec();
+        Writer::<BigEndian>(&mut out).put(&self.id).put(&self.offsets.start).put(&self.offsets.end).all(&self.bases);
+        out.put_u32(crc32c(&out));
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (covered, crc) = bytes.split_last_chunk()?;
+        let body = covered.strip_prefix(&MAGIC).filter(|_| crc32c(covered) == u32::from_be_bytes(*crc))?;
+        let mut from = Reader::<BigEndian>::new(body);
+        let (id, (start, end)) = from.get("head").ok()?;
+        Some(Self { id, offsets: start..end, bases: std::iter::from_fn(|| from.get("base").ok()).collect() })
+    }
+}
+
+/// Finishes the swap that a crash has interrupted in `home`, if there is one. Returns whether there was.
+///
+/// # Errors
+/// The disk fails, or the note is corrupt. Without the note, old and new segments cannot be told apart.
+pub(crate) fn finish_interrupted(home: &SegmentDirectory) -> Result<bool, DiskError> {
+    let path = home.dir.join(NOTE);
+    let bytes = match read_whole(&home.disk, &path) {
+        Err(error) if error.is_not_found() => return Ok(false),
+        bytes => bytes?,
+    };
+    let corrupt = || DiskError::io(&path, "read", std::io::Error::other("the exchange note is corrupt"));
+    Note::decode(&bytes).ok_or_else(corrupt)?.carry_out(home)?;
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_is_that_of_earlier_releases() {
+        let unsealed = |note: Note| note.encode().split_last_chunk::<4>().unwrap().0.to_vec();
+        let samples = [unsealed(Note { id: 1, offsets: 2..5, bases: vec![3, 4] })];
+        let recode = |bytes: &[u8]| Note::decode(&[bytes, &crc32c(bytes).to_be_bytes()].concat()).map(unsealed);
+        assert_eq!(millrace_types::field::fingerprint(samples, recode), 0xb981_3ce8_c71d_9f18);
+    }
+}
