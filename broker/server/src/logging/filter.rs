@@ -22,6 +22,30 @@ const HEIRS: [(&str, &str); 7] = [
     ("millrace_http", "millrace_services"),
 ];
 
+/// Modules that had another name in release 0.1.3. A directive for the former name also applies to the present one.
+const RENAMED: [(&str, &str); 12] = [
+    ("millrace_mirror::follower", "fetcher"),
+    ("millrace_replica::replica::before_gap", "before_corrupt_range"),
+    ("millrace_replica::upkeep", "integrity"),
+    ("millrace_server::calls::switchboard", "call_router"),
+    ("millrace_server::follower", "file_watcher"),
+    ("millrace_server::life::knocking", "discovery_server"),
+    ("millrace_server::peer::knock", "discovery"),
+    ("millrace_server::peer::reception", "peer_acceptor"),
+    ("millrace_server::pulse", "watchdog"),
+    ("millrace_storage::exchange", "swap"),
+    ("millrace_storage::log::gap", "corrupt_range"),
+    ("millrace_storage::upkeep", "integrity"),
+];
+
+/// Returns `directive` with the present name of its module, if that is among [`RENAMED`].
+fn renamed(directive: &str) -> Option<String> {
+    RENAMED.into_iter().find_map(|(former, name)| {
+        let rest = directive.strip_prefix(former).filter(|rest| rest.starts_with(['=', ':']))?;
+        Some(format!("{}::{name}{rest}", former.rsplit_once("::")?.0))
+    })
+}
+
 /// Returns the directives that [`HEIRS`] get from `directive`, each with a comma.
 fn inherited(directive: &str) -> impl Iterator<Item = String> {
     let (target, level) = directive.split_once('=').unwrap_or_default();
@@ -47,9 +71,11 @@ pub(super) fn filter(text: &str) -> Result<EnvFilter, String> {
             "`{level}` is no level; write one of {levels}, alone or as TARGET=LEVEL, such as info,millrace_node=debug"
         ));
     }
-    let inherited = directives.iter().flat_map(|directive| inherited(directive));
+    let inherited: String = directives.iter().flat_map(|directive| inherited(directive)).collect();
+    let former = inherited.split(',').chain(directives.iter().copied());
+    let renamed: String = former.filter_map(renamed).map(|directive| directive + ",").collect();
     // The user's directives come last, so that they override the defaults for the same target.
-    let text = format!("{HTTP_SERVER},{}{}", inherited.collect::<String>(), directives.join(","));
+    let text = format!("{HTTP_SERVER},{inherited}{renamed}{}", directives.join(","));
     EnvFilter::try_new(text).map_err(|error| error.to_string())
 }
 
@@ -83,6 +109,16 @@ mod tests {
         assert_eq!(of("millrace_broker::peer=trace"), "millrace_server::peer=trace,");
         assert!(of("millrace_broker::http::gate=off").contains("millrace_http::gate=off,"));
         assert_eq!(of("debug") + &of("millrace_brokers=debug"), "");
+    }
+
+    #[test]
+    fn a_filter_for_a_renamed_module_covers_its_present_name() {
+        let text = "millrace_storage::upkeep::repair=debug,millrace_broker::pulse=off,millrace_storage::upkeeper=off";
+        let filter = filter(text).expect("valid").to_string();
+        for directive in ["millrace_storage::integrity::repair=debug", "millrace_server::watchdog=off"] {
+            assert!(filter.contains(directive), "{filter}");
+        }
+        assert!(!filter.contains("integrityer"), "{filter}");
     }
 
     #[test]
