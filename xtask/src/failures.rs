@@ -9,7 +9,7 @@ use crate::results::{append, read};
 
 /// The name of the local copy.
 const LOCAL: &str = "failures.toml";
-const HEADER: &str = "[[failure]]\n";
+const HEADER: &str = "[[failure]]";
 
 /// An entry of the list. `commit` and `repeat` identify it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -17,6 +17,9 @@ const HEADER: &str = "[[failure]]\n";
 pub(crate) struct Failure {
     pub(crate) step: String,
     pub(crate) commit: String,
+    /// The hash of the code that has failed, which outlasts a rebase of `commit`.
+    #[serde(default)]
+    pub(crate) code: String,
     pub(crate) what: String,
     /// The command that repeats the failure on `commit`.
     pub(crate) repeat: String,
@@ -54,7 +57,8 @@ impl Finding {
 
     pub(crate) fn of(self, step: &str, commit: &str) -> Failure {
         let Self { what, repeat } = self;
-        Failure { step: step.to_owned(), commit: commit.to_owned(), what, repeat, pin: String::new() }
+        let [code, pin] = Default::default();
+        Failure { step: step.to_owned(), commit: commit.to_owned(), code, what, repeat, pin }
     }
 }
 
@@ -69,9 +73,15 @@ impl Failed {
 impl Failure {
     /// Writes a new failure to the local copy and to the list, and to one of them if the other cannot be written.
     pub(crate) fn record(&self, root: &Path) -> Result<(), String> {
-        println!("{FAILURES} has a new failure. Commit it. To repeat the failure: {}", self.repeat);
-        let local = git::local_file(root, LOCAL).and_then(|file| self.append_to(&file));
-        self.list(root).and(local)
+        let failure = Self { code: git::code_hash(root).unwrap_or_default(), ..self.clone() };
+        // CI discards its checkout, so its log needs the whole entry.
+        println!("{FAILURES} has a new failure. Commit this entry:\n{}", failure.entry()?);
+        let local = git::local_file(root, LOCAL).and_then(|file| failure.append_to(&file));
+        failure.list(root).and(local)
+    }
+
+    fn entry(&self) -> Result<String, String> {
+        Ok(format!("{HEADER}\n{}", toml::to_string(self).map_err(|error| error.to_string())?))
     }
 
     /// Writes the failure to the list, unless it is there.
@@ -83,7 +93,7 @@ impl Failure {
         if readable(&read(file)?).any(|other| other.is(self)) {
             return Ok(());
         }
-        append(file, &format!("{HEADER}{}", toml::to_string(self).map_err(|error| error.to_string())?))
+        append(file, &self.entry()?)
     }
 
     fn is(&self, other: &Self) -> bool {
@@ -117,5 +127,7 @@ pub(crate) fn known(root: &Path) -> Result<Vec<Failure>, String> {
 
 /// Reads each entry on its own, since nobody can mend a typing error in an earlier version of the list.
 fn readable(text: &str) -> impl Iterator<Item = Failure> {
-    text.split(HEADER).filter_map(|entry| toml::from_str(entry).ok())
+    let lines: Vec<&str> = text.lines().collect();
+    let entries = lines.split(|line| line.trim_start().starts_with("[["));
+    entries.filter_map(|entry| toml::from_str(&entry.join("\n")).ok()).collect::<Vec<_>>().into_iter()
 }

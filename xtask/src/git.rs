@@ -42,6 +42,16 @@ pub(crate) fn fingerprint(root: &Path, paths: &[&str]) -> Result<Option<String>,
     Ok(is_clean(root, paths)?.then(|| format!("{:016x}", hasher.finish())))
 }
 
+/// Returns a hash of the tracked files of [`CODE`] with their uncommitted changes, which is the same on every machine.
+pub(crate) fn code_hash(root: &Path) -> Result<String, String> {
+    let changed = output(root, &["stash", "create"])?;
+    let empty = output(root, &["hash-object", "-t", "tree", "/dev/null"])?;
+    let compare = ["diff-tree", "-r", "-z", &empty, if changed.is_empty() { "HEAD" } else { &changed }, "--"];
+    let files = output(root, &[&compare, CODE].concat())?;
+    let fnv = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    Ok(format!("{:016x}", files.bytes().fold(0xcbf2_9ce4_8422_2325, fnv)))
+}
+
 /// Returns the path of an untracked file that all worktrees share, and that outlasts `cargo clean` and `git clean`.
 pub(crate) fn local_file(root: &Path, name: &str) -> Result<PathBuf, String> {
     Ok(root.join(output(root, &["rev-parse", "--git-common-dir"])?).join("xtask").join(name))

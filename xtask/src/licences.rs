@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use crate::{cargo, limit, spdx};
+use crate::{cargo, git, limit, results, spdx};
 
 /// The longest wait for the database of advisories. A closed network may drop the packets without an answer.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// The local file that exists while the last check of the advisories has failed.
+const ADVISORY_NOTE: &str = "advisories-failed";
 
 /// The result of a check of advisories that has found none.
 #[derive(Debug, PartialEq, Eq)]
@@ -91,12 +93,23 @@ pub(crate) fn advisories(root: &Path) -> Result<Advisories, String> {
     } else if fetch().is_err() {
         "`cargo deny fetch db` has failed"
     } else {
-        cargo::run(root, &["deny", "check", "advisories"], &[])?;
+        // The note outlasts a failure, so that a later run without the database does not hide it.
+        let note = git::local_file(root, ADVISORY_NOTE);
+        if let Err(error) = cargo::run(root, &["deny", "check", "advisories"], &[]) {
+            note.and_then(|note| results::append(&note, &format!("{error}\n")))?;
+            return Err(error);
+        }
+        let _absent = note.map(fs::remove_file);
         println!("passed   advisories");
         return Ok(Advisories::Passed);
     };
     println!("not run  advisories: {obstacle}");
     Ok(Advisories::NotRun)
+}
+
+/// Whether the last check of the advisories that could run has failed.
+pub(crate) fn has_open_advisory(root: &Path) -> Result<bool, String> {
+    Ok(git::local_file(root, ADVISORY_NOTE)?.exists())
 }
 
 fn has_cargo_deny(root: &Path) -> bool {

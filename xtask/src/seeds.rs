@@ -6,6 +6,8 @@ use crate::failures::{Failed, Finding};
 use crate::git;
 use crate::programs::{Job, Programs, all_passed, processors};
 
+const RUN: &str = "cargo run --profile sim -p millrace-sim --";
+
 /// A kind of simulation.
 #[derive(Debug)]
 pub(crate) struct Kind {
@@ -63,7 +65,7 @@ fn simulate(simulator: &Path, kind: &str, options: &str) -> Result<(), Failed> {
 }
 
 /// Reads the output of a simulator that has failed.
-fn findings(kind: &str, options: &str, output: &str) -> Failed {
+pub(crate) fn findings(kind: &str, options: &str, output: &str) -> Failed {
     let violation = |line: &str| {
         let (seed, _) =
             line.trim_start_matches("without a mutation, ").strip_prefix("seed ")?.split_once(" violates ")?;
@@ -78,7 +80,12 @@ fn findings(kind: &str, options: &str, output: &str) -> Failed {
 
 /// Returns the command that traces the seed in `arguments`.
 pub(crate) fn repeat(arguments: &str) -> String {
-    format!("cargo run --profile sim -p millrace-sim -- {arguments} --trace")
+    format!("{RUN} {arguments} --trace")
+}
+
+/// Returns the arguments of a command that [`repeat`] has made.
+pub(crate) fn repeated(command: &str) -> Option<&str> {
+    command.strip_prefix(RUN)?.strip_suffix("--trace").map(str::trim)
 }
 
 /// Runs the gate's seeds. The next commit has others, so a failure goes to the list of open failures.

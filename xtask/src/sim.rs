@@ -1,11 +1,12 @@
 //! Runs the simulator over a range of seeds.
 
 use std::path::Path;
-use std::process::Command;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
-use crate::seeds::KINDS;
+use crate::git;
+use crate::programs::Job;
+use crate::seeds::{self, KINDS};
 use crate::simulator::Simulator;
 
 /// Options of a sweep: a simulator run over a range of seeds.
@@ -57,13 +58,22 @@ impl FromArgMatches for Chosen {
 }
 
 impl Sweep {
-    /// Runs the sweep.
+    /// Runs the sweep, and writes the seeds that fail to the list of open failures.
     pub(crate) fn run(&self, root: &Path) -> Result<(), String> {
-        let cluster = self.chosen.0.map_or_else(|| format!("--cluster={}", self.brokers), str::to_owned);
-        let mut command = Command::new(self.simulator.build(root)?);
-        command.args([cluster, format!("--from={}", self.from), format!("--seeds={}", self.seeds)]);
-        command.arg(format!("--threads={}", self.threads)).args(self.go_on.then_some("--go-on"));
-        let status = command.status().map_err(|error| format!("cannot start the simulator: {error}"))?;
-        if status.success() { Ok(()) } else { Err("the simulation has failed".to_owned()) }
+        let kind = match (self.chosen.0, self.brokers) {
+            (Some(option), _) => option.to_owned(),
+            (None, 0) => "--cluster".to_owned(),
+            (None, brokers) => format!("--cluster {brokers}"),
+        };
+        let go_on = if self.go_on { "--go-on" } else { "" };
+        let options = format!("--from {} --seeds {} --threads {} {go_on}", self.from, self.seeds, self.threads);
+        let job = Job::new(&self.simulator.build(root)?, &format!("{kind} {options}"));
+        let Err(output) = job.run_for_output().map(|printed| print!("{printed}")) else { return Ok(()) };
+        // The options are the caller's, so only a violation is a fault of the code.
+        let (step, commit) = (format!("seeds {}", kind.trim_start_matches('-')), git::head(root)?);
+        for finding in seeds::findings(&kind, &options, &output).inputs {
+            finding.of(&step, &commit).record(root)?;
+        }
+        Err(format!("{step}: the simulation has failed"))
     }
 }

@@ -58,6 +58,9 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         missing.push(format!("{FAILURES} has open failures: {open}"));
     }
     let advisories = licences::advisories(root).inspect_err(|why| missing.push(why.clone()));
+    if advisories == Ok(Advisories::NotRun) && licences::has_open_advisory(root)? {
+        missing.push("the last check of advisories that could run has failed".to_owned());
+    }
     if !missing.is_empty() {
         return Err(format!("the release is blocked\n  {}", missing.join("\n  ")));
     }

@@ -18,14 +18,18 @@ pub(super) fn check(checkout: &Checkout, results: &Results, failure: &Failure) -
     if words.is_empty() {
         return Err("it has no pin".to_owned());
     }
-    // The command also fails if a rebase has removed the commit. Then only the pin itself is checked.
+    // The hash also covers a failure of uncommitted code, and a commit that a rebase has removed.
     let compare = ["diff", "--quiet", "--end-of-options", &failure.commit, "HEAD", "--"];
-    if git::output(root, &[&compare, git::CODE].concat()).is_ok() {
+    if git::output(root, &[&compare, git::CODE].concat()).is_ok() || failure.code == git::code_hash(root)? {
         return Err("no change of the code is committed since the failure".to_owned());
     }
     match words[..] {
         ["seed", ref line @ ..] => seed(root, line, failure),
-        ["test", package, name] => test(root, package, name, failure),
+        ["test", package, name] => {
+            test(root, package, name, failure)?;
+            // The test may cover only a part of the fault.
+            seeds::repeated(&failure.repeat).map_or(Ok(()), |arguments| simulate(root, arguments))
+        }
         ["check", part] if part == failure.step && checkout.outcome(part, results)? == Some(Outcome::Passed) => Ok(()),
         ["check", part] => Err(format!("`{part}` is not the failed part, or has not passed since the fix")),
         _ => Err("a pin is `seed LINE`, `test CRATE NAME` or `check PART`".to_owned()),
@@ -39,11 +43,15 @@ fn seed(root: &Path, line: &[&str], failure: &Failure) -> Result<(), String> {
         |stored: &str| stored.split('#').next().unwrap_or_default().split_whitespace().eq(line.iter().copied());
     for file in git::output(root, &["ls-files", "--", STORED_SEEDS])?.lines() {
         if results::read(&root.join(file))?.lines().any(is_meant) {
-            let job = Job::new(&Programs::simulator(root, &[])?, &arguments);
-            return job.run().map(drop).map_err(|_| "the seed still fails".to_owned());
+            return simulate(root, &arguments);
         }
     }
     Err(format!("the seed is not stored in {STORED_SEEDS}"))
+}
+
+fn simulate(root: &Path, arguments: &str) -> Result<(), String> {
+    let job = Job::new(&Programs::simulator(root, &[])?, arguments);
+    job.run().map(drop).map_err(|_| "the seed still fails".to_owned())
 }
 
 /// Returns the simulator's arguments for a line of stored seeds.

@@ -2,11 +2,13 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, value_parser};
+use signal_hook::consts::SIGINT;
 
 use super::searches::{self, Part, Search, Test, Work};
 use crate::failures::{Failed, Failure, Finding};
@@ -66,6 +68,8 @@ struct Run<'a> {
     root: &'a Path,
     options: &'a Options,
     deadline: Option<Instant>,
+    /// Set by Ctrl-C, which also ends the running programs.
+    is_interrupted: Arc<AtomicBool>,
     /// The planned length of a turn.
     turn: Duration,
     commit: String,
@@ -93,6 +97,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         root,
         options,
         deadline,
+        is_interrupted: catch_interrupt().map_err(|error| format!("cannot catch SIGINT: {error}"))?,
         turn: turn.clamp(SHORTEST_TURN, LONGEST_TURN),
         commit: git::head(root)?,
         code,
@@ -103,7 +108,17 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     limit::until(deadline, || while run.round(&mut tasks) {});
     let lacking = searches.iter().filter(|search| !search.report(&run.results())).count();
     println!("{lacking} of these {} searches have not run enough for a release", searches.len());
-    all_passed(tasks.into_iter().map(|task| task.error.map_or(Ok(()), Err))).map(drop)
+    all_passed(tasks.into_iter().map(|task| task.error.map_or(Ok(()), Err)))?;
+    if run.is_interrupted.load(Ordering::SeqCst) { Err("the search was interrupted".to_owned()) } else { Ok(()) }
+}
+
+/// Lets the search outlive the first Ctrl-C, to record the failures that its programs have printed. A second one ends
+/// it.
+fn catch_interrupt() -> std::io::Result<Arc<AtomicBool>> {
+    let is_interrupted = Arc::default();
+    signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&is_interrupted))?;
+    signal_hook::flag::register(SIGINT, Arc::clone(&is_interrupted))?;
+    Ok(is_interrupted)
 }
 
 impl Options {
@@ -131,7 +146,7 @@ impl Run<'_> {
     }
 
     fn is_over(&self) -> bool {
-        self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
+        self.is_interrupted.load(Ordering::SeqCst) || self.deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
     /// Gives a turn to each search that a release lacks, or else to each random one. Returns whether there was any.
@@ -154,6 +169,9 @@ impl Run<'_> {
 
     /// Returns the amount for the next turn of `task`. It is 0 if the remaining time is too short.
     fn amount(&self, task: &Task) -> u64 {
+        if self.is_over() {
+            return 0;
+        }
         let work = &task.search.work;
         let fewest = if matches!(work, Work::SeededTest(_)) { FEWEST_TEST_SEEDS } else { 1 };
         let Some(deadline) = self.deadline else { return if task.missing > 0 { task.missing.max(fewest) } else { 0 } };

@@ -95,8 +95,57 @@ fn a_pin_must_exist_and_pass_and_follow_a_change_of_the_code() {
     pin(&project, "test raft a::pinned");
     project.change(LIST, "");
     assert!(!project.fails("release-check", "blocked").contains("open failure"));
+    project.set("planted", "");
+    project.fails("release-check", "the seed still fails");
     project.set("failing", "");
     project.fails("release-check", "the test `a::pinned` fails");
+}
+
+#[test]
+fn a_commit_of_the_code_that_has_failed_is_no_fix() {
+    let project = Project::new();
+    project.write("core/raft/Cargo.toml", "# uncommitted");
+    project.set("planted", "");
+    project.fails("sim --keys", "seeds keys");
+    project.take("planted");
+    pin(&project, "test raft a::pinned");
+    project.fails("release-check", "no change of the code is committed");
+}
+
+#[test]
+fn a_deleted_entry_returns_in_any_spelling() {
+    for (from, to) in [("\n", "\r\n"), ("[[failure]]", "  [[ failure ]] # mine")] {
+        let project = with_failed_seed("sim --keys");
+        project.change(LIST, &project.read(LIST).replace(from, to));
+        project.change(LIST, "");
+        std::fs::remove_dir_all(project.root.join(".git/xtask")).unwrap();
+        project.fails("release-check", BLOCKED);
+    }
+}
+
+#[test]
+fn an_interrupted_search_records_the_failure_that_it_has_found() {
+    let project = Project::new();
+    project.set("planted", "");
+    project.set("interrupt", "");
+    project.fails("search seeds", "seed 55 violates");
+    assert!(project.read(LIST).contains("--keys --seed 55"));
+    assert!(!project.take("simulated").contains("--everything"), "no further kind begins");
+}
+
+#[test]
+fn an_advisory_blocks_until_a_check_that_can_run_passes() {
+    let project = Project::new();
+    let verdict = project.pass_all_stages();
+    ["deny", "database", "advisory"].into_iter().for_each(|name| project.set(name, ""));
+    project.fails(&verdict, "deny check advisories");
+    project.take("database");
+    project.fails(&verdict, "the last check of advisories that could run has failed");
+    project.set("database", "");
+    project.take("advisory");
+    project.passes(&verdict);
+    project.take("database");
+    project.passes(&verdict);
 }
 
 #[test]

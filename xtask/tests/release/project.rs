@@ -19,6 +19,7 @@ const CARGO: &str = r#"case "$*" in
 esac"#;
 const SIMULATOR: &str = r#"echo "$*" >> "$FAKE/simulated"
 if [ "$1" = --keys ] && [ -e "$FAKE/planted" ]; then echo "seed 55 violates order: planted"; failed=1; fi
+if [ -n "$failed" ] && [ -e "$FAKE/interrupt" ]; then kill -INT $PPID; fi
 if [ -e "$FAKE/slow" ]; then sleep 600 & echo $! > "$FAKE/grandchild"; wait; fi
 exit "${failed-0}""#;
 const TESTS: &str = r#"case "$*" in
