@@ -1,6 +1,5 @@
 //! Asks git about the checkout.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -37,17 +36,19 @@ pub(crate) fn is_clean(root: &Path, paths: &[&str]) -> Result<bool, String> {
 
 /// Returns a hash of the contents of `paths`, which a rebase does not change. None if they have uncommitted changes.
 pub(crate) fn fingerprint(root: &Path, paths: &[&str]) -> Result<Option<String>, String> {
-    let mut hasher = DefaultHasher::new();
-    output(root, &[&["ls-files", "--stage", "--"], paths].concat())?.hash(&mut hasher);
-    Ok(is_clean(root, paths)?.then(|| format!("{:016x}", hasher.finish())))
+    is_clean(root, paths)?.then(|| hash(root, "HEAD", paths)).transpose()
 }
 
-/// Returns a hash of the tracked files of [`CODE`] with their uncommitted changes, which is the same on every machine.
+/// Returns a hash of the tracked files of [`CODE`] with their uncommitted changes.
 pub(crate) fn code_hash(root: &Path) -> Result<String, String> {
     let changed = output(root, &["stash", "create"])?;
+    hash(root, if changed.is_empty() { "HEAD" } else { &changed }, CODE)
+}
+
+/// Hashes `paths` of `commit` with FNV-1a. The hashes are stored, and that of `std` may change with the toolchain.
+fn hash(root: &Path, commit: &str, paths: &[&str]) -> Result<String, String> {
     let empty = output(root, &["hash-object", "-t", "tree", "/dev/null"])?;
-    let compare = ["diff-tree", "-r", "-z", &empty, if changed.is_empty() { "HEAD" } else { &changed }, "--"];
-    let files = output(root, &[&compare, CODE].concat())?;
+    let files = output(root, &[&["diff-tree", "-r", "-z", &empty, commit, "--"], paths].concat())?;
     let fnv = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     Ok(format!("{:016x}", files.bytes().fold(0xcbf2_9ce4_8422_2325, fnv)))
 }

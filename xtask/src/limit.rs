@@ -1,15 +1,32 @@
-//! Keeps a time limit, by killing the programs that this process has started.
+//! Ends the programs that this process has started, at a time limit or on Ctrl-C, and outlives them.
 
 use std::fs;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, getpid, kill_process};
+use signal_hook::consts::SIGINT;
+use signal_hook::flag;
+
+/// Lets this process outlive the first Ctrl-C, which sets the flag, to record the failures that its programs have
+/// printed. A second one ends it.
+pub(crate) fn catch_interrupt() -> Result<Arc<AtomicBool>, String> {
+    let is_interrupted = Arc::default();
+    flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&is_interrupted))
+        .and_then(|_| flag::register(SIGINT, Arc::clone(&is_interrupted)))
+        .map_err(|error| format!("cannot catch SIGINT: {error}"))?;
+    Ok(is_interrupted)
+}
 
 /// Runs `work`. From `deadline` on, every program but git that this process starts is killed, with its descendants.
 /// So `work` must take a failure after the deadline for an interruption.
 pub(crate) fn until<T>(deadline: Option<Instant>, work: impl FnOnce() -> T) -> T {
     let Some(deadline) = deadline else { return work() };
+    if !fs::exists("/proc/self/status").unwrap_or(false) {
+        println!("this system has no /proc, so programs that run at the time limit will finish first");
+    }
     let (working, done) = mpsc::sync_channel::<()>(0);
     std::thread::scope(|scope| {
         scope.spawn(move || {

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
-use crate::git;
 use crate::programs::Job;
 use crate::seeds::{self, KINDS};
 use crate::simulator::Simulator;
+use crate::{git, limit};
 
 /// Options of a sweep: a simulator run over a range of seeds.
 #[derive(Args)]
@@ -68,6 +68,7 @@ impl Sweep {
         let go_on = if self.go_on { "--go-on" } else { "" };
         let options = format!("--from {} --seeds {} --threads {} {go_on}", self.from, self.seeds, self.threads);
         let job = Job::new(&self.simulator.build(root)?, &format!("{kind} {options}"));
+        limit::catch_interrupt()?;
         let Err(output) = job.run_for_output().map(|printed| print!("{printed}")) else { return Ok(()) };
         // The options are the caller's, so only a violation is a fault of the code.
         let (step, commit) = (format!("seeds {}", kind.trim_start_matches('-')), git::head(root)?);

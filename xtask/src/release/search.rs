@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, value_parser};
-use signal_hook::consts::SIGINT;
 
 use super::searches::{self, Part, Search, Test, Work};
 use crate::failures::{Failed, Failure, Finding};
@@ -97,7 +96,7 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
         root,
         options,
         deadline,
-        is_interrupted: catch_interrupt().map_err(|error| format!("cannot catch SIGINT: {error}"))?,
+        is_interrupted: limit::catch_interrupt()?,
         turn: turn.clamp(SHORTEST_TURN, LONGEST_TURN),
         commit: git::head(root)?,
         code,
@@ -110,15 +109,6 @@ pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
     println!("{lacking} of these {} searches have not run enough for a release", searches.len());
     all_passed(tasks.into_iter().map(|task| task.error.map_or(Ok(()), Err)))?;
     if run.is_interrupted.load(Ordering::SeqCst) { Err("the search was interrupted".to_owned()) } else { Ok(()) }
-}
-
-/// Lets the search outlive the first Ctrl-C, to record the failures that its programs have printed. A second one ends
-/// it.
-fn catch_interrupt() -> std::io::Result<Arc<AtomicBool>> {
-    let is_interrupted = Arc::default();
-    signal_hook::flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&is_interrupted))?;
-    signal_hook::flag::register(SIGINT, Arc::clone(&is_interrupted))?;
-    Ok(is_interrupted)
 }
 
 impl Options {
