@@ -174,8 +174,8 @@ pub enum SessionNotice {
 }
 
 impl From<SessionNotice> for ReplicaEvent {
-    fn from(notices: SessionNotice) -> Self {
-        match notices {
+    fn from(notice: SessionNotice) -> Self {
+        match notice {
             SessionNotice::Up(peer) => Self::SessionUp(peer),
             SessionNotice::Down { broker, last_received } => Self::SessionDown { broker, last_frame: last_received },
             SessionNotice::Refetch => Self::Refetch,
@@ -214,7 +214,7 @@ pub enum SessionsEffect {
         /// The partitions of the replicas.
         partitions: Vec<TopicPartition>,
         /// The change.
-        notices: SessionNotice,
+        notice: SessionNotice,
     },
     /// Deliver messages to local replicas, in this order; see [`replica_event`].
     Deliver {

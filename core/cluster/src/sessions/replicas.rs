@@ -158,13 +158,18 @@ impl LocalReplicas {
 
     /// Tells the replicas at once whose lost leader `is_meant`.
     fn release_lost(&mut self, is_meant: impl Fn(BrokerId) -> bool, out: &mut Vec<SessionsEffect>) {
-        let is_lost = |one: &TopicPartition| matches!(self.held.get(one), Some(PendingNotices::LostLeader(leader, _)) if is_meant(*leader));
+        let is_lost = |one: &TopicPartition| match self.held.get(one) {
+            Some(PendingNotices::LostLeader(leader, _)) => is_meant(*leader),
+            _ => false,
+        };
         let lost = self.directory.campaigns().order().filter(is_lost).collect();
         self.release_early(lost, out);
     }
 
     fn release_early(&mut self, partitions: Vec<TopicPartition>, out: &mut Vec<SessionsEffect>) {
-        partitions.iter().for_each(|partition| self.directory.campaigns().done(*partition));
+        let mut campaigns = self.directory.campaigns();
+        partitions.iter().for_each(|partition| campaigns.done(*partition));
+        drop(campaigns);
         self.release(partitions, out);
     }
 
@@ -211,9 +216,9 @@ impl LocalReplicas {
     }
 }
 
-fn notify(partitions: Vec<TopicPartition>, notices: SessionNotice, out: &mut Vec<SessionsEffect>) {
+fn notify(partitions: Vec<TopicPartition>, notice: SessionNotice, out: &mut Vec<SessionsEffect>) {
     if !partitions.is_empty() {
-        out.push(SessionsEffect::Notify { partitions, notices });
+        out.push(SessionsEffect::Notify { partitions, notice });
     }
 }
 

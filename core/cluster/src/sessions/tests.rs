@@ -151,7 +151,7 @@ impl Pair {
                     let event = PeerEvent::Remembered { token };
                     self.mailbox.push_back((side, SessionsEvent::Peer { broker: seen.broker, event }));
                 }
-                SessionsEffect::Notify { partitions, notices } => at.notified.push((partitions, notices)),
+                SessionsEffect::Notify { partitions, notice } => at.notified.push((partitions, notice)),
                 SessionsEffect::Deliver { from, messages } => {
                     for message in messages {
                         let (partition, event) = replica_event(from, BrokerId(side), message);
@@ -302,7 +302,7 @@ fn followers_and_witnesses_fetch_again_after_a_loss() {
     }
     pair.settle();
     pair.pass(Duration::from_millis(300));
-    let asked = |(to, notices): (Vec<TopicPartition>, SessionNotice)| (notices == SessionNotice::Refetch).then_some(to);
+    let asked = |(to, notice): (Vec<TopicPartition>, SessionNotice)| (notice == SessionNotice::Refetch).then_some(to);
     let asked: BTreeSet<TopicPartition> = pair.notified().into_iter().filter_map(asked).flatten().collect();
     assert_eq!(asked, BTreeSet::from([tp(0), tp(2)]));
 }

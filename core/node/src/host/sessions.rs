@@ -157,8 +157,8 @@ impl HostedSessions {
                 host.write_wal(WalWrite::reported_start(ReportedStart { broker, incarnation, nonce }));
             }
             SessionsEffect::WalHeartbeat(wal_heartbeats) => host.write_wal(WalWrite::wal_heartbeats(&wal_heartbeats)),
-            SessionsEffect::Notify { partitions, notices } => {
-                partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, notices.into())));
+            SessionsEffect::Notify { partitions, notice } => {
+                partitions.into_iter().for_each(|partition| host.send(Message::Replica(partition, notice.into())));
             }
             SessionsEffect::Deliver { from, messages } => {
                 for message in messages {

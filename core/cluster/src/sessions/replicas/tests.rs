@@ -31,9 +31,9 @@ impl Broker {
         let mut out = Vec::new();
         act(&mut self.0, &mut out);
         let shown = out.into_iter().filter_map(|effect| {
-            let SessionsEffect::Notify { partitions, notices } = effect else { return None };
+            let SessionsEffect::Notify { partitions, notice } = effect else { return None };
             let numbers: String = partitions.iter().map(|one| one.partition.to_string()).collect();
-            Some(match notices {
+            Some(match notice {
                 SessionNotice::Up(peer) => format!("{numbers}: {} up", peer.key.broker),
                 SessionNotice::Down { broker, .. } => format!("{numbers}: {broker} down"),
                 SessionNotice::Refetch => format!("{numbers}: refetch"),

@@ -135,7 +135,7 @@ fn names(effects: &[SessionsEffect]) -> Vec<&'static str> {
         SessionsEffect::Reachable(_) => "up",
         SessionsEffect::Unreachable(_) => "down",
         SessionsEffect::Deliver { .. } => "deliver",
-        SessionsEffect::Notify { notices: SessionNotice::Refetch, .. } => "refetch",
+        SessionsEffect::Notify { notice: SessionNotice::Refetch, .. } => "refetch",
         SessionsEffect::Notify { .. } => "notify",
         SessionsEffect::Refused { .. } => "refused",
         SessionsEffect::Timer(_) => "timer",
@@ -320,7 +320,7 @@ fn the_timeout_counts_from_the_arrival_of_bytes_and_not_from_their_report() {
     story.now = last + timeout;
     let ended = story.timer();
     let last_received = ended.iter().find_map(|effect| match effect {
-        SessionsEffect::Notify { notices: SessionNotice::Down { last_received, .. }, .. } => {
+        SessionsEffect::Notify { notice: SessionNotice::Down { last_received, .. }, .. } => {
             Some(last_received.as_micros())
         }
         _ => None,

@@ -365,9 +365,7 @@ impl World {
                 self.processes[process].notify(|_| true);
             }
             SessionsEffect::Deliver { messages, .. } => self.delivered += messages.len() as u64,
-            SessionsEffect::Notify { partitions, notices: SessionNotice::Refetch } => {
-                self.refetch(process, &partitions)
-            }
+            SessionsEffect::Notify { partitions, notice: SessionNotice::Refetch } => self.refetch(process, &partitions),
             SessionsEffect::Refused { reason, .. } => {
                 let name = match reason {
                     crate::sessions::codec::Refusal::Stale { .. } => "stale",

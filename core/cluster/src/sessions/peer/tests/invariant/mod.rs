@@ -19,7 +19,7 @@ pub(crate) fn at_effect(world: &mut World, process: usize, effect: &SessionsEffe
             fenced::session(world, process, *from);
             liveness::alternates(world, process, true);
         }
-        SessionsEffect::Notify { notices: SessionNotice::Down { last_received, .. }, .. } => {
+        SessionsEffect::Notify { notice: SessionNotice::Down { last_received, .. }, .. } => {
             liveness::alternates(world, process, false);
             liveness::is_past(world, process, *last_received);
         }
