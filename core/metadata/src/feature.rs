@@ -88,6 +88,9 @@ features! {
     FenceClaims = 3,
     /// A fence includes an ACL that shows whether the link's user is a super user.
     FenceProbes = 3,
+
+    /// The metadata holds the safety switches, such as ACLs and the schema registry.
+    ClusterSwitches = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -361,7 +361,7 @@ mod tests {
 
     #[test]
     fn a_release_refuses_a_higher_feature_level_in_an_entry_and_in_a_snapshot() {
-        for (level, version) in [(1, 5), (2, 5), (3, 6), (FEATURE_LEVEL + 1, READER_VERSION + 1)] {
+        for (level, version) in [(1, 5), (2, 5), (3, 6), (4, 7), (FEATURE_LEVEL + 1, READER_VERSION + 1)] {
             let state = crate::membership::Membership { feature_level: level, ..Default::default() };
             for change in [MembershipChange::SetFeature(level), MembershipChange::Restore(state.into())] {
                 let envelope = Change::Membership(change).to_envelope().unwrap();

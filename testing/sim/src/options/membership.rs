@@ -70,7 +70,7 @@ pub enum Action {
 pub struct MembershipOptions {
     /// How the cluster begins.
     pub origin: Origin,
-    /// With [`Origin::OldRelease`], the feature level of that release. It may equal this release's level.
+    /// With [`Origin::OldRelease`], the feature level of that release. It is below this release's level.
     pub old_level: u16,
     /// The number of brokers that start at the beginning. The other machines are spare.
     pub first: usize,
@@ -116,7 +116,7 @@ impl Options {
     pub(crate) fn choose_old_level(&mut self, seed: u64) {
         let upgrade = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease);
         if let Some(own) = upgrade.filter(|_| seed >= FIRST_SEED_OF_ALL_LEVELS) {
-            own.old_level = u16::try_from(seed % (u64::from(FEATURE_LEVEL) + 1)).unwrap_or(0);
+            own.old_level = u16::try_from(seed % u64::from(FEATURE_LEVEL)).unwrap_or(0);
         }
     }
 

@@ -61,7 +61,7 @@ pub struct Changes {
     /// Brokers that the cluster had to refuse: those on a copied disk, and new ones that asked for a member's id.
     pub intruders: u64,
     /// Restarts of old brokers with this release, by the feature level that the old release had finalized.
-    pub upgrades: [u64; FEATURE_LEVEL as usize + 1],
+    pub upgrades: [u64; FEATURE_LEVEL as usize],
 }
 
 impl AddAssign for Changes {
