@@ -12,6 +12,8 @@ use actix_web::http::{Method, StatusCode, Version};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
 use actix_web::{Error, HttpMessage, HttpRequest, ResponseError};
+use millrace_metadata::{Command, CommandResult, DeleteTopics};
+use millrace_services::error::ServiceError;
 use millrace_services::host::Requester;
 use millrace_types::acl::ResourceType;
 use millrace_types::{Principal, SecurityProtocol};
@@ -66,6 +68,7 @@ async fn reserve_body(request: &HttpRequest) -> Option<impl Sized + use<>> {
 
 /// Returns `false` if there is no such route. For a request that may be served, stores its [`Caller`].
 async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
+    await_switches(request).await?;
     // A command from a Kafka connection comes with the user who has logged in there.
     let known = request.extensions_mut().remove::<Caller>();
     if let Some(caller) = known {
@@ -92,6 +95,22 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     permit(request, caller, need)
 }
 
+/// Holds a change back until a broker that has started without metadata knows if its cluster has ACLs on.
+async fn await_switches(request: &HttpRequest) -> Result<(), ApiError> {
+    let Some(state) = request.app_data::<Data<State>>() else { return Ok(()) };
+    let node = &state.shared.node;
+    let is_unknown = || node.settings.began_empty && node.directory.image().cluster_id().is_empty();
+    if request.method() == Method::GET || !is_unknown() || state.shared.lacks_acls() {
+        return Ok(());
+    }
+    // A command that changes nothing is answered once this broker has the metadata.
+    match state.broker.host.submit(Command::DeleteTopics(DeleteTopics::default())).await {
+        _ if !is_unknown() => Ok(()),
+        CommandResult::Failed(error) => Err(ServiceError::of_membership(error).into()),
+        _ => Err(ApiError::login_undecided("the broker has not loaded its metadata yet")),
+    }
+}
+
 /// Returns the permission that a request needs; `None` if there is no such route.
 fn need_of(request: &HttpRequest) -> Result<Option<RouteAccess>, ApiError> {
     let rules = request.app_data::<Data<Rules>>().ok_or_else(ApiError::unchecked)?;
@@ -102,7 +121,7 @@ fn need_of(request: &HttpRequest) -> Result<Option<RouteAccess>, ApiError> {
 /// Checks the permission of an identified caller, and stores the caller in the request.
 fn permit(request: &HttpRequest, mut caller: Caller, need: RouteAccess) -> Result<bool, ApiError> {
     let (shared, path) = (&caller.state.shared, request.match_info().as_str());
-    if shared.lacks_acls() && !shared.node.settings.authorizer.allows_everything(&caller.requester.principal) {
+    if shared.lacks_acls() && !caller.may_do_everything() {
         if need != RouteAccess::Nothing {
             return Err(ApiError::login_undecided("the broker has not loaded its ACLs yet"));
         }

@@ -181,7 +181,7 @@ impl RealHost {
             Some(kind) => {
                 let (requester, request) = (Requester { principal, host }, format!("question {kind}"));
                 let caller = Caller { requester, request, ..broker.clone() };
-                caller.answer(&kind, self.shared.peers.relays_everything(), body).await
+                caller.answer(&kind, self.shared.relays_everything(), body).await
             }
         }
     }

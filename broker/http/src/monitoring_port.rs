@@ -27,9 +27,9 @@ pub(crate) fn configure(config: &mut ServiceConfig, is_closed: bool) {
 
 /// Whether an ACL on the cluster names the anonymous user. Rules for everybody mean those who have logged in.
 fn is_named(caller: &Caller) -> bool {
-    let (node, anonymous) = (&caller.node, caller.requester.principal.as_str());
+    let (image, anonymous) = (caller.node.directory.image(), caller.requester.principal.as_str());
     let names = |acl: &Acl| acl.resource_type == ResourceType::Cluster && acl.principal == anonymous;
-    node.settings.authorizer.is_enabled() && node.directory.image().security().acls().iter().any(names)
+    image.authorizer().is_enabled() && image.security().acls().iter().any(names)
 }
 
 /// Removes the series with names, unless the operator wants them, or an anonymous client may describe the cluster.

@@ -118,7 +118,8 @@ fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Se
         operations.iter().filter(|operation| caller.may(**operation, kind, name)).map(|one| one.name()).collect()
     };
     let on_cluster = |operation| caller.may(operation, ResourceType::Cluster, CLUSTER);
-    let (authorizer, image) = (&caller.node.settings.authorizer, caller.node.directory.image());
+    let image = caller.node.directory.image();
+    let authorizer = image.authorizer();
     let (principal, host) = (&caller.requester.principal, &caller.requester.host);
     let of_cluster = [Create, Alter, Describe, DescribeConfigs, AlterConfigs];
     let of_topic = [Read, Write, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];

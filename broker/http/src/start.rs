@@ -40,12 +40,10 @@ pub fn start(
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
     let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
     let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http / sharing);
-    let has_registry = shared.node.directory.image().defaults().schema_registry;
     let pools = Pools::new();
     let options = Options {
         connections,
         record_threads: pools.threads,
-        has_registry,
         is_way_around_logins: config.is_http_a_way_around_logins(),
         audit_listener: ADMIN_LISTENER_NAME.into(),
         internal_listener: Arc::clone(&shared.internal_listener),

@@ -32,8 +32,6 @@ pub struct Options {
     pub connections: usize,
     /// The number of threads for records.
     pub record_threads: usize,
-    /// Whether the schema registry is on.
-    pub has_registry: bool,
     /// Whether all Kafka clients must log in, but the users of the services need not.
     pub is_way_around_logins: bool,
     /// The listener that the audit log names.
@@ -124,9 +122,18 @@ impl Caller {
 
     /// Whether the ACLs allow the caller an operation. A refusal is not recorded, so lists can be filtered with this.
     pub fn may(&self, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        let (node, Requester { principal, host }) = (&self.node, &self.requester);
-        let image = node.directory.image();
-        self.is_admitted && node.settings.authorizer.allows(image.security(), principal, host, operation, kind, name)
+        let (image, Requester { principal, host }) = (self.node.directory.image(), &self.requester);
+        self.is_admitted && image.authorizer().allows(image.security(), principal, host, operation, kind, name)
+    }
+
+    /// Whether no ACL binds the caller.
+    pub fn may_do_everything(&self) -> bool {
+        self.node.directory.image().authorizer().allows_everything(&self.requester.principal, &self.requester.host)
+    }
+
+    /// Whether the schema registry is on. The cluster can switch it while the broker runs.
+    pub(crate) fn has_registry(&self) -> bool {
+        self.node.directory.image().defaults().schema_registry
     }
 
     /// Fails with 403 unless the ACLs allow the operation. The error is the same whether the resource exists or not.

@@ -60,6 +60,7 @@ mod share;
 mod share_client;
 mod shared_journal;
 mod stopping;
+mod switches;
 mod tiered;
 mod tiered_keeper;
 mod tiered_reads;

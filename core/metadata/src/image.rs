@@ -1,6 +1,7 @@
 //! The replicated cluster metadata at one metadata epoch.
 
 mod adoption;
+mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, T
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::{FEATURE_LEVEL, Feature, Membership, returned_directory};
 use crate::named::{ByCollidingName, ById, ByName};
-use crate::security::Security;
+use crate::security::{Authorizer, Security};
 use crate::shards::ShardedSet;
 use crate::tiering::Tiering;
 use crate::topic::Topic;
@@ -82,6 +83,7 @@ pub struct Image {
     /// replicated state.
     unreachable: Arc<BTreeSet<BrokerId>>,
     defaults: Arc<Defaults>,
+    authorizer: Arc<Authorizer>,
 }
 
 impl Image {
@@ -90,6 +92,7 @@ impl Image {
     pub fn new(local: LocalState) -> Self {
         let configs = DynamicConfigs::default();
         let defaults = Arc::new(Defaults::resolve(&layers(&configs, &local)));
+        let authorizer = Arc::new(Authorizer::of(&local.config));
         Self {
             epoch: 0,
             hash: ChainHash::default(),
@@ -113,6 +116,7 @@ impl Image {
             local: Arc::new(local),
             unreachable: Arc::default(),
             defaults,
+            authorizer,
         }
     }
 
@@ -351,11 +355,13 @@ impl Image {
     /// registrations, so each broker keeps its own values until the upgrade is finalized.
     pub(crate) fn follow_policy(&mut self) {
         let is_shared = self.membership.supports(Feature::SharedDefaults);
-        let agreed = policy::agreed(self.brokers.values().filter(|_| is_shared));
+        let (mut agreed, kept) =
+            (policy::agreed(self.brokers.values().filter(|_| is_shared)), &self.membership.switches);
+        agreed.retain(|key, _| !kept.contains_key(key));
         let factor = self.membership.follows_size.then(|| self.data_brokers().count().clamp(1, 3));
-        if (&agreed, factor) != (&self.configs.agreed, self.configs.factor) {
+        if (&agreed, kept, factor) != (&self.configs.agreed, &self.configs.switches, self.configs.factor) {
             let configs = Arc::make_mut(&mut self.configs);
-            (configs.agreed, configs.factor) = (agreed, factor);
+            (configs.agreed, configs.switches, configs.factor) = (agreed, kept.clone(), factor);
             self.resolve();
         }
     }
@@ -373,6 +379,7 @@ impl Image {
     pub(crate) fn resolve(&mut self) {
         let layers = layers(&self.configs, &self.local);
         let defaults = Defaults::resolve(&layers);
+        self.authorizer = Arc::new(Authorizer::resolve(&layers));
         // The defaults leave out the keys that only tiered topics inherit.
         if *self.defaults == defaults && self.tiering.topics == 0 {
             return;

@@ -127,6 +127,12 @@ pub enum Mutation {
     SecurityBeforeFinalize,
     /// Security: the users of `initial.users.file` are created although the cluster has users.
     InitialUsersAgain,
+    /// Security S26: a broker obeys its own configuration, although the cluster has a safer value.
+    IgnoreClusterSwitches,
+    /// Security S26: a majority makes a safety switch less safe, although a broker still names the old value.
+    LoosenAgainstDissent,
+    /// Security S26: a super user that only this broker's configuration names counts from every address.
+    OwnSuperUsersFromAnywhere,
     /// Tiered storage B15: a topic that is tiered again gets the folder that is being purged.
     ReuseFolder,
     /// Tiered storage B21: a topic that a restored cluster creates counts its epochs and tokens from zero.

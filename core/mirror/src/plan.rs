@@ -4,8 +4,7 @@ use futures_util::future::LocalBoxFuture;
 use millrace_ask::Brokers;
 use millrace_client::ClientConfig;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl, Link, MirrorTopic};
-use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, CLEANUP_POLICY, DELETE_RETENTION_MS};
-use millrace_metadata::security::Authorizer;
+use millrace_metadata::config::{CLEANUP_POLICY, DELETE_RETENTION_MS};
 use millrace_metadata::{SettingsCopier, check_link};
 use millrace_types::acl::{Acl, Operation};
 
@@ -269,7 +268,7 @@ impl Plan {
 
     fn add_access(&mut self, scope: &Scope, access: Access, checks: &mut CheckResults<'_>) {
         self.missing_users = access.missing_users;
-        let (config, Some(acls)) = (&scope.image.local().config, access.acls) else {
+        let (authorizer, Some(acls)) = (scope.image.authorizer(), access.acls) else {
             return checks.add(Condition::Fence, ["the link's user may not read the source's ACLs".to_owned()]);
         };
         let has_authorizer = acls.is_some();
@@ -288,7 +287,7 @@ impl Plan {
         }
         self.obstacles
             .extend(security::would_lock_out(&scope.image, acls.iter()).then(|| security::LOCK_OUT.to_owned()));
-        let warning = match (Authorizer::of(config).is_enabled(), config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND)) {
+        let warning = match (authorizer.is_enabled(), authorizer.allows_everyone()) {
             (false, _) if has_authorizer => {
                 "the source's ACLs are not enforced here, so anyone can read the mirrors: set authorizer.class.name"
             }

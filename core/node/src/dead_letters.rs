@@ -8,7 +8,6 @@ use millrace_metadata::config::{
     DEAD_LETTER_AUTO_CREATE, DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, GroupKey,
     TAKES_DEAD_LETTERS,
 };
-use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, RawRecord, RecordFields, RecordIter};
@@ -46,17 +45,10 @@ pub struct Envelope {
 
 /// A dead letter gives nobody more than the ACLs give the user who has configured it (queues Q2).
 #[mutation(WriteDeadLettersForAnybody => true)]
-fn may(
-    authorizer: &Authorizer,
-    image: &Image,
-    user: &str,
-    operation: Operation,
-    kind: ResourceType,
-    name: &str,
-) -> bool {
+fn may(image: &Image, user: &str, operation: Operation, kind: ResourceType, name: &str) -> bool {
     let (principal, host) = user.rsplit_once('@').unwrap_or((user, ""));
     let principal = principal.strip_prefix("User:").map_or_else(Principal::anonymous, Principal::user);
-    authorizer.allows(image.security(), &principal, host, operation, kind, name)
+    image.authorizer().allows(image.security(), &principal, host, operation, kind, name)
 }
 
 impl Envelope {
@@ -64,13 +56,7 @@ impl Envelope {
     ///
     /// # Errors
     /// The first obstacle.
-    pub fn new(
-        image: &Image,
-        authorizer: &Authorizer,
-        group: Arc<str>,
-        source: &Topic,
-        partition: i32,
-    ) -> Result<Self, DeadLetterError> {
+    pub fn new(image: &Image, group: Arc<str>, source: &Topic, partition: i32) -> Result<Self, DeadLetterError> {
         let own = image.group_configs().get(&*group);
         let value = |key: GroupKey<String>| own.and_then(|own| own.get(key.name)).map_or("", String::as_str);
         let name = value(DEAD_LETTER_TOPIC);
@@ -91,7 +77,7 @@ impl Envelope {
         }
         let reading = if copies { Operation::Read } else { Operation::Describe };
         for (operation, topic) in [(reading, &*source.name), (Operation::Write, name)] {
-            if !may(authorizer, image, user, operation, ResourceType::Topic, topic) {
+            if !may(image, user, operation, ResourceType::Topic, topic) {
                 return refused(format!(
                     "'{user}' has configured the letters, and lacks the permission {operation:?} on topic '{topic}'. Add \
                      that ACL, or set {DEAD_LETTER_TOPIC} again as a user who has it."
@@ -101,7 +87,7 @@ impl Envelope {
         let Some(target) = image.topic(name) else {
             let may_create = [(ResourceType::Cluster, CLUSTER), (ResourceType::Topic, name)]
                 .into_iter()
-                .any(|(kind, name)| may(authorizer, image, user, Operation::Create, kind, name));
+                .any(|(kind, name)| may(image, user, Operation::Create, kind, name));
             if may_create && layers.get(DEAD_LETTER_AUTO_CREATE) {
                 return Err(DeadLetterError::Missing(name.to_owned()));
             }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use millrace_coordinator::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
 use millrace_metadata::Image;
 use millrace_metadata::config::*;
-use millrace_metadata::security::Authorizer;
 use millrace_types::{BrokerId, Incarnation};
 
 use crate::login::Logins;
@@ -80,8 +79,8 @@ pub struct Settings {
     pub transaction_max_timeout: Duration,
     /// How long an idle transactional id is kept (`transactional.id.expiration.ms`).
     pub transactional_id_expiration: Duration,
-    /// Whether ACLs are on, and the settings that apply beside them.
-    pub authorizer: Authorizer,
+    /// Whether the broker has started without metadata, and so without the cluster's safety switches.
+    pub began_empty: bool,
     /// Settings of SASL logins, for each listener.
     pub logins: Logins,
     /// Limits that can change while the broker runs.
@@ -225,7 +224,7 @@ impl Settings {
             },
             transaction_max_timeout: millis(TRANSACTION_MAX_TIMEOUT_MS),
             transactional_id_expiration: millis(TRANSACTIONAL_ID_EXPIRATION_MS),
-            authorizer: Authorizer::of(config),
+            began_empty: false,
             logins: Logins::new(config),
             limits: Limits {
                 max_connections: limit(MAX_CONNECTIONS),

@@ -46,11 +46,7 @@ pub(super) fn check(values: &mut Values, config: &mut Config) {
     }
     let super_users = super_users(&config.broker);
     if class != AuthorizerClass::Standard && !super_users.is_empty() {
-        warn(
-            values,
-            SUPER_USERS.name,
-            "ACLs are off, so everybody may do everything: set authorizer.class.name=standard",
-        );
+        warn(values, SUPER_USERS.name, "ACLs are off in this configuration: set authorizer.class.name=standard");
     }
     for principal in super_users.iter().filter(|principal| !principal.starts_with("User:") || *principal == "User:*") {
         warn(values, SUPER_USERS.name, &format!("`{principal}` matches no client: name each one, as in User:admin"));
@@ -98,7 +94,7 @@ fn unknown_authorizer(values: &mut Values, config: &Config) {
     } else {
         let reason = format!(
             "`{AUTHORIZER_CLASS_NAME}` is {class}, and there is no Java here to load it: write `standard` for \
-             Kafka's ACLs, or remove the key if every client may do everything"
+             Kafka's ACLs, or `none` if every client may do everything"
         );
         values.noted::<()>(AUTHORIZER_CLASS_NAME, Err(StartError::Contradiction(reason)));
     }

@@ -38,12 +38,12 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
     }
 }
 
-/// Warns if the cluster has users or ACLs, but this broker enforces no permissions. Each broker is secured by its own
-/// configuration, so one forgotten flag opens the whole cluster.
+/// Warns if the cluster has users or ACLs, but this broker enforces no permissions. Until the cluster has switched
+/// ACLs on, one forgotten flag opens all of it.
 pub(super) fn warn_if_unenforced(shared: &ServerState) {
     let image = shared.node.directory.image();
     let is_secured = image.security().has_users() || image.security().acls().count() > 0;
-    if is_secured && !shared.node.settings.authorizer.is_enabled() {
+    if is_secured && !image.authorizer().is_enabled() {
         tracing::warn!(
             "the cluster has users or ACLs, but this broker checks no permissions, so each of its clients can read all \
              records and change all passwords: start it with --secure, or set `authorizer.class.name`"

@@ -105,6 +105,9 @@ fn check_reach(config: &Config, entered: &JoinedDirectory, core: &MetadataCore) 
     if let Some(deciders) = deciders_without_address(image, me).filter(|_| config.members.is_none()) {
         return Err(StartError::NoClusterFile { path, me, deciders });
     }
+    if let Some(port) = &entered.port {
+        port.check_for_cluster(config, image)?;
+    }
     let has_others = core.started_with_others() || (identity.joined.is_some() && image.epoch() == 0);
     if entered.port.is_none() && has_others {
         let text = "`peer.listener` is off, but the data directory belongs to a cluster with other brokers";

@@ -4,9 +4,9 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 
 use millrace_cluster::trust::PeerTlsMode;
-use millrace_metadata::PeerAddress;
 use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, BrokerConfig, PEER_TLS};
-use millrace_metadata::security::Authorizer;
+use millrace_metadata::security::{Authorizer, AuthorizerClass};
+use millrace_metadata::{Image, PeerAddress};
 
 use crate::config::{Config, DEFAULT_PEER_PORT, PeerListener};
 use crate::error::StartError;
@@ -22,6 +22,27 @@ pub(crate) struct PeerPort {
     pub(crate) address: PeerAddress,
     /// The protection of the connections to and from other brokers.
     pub(crate) tls: PeerTls,
+}
+
+impl PeerPort {
+    /// Fails if this port would be a way around the ACLs that the broker has only from its cluster's `image`.
+    pub(super) fn check_for_cluster(&self, config: &Config, image: &Image) -> Result<(), StartError> {
+        let is_restricted = image.authorizer().is_enabled() && !image.authorizer().allows_everyone();
+        let is_unchosen = config.peering.tls == PeerTlsMode::Off && config.broker.configured(PEER_TLS).is_none();
+        let is_inherited =
+            !matches!(AuthorizerClass::of(&config.broker), AuthorizerClass::Standard | AuthorizerClass::Off);
+        if is_restricted && is_unchosen && is_inherited && !is_local(&self.listener) {
+            let text = "the cluster has ACLs on, but this configuration has none, and any machine that reaches the \
+                peer port could bypass them: start the broker with the security settings of the cluster, such as \
+                --secure or `cluster.key.file`, or with `peer.tls=off` behind a firewall";
+            return Err(StartError::Contradiction(text.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+fn is_local(listener: &TcpListener) -> bool {
+    listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback())
 }
 
 /// Binds the peer port; `None` if it is turned off. `bound` holds the addresses of the client listeners. `registered`
@@ -48,8 +69,9 @@ pub(super) fn bind(
         None if host.is_empty() || own.is_wildcard() => PeerAddress { host: advertised_host(config, bound), port },
         None => PeerAddress { host, port },
     };
-    let is_local = listener.local_addr().is_ok_and(|local| local.ip().to_canonical().is_loopback());
-    if !is_local && let Some(warning) = exposure(&config.broker, config.peering.tls, config.has_secured_listener())? {
+    if !is_local(&listener)
+        && let Some(warning) = exposure(&config.broker, config.peering.tls, config.has_secured_listener())?
+    {
         tracing::warn!(%address, "{warning}");
     }
     let tls = PeerTls::new(config);

@@ -214,14 +214,15 @@ fn addresses(listeners: &[Listener]) -> Vec<ListenerAddress> {
 /// metadata, and from `contacts`, which were learned while joining.
 fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: Vec<Contact>) -> FrontState {
     let log_dir = config.absolute_data_dir().display().to_string();
-    let settings = Arc::new(Settings::new(&config.broker, incarnation, log_dir));
+    let mut settings = Settings::new(&config.broker, incarnation, log_dir);
+    settings.began_empty = replayed.cluster_id().is_empty();
     let local = LocalState { broker: Some(settings.broker_id), config: config.broker.clone(), ..LocalState::default() };
-    let directory = Arc::new(Directory::new(Image::new(local)));
+    let directory = Arc::new(Directory::new(Image::new(local).with_switches_of(replayed)));
     directory.contacts().follow(&directory.image(), replayed);
     for contact in contacts {
         directory.contacts().hear_of(contact);
     }
-    FrontState::new(directory, settings, random::seed())
+    FrontState::new(directory, Arc::new(settings), random::seed())
 }
 
 /// Waits, for a limited time, until the partitions of this broker have leaders, and its initial users exist.

@@ -63,7 +63,7 @@ impl LocalClient {
     /// # Errors
     /// When the other broker may not send this request, or this broker refuses it.
     pub async fn answer(&self, requester: &Requester, request: Bytes) -> Result<Frame, CallRefusal> {
-        if !self.shared.peers.relays_everything() && frames::is_guarded(&request) {
+        if !self.shared.relays_everything() && frames::is_guarded(&request) {
             return Err(CallRefusal::NotAuthenticated);
         }
         self.exchange(requester, request).await.ok_or(CallRefusal::Unsupported)

@@ -89,7 +89,7 @@ impl RemoteClient {
         is_guarded: bool,
         body: Bytes,
     ) -> Result<Bytes, RemoteError> {
-        if is_guarded && !self.shared.peers.relays_everything() {
+        if is_guarded && !self.shared.relays_everything() {
             return Err(RemoteError::Refused(self.shared.node.settings.broker_id, CallRefusal::NotAuthenticated));
         }
         let Requester { principal, host } = requester.clone();

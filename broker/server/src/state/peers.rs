@@ -49,8 +49,8 @@ impl PeerState {
     }
 
     /// Whether calls to and from other brokers may carry records and changes.
-    pub fn relays_everything(&self) -> bool {
-        self.tls.as_ref().is_some_and(PeerTls::relays_everything)
+    pub(super) fn relays_everything(&self, has_acls: bool) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.relays_everything(has_acls))
     }
 
     /// Returns the latest report about the sessions with other brokers.

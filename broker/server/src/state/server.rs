@@ -151,7 +151,13 @@ impl ServerState {
     /// Whether ACLs are on, but this broker has not loaded them yet. A broker with a new data directory has no metadata
     /// until it reaches a majority. Meanwhile, `allow.everyone.if.no.acl.found` would allow everything (security S14).
     pub fn lacks_acls(&self) -> bool {
-        self.node.settings.authorizer.is_enabled() && self.node.directory.image().cluster_id().is_empty()
+        let image = self.node.directory.image();
+        image.authorizer().is_enabled() && image.cluster_id().is_empty()
+    }
+
+    /// Whether calls to and from other brokers may carry records and changes.
+    pub fn relays_everything(&self) -> bool {
+        self.peers.relays_everything(self.node.directory.image().authorizer().is_enabled())
     }
 
     /// Whether client connections must be closed, because this broker hangs and others may serve the clients.

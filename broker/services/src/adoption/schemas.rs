@@ -35,8 +35,8 @@ pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String>
     lines.extend((count > LINES_MAX).then(|| format!("{} more things in {SCHEMAS}", count - LINES_MAX)));
     let failure = outcome.unwrap_or_else(|| Err(format!("that takes more than {} s", TIME_LIMIT.as_secs()))).err();
     lines.extend(failure.map(|cause| format!("possibly more in {SCHEMAS}, which was not checked to its end: {cause}")));
-    if !caller.options.has_registry {
-        lines.push("the registry's HTTP API, until all brokers have schema.registry.enable=true".to_owned());
+    if !caller.has_registry() {
+        lines.push("the registry's HTTP API, until the brokers have schema.registry.enable=true".to_owned());
     }
     lines
 }

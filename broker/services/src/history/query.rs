@@ -115,7 +115,7 @@ async fn sources(
         (None, Some(id), None) => {
             caller.require(Operation::Describe, ResourceType::Group, id)?;
             // The series is a total, from which the topics that the user may not describe cannot be taken out.
-            let is_whole = caller.node.settings.authorizer.allows_everything(&caller.requester.principal)
+            let is_whole = caller.may_do_everything()
                 || latest::groups(caller, |other| other == id).await.0.values().any(|group| group.is_whole);
             Ok((Subject::Group, if is_whole { of_all(id) } else { Vec::new() }))
         }

@@ -201,9 +201,7 @@ async fn describe(caller: &Caller, id: &str) -> Result<Option<Queue>, ServiceErr
         wanted.iter().flat_map(|(name, all)| all.iter().map(move |at| (name, *at))).map(row).collect();
     let mut problems: Vec<_> = visible.iter().flat_map(|(topic, it)| problems(&topic.name, it)).collect();
     if dead_letter_topic.is_some() && read.iter().all(|it| it.problem.is_none()) {
-        let check = |name: &String| {
-            Envelope::new(&image, &caller.node.settings.authorizer, id.into(), image.topic(name)?, 0).err()
-        };
+        let check = |name: &String| Envelope::new(&image, id.into(), image.topic(name)?, 0).err();
         if let Some(DeadLetterError::Refused(why)) = wanted.keys().find_map(check) {
             problems.push(format!("No dead letter can be written. {why}"));
         }

@@ -22,22 +22,23 @@ const INDEX_PAUSE: Duration = Duration::from_millis(250);
 /// How long a round waits for a leader. An election takes a fraction of this.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Follows the log for as long as the broker runs, if the registry is on. It does not create the topic.
+/// Follows the log for as long as the broker runs, while the registry is on. It does not create the topic.
 pub(crate) async fn run(broker: Caller) {
-    let Some(worker) = Worker::of(&broker) else { return };
     let index = async {
         loop {
             broker.host.sleep(INDEX_PAUSE).await;
-            let _busy = worker.parse(View::prepare).await;
+            if let Some(worker) = Worker::of(&broker) {
+                let _busy = worker.parse(View::prepare).await;
+            }
         }
     };
-    futures_util::future::join(follow(&broker, worker), index).await;
+    futures_util::future::join(follow(&broker), index).await;
 }
 
-async fn follow(broker: &Caller, worker: Worker<'_>) {
+async fn follow(broker: &Caller) {
     let mut had_failed = false;
     loop {
-        if Log::exists(broker) {
+        if let Some(worker) = Worker::of(broker).filter(|_| Log::exists(broker)) {
             let outcome = catch_up(broker, worker).await;
             if let (Err(cause), false) = (&outcome, had_failed) {
                 tracing::warn!(%cause, "the schema registry cannot read its topic");
@@ -70,9 +71,7 @@ async fn read_to_end(caller: &Caller, worker: Worker<'_>, round: &mut Round) -> 
         if log.as_ref().is_some_and(|log| log.is_mirror) {
             tracing::info!("_schemas was copied anew from the source; the schema registry reads it again");
         } else {
-            tracing::error!(
-                "_schemas was deleted and its schemas are lost; give all brokers the same schema.registry.enable"
-            );
+            tracing::error!("_schemas was deleted through a broker whose registry was off, and its schemas are lost");
         }
         worker.run(Registry::reload).await?;
         round.source = None;

@@ -54,7 +54,7 @@ pub fn admit(caller: &Caller) -> Result<(), Refusal> {
 
 /// Returns the registry, if it is on and the caller may use it at all.
 pub(super) fn worker(caller: &Caller) -> Result<Worker<'_>, Refusal> {
-    let off = "The schema registry is off. Start all brokers with schema.registry.enable=true.";
+    let off = "The schema registry is off. Start the brokers with schema.registry.enable=true.";
     let worker = Worker::of(caller).ok_or_else(|| Refusal::of_status(StatusCode::NOT_FOUND, off))?;
     // A command that arrives through a Kafka connection has passed that connection's login.
     if caller.requester.principal.is_anonymous() {

@@ -25,9 +25,11 @@ pub fn serve_validations(
     mut questions: mpsc::Receiver<(Vec<SchemaUse>, oneshot::Sender<Bytes>)>,
 ) -> LocalBoxFuture<'static, ()> {
     Box::pin(async move {
-        let (broker, Some(worker)) = (&broker, Worker::of(&broker)) else { return };
+        let broker = &broker;
         let serve = |(uses, reply): (Vec<SchemaUse>, oneshot::Sender<Bytes>)| async move {
-            if let Ok(objections) = validate(broker, worker, uses.into()).await {
+            if let Some(worker) = Worker::of(broker)
+                && let Ok(objections) = validate(broker, worker, uses.into()).await
+            {
                 let _has_left = reply.send(registered::encode(&objections));
             }
         };

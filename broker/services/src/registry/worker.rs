@@ -52,11 +52,7 @@ fn busy(_: ServiceError) -> Refusal {
 impl<'a> Worker<'a> {
     /// Returns `None` if the registry is off.
     pub(super) fn of(caller: &'a Caller) -> Option<Self> {
-        caller.options.has_registry.then(|| Self {
-            host: &caller.host,
-            state: caller.state(),
-            memory: max_bytes(caller),
-        })
+        caller.has_registry().then(|| Self { host: &caller.host, state: caller.state(), memory: max_bytes(caller) })
     }
 
     /// Runs `job` on the worker, unless the future is dropped before its turn.

@@ -59,7 +59,7 @@ fn start(host: &Arc<Fake>) -> Caller {
         apply(&mut image, &planned.entry.unwrap_or_else(|| panic!("{:?}", planned.result))).unwrap();
     }
     let node = Arc::new(FrontState::new(Arc::new(Directory::new(image)), settings, 1));
-    background::create(host.clone(), node, Options { record_threads: 1, has_registry: true, ..Options::default() })
+    background::create(host.clone(), node, Options { record_threads: 1, ..Options::default() })
 }
 
 #[test]

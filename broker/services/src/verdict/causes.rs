@@ -81,7 +81,9 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
         let (kind, broker, summary, advice) = words(problem, affected.partitions);
         let status = match problem {
             Problem::NoMajority | Problem::NoLeader | Problem::Unwritable => Status::Unavailable,
-            Problem::SingleCopy(_) | Problem::Differs(_) => Status::Healthy,
+            Problem::SingleCopy(_) | Problem::Differs(_) | Problem::Unguarded(..) | Problem::Overridden(..) => {
+                Status::Healthy
+            }
             _ => Status::Degraded,
         };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
@@ -153,11 +155,21 @@ fn words(problem: &Problem, count: u64) -> CauseText {
             let advice = format!("`millrace cluster rebalance --replicas {}` adds replicas.", brokers.min(3));
             ("single-copy", None, format!("{} a single copy", they("has", "have")), advice)
         }
-        Problem::Differs(ref key) => {
-            let advice = format!("Give all the same configuration, or run: millrace cluster config --set {key}=VALUE.");
-            ("settings-differ", None, format!("The brokers have different values of {key}"), advice)
-        }
+        Problem::Differs(ref key) => differs(key),
+        Problem::Unguarded(id, ref keys) => switches(id, &format!("lacks {keys}, which other brokers have on")),
+        Problem::Overridden(id, ref keys) => switches(id, &format!("gets the cluster's {keys} in place of its own")),
     }
+}
+
+fn differs(key: &str) -> CauseText {
+    let advice = format!("Give all the same configuration, or run: millrace cluster config --set {key}=VALUE.");
+    ("settings-differ", None, format!("The brokers have different values of {key}"), advice)
+}
+
+fn switches(id: BrokerId, state: &str) -> CauseText {
+    let advice = "Give all brokers the same configuration. A safety switch becomes less safe only when most of them \
+        name the new value, and none another.";
+    ("settings-differ", Some(id), format!("Broker {id} {state}"), advice.to_owned())
 }
 
 fn down(id: BrokerId, count: u64) -> CauseText {

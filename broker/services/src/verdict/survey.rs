@@ -65,6 +65,10 @@ pub(super) enum Problem {
     SingleCopy(usize),
     /// Brokers have different values of this key.
     Differs(String),
+    /// A broker lacks these safety switches, which other brokers have on.
+    Unguarded(BrokerId, String),
+    /// The cluster's values of these safety switches apply in place of a broker's own.
+    Overridden(BrokerId, String),
 }
 
 /// The partitions that a problem affects.
@@ -178,6 +182,7 @@ impl Survey {
             }
         }
         survey.note_mirrors(&image, reports);
+        survey.note_switches(&image);
         survey.note_the_rest(reports);
         Self { brokers, ..survey }
     }
@@ -197,6 +202,17 @@ impl Survey {
             for (key, _) in report.defaults.iter().filter(|(key, value)| values.entry(*key).or_insert(*value) != value)
             {
                 self.problems.entry(Problem::Differs(key.clone())).or_default();
+            }
+        }
+    }
+
+    fn note_switches(&mut self, image: &Image) {
+        let listed = |keys: Vec<&str>| (!keys.is_empty()).then(|| keys.join(", "));
+        for (id, broker) in image.brokers() {
+            let missing = listed(image.missing_switches(broker)).map(|keys| Problem::Unguarded(*id, keys));
+            let overridden = listed(image.overridden_switches(broker)).map(|keys| Problem::Overridden(*id, keys));
+            for problem in missing.into_iter().chain(overridden) {
+                self.problems.entry(problem).or_default();
             }
         }
     }

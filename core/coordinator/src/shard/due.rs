@@ -1,6 +1,8 @@
 //! Starts and handles the shard's timers: member sessions, the deadlines of a rebalance, and the scan for expired
 //! offsets.
 
+use std::time::Duration;
+
 use millrace_types::Now;
 
 use super::GroupShard;
@@ -13,6 +15,11 @@ use crate::share::ShareGroups;
 const EXPIRY_GROUPS_PER_CALL: usize = 64;
 
 impl GroupShard {
+    /// Replaces `offsets.retention.minutes`, which follows the cluster's value.
+    pub const fn set_offsets_retention(&mut self, retention: Duration) {
+        self.config.offsets_retention = retention;
+    }
+
     /// Starts the shard after its log has been replayed. Starts the members' session timers, and rebalances each group
     /// that is larger than `group.max.size`.
     pub fn loaded(&mut self, now: Now, out: &mut Outcome) {

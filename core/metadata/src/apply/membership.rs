@@ -44,6 +44,7 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
             return end(membership, *number, *ended).ok_or_else(|| format!("operation {number} is not in progress"));
         }
         MembershipChange::ReserveProducerIds => membership.producer_id_ranges += 1,
+        MembershipChange::SetSwitches(values) => membership.switches.clone_from(values),
         MembershipChange::Restore(restored) => membership.clone_from(restored),
     }
     Ok(())

@@ -130,8 +130,8 @@ impl BrokerConfig {
         Self { values: self.iter().chain(own).map(|(name, value)| (name.to_owned(), value.to_owned())).collect() }
     }
 
-    fn layers(&self) -> Layers<'_> {
+    pub(crate) fn layers(&self) -> Layers<'_> {
         static NOTHING: BTreeMap<String, String> = BTreeMap::new();
-        Layers { broker: None, default: &NOTHING, agreed: &NOTHING, factor: None, fixed: self }
+        Layers { broker: None, default: &NOTHING, agreed: &NOTHING, switches: &NOTHING, factor: None, fixed: self }
     }
 }

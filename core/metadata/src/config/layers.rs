@@ -7,6 +7,7 @@ use millrace_types::BrokerId;
 use super::DEFAULT_REPLICATION_FACTOR;
 use super::key::Key;
 use super::startup_values::BrokerConfig;
+use super::switches;
 use super::typed::{BrokerKey, KeyValue, TopicKey};
 
 /// The dynamic configuration of brokers, which was set at run time. It is part of the replicated state.
@@ -18,6 +19,8 @@ pub struct DynamicConfigs {
     pub brokers: BTreeMap<BrokerId, BTreeMap<String, String>>,
     /// The values of [`super::POLICY_KEYS`] that most brokers have. They follow from the registrations.
     pub agreed: BTreeMap<String, String>,
+    /// The cluster's values of the safety switches, as its membership has them.
+    pub switches: BTreeMap<String, String>,
     /// The default of `default.replication.factor` in a new cluster, which follows its size.
     pub factor: Option<usize>,
 }
@@ -64,6 +67,8 @@ pub struct Layers<'a> {
     pub default: &'a BTreeMap<String, String>,
     /// From the files, environments and flags of most brokers.
     pub agreed: &'a BTreeMap<String, String>,
+    /// See [`DynamicConfigs::switches`]. One that is safer than the broker's own counts as set for all brokers.
+    pub switches: &'a BTreeMap<String, String>,
     /// See [`DynamicConfigs::factor`].
     pub factor: Option<usize>,
     /// From the broker's file, environment and flags.
@@ -78,6 +83,7 @@ impl<'a> Layers<'a> {
             broker: dynamic.brokers.get(&broker),
             default: &dynamic.default,
             agreed: &dynamic.agreed,
+            switches: &dynamic.switches,
             factor: dynamic.factor,
             fixed,
         }
@@ -100,7 +106,9 @@ impl<'a> Layers<'a> {
         match source {
             Source::Topic | Source::ClientMetrics | Source::Group => None,
             Source::DynamicBroker => self.broker?.get(key.name).cloned(),
-            Source::DynamicDefault => self.default.get(key.name).cloned(),
+            Source::DynamicDefault => {
+                self.default.get(key.name).cloned().or_else(|| switches::overriding(self.switches, key, self.fixed))
+            }
             Source::Static => self.agreed.get(key.name).or_else(|| self.fixed.values.get(key.name)).cloned(),
             Source::Default => match self.factor {
                 Some(factor) if key.name == DEFAULT_REPLICATION_FACTOR.name => Some(factor.to_string()),

@@ -6,6 +6,7 @@
 //!
 //! Each row declares a [`TypedKey`], by which code names the key. Lookups by name are for the names that users give.
 
+pub(crate) mod access;
 mod adoption_keys;
 mod broker_config;
 mod broker_keys;
@@ -27,6 +28,7 @@ mod security_keys;
 mod settings;
 mod startup_values;
 mod store_keys;
+pub(crate) mod switches;
 mod tiering;
 mod topic_keys;
 mod typed;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use super::startup_values::BrokerConfig;
+use super::switches;
 use super::{
     AUTO_CREATE_TOPICS_ENABLE, DEFAULT_REPLICATION_FACTOR, DELETE_TOPIC_ENABLE, NUM_PARTITIONS,
     OFFSETS_TOPIC_NUM_PARTITIONS, OFFSETS_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_NUM_PARTITIONS,
@@ -25,10 +26,12 @@ pub const POLICY_KEYS: [&str; 8] = [
 ];
 
 impl BrokerConfig {
-    /// The values that are set for [`POLICY_KEYS`].
+    /// The values that are set for [`POLICY_KEYS`] and for the safety switches.
     #[must_use]
     pub fn policy(&self) -> BTreeMap<String, String> {
-        POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.values.get(*key)?.clone()))).collect()
+        let defaults = POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.values.get(*key)?.clone())));
+        let named = switches::shared().filter_map(|switch| Some((switch.key.name.to_owned(), switch.named(self)?)));
+        defaults.chain(named).collect()
     }
 }
 

@@ -9,7 +9,7 @@ keys! {
     REGISTRY_KEYS: BrokerKey;
 
     SCHEMA_REGISTRY_ENABLE: bool = key("schema.registry.enable", Kind::Boolean(false),
-        "Whether the broker serves the schema registry under /registry of the HTTP interface. The registry then owns the topic _schemas, and clients cannot change it. Give all brokers the same value.");
+        "Whether the broker serves the schema registry under /registry of the HTTP interface. The registry then owns the topic _schemas, and clients cannot change it. One broker switches it on for the cluster, until the brokers have 'false'.");
     SCHEMA_REGISTRY_LISTENER: String = key("schema.registry.listener", Kind::Text(Some(""), Valid::Any),
         "Address that serves only the schema registry, with the protection of the HTTP interface; empty for none. An address also switches the registry on.")
         .decided_at_start();

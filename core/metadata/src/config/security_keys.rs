@@ -33,7 +33,7 @@ keys! {
     AUDIT_LOG_MAX_BYTES: i64 = key("audit.log.max.bytes", long(4_096, 100 << 20),
         "The size at which the audit log is renamed with the suffix .1, and a new file begins.").unit(Unit::Bytes);
     AUTHORIZER_CLASS_NAME: Option<String> = text("authorizer.class.name",
-        "Switches ACLs on: 'standard', or the name of Kafka's StandardAuthorizer or AclAuthorizer class.");
+        "Switches ACLs on: 'standard', or the name of Kafka's StandardAuthorizer or AclAuthorizer class. The cluster keeps them on until the brokers have 'none'.");
     CONNECTION_AUTHENTICATION_TIMEOUT_MS: i64 = key("connection.authentication.timeout.ms", int(1, 10_000),
         "How long a new connection may take for its TLS handshake and its login together.").unit(Unit::Millis);
     CONNECTION_FAILED_AUTHENTICATION_DELAY_MS: i64 = key("connection.failed.authentication.delay.ms", int(0, 100),
@@ -121,7 +121,7 @@ keys! {
     SSL_TRUSTSTORE_TYPE: String = key("ssl.truststore.type", Kind::Text(Some("PEM"), Valid::Any),
         "The format of the truststore, which must be PEM.");
     SUPER_USERS: Option<String> = text("super.users",
-        "Principals that may do everything, separated by semicolons, as User:admin;User:ops.");
+        "Principals that may do everything, separated by semicolons, as User:admin;User:ops. One that the cluster's value lacks counts only from this broker's machine.");
 }
 
 /// Splits `listener.name.NAME.KEY` into the listener's name and the key, if that key can be set for one listener.

@@ -10,6 +10,7 @@ use crate::entry::{Change, Entry};
 use crate::identity::Acceptor;
 use crate::membership::{Feature, MembershipChange};
 use crate::outcome::CommandResult;
+use crate::plan::add_switches;
 
 use super::acceptor::founding_quorum;
 use super::core::Log;
@@ -64,7 +65,8 @@ impl Log {
         let founders = self.members.founders().map(|founders| MembershipChange::Found(founders.to_vec()));
         let membership = level.into_iter().chain(founders).map(Change::Membership);
         let registration = Change::RegisterBroker(self.registration.clone());
-        let entry = Entry::new([genesis, registration].into_iter().chain(membership).collect());
+        let mut entry = Entry::new([genesis, registration].into_iter().chain(membership).collect());
+        add_switches(&self.head, &mut entry);
         self.registering = true;
         let request = Request {
             origin: Origin::Registration,

@@ -1,5 +1,7 @@
 //! The changes of membership in an entry of the metadata log.
 
+use std::collections::BTreeMap;
+
 use millrace_types::BrokerId;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +31,8 @@ pub enum MembershipChange {
     EndOperation(u64, Ended),
     /// Counts one more additional range of producer ids.
     ReserveProducerIds,
+    /// Replaces the cluster's values of the safety switches.
+    SetSwitches(BTreeMap<String, String>),
     /// Replaces the whole state. Only snapshots have this change.
     Restore(Box<Membership>),
 }

@@ -44,6 +44,9 @@ pub struct Membership {
     /// Whether unset replication factors follow the size of the cluster. An upgraded cluster keeps the old defaults.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub follows_size: bool,
+    /// The cluster's values of the safety switches, by key.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub switches: BTreeMap<String, String>,
 }
 
 /// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.

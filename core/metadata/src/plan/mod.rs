@@ -23,6 +23,7 @@ mod reassignments;
 mod restore_topic;
 mod security;
 mod set_configs;
+mod switches;
 mod tiering;
 mod topic_config;
 
@@ -32,6 +33,7 @@ use millrace_types::ErrorCode;
 
 pub use self::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link};
 pub use self::brokers::outdated_brokers;
+pub(crate) use self::switches::add_switches;
 use crate::command::Command;
 use crate::entry::{Change, Entry};
 use crate::image::Image;
@@ -76,9 +78,9 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan 
         Command::DeleteTopics(request) => delete_topics::plan(image, request),
         Command::CreatePartitions(request) => create_partitions::plan(image, request),
         Command::SetConfigs(request) => set_configs::plan(image, request),
-        Command::RegisterBroker(broker) => brokers::register(image, broker),
-        Command::Membership(command) => brokers::plan(image, command),
-        Command::Security(command) => security::plan(image, ids, command),
+        Command::RegisterBroker(broker) => switches::follow(image, brokers::register(image, broker)),
+        Command::Membership(command) => switches::follow(image, brokers::plan(image, command)),
+        Command::Security(command) => switches::follow(image, security::plan(image, ids, command)),
         Command::RestoreTopic(request) => restore_topic::plan(image, ids, request),
         Command::ReportStore(report) => tiering::report(image, report),
         Command::Adoption(command) => adoption::plan(image, ids, command),

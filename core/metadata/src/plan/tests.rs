@@ -12,6 +12,7 @@ mod operations;
 mod reassignments;
 mod registration;
 mod schemas_topic;
+mod switches;
 mod tiering;
 
 use millrace_types::{BrokerId, ErrorCode};

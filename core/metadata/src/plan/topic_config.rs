@@ -66,7 +66,7 @@ fn check_validation(name: &str, configs: &Overrides, image: &Image) -> Result<()
             Err(invalid(&format!("The topic '{name}' must keep {key}=false.")))
         }
         Some((key, _)) if !image.defaults().schema_registry => Err(invalid(&format!(
-            "{key} needs the schema registry: start all brokers with schema.registry.enable=true."
+            "{key} needs the schema registry: start the brokers with schema.registry.enable=true."
         ))),
         _ => Ok(()),
     }

@@ -7,85 +7,49 @@ use millrace_types::Principal;
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::acls::{Acls, Pattern, Subject, pattern};
-use super::host::canonical_host;
+use super::host::{canonical_host, ip_address};
 use super::state::Security;
-use crate::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, BrokerConfig, SUPER_USERS};
-
-/// The values of `authorizer.class.name` that switch ACLs on.
-const STANDARD_CLASSES: [&str; 5] = [
-    "standard",
-    "StandardAuthorizer",
-    "AclAuthorizer",
-    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    "kafka.security.authorizer.AclAuthorizer",
-];
-
-/// The meaning of a broker's `authorizer.class.name`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AuthorizerClass {
-    /// The key is unset or empty, so ACLs are off.
-    None,
-    /// ACLs are on.
-    Standard,
-    /// The key names a Java class whose rules Millrace does not have. ACLs are off if the broker starts at all.
-    Unknown,
-}
-
-impl AuthorizerClass {
-    /// Reads `authorizer.class.name`.
-    #[must_use]
-    pub fn of(config: &BrokerConfig) -> Self {
-        match config.configured(AUTHORIZER_CLASS_NAME).unwrap_or_default() {
-            "" => Self::None,
-            name if STANDARD_CLASSES.iter().any(|known| known.eq_ignore_ascii_case(name)) => Self::Standard,
-            _ => Self::Unknown,
-        }
-    }
-}
-
-/// Returns the principals of `super.users`.
-///
-/// Semicolons separate them, because the subject of a certificate contains commas. A comma separates only in front of
-/// `User:`. A name without a colon is a user.
-#[must_use]
-pub fn super_users(config: &BrokerConfig) -> BTreeSet<String> {
-    fn user_name(text: &str) -> Option<&str> {
-        text.split_once(':').filter(|(kind, _)| kind.trim().eq_ignore_ascii_case("User")).map(|(_, name)| name)
-    }
-    let mut entries: Vec<String> = Vec::new();
-    for entry in config.configured(SUPER_USERS).unwrap_or_default().split([';', '\n']) {
-        for (at, part) in entry.split(',').enumerate() {
-            match entries.last_mut() {
-                Some(last) if at > 0 && user_name(part).is_none() => last.extend([",", part]),
-                _ => entries.push(part.to_owned()),
-            }
-        }
-    }
-    let principal = |entry: &str| match user_name(entry) {
-        None if entry.contains(':') => entry.to_owned(),
-        name => format!("User:{}", name.unwrap_or(entry).trim()),
-    };
-    entries.iter().map(|entry| principal(entry.trim())).filter(|principal| principal != "User:").collect()
-}
+use crate::config::access::{AuthorizerClass, principals, super_users};
+use crate::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, BrokerConfig, Layers, SUPER_USERS};
 
 /// The settings of a broker that decide about access together with the ACLs. The default allows everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Authorizer {
     is_enabled: bool,
     super_users: BTreeSet<String>,
+    /// The super users of this broker's own configuration.
+    own_super_users: BTreeSet<String>,
     /// `allow.everyone.if.no.acl.found`.
     allows_everyone: bool,
 }
 
 impl Authorizer {
-    /// The authorizer of a broker that has started with `config`.
+    /// The authorizer that `config` alone asks for. Requests are decided by that of the metadata image.
     #[must_use]
     pub fn of(config: &BrokerConfig) -> Self {
+        Self::resolve(&config.layers())
+    }
+
+    pub(crate) fn resolve(layers: &Layers<'_>) -> Self {
+        let class = AuthorizerClass::named(&layers.get(AUTHORIZER_CLASS_NAME).unwrap_or_default());
         Self {
-            is_enabled: AuthorizerClass::of(config) == AuthorizerClass::Standard,
-            super_users: super_users(config),
-            allows_everyone: config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND),
+            is_enabled: class == AuthorizerClass::Standard,
+            super_users: principals(&layers.get(SUPER_USERS).unwrap_or_default()),
+            own_super_users: super_users(layers.fixed),
+            allows_everyone: layers.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND),
         }
+    }
+
+    /// The principals that may do everything from any address.
+    #[must_use]
+    pub const fn super_users(&self) -> &BTreeSet<String> {
+        &self.super_users
+    }
+
+    /// Whether a resource without any ACL is open.
+    #[must_use]
+    pub const fn allows_everyone(&self) -> bool {
+        self.allows_everyone
     }
 
     /// Whether ACLs are on.
@@ -96,8 +60,11 @@ impl Authorizer {
 
     /// Whether `principal` may do everything, whatever the ACLs are: ACLs are off, or it is a broker or a super user.
     #[must_use]
-    pub fn allows_everything(&self, principal: &Principal) -> bool {
-        !self.is_enabled || principal.is_broker() || self.super_users.contains(principal.as_str())
+    pub fn allows_everything(&self, principal: &Principal, host: &str) -> bool {
+        !self.is_enabled
+            || principal.is_broker()
+            || self.super_users.contains(principal.as_str())
+            || (self.own_super_users.contains(principal.as_str()) && is_this_machine(host))
     }
 
     /// Whether `principal`, connected from the IP address `host`, may perform `operation` on the resource `name`.
@@ -111,7 +78,7 @@ impl Authorizer {
         resource_type: ResourceType,
         name: &str,
     ) -> bool {
-        if self.allows_everything(principal) {
+        if self.allows_everything(principal, host) {
             return true;
         }
         let (acls, host) = (security.acls(), canonical_host(host));
@@ -129,7 +96,7 @@ impl Authorizer {
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
-        if self.allows_everything(principal) {
+        if self.allows_everything(principal, host) {
             return true;
         }
         let (acls, host) = (security.acls(), canonical_host(host));
@@ -158,6 +125,13 @@ impl Authorizer {
     fn verdict(&self, found: Findings) -> bool {
         !found.is_denied && (found.is_allowed || (self.allows_everyone && !found.has_acls))
     }
+}
+
+/// A super user that the cluster lacks is the way back for a lost administrator. It counts only on the broker's own
+/// machine, so that an outdated file opens nothing to the network (security S26).
+#[mutation(OwnSuperUsersFromAnywhere => true)]
+fn is_this_machine(host: &str) -> bool {
+    ip_address(host).is_some_and(|address| address.is_loopback())
 }
 
 /// The effect of the ACLs of one resource on one request.

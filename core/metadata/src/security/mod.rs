@@ -12,13 +12,14 @@ mod sorted;
 mod state;
 
 pub use self::acls::Acls;
-pub use self::authorizer::{Authorizer, AuthorizerClass, super_users};
+pub use self::authorizer::Authorizer;
 pub use self::change::{DecoySecret, SecurityChange};
 pub use self::command::{QuotaChange, SecurityCommand, SecurityResult, UserChange};
 pub use self::credential::{Credential, InitialUsers, UserCredential, check_user_name};
 pub use self::host::{canonical_host, ip_address};
 pub use self::quotas::{Quota, Rate};
 pub use self::state::Security;
+pub use crate::config::access::{AuthorizerClass, super_users};
 
 /// The most ACLs, filters, users or quota entities in one request. Kafka has the same limit.
 pub const MAX_ITEMS: usize = 10_000;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use millrace_ask::Brokers;
 use millrace_client::core::raw::Target;
 use millrace_metadata::adoption::{AdoptionCommand, FenceAcl};
-use millrace_metadata::security::{Authorizer, Quota, canonical_host, super_users};
+use millrace_metadata::security::{Quota, canonical_host};
 use millrace_metadata::{Image, Topic, is_internal};
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::quota::EntityName;
@@ -99,9 +99,9 @@ pub(crate) const LOCK_OUT: &str = "the source's ACLs of the cluster could lock y
 
 /// Whether one of the source's `acls` would be the first on this cluster, which is open to its operator until then.
 pub(crate) fn would_lock_out<'a>(image: &'a Image, mut acls: impl Iterator<Item = &'a Acl>) -> bool {
-    let (config, is_of_cluster) = (&image.local().config, |acl: &Acl| acl.resource_type == ResourceType::Cluster);
-    Authorizer::of(config).is_enabled()
-        && super_users(config).is_empty()
+    let is_of_cluster = |acl: &Acl| acl.resource_type == ResourceType::Cluster;
+    image.authorizer().is_enabled()
+        && image.authorizer().super_users().is_empty()
         && acls.any(is_of_cluster)
         && !image.security().acls().iter().any(is_of_cluster)
 }

@@ -9,7 +9,6 @@ use millrace_metadata::config::{
     ALLOW_EVERYONE_IF_NO_ACL_FOUND, LISTENER_SECURITY_PROTOCOL_MAP, LISTENERS, SASL_ENABLED_MECHANISMS,
     SSL_CLIENT_AUTH, SUPER_USERS,
 };
-use millrace_metadata::security::{Authorizer, super_users};
 use millrace_types::acl::{ANY_USER, Acl, Permission, ResourceType};
 
 use super::checks::CheckResults;
@@ -51,7 +50,7 @@ pub(crate) async fn look(
     let theirs = || acls.iter().flatten().flatten().filter(|acl| !fences.contains(acl));
     let follows = followed_acls(scope);
     let allowed = theirs().filter(|acl| acl.permission == Permission::Allow && follows(acl));
-    let is_enforced = Authorizer::of(&image.local().config).is_enabled();
+    let is_enforced = image.authorizer().is_enabled();
     for name in outsiders(image, allowed).filter(|name| !missing_users.contains(name)) {
         // A certificate or a token can have any name, so nothing proves that this one cannot log in.
         let is_sure = is_enforced && !name.contains('=') && !has_outside_logins(image);
@@ -65,7 +64,7 @@ pub(crate) async fn look(
         }),
         acls => acls.is_some(),
     };
-    if is_open && is_enforced && !image.local().config.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND) {
+    if is_open && is_enforced && !image.authorizer().allows_everyone() {
         let both = || theirs().chain(image.security().acls().iter());
         let (of_topic, of_group) = (has_acl(both(), ResourceType::Topic), has_acl(both(), ResourceType::Group));
         checks.add(
@@ -109,7 +108,7 @@ pub(crate) fn against_fence(config: Option<&Config>, has_authorizer: bool) -> Op
 fn outsiders<'a>(image: &Image, acls: impl Iterator<Item = &'a Acl>) -> impl Iterator<Item = String> {
     let mut names: BTreeSet<&str> = acls.map(|acl| acl.principal.as_str()).collect();
     names.retain(|name| ![ANY_USER, "User:ANONYMOUS"].contains(name));
-    super_users(&image.local().config).iter().for_each(|name| _ = names.remove(name.as_str()));
+    image.authorizer().super_users().iter().for_each(|name| _ = names.remove(name.as_str()));
     let mut names: BTreeSet<String> =
         names.into_iter().map(|name| name.trim_start_matches("User:").to_owned()).collect();
     image.security().credentials().for_each(|known| _ = names.remove(known.name.as_str()));

@@ -7,6 +7,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
@@ -16,7 +17,6 @@ use uuid::Uuid;
 use super::{Context, lookup};
 use crate::audit::Decision;
 use crate::connection_state::Viewer;
-use crate::settings::Settings;
 
 /// The most refusals that one request writes to the audit log. Any client can cause them, so the limit is low.
 const MAX_REFUSALS: usize = 16;
@@ -68,14 +68,14 @@ pub(crate) struct Checks {
 
 /// A client's permissions in one metadata image. A handler keeps them to filter the answers of other cores, so that the
 /// whole request is decided by the same ACLs.
-pub(super) struct Permissions(Option<(Arc<Settings>, Arc<Image>, Viewer)>);
+pub(super) struct Permissions(Option<(Arc<Image>, Viewer)>);
 
 impl Permissions {
     /// Whether the operation is allowed. Nothing is written to the audit log.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.0.as_ref().is_none_or(|(settings, image, Viewer { principal, host })| {
-            decide(settings, image, principal, host, operation, resource)
-        })
+        self.0
+            .as_ref()
+            .is_none_or(|(image, Viewer { principal, host })| decide(image, principal, host, operation, resource))
     }
 
     /// Whether the client may learn that the topic `name` exists.
@@ -85,16 +85,9 @@ impl Permissions {
 }
 
 #[mutation(AllowEverything => true)]
-fn decide(
-    settings: &Settings,
-    image: &Image,
-    principal: &Principal,
-    host: &str,
-    operation: Operation,
-    resource: Resource<'_>,
-) -> bool {
+fn decide(image: &Image, principal: &Principal, host: &str, operation: Operation, resource: Resource<'_>) -> bool {
     let (kind, name) = resource.parts();
-    settings.authorizer.allows(image.security(), principal, host, operation, kind, name)
+    image.authorizer().allows(image.security(), principal, host, operation, kind, name)
 }
 
 /// Whether the audit log records an operation even if it is allowed.
@@ -104,11 +97,20 @@ const fn is_administrative(operation: Operation) -> bool {
 }
 
 impl Context<'_> {
-    /// Returns the cluster metadata. While ACLs are on, it is the image from which the permissions are decided. With a
-    /// newer image, a topic could be seen before the DENY that was written ahead of its creation (security S14).
+    /// Returns the cluster metadata. It is the image from which the permissions are decided. With a newer
+    /// image, a topic could be seen before the DENY that was written ahead of its creation (security S14).
     #[mutation(TopicsNewerThanAcls => self.directory.image())]
     pub(super) fn image(&self) -> Arc<Image> {
-        if self.settings.authorizer.is_enabled() { Arc::clone(self.deciding_image()) } else { self.directory.image() }
+        Arc::clone(self.deciding_image())
+    }
+
+    pub(super) fn authorizer(&self) -> &Authorizer {
+        self.deciding_image().authorizer()
+    }
+
+    /// Whether the broker has no metadata yet. It then cannot know if its cluster has ACLs on (security S26).
+    pub(super) fn lacks_metadata(&self) -> bool {
+        self.deciding_image().cluster_id().is_empty()
     }
 
     fn deciding_image(&self) -> &Arc<Image> {
@@ -118,7 +120,7 @@ impl Context<'_> {
     /// Whether the client may perform the operation. A refusal is audited, and so is an administrative operation.
     #[inline]
     pub(super) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
-        let allowed = !self.settings.authorizer.is_enabled() || self.decide_cached(operation, resource);
+        let allowed = !self.authorizer().is_enabled() || self.decide_cached(operation, resource);
         if !allowed || is_administrative(operation) {
             self.record(allowed, operation, resource);
         }
@@ -142,29 +144,27 @@ impl Context<'_> {
     /// Whether the operation is allowed. Nothing is audited or cached, so this suits the filtering of long lists.
     pub(super) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let (principal, host) = (&self.connection.principal, &*self.connection.origin.client_host);
-        !self.settings.authorizer.is_enabled()
-            || decide(self.settings, self.deciding_image(), principal, host, operation, resource)
+        !self.authorizer().is_enabled() || decide(self.deciding_image(), principal, host, operation, resource)
     }
 
     /// Whether the client may write to at least one topic, which need not exist.
     pub(super) fn may_write_somewhere(&self) -> bool {
         let (principal, host) = (&self.connection.principal, &self.connection.origin.client_host);
         let security = self.deciding_image().security();
-        self.settings.authorizer.allows_any(security, principal, host, Operation::Write, ResourceType::Topic)
+        self.authorizer().allows_any(security, principal, host, Operation::Write, ResourceType::Topic)
     }
 
     /// Returns the client's permissions, for use after the handler has returned.
     pub(super) fn rights(&self) -> Permissions {
-        Permissions(self.viewer().map(|viewer| (Arc::clone(&self.shared.settings), self.image(), viewer)))
+        Permissions(self.viewer().map(|viewer| (self.image(), viewer)))
     }
 
     /// Returns the identity that determines what the client sees, or `None` if it may do everything.
     #[mutation(ShareAcrossPrincipals => None)]
     pub(super) fn viewer(&self) -> Option<Viewer> {
-        (!self.settings.authorizer.allows_everything(&self.connection.principal)).then(|| Viewer {
-            principal: self.connection.principal.clone(),
-            host: Arc::clone(&self.connection.origin.client_host),
-        })
+        let (principal, host) = (&self.connection.principal, &self.connection.origin.client_host);
+        (!self.authorizer().allows_everything(principal, host))
+            .then(|| Viewer { principal: principal.clone(), host: Arc::clone(host) })
     }
 
     /// Returns the topic `name`, if the client may perform the operation on it.
@@ -195,16 +195,16 @@ impl Context<'_> {
     /// Audits the refusals among `resources`. It serves handlers whose response may come from a worker thread or from
     /// the response cache, where nothing can be audited.
     pub(super) fn audit_refusals<'r>(&mut self, operation: Operation, resources: impl Iterator<Item = Resource<'r>>) {
-        if self.settings.authorizer.is_enabled() {
+        if self.authorizer().is_enabled() {
             resources.take(super::answer::LARGE_RESPONSE_ITEMS).for_each(|resource| _ = self.may(operation, resource));
         }
     }
 
     fn decide_cached(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
         let image = self.checks.image.get_or_init(|| self.directory.image());
-        let (settings, connection) = (self.settings, &mut *self.connection);
+        let connection = &mut *self.connection;
         let (principal, host) = (&connection.principal, &*connection.origin.client_host);
-        let decide = || decide(settings, image, principal, host, operation, resource);
+        let decide = || decide(image, principal, host, operation, resource);
         let (kind, name) = resource.parts();
         connection.decisions.get_or_decide(image.epoch(), principal, operation, kind, name, decide)
     }

@@ -1,6 +1,6 @@
 //! A request that waits for one command of the metadata core.
 
-use millrace_metadata::{Command, CommandResult, ItemError};
+use millrace_metadata::{Command, CommandResult, DeleteTopics, ItemError};
 use millrace_types::{ErrorCode, Instant};
 
 use super::mutation_quota::Charges;
@@ -22,7 +22,21 @@ pub(super) fn send(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
 pub(super) type Continue = Box<dyn FnOnce(&mut Context<'_>, CommandResult) -> Result<Step, WireError> + Send>;
 
 /// Like [`send`], for a request that has further steps after the command.
-pub(super) fn then(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
+pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Continue) -> Step {
+    if !cx.lacks_metadata() {
+        return submit(cx, command, timeout_ms, finish);
+    }
+    // The permission was checked without the cluster's ACLs. A command that changes nothing waits for the metadata, and
+    // a client that those restrict has to ask again.
+    let next: Continue = Box::new(move |cx, result| match result {
+        CommandResult::Failed(_) => finish(cx, result),
+        _ if cx.lacks_metadata() || cx.viewer().is_some() => finish(cx, failed(ErrorCode::RequestTimedOut)),
+        _ => Ok(submit(cx, command, timeout_ms, finish)),
+    });
+    submit(cx, Command::DeleteTopics(DeleteTopics::default()), timeout_ms, next)
+}
+
+fn submit(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
     let charges = Charges::of(cx, &mut command);
     let is_audited = matches!(command, Command::Security(_));
     let token = cx.call(Call::Metadata(command));

@@ -11,7 +11,6 @@ use millrace_metadata::config::{
     SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
     SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS,
 };
-use millrace_metadata::security::Authorizer;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
 
@@ -21,13 +20,11 @@ pub(crate) struct ImageCatalog {
     image: Arc<Image>,
     /// The sorted topic names. Only subscriptions by pattern need them, so they are collected on first use.
     names: OnceLock<Arc<[Arc<str>]>>,
-    /// Only subscriptions by pattern need the authorizer too.
-    authorizer: OnceLock<Authorizer>,
 }
 
 impl ImageCatalog {
     pub(crate) const fn new(image: Arc<Image>) -> Self {
-        Self { image, names: OnceLock::new(), authorizer: OnceLock::new() }
+        Self { image, names: OnceLock::new() }
     }
 }
 
@@ -66,7 +63,7 @@ impl Catalog for ImageCatalog {
     }
 
     fn may_describe(&self, principal: &Principal, host: &str, name: &str) -> bool {
-        let authorizer = self.authorizer.get_or_init(|| Authorizer::of(&self.image.local().config));
+        let authorizer = self.image.authorizer();
         authorizer.allows(self.image.security(), principal, host, Operation::Describe, ResourceType::Topic, name)
     }
 

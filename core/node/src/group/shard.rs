@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
@@ -10,6 +11,7 @@ use millrace_coordinator::{
     Catalog, CheckpointCursor, DelayCapacity, FetchOffsets, GroupConfig, GroupRequest, GroupResponse, GroupShard,
     Outcome, WriteResult,
 };
+use millrace_metadata::config::OFFSETS_RETENTION_MINUTES;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_mutation::mutation;
@@ -48,11 +50,16 @@ impl GroupCoordinator {
     pub fn set_image(&mut self, image: Arc<Image>) {
         self.may_probe = image.membership().supports(Feature::LeadershipProbes);
         let version = image.epoch().cast_signed();
-        let ((_, catalog), shard) = self.config_and_shard();
+        let ((config, catalog), shard) = self.config_and_shard();
         catalog.take_if(|catalog| catalog.version() != version);
-        let catalog = catalog.get_or_insert_with(|| Arc::new(ImageCatalog::new(image)));
+        let catalog = catalog.get_or_insert_with(|| {
+            let minutes = image.layers().get(OFFSETS_RETENTION_MINUTES).unsigned_abs();
+            config.offsets_retention = Duration::from_secs(60 * minutes);
+            Arc::new(ImageCatalog::new(image))
+        });
         if let Some(shard) = shard.filter(|shard| shard.catalog_version() != version) {
             shard.set_catalog(Arc::clone(catalog));
+            shard.set_offsets_retention(config.offsets_retention);
         }
     }
 

@@ -69,7 +69,7 @@ fn compose(
     let view = front.directory.partition(&partition).filter(|view| view.leader_epoch().is_some());
     let (view, topic) = view.zip(image.topic_by_id(partition.topic)).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let answer = |dead_letters: DeadLetters| Answer::Routed(RoutedAnswer::Data(dead_letters.encode()));
-    let envelope = match Envelope::new(&image, &front.settings.authorizer, group, topic, partition.partition) {
+    let envelope = match Envelope::new(&image, group, topic, partition.partition) {
         Ok(envelope) => envelope,
         Err(obstacle) => {
             let problem = Some(overcome(obstacle, host).into());

@@ -199,6 +199,7 @@ impl MetadataCore {
     fn serve(&mut self, out: &mut Vec<MetadataEffect>) {
         out.push(MetadataEffect::Publish(Arc::clone(&self.image)));
         if !std::mem::replace(&mut self.serving, true) {
+            news::log_imposed_switches(&self.image);
             let mut created = Vec::new();
             replicas::create_all(&self.image, self.broker, &mut created);
             self.retiring.start(&self.image, self.broker, out);

@@ -2,8 +2,8 @@
 
 use millrace_metadata::Image;
 
-/// Logs three kinds of change from `before` to `after`: different acceptors (the brokers that vote in the metadata
-/// log), removed brokers, and a higher feature level.
+/// Logs four kinds of change from `before` to `after`: different acceptors (the brokers that vote in the metadata
+/// log), removed brokers, a higher feature level, and other safety switches.
 pub(super) fn log(before: &Image, after: &Image) {
     let acceptors = |image: &Image| image.acceptors().iter().map(|acceptor| acceptor.broker.0).collect::<Vec<_>>();
     if acceptors(before) != acceptors(after) {
@@ -15,5 +15,23 @@ pub(super) fn log(before: &Image, after: &Image) {
     let level = after.membership().feature_level;
     if before.membership().feature_level < level {
         tracing::info!(level, "the feature level is finalized; earlier releases cannot run in this cluster");
+    }
+    let switches = &after.membership().switches;
+    if before.membership().switches != *switches {
+        tracing::info!(?switches, "the safety switches of the cluster have changed");
+        log_imposed_switches(after);
+    }
+}
+
+/// Warns of the cluster's values that apply in place of this broker's own.
+pub(super) fn log_imposed_switches(image: &Image) {
+    let applied = image.imposed_switches().join(" ");
+    if !applied.is_empty() {
+        tracing::warn!(
+            applied,
+            "the cluster's safety switches apply in place of this broker's configuration. To change one, set its new \
+             value on all brokers, such as authorizer.class.name=none or schema.registry.enable=false: removing a line \
+             is not enough"
+        );
     }
 }

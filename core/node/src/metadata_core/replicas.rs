@@ -42,6 +42,7 @@ pub(super) fn follow(
     let mut everything = before.membership().feature_level != after.membership().feature_level;
     // Adopted topics keep their tombstones while there is a link (rule E15).
     everything |= before.link().is_some() != after.link().is_some();
+    everything |= before.membership().switches != after.membership().switches;
     let mut moved = BTreeSet::new();
     for change in entries.iter().flat_map(|entry| &entry.changes) {
         match change {

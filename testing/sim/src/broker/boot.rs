@@ -151,7 +151,7 @@ fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) ->
         role: if is_witness { BrokerRole::Witness } else { BrokerRole::Data },
         peer: start.has_dynamic_membership().then(|| start.peer.clone()),
         feature_level: start.release_level,
-        policy: [].into(),
+        policy: start.security.map(|_| start.config.policy()).unwrap_or_default(),
     }
 }
 

@@ -90,7 +90,7 @@ impl World {
         let others: Vec<BrokerId> =
             self.members().map(|other| other.broker).filter(|id| *id != own && id.0 >= 0).collect();
         let rng = self.rng.split();
-        let config = config(&self.options, self.brokers[at].broker);
+        let config = self.with_other_file(at, number, config(&self.options, self.brokers[at].broker));
         let machine = &mut self.brokers[at];
         for other in others {
             *machine.missed_starts.entry(other).or_default() += 1;

@@ -1,10 +1,13 @@
 //! The parts of a run that only security needs: its clients, their logins, and the reports of its checkers.
 
+use std::sync::Arc;
+
 use millrace_metadata::Image;
+use millrace_metadata::config::{ALLOW_EVERYONE_IF_NO_ACL_FOUND, AUTHORIZER_CLASS_NAME, BrokerConfig, SUPER_USERS};
 
 use super::World;
 use super::machine::Duty;
-use crate::accounts::WORKER;
+use crate::accounts::{ADMIN, GUEST, WORKER};
 use crate::observed::Guarded;
 use crate::workload::{Client, Role, SecurityAdmin, Visitor, is_set_up};
 
@@ -16,6 +19,26 @@ impl World {
         if let Err(error) = client.wire().log_in_core(WORKER, own.mechanism, entropy) {
             self.history.violated("simulator", format!("a client cannot log in: {error}"));
         }
+    }
+
+    /// Returns the configuration of process `number` on machine `at`. Once the cluster has ACLs on, most starts have
+    /// another file than the `usual` one. The choice follows from the number, since a draw would change all later ones.
+    pub(super) fn with_other_file(&self, at: usize, number: u64, usual: BrokerConfig) -> BrokerConfig {
+        let [class, everyone, users] =
+            [AUTHORIZER_CLASS_NAME.name, ALLOW_EVERYONE_IF_NO_ACL_FOUND.name, SUPER_USERS.name];
+        let has_acls = |image: &&Arc<Image>| image.membership().switches.contains_key(class);
+        let Some(image) = self.brokers[at].image.as_ref().filter(has_acls) else { return usual };
+        // A majority could change the switches on purpose.
+        let is_minority = at == 0 && image.brokers().len() > 1 && self.options.membership.is_none();
+        let more_users = format!("{};{GUEST}", ADMIN.user);
+        let own = match number % 4 {
+            0 => return usual,
+            1 if is_minority => vec![(class, "none")],
+            2 if is_minority => vec![(class, "standard"), (everyone, "true"), (users, more_users.as_str())],
+            _ => Vec::new(),
+        };
+        let rest = usual.iter().filter(|(key, _)| ![class, everyone, users].contains(key));
+        BrokerConfig::new(rest.chain(own)).unwrap_or_else(|error| panic!("the other file is wrong: {error:?}"))
     }
 
     pub(super) fn seat_security_admin(&mut self) {

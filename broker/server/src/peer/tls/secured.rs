@@ -90,8 +90,8 @@ impl PeerTls {
         self.0.mode
     }
 
-    pub(crate) fn relays_everything(&self) -> bool {
-        relays_everything(self.0.mode, self.0.has_login_or_acls)
+    pub(crate) fn relays_everything(&self, has_acls: bool) -> bool {
+        relays_everything(self.0.mode, self.0.has_login_or_acls || has_acls)
     }
 
     /// Returns the current cluster keys; `None` in the mode `off`.

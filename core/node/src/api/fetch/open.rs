@@ -172,7 +172,7 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
 /// its client would not learn otherwise that it has lost the permission to read them.
 #[mutation(TrustIdlePartitions)]
 fn follow_acls(cx: &Context<'_>, session: &mut FetchSession) {
-    if cx.settings.authorizer.is_enabled() {
+    if cx.authorizer().is_enabled() {
         session.check_again_unless(cx.image().epoch());
     }
 }

@@ -70,7 +70,7 @@ impl Validation {
             return Some((batch, PartitionResult::of_records(faults)));
         }
         if !image.defaults().schema_registry {
-            let why = "the topic validates schemas, but its leader lacks schema.registry.enable=true";
+            let why = "the topic validates schemas, but the registry is off: set schema.registry.enable=true";
             return Some((batch, Some(PartitionResult::explained(ErrorCode::PolicyViolation, why))));
         }
         let token = cx.out.token();

@@ -45,8 +45,7 @@ impl Fixture {
 
     fn envelope(&self) -> Result<Envelope, String> {
         let image = self.world.shared.directory.image();
-        let result =
-            Envelope::new(&image, &self.world.shared.settings.authorizer, "g".into(), image.topic("t").unwrap(), 1);
+        let result = Envelope::new(&image, "g".into(), image.topic("t").unwrap(), 1);
         result.map_err(|(DeadLetterError::Refused(text) | DeadLetterError::Missing(text))| text)
     }
 }

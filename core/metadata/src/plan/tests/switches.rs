@@ -1,0 +1,187 @@
+//! Tests of the safety switches, with brokers that start with different files.
+
+use millrace_types::Principal;
+use millrace_types::acl::{Operation, Permission};
+
+use super::tiering::{reloaded, set};
+use super::*;
+use crate::config::switches::{SWITCHES, Safer};
+use crate::config::{BrokerConfig, describe_broker};
+use crate::membership::{FEATURE_LEVEL, Feature, MembershipChange, MembershipCommand};
+use crate::mutation::{Mutation, assert_noticed};
+use crate::security::SecurityCommand;
+use crate::security::tests::acl;
+use crate::{Broker, Change, DeleteTopics, Entry, LocalState, SCHEMAS, TopicRef};
+
+const PAGE: &str = include_str!("../../../../../docs/operating/safety_switches.md");
+const ACLS: &str = "authorizer.class.name=standard";
+
+/// Each key with a safe value and a less safe one.
+const VALUES: [[&str; 3]; 23] = [
+    ["authorizer.class.name", "standard", "none"],
+    ["allow.everyone.if.no.acl.found", "false", "true"],
+    ["super.users", "User:admin", "User:ANONYMOUS;User:admin"],
+    ["schema.registry.enable", "true", "false"],
+    ["delete.topic.enable", "false", "true"],
+    ["log.cleanup.policy", "compact", "delete"],
+    ["log.retention.ms", "-1", "1000"],
+    ["log.retention.bytes", "-1", "1000"],
+    ["log.cleaner.delete.retention.ms", "900000000", "5"],
+    ["log.cleaner.min.compaction.lag.ms", "60000", "5"],
+    ["offsets.retention.minutes", "99000", "5"],
+    ["producer.id.expiration.ms", "900000000", "5"],
+    ["min.insync.replicas", "2", "1"],
+    ["ack.policy", "isr", "quorum"],
+    ["log.flush.interval.messages", "1", "1000"],
+    ["log.flush.interval.ms", "10", "1000"],
+    ["unclean.recovery.strategy", "manual", "after:0"],
+    ["listeners", "SSL://:1", "PLAINTEXT://:1"],
+    ["admin.security.protocol", "SASL_SSL", "PLAINTEXT"],
+    ["audit.log.file", "audit.log", "other.log"],
+    ["cluster.key.file", "cluster.key", "other.key"],
+    ["peer.tls", "require", "off"],
+    ["remote.store.url", "s3://bucket", "s3://other"],
+];
+
+/// Registers broker `id` with the settings in `file`, and returns the metadata as it reads them from a snapshot.
+fn start(cluster: &mut Cluster, id: i32, file: &str) -> Image {
+    let config = BrokerConfig::new(file.split(' ').filter_map(|pair| pair.split_once('='))).unwrap();
+    let broker = Broker { feature_level: FEATURE_LEVEL, policy: config.policy(), ..crate::image::tests::broker(id) };
+    assert_eq!(cluster.run(Command::RegisterBroker(broker)), CommandResult::Registered);
+    reloaded(&cluster.image, LocalState { broker: Some(BrokerId(id)), config, ..LocalState::default() })
+}
+
+/// A cluster of 0.1.3 whose brokers have been upgraded, all with `file`.
+fn upgraded(brokers: i32, file: &str) -> Cluster {
+    let mut cluster = Cluster::new(brokers, &[]);
+    let level = MembershipChange::SetFeature(Feature::ClusterSwitches.level() - 1);
+    apply(&mut cluster.image, &Entry::new(vec![Change::Membership(level)])).unwrap();
+    for id in 1..=brokers {
+        start(&mut cluster, id, file);
+    }
+    cluster
+}
+
+fn finalized(brokers: i32, file: &str) -> Cluster {
+    let mut cluster = upgraded(brokers, file);
+    cluster.run(Command::Membership(MembershipCommand::Finalize));
+    cluster
+}
+
+fn is_super(image: &Image, user: &str, host: &str) -> bool {
+    image.authorizer().allows_everything(&Principal::user(user), host)
+}
+
+#[test]
+fn one_broker_with_another_file_changes_no_switch() {
+    assert!(SWITCHES.iter().map(|switch| switch.key.name).eq(VALUES.map(|row| row[0])));
+    for (switch, [key, safe, other]) in SWITCHES.iter().zip(VALUES) {
+        assert!(PAGE.contains(&format!("`{key}`")), "the manual lacks {key}");
+        // The last value of a key counts.
+        let [safe_file, other_file] = [safe, other].map(|value| format!("{ACLS} {key}={value}"));
+        let applied = |cluster: &mut Cluster, id, file: &str| {
+            let image = start(cluster, id, file);
+            let value = image.layers().broker_value(switch.key);
+            let described = describe_broker(&image.layers()).into_iter().find(|row| row.key.name == key).unwrap();
+            assert!(switch.key.sensitive || described.value == value, "{key}");
+            value.unwrap_or_default()
+        };
+        let mut cluster = finalized(3, &safe_file);
+        if switch.safer == Safer::Own {
+            assert_eq!(applied(&mut cluster, 3, &other_file), other, "{key}");
+            assert!(!cluster.image.broker(BrokerId(3)).unwrap().policy.contains_key(key), "{key} is registered");
+            continue;
+        }
+        for (id, file) in [(3, ""), (4, ""), (4, &*other_file), (3, &*other_file), (2, &*other_file)] {
+            assert_eq!(applied(&mut cluster, id, file), safe, "{key} on broker {id} with {file:?}");
+        }
+        let differs = |id| cluster.image.overridden_switches(cluster.image.broker(BrokerId(id)).unwrap());
+        assert!(differs(1).is_empty() && differs(2).contains(&key), "{key}");
+        assert_eq!(applied(&mut cluster, 1, &other_file), other, "all brokers change {key}");
+
+        let mut single = finalized(1, &safe_file);
+        assert_eq!(applied(&mut single, 1, ""), safe, "a single broker has lost {key}");
+        assert_eq!(applied(&mut single, 1, &other_file), other, "a single broker changes {key}");
+
+        let mut cluster = upgraded(1, &safe_file);
+        assert_eq!(applied(&mut cluster, 1, &other_file), other, "{key} before the finalization");
+        assert!(cluster.image.membership().switches.is_empty(), "0.1.3 cannot read {key}");
+    }
+}
+
+#[test]
+fn topics_and_requests_follow_the_switches() {
+    let mut cluster = finalized(3, "log.retention.hours=720 schema.registry.listener=:8081");
+    cluster.create_one(topic("t", 1, 3)).unwrap();
+    cluster.run(Command::EnsureInternalTopic { name: SCHEMAS.to_owned() });
+    cluster.image = start(&mut cluster, 3, "");
+    assert_eq!(cluster.image.topic("t").unwrap().settings.retention_ms, 720 * 3_600_000);
+    assert_eq!(cluster.image.imposed_switches(), ["schema.registry.enable=true", "log.retention.ms=2592000000"]);
+    cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(SCHEMAS.to_owned())] }));
+    assert!(cluster.image.topic(SCHEMAS).is_some());
+    assert_eq!(set(&mut cluster, "", "log.retention.ms=5"), Ok(()));
+    assert_eq!(cluster.image.topic("t").unwrap().settings.retention_ms, 5, "a setting at run time comes first");
+}
+
+#[test]
+fn a_rolling_restart_secures_a_cluster_without_a_lock_out() {
+    let mut cluster = finalized(3, "");
+    let mut files = [""; 3].map(str::to_owned);
+    for users in ["admin;ANONYMOUS", "admin"] {
+        for restarted in 0..3 {
+            files[restarted] = format!("{ACLS} super.users={users}");
+            for (id, file) in (1..).zip(&files) {
+                let image = start(&mut cluster, id, file);
+                assert!(is_super(&image, "admin", "10.0.0.9"), "{files:?}");
+                assert!(users == "admin" || is_super(&image, "ANONYMOUS", "10.0.0.9"), "{files:?}");
+            }
+        }
+    }
+    assert!(!is_super(&start(&mut cluster, 2, ""), "ANONYMOUS", "127.0.0.1"));
+}
+
+#[test]
+fn a_lost_administrator_returns_only_on_the_machine_of_a_broker() {
+    let mut cluster = finalized(3, &format!("{ACLS} super.users=admin"));
+    let image = start(&mut cluster, 1, &format!("{ACLS} super.users=ANONYMOUS"));
+    let hosts = ["127.0.0.1", "::1", "10.0.0.9"];
+    assert_eq!(hosts.map(|host| is_super(&image, "ANONYMOUS", host)), [true, true, false]);
+
+    let mut single = finalized(1, ACLS);
+    assert!(is_super(&start(&mut single, 1, &format!("{ACLS} super.users=ANONYMOUS")), "ANONYMOUS", "10.0.0.9"));
+    assert!(!is_super(&start(&mut single, 1, ACLS), "ANONYMOUS", "127.0.0.1"), "removing the line revokes");
+}
+
+#[test]
+fn one_broker_switches_acls_on_only_once_an_acl_exists() {
+    let mut cluster = finalized(3, "");
+    start(&mut cluster, 3, ACLS);
+    let missing = |cluster: &Cluster, id| cluster.image.missing_switches(cluster.image.broker(BrokerId(id)).unwrap());
+    assert!(!cluster.image.authorizer().is_enabled());
+    assert_eq!((missing(&cluster, 1), missing(&cluster, 3)), (vec!["authorizer.class.name"], vec![]));
+    let denial = acl(Permission::Deny, "User:*", Operation::All, "t");
+    cluster.run(Command::Security(SecurityCommand::CreateAcls(vec![denial])));
+    assert!(cluster.image.authorizer().is_enabled() && missing(&cluster, 1).is_empty());
+}
+
+#[test]
+fn the_removal_of_the_last_broker_that_objects_switches_off() {
+    let mut cluster = finalized(3, &format!("{ACLS} super.users=admin"));
+    for id in [1, 2] {
+        assert!(start(&mut cluster, id, "authorizer.class.name=none").authorizer().is_enabled());
+    }
+    cluster.run(Command::Membership(MembershipCommand::Forget(BrokerId(3))));
+    assert!(cluster.image.membership().switches.is_empty(), "the super users end with the ACLs");
+}
+
+#[test]
+fn a_broken_rule_of_the_switches_is_noticed() {
+    assert_noticed(
+        "plan/tests/switches.rs: a_broken_rule_of_the_switches_is_noticed",
+        &[
+            (Mutation::IgnoreClusterSwitches, one_broker_with_another_file_changes_no_switch),
+            (Mutation::LoosenAgainstDissent, one_broker_with_another_file_changes_no_switch),
+            (Mutation::OwnSuperUsersFromAnywhere, a_lost_administrator_returns_only_on_the_machine_of_a_broker),
+        ],
+    );
+}
