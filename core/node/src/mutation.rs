@@ -77,6 +77,8 @@ pub enum Mutation {
     ShareAcrossPrincipals,
     /// Security S14: a request takes its topics from a newer metadata image than its ACLs.
     TopicsNewerThanAcls,
+    /// Conditional appends C1: a leader whose metadata may be outdated ignores the conditions of a batch.
+    IgnoreConditionsWhileCutOff,
     /// Security S16: a connection over its quota goes on reading requests.
     NeverMute,
     /// Security S16: a fetch that has waited as it was told can again get no records.

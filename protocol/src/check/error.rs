@@ -102,6 +102,9 @@ pub enum BatchError {
     /// The records name more schemas than a topic validates at once.
     #[error("the records of a batch name more than {} schemas", super::NamedSchemas::MAX)]
     TooManySchemas,
+    /// A record has a condition, and the leader cannot tell whether the topic checks conditions by now.
+    #[error("the leader's metadata may be outdated, so it cannot tell whether the topic has conditional.append.enable")]
+    UndecidedCondition,
 }
 
 impl BatchError {
@@ -131,6 +134,8 @@ impl BatchError {
             }
             Self::Timestamp { .. } | Self::TimestampType => ErrorCode::InvalidTimestamp,
             Self::CodecNotAllowed => ErrorCode::UnsupportedCompressionType,
+            // All clients retry after this error, and know that nothing was written.
+            Self::UndecidedCondition => ErrorCode::NotEnoughReplicas,
             Self::Empty
             | Self::Truncated { .. }
             | Self::Header(_)

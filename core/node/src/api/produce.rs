@@ -17,7 +17,9 @@ use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::{ApiKey, ProduceRequest};
 use millrace_coordinator::DelayCapacity;
 use millrace_metadata::config::{Compression, TimestampType as TopicTimestampType};
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic, kinds};
+use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, BatchLimits, CheckJob, Codec, Levels, TimestampType, conditional};
 use millrace_replica::{Acks, MAX_BATCH};
 use millrace_types::acl::Operation;
@@ -66,6 +68,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         _ => Instant::NEVER,
     };
     let image = cx.image();
+    let may_be_outdated = may_be_outdated(cx, &image);
     let verifier = Verifier::new(request.transactional_id.as_ref().map(|id| id.as_str()));
     let mut producing = PendingProduce::new(acks == Ok(Acks::None), verifier);
     let id = request.transactional_id.as_ref();
@@ -83,7 +86,13 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
             let target = found.and_then(|topic| {
                 let is_of_registry = image.defaults().is_of_registry(&topic.name);
-                Ok(Target { acks: acks?, deadline, topic: writable(cx, &image, topic)?, is_of_registry })
+                Ok(Target {
+                    acks: acks?,
+                    deadline,
+                    topic: writable(cx, &image, topic)?,
+                    is_of_registry,
+                    may_be_outdated,
+                })
             });
             let number = data.index;
             match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
@@ -101,6 +110,20 @@ struct Target<'a> {
     deadline: Instant,
     topic: &'a Topic,
     is_of_registry: bool,
+    may_be_outdated: bool,
+}
+
+/// Whether the cluster may have decided settings that do not reach this broker: its start is not registered yet, its
+/// metadata log has stopped, or it reaches no majority of the acceptors. It must then not ignore conditions.
+#[mutation(IgnoreConditionsWhileCutOff => false)]
+fn may_be_outdated(cx: &Context<'_>, image: &Image) -> bool {
+    let (me, acceptors) = (cx.settings.broker_id, image.acceptors());
+    if !image.membership().supports(Feature::ClusterSwitches) || acceptors.iter().all(|one| one.broker == me) {
+        return false;
+    }
+    image.broker(me).is_none_or(|own| own.incarnation != cx.settings.incarnation)
+        || cx.directory.observed().halt().is_some()
+        || 2 * acceptors.iter().filter(|one| cx.directory.is_reachable(one.broker)).count() <= acceptors.len()
 }
 
 /// Refuses the kinds of topics to which this client may not write. [`accept`] refuses a mirror, once the leader is known.
@@ -146,6 +169,8 @@ fn accept(
     }
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let check = CheckJob::new(records, limits(target.topic, cx.version), cx.now.wall);
+    let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();
+    let check = if is_undecided { check.refusing_conditions() } else { check };
     Ok((Append { partition, acks: target.acks, deadline: target.deadline, at }, check))
 }
 

@@ -34,6 +34,7 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::TrustIdlePartitions, NODE_TESTS),
     (Node::ShareAcrossPrincipals, NODE_TESTS),
     (Node::TopicsNewerThanAcls, NODE_TESTS),
+    (Node::IgnoreConditionsWhileCutOff, NODE_TESTS),
     (Node::NeverMute, Simulator), // seed 0, muted
     (Node::FetchWithoutTurns, NODE_TESTS),
     (Node::ForgetQuotaDebt, NODE_TESTS),

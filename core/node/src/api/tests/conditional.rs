@@ -4,13 +4,15 @@ use bytes::Bytes;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
 use kafka_protocol::messages::{ListOffsetsRequest, ProduceRequest};
+use millrace_metadata::{Acceptor, Change, Entry, Image, apply};
 use millrace_protocol::conditional::{Condition, Page, Query, TAG, Unmet};
 use millrace_replica::ConnectionId;
 use millrace_replica::testing::keyed;
 use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::quota::QuotaKey;
-use millrace_types::{ErrorCode, Principal};
+use millrace_types::{BrokerId, DirectoryId, ErrorCode, Principal};
 
+use crate::mutation::{Mutation, assert_noticed};
 use crate::testing::{World, produce, topic_name};
 
 /// A broker with the topics `plain`, `events` and `store`, and a super user's connection. The store has the key `k`.
@@ -72,6 +74,25 @@ fn a_topic_without_the_setting_ignores_headers_unless_the_request_demands_it() {
         request.topic_data[0].partition_data[0].unknown_tagged_fields.insert(TAG, Bytes::new());
         assert_eq!(write(&mut world, root, 9, &request).error_code, error.code());
     }
+}
+
+fn write_while_cut_off() {
+    let (mut world, root) = fixture();
+    let mut image = Image::clone(&world.shared.directory.image());
+    let acceptors = vec![Acceptor { broker: BrokerId(2), directory: DirectoryId::from_u128(2) }];
+    apply(&mut image, &Entry::new(vec![Change::SetAcceptors { acceptors }])).unwrap();
+    world.shared.directory.publish_image(image.into());
+    let codes =
+        [("plain", "a=1, k=1 expected.offset=5"), ("plain", "k=1 unknown=1"), ("events", "k=1 expected.offset=0")]
+            .map(|(topic, records)| write(&mut world, root, 9, &put(topic, records)).error_code);
+    assert_eq!(codes, [ErrorCode::NotEnoughReplicas.code(), 0, 0]);
+}
+
+#[test]
+fn a_leader_that_may_have_missed_the_setting_ignores_no_condition() {
+    write_while_cut_off();
+    let stories: [(Mutation, fn()); 1] = [(Mutation::IgnoreConditionsWhileCutOff, write_while_cut_off)];
+    assert_noticed("a_leader_that_may_have_missed_the_setting_ignores_no_condition", &stories);
 }
 
 #[test]
