@@ -93,7 +93,13 @@ fn a_mirrored_topic_serves_reads_and_takes_changes_after_its_promotion() {
         here.json("POST", "/api/v1/adoption/plan", &json!({"addresses": [source.address.to_string()]}).to_string());
     assert!(plan["not_carried"].to_string().contains("validateFields"), "{plan}");
     send(&here, "PUT", "adoption", json!({"addresses": [source.address.to_string()]}));
-    send(&here, "POST", "adoption/recopy", json!({"topic": "_schemas", "confirm": true}));
+    let recopy = json!({"topic": "_schemas", "confirm": true});
+    let (status, refusal) = here.http("POST", "/api/v1/adoption/recopy", &recopy.to_string());
+    assert!(status == 409 && refusal.contains("1 of t-value"), "the id 1 has two schemas: {refusal}");
+    for query in ["", "?permanent=true"] {
+        assert_eq!(here.http("DELETE", &format!("/registry/subjects/t-value{query}"), "").0, 200);
+    }
+    send(&here, "POST", "adoption/recopy", recopy);
     let first = || here.json("GET", "/registry/schemas/ids/1", "").1;
     until("the source's schema", || (first()["schema"] == "\"int\"").then_some(()));
     assert_eq!(register("\"int\""), (200, json!({"id": 1, "version": 1})));

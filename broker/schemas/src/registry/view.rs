@@ -8,13 +8,13 @@ use serde_json::Value;
 
 use super::access::{Access, topic_of};
 use super::asking::{Asking, CHANGE_BYTES_MAX};
-use super::catalog::{Catalog, VALUES_MAX};
+use super::catalog::{Catalog, StoredSchema, VALUES_MAX};
 use super::error::{Code, RegistryError};
 use super::model::{Id, SchemaKey};
 use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::records::{self, Choice};
-use super::request::{Change, Query, ResponseOptions, SchemaSelector};
+use super::request::{Change, DeletedFilter, Query, ResponseOptions, SchemaSelector};
 use super::{delete, read, register, settings, survey};
 use crate::format::{Encoder, Schema, json_values};
 
@@ -113,6 +113,21 @@ impl View {
         let cx = self.asking(&|_, _| true);
         let (found, next) = survey::of_schemas(&cx, from)?;
         Ok(([if from == 0 { survey::of_settings(&cx) } else { Vec::new() }, found].concat(), next))
+    }
+
+    /// Returns the ids, each with a subject, that would name other schemas if `other` replaced this registry: it has
+    /// another text for them, or has yet to give them out.
+    #[must_use]
+    pub fn ids_contested_by(&self, other: &Self) -> Vec<(Id, String)> {
+        let is_contested = |own: &&Arc<StoredSchema>| match other.catalog.get(&own.key) {
+            Some(theirs) => theirs.definition.digest() != own.definition.digest(),
+            None => own.key.id > other.catalog.highest_id(),
+        };
+        let named = |own: &Arc<StoredSchema>| {
+            let (subject, _) = self.catalog.version_keys(&own.key, DeletedFilter::With).next()?;
+            Some((own.key.id, subject.clone()))
+        };
+        self.catalog.arrivals.values().filter(is_contested).filter_map(named).collect()
     }
 
     /// Plans the leap of the ids that must precede any change by the leader of `epoch`, if one is due.

@@ -214,6 +214,9 @@ pub fn recopy(caller: Caller, wanted: RecopyRequest) -> Reply<'static, Recopied>
         let RecopyRequest { topic, confirm } = wanted;
         caller.require(Operation::Delete, ResourceType::Topic, &topic)?;
         let change = async move |caller: &Caller| {
+            if confirm && topic == SCHEMAS {
+                super::schemas::check_recopy(caller, &*source(caller)?).await?;
+            }
             let outcome =
                 promotion::recopy(&*source(caller)?, caller, &topic, &CallerClient::new(&caller.as_broker()), confirm)
                     .await?;

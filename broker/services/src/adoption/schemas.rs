@@ -1,4 +1,5 @@
-//! Reads the `_schemas` of an adoption's source, and names the things in it that the registry would not serve.
+//! Reads the `_schemas` of an adoption's source. It names the things in it that the registry would not serve, and the
+//! ids that a copy of it would give to other schemas.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +12,8 @@ use millrace_schemas::registry::{Position, Registry};
 use tokio::sync::Mutex;
 
 use crate::caller::Caller;
+use crate::caller_client::CallerClient;
+use crate::error::{ServiceError, StatusCode};
 use crate::host::Pool;
 use crate::schema_pages::{self, PAGE_BYTES, max_bytes};
 
@@ -39,6 +42,36 @@ pub(super) async fn survey(caller: &Caller, source: &dyn Brokers) -> Vec<String>
         lines.push("the registry's HTTP API, until the brokers have schema.registry.enable=true".to_owned());
     }
     lines
+}
+
+/// Refuses to replace this registry's topic by the source's, if records with its ids would then be decoded wrongly.
+pub(super) async fn check_recopy(caller: &Caller, source: &dyn Brokers) -> Result<(), ServiceError> {
+    let is_served = caller.node.directory.image().topic(SCHEMAS).is_some_and(|topic| topic.partition_count() == 1);
+    if !is_served || !caller.has_registry() {
+        return Ok(());
+    }
+    let compare = async {
+        let _alone = caller.state::<SurveyGuard>().0.lock().await;
+        let ours = load(caller, &CallerClient::new(&caller.as_broker()), &mut |_| {}).await?.view();
+        let theirs = load(caller, source, &mut |_| {}).await?.view();
+        caller.host.work(Pool::Parser, move || ours.ids_contested_by(&theirs)).await.map_err(|error| error.to_string())
+    };
+    let text = match caller.host.within(TIME_LIMIT, compare).await.unwrap_or_else(|| Err("that takes too long".into()))
+    {
+        Ok(ids) if ids.is_empty() => return Ok(()),
+        Ok(ids) => {
+            let some: Vec<String> = ids.iter().take(10).map(|(id, subject)| format!("{id} of {subject}")).collect();
+            format!(
+                "the source gives {} of this registry's ids to other schemas, or will, such as {}. Records with them \
+                 would be decoded wrongly. Delete these records, and then these versions by `millrace schema delete \
+                 --permanent`",
+                ids.len(),
+                some.join(", ")
+            )
+        }
+        Err(cause) => format!("the ids in {SCHEMAS} cannot be compared with those of the source: {cause}"),
+    };
+    Err(ServiceError::new(StatusCode::CONFLICT, "SCHEMA_IDS_DIFFER", text))
 }
 
 async fn look(caller: &Caller, source: &dyn Brokers, add: &mut dyn FnMut(String)) -> Result<(), String> {

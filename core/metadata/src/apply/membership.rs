@@ -6,6 +6,8 @@ use millrace_types::BrokerId;
 
 use crate::image::Image;
 use crate::membership::{Ended, EndedOperation, Feature, Membership, MembershipChange, OperationKind, Removed};
+use crate::name::SCHEMAS;
+use crate::topic::Topic;
 
 /// How many removed brokers are remembered, so that their data directories can be refused. A broker that has dropped
 /// off this list could join again as an empty broker.
@@ -91,6 +93,14 @@ pub(super) fn end_drain(image: &mut Image, broker: BrokerId) {
 pub(super) fn note_finished_move(image: &mut Image, number: u64) {
     if let Some(operation) = Arc::make_mut(&mut image.membership).operations.get_mut(&number) {
         operation.moved += 1;
+    }
+}
+
+/// Remembers the deletion of `_schemas`, since records in other topics may still carry its ids.
+pub(super) fn note_deleted_schemas(image: &mut Image, deleted: &Topic) {
+    if &*deleted.name == SCHEMAS && image.membership.supports(Feature::ClusterSwitches) {
+        let next = &mut Arc::make_mut(&mut image.membership).schemas_generation;
+        *next = Some(next.unwrap_or(0).max(deleted.first_generation) + 1);
     }
 }
 

@@ -47,6 +47,9 @@ pub struct Membership {
     /// The cluster's values of the safety switches, by key.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub switches: BTreeMap<String, String>,
+    /// The first generation of the next `_schemas`, if one was deleted. Its ids then leap above those of the old one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schemas_generation: Option<u32>,
 }
 
 /// One of the new brokers that found a cluster together, as recorded by the broker that wrote the first entry.

@@ -93,19 +93,24 @@ pub(super) fn is_only_change(old: &Configs, new: &Configs) -> bool {
 }
 
 /// Lets the topics that give tokens and ids begin in the generation of the cluster's restore. The lost cluster may have
-/// had them after its last restore point, and their numbers must not repeat (rule B21).
+/// had them after its last restore point, and their numbers must not repeat (rule B21). Nor must the ids of
+/// a deleted `_schemas`.
 #[mutation(RepeatNumbersOfLostTopic => planned)]
 pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> CommandPlan {
-    let generation = image.tiering().generation;
-    if let Some(entry) = planned.entry.as_mut().filter(|_| generation > 0) {
+    let restored = image.tiering().generation;
+    let of_schemas = image.membership().schemas_generation.unwrap_or(0).clamp(restored, MAX_GENERATION.max(restored));
+    if let Some(entry) = &mut planned.entry {
         let numbered = entry.changes.iter().filter_map(|change| match change {
+            Change::CreateTopic(topic) if topic.name == SCHEMAS => Some((topic.id, of_schemas)),
             Change::CreateTopic(topic) => {
-                let has_conditions = CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides);
-                (has_conditions || topic.name == SCHEMAS).then_some(topic.id)
+                CONDITIONAL_APPEND_ENABLE.is_true_in(&topic.overrides).then_some((topic.id, restored))
             }
             _ => None,
         });
-        let raised: Vec<_> = numbered.map(|id| Change::Tiering(TieringChange::SetGeneration(id, generation))).collect();
+        let raised: Vec<_> = numbered
+            .filter(|(_, generation)| *generation > 0)
+            .map(|(id, generation)| Change::Tiering(TieringChange::SetGeneration(id, generation)))
+            .collect();
         entry.changes.extend(raised);
     }
     planned

@@ -124,6 +124,18 @@ fn topics_and_requests_follow_the_switches() {
 }
 
 #[test]
+fn each_new_topic_of_the_registry_begins_in_a_later_generation() {
+    let mut cluster = finalized(1, "");
+    for generation in 0..3 {
+        cluster.image = start(&mut cluster, 1, "schema.registry.enable=true");
+        cluster.run(Command::EnsureInternalTopic { name: SCHEMAS.to_owned() });
+        assert_eq!(cluster.image.topic(SCHEMAS).unwrap().first_generation, generation);
+        cluster.image = start(&mut cluster, 1, "schema.registry.enable=false");
+        cluster.run(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name(SCHEMAS.to_owned())] }));
+    }
+}
+
+#[test]
 fn a_rolling_restart_secures_a_cluster_without_a_lock_out() {
     let mut cluster = finalized(3, "");
     let mut files = [""; 3].map(str::to_owned);
