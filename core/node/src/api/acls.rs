@@ -16,10 +16,10 @@ use kafka_protocol::messages::{
     DescribeAclsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host};
+use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host, ip_address};
 use millrace_metadata::{CommandResult, ItemError, Outcome};
 use millrace_types::ErrorCode;
-use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType};
+use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType, WILDCARD};
 
 use super::answer::Source;
 use super::metadata_call::error_of;
@@ -96,7 +96,10 @@ fn resources(acls: &Acls, filter: &AclFilter) -> Vec<DescribeAclsResource> {
 fn create(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: CreateAclsRequest = wire::decode(body, cx.version)?;
     let admitted = admit(cx, Operation::Alter, request.creations.len());
-    let acls = request.creations.iter().map(|creation| admitted.clone().and_then(|()| read_acl(creation)));
+    let acls = request
+        .creations
+        .iter()
+        .map(|creation| admitted.clone().and_then(|()| read_acl(creation)).and_then(check_denial));
     let changes = |acl: &Acl| vec![format!("created the ACL {}", in_words(acl))];
     security_call::alter(cx, acls, SecurityCommand::CreateAcls, changes, |outcomes| {
         let result = |(code, message)| AclCreationResult::default().with_error_code(code).with_error_message(message);
@@ -154,6 +157,16 @@ fn read_acl(creation: &AclCreation) -> Outcome<Acl> {
         operation: read("operation", creation.operation, Operation::from_code)?,
         permission: read("permissionType", creation.permission_type, Permission::from_code)?,
     })
+}
+
+/// Refuses a DENY that would deny nothing. Copies and restores keep such ACLs, since they close their resources.
+fn check_denial(acl: Acl) -> Outcome<Acl> {
+    if acl.permission == Permission::Deny && acl.host.trim() != WILDCARD && ip_address(&acl.host).is_none() {
+        return Err(invalid(
+            "The host of a DENY must be * or one IP address: a host name or a range matches no client",
+        ));
+    }
+    Ok(acl)
 }
 
 fn read_filter(filter: &DeleteAclsFilter) -> Outcome<AclFilter> {

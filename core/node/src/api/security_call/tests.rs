@@ -142,6 +142,15 @@ fn without_an_authorizer_each_acl_and_filter_gets_security_disabled() {
 }
 
 #[test]
+fn a_denial_for_a_host_that_matches_no_client_is_refused() {
+    let mut admin = finalized(&[ACLS, SUPER_USER]);
+    let denials =
+        ["*", "10.0.0.1", "[::1]", "db.example", "10.0.0.0/8", ""].map(|host| acl("a", host).with_permission_type(2));
+    assert_eq!(create(&mut admin, 3, denials.to_vec()), [0, 0, 0, 42, 42, 42]);
+    assert_eq!(create(&mut admin, 3, vec![acl("a", "db.example")]), [0], "an ALLOW without effect opens nothing");
+}
+
+#[test]
 fn acls_are_created_listed_and_deleted() {
     let mut admin = finalized(&[ACLS, SUPER_USER]);
     for version in 1..=3 {
