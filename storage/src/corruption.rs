@@ -1,6 +1,7 @@
 //! Describes corruption in a log. Recovery reports it, and refused reads and appends carry it in their errors.
 
 use std::fmt;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use millrace_types::Offset;
@@ -34,6 +35,20 @@ impl fmt::Display for Corruption {
             self.flushed.saturating_sub(1),
         )
     }
+}
+
+/// The way past corrupt records, for the operator.
+pub const CORRUPTION_ADVICE: &str = "Other replicas repair them. If none has a good copy, stop the broker and run \
+    `millrace repair DIR` on its data directory.";
+
+/// Names the corrupt `offsets` of a partition, in a sentence without its full stop.
+#[must_use]
+pub fn name_corruption(topic: &str, partition: i32, offsets: &Range<Offset>) -> String {
+    format!(
+        "Partition {partition} of {topic} has corrupt records within offsets {} to {}",
+        offsets.start,
+        offsets.end - 1
+    )
 }
 
 /// Returns the positions in `bytes` at which a batch may begin, judging by its format version.

@@ -59,6 +59,12 @@ impl EpochCache {
         Some(self.entries.get(after.checked_sub(1)?)?.0)
     }
 
+    /// As [`EpochCache::epoch_at`], with the first offset for which the result is another.
+    pub(crate) fn epoch_and_end_at(&self, offset: Offset) -> (Option<LeaderEpoch>, Offset) {
+        let next = self.entries.get(self.entries.partition_point(|entry| entry.1 <= offset));
+        (self.epoch_at(offset), next.map_or(Offset::MAX, |entry| entry.1))
+    }
+
     /// Drops the epochs that are newer than `epoch` or start above the truncation offset `to` (rule W5). Returns
     /// whether any were dropped.
     pub(crate) fn truncate(&mut self, to: Offset, epoch: LeaderEpoch) -> bool {

@@ -19,7 +19,7 @@ pub enum Mutation {
     FillCorruptRangeWithAnyBatch,
     /// The batches that close a corrupt range are not flushed (rule W8).
     CorruptRangeNotFlushed,
-    /// Consumers get bytes that may come from the disk, without a check (rule W8).
+    /// Readers get bytes that may come from the disk, without a check (rule W8).
     TrustReadBytes,
     /// A recovery takes the producer of a flushed batch from its header, without a check (rule W8).
     TrustFlushedProducer,

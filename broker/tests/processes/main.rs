@@ -20,6 +20,7 @@ mod client_service;
 mod cluster;
 mod command_line;
 mod container;
+mod corrupt_state;
 mod corruption;
 mod deleted_while_opening;
 mod disk_full;

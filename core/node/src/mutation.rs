@@ -25,6 +25,8 @@ pub enum Mutation {
     AnswerGroupBeforeCommit,
     /// Compaction K18: a coordinator goes on loading although tombstones were removed from its log.
     LoadAcrossRemovals,
+    /// W8: a coordinator loads batches without verifying them.
+    LoadUnverified,
     /// C4: a coordinator gives a consumer its offsets without asking whether it still leads.
     FetchFromDeposedCoordinator,
     /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.

@@ -1,7 +1,7 @@
 //! Reads and searches a partition in both tiers (rules B10 and B13).
 
 use millrace_replica::PartitionView;
-use millrace_storage::{AbortedTransaction, ByTime, ReadError, Slice};
+use millrace_storage::{AbortedTransaction, ByTime, LogView, ReadError, Slice};
 use millrace_tier::{Miss, PartId, RemoteLog, Search};
 use millrace_types::{Instant, Offset};
 
@@ -51,27 +51,55 @@ pub struct BothTiers<'a> {
 
 impl BothTiers<'_> {
     /// Reads the batches of one tier, and if `committed_only`, their aborted transactions. The other arguments are
-    /// those of [`millrace_storage::LogView::read_records`].
+    /// those of [`LogView::read_records`].
     ///
     /// # Errors
     /// See [`RemoteReadError`].
-    #[inline]
     pub fn read(
+        &mut self,
+        from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+        committed_only: bool,
+    ) -> Result<(Slice, Vec<AbortedTransaction>), RemoteReadError> {
+        self.read_by(from, upto, max_bytes, at_least_one, committed_only, |log, from| {
+            if committed_only {
+                log.read_committed(from, upto, max_bytes, at_least_one)
+            } else {
+                log.read_records(from, upto, max_bytes, at_least_one).map(|slice| (slice, Vec::new()))
+            }
+        })
+    }
+
+    /// As [`BothTiers::read`], for a Fetch request.
+    #[inline]
+    pub(crate) fn read_for_consumer(
+        &mut self,
+        from: Offset,
+        upto: Offset,
+        max_bytes: usize,
+        at_least_one: bool,
+        committed_only: bool,
+    ) -> Result<(Slice, Vec<AbortedTransaction>), RemoteReadError> {
+        self.read_by(from, upto, max_bytes, at_least_one, committed_only, |log, from| {
+            log.read_for_consumer(from, upto, max_bytes, at_least_one, committed_only)
+        })
+    }
+
+    #[inline]
+    fn read_by(
         &mut self,
         mut from: Offset,
         upto: Offset,
         max_bytes: usize,
         at_least_one: bool,
         committed_only: bool,
+        local: impl Fn(&LogView, Offset) -> Result<(Slice, Vec<AbortedTransaction>), ReadError>,
     ) -> Result<(Slice, Vec<AbortedTransaction>), RemoteReadError> {
         let (log, reader, now) = (&self.view.log, &self.front.remote, self.now);
         loop {
-            let local = if committed_only {
-                log.read_committed(from, upto, max_bytes, at_least_one)
-            } else {
-                log.read_records(from, upto, max_bytes, at_least_one).map(|slice| (slice, Vec::new()))
-            };
-            let (slice, aborted) = match local {
+            let (slice, aborted) = match local(log, from) {
                 Ok(read) => return Ok(read),
                 Err(ReadError::Remote) => {
                     self.remote(|log| reader.read(now, log, from, upto, max_bytes, at_least_one))?

@@ -14,8 +14,7 @@ mod repair_reads;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use millrace_mutation::mutation;
-use millrace_storage::{IntegrityResult, Log, Rebuild, ScrubTurn, StorageJob, intact_prefix};
+use millrace_storage::{IntegrityResult, Log, Rebuild, ScrubTurn, StorageJob};
 use millrace_types::{Instant, Now, Offset};
 
 use self::checks::{Check, CheckPurpose};
@@ -144,10 +143,7 @@ impl IntegrityTasks {
         out: &mut Vec<ReplicaEffect>,
     ) -> Result<(), LogFailed> {
         match result {
-            IntegrityResult::RepairData { id, records, corrupt_at } => {
-                if let Some(offset) = corrupt_at.filter(|_| self.repair_reads.is_under_way(id)) {
-                    self.check_if_from_disk(offset, state.log.stored());
-                }
+            IntegrityResult::RepairData { id, records } => {
                 // A read during a swap may have seen the old segments or the new ones.
                 let records = if self.is_exchanging() { Bytes::new() } else { records };
                 self.repair_reads.read(id, records, state, out);
@@ -163,27 +159,5 @@ impl IntegrityTasks {
                 self.repair_step_done(now, step, state)
             }
         }
-    }
-
-    fn check_if_from_disk(&mut self, offset: Offset, log: &Log) {
-        if log.may_come_from_disk(offset) {
-            self.check_later(offset);
-        }
-    }
-
-    /// Verifies the checksums of `records`, read for a follower at offsets `from..end`. Returns the intact prefix and
-    /// its end offset. Recently appended records are returned unchecked, since the append has verified them.
-    #[mutation(ServeUnchecked => (records, end))]
-    pub(crate) fn intact_part(&mut self, from: Offset, records: Bytes, end: Offset, log: &Log) -> (Bytes, Offset) {
-        if records.is_empty() || !log.may_come_from_disk(from) {
-            return (records, end);
-        }
-        let (len, next) = intact_prefix(&records, from);
-        if len == records.len() {
-            return (records, end);
-        }
-        tracing::warn!(partition = %log.partition(), offset = next, "records read for a follower are corrupt");
-        self.check_later(next);
-        (records.slice(..len), next)
     }
 }

@@ -336,13 +336,7 @@ impl Replica {
                     self.deliver_running(now, Event::AppendRefused, out);
                 }
             }
-            JobResult::KeysLoaded(loaded) => {
-                // The load fails again until the repair is done, and each further check would delay that repair.
-                if let Some(offset) = loaded.unreadable_at().filter(|_| !self.integrity.is_repairing()) {
-                    self.integrity.check_later(offset);
-                }
-                self.requests.keys_loaded(now, &loaded);
-            }
+            JobResult::KeysLoaded(loaded) => self.requests.keys_loaded(now, &loaded),
             JobResult::Warmed { token } => {
                 if let Some(served) = self.serving.warmed(token, &self.state, &mut self.integrity, out) {
                     self.deliver(now, served, out);

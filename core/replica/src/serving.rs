@@ -17,7 +17,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_raft::{Compacted, Envelope, Event, FetchBody, FetchResponse, Message, ReplicaKey};
-use millrace_storage::{LogError, ReadError};
+use millrace_storage::{LogError, ReadError, Slice};
 use millrace_types::{Instant, Now, Offset};
 
 use crate::event::ReplicaEffect;
@@ -172,7 +172,7 @@ impl DelayedResponses {
             return None;
         };
         let from = response.response.position.offset;
-        let (records, end) = match state.view.log.read(from, upto, self.max_bytes, true) {
+        let (records, end) = match read(state, from, upto, self.max_bytes) {
             // Send an empty response. Raft decides about the follower's next fetch with the new state of compaction.
             _ if is_outdated(from, response.response.compacted, state.log.compacted()) => (Bytes::new(), from),
             Ok(slice) => match slice.cold {
@@ -190,7 +190,6 @@ impl DelayedResponses {
             Err(ReadError::OutOfRange { start, .. }) if from < start => (Bytes::new(), from),
             Err(error) => not_read(from, &error, state, integrity),
         };
-        let (records, end) = integrity.intact_part(from, records, end, state.log.stored());
         if end == from && integrity.is_corrupt() {
             // No intact record could be read, so leave the fetch unanswered. The follower fetches again each time this
             // leader repeats `BeginEpoch` (rule R17). That goes on until the records are repaired or another replica
@@ -205,6 +204,11 @@ impl DelayedResponses {
         out.push(ReplicaEffect::Send { to, message: Message::FetchResponse(response), records, catch_up });
         served
     }
+}
+
+#[mutation(ServeUnchecked => state.view.log.read_unverified(from, upto, max_bytes).map(|read| read.trust()))]
+fn read(state: &State, from: Offset, upto: Offset, max_bytes: usize) -> Result<Slice, ReadError> {
+    state.log.stored().read_for_follower(from, upto, max_bytes)
 }
 
 /// Whether records from offset `from` on may have been compacted after Raft had built a response. `built` is how far

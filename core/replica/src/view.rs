@@ -77,6 +77,7 @@ pub struct PartitionView {
     /// See [`Self::removals`].
     removals: AtomicU64,
     key_bytes: AtomicU64,
+    load_refused: AtomicBool,
     /// See [`Self::cut`]; -1 for none.
     cut: AtomicI64,
     has_cut: AtomicBool,
@@ -109,6 +110,7 @@ impl PartitionView {
             compacts: AtomicBool::new(false),
             removals: AtomicU64::new(0),
             key_bytes: AtomicU64::new(0),
+            load_refused: AtomicBool::new(false),
             cut: AtomicI64::new(-1),
             has_cut: AtomicBool::new(false),
             tier_status: ArcSwapOption::empty(),
@@ -253,6 +255,19 @@ impl PartitionView {
 
     pub(crate) fn set_key_bytes(&self, bytes: u64) {
         self.key_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Whether this replica leads, and its coordinator or its key index cannot be loaded from the log.
+    #[must_use]
+    pub fn refuses_load(&self) -> bool {
+        self.load_refused.load(Ordering::Relaxed) && self.leader_epoch().is_some()
+    }
+
+    /// Publishes whether a load is stuck at records that cannot be read. The one who loads calls this.
+    pub fn set_load_refused(&self, is_refused: bool) {
+        if self.load_refused.load(Ordering::Relaxed) != is_refused {
+            self.load_refused.store(is_refused, Ordering::Relaxed);
+        }
     }
 
     /// Publishes the results of [`Self::compacts`] and [`Self::removals`].

@@ -58,7 +58,10 @@ pub enum Refusal {
     #[error("the keys in the log exceed conditional.append.max.bytes={0}: raise it, or set 0 to check only offsets")]
     TooManyKeys(u64),
     /// The log cannot be read at this offset.
-    #[error("the partition's keys are unknown, because its log cannot be read at offset {0}")]
+    #[error(
+        "the partition's keys are unknown, because its log cannot be read at offset {0}: unless another replica repairs \
+         it, stop the broker and run `millrace repair DIR`"
+    )]
     Unreadable(Offset),
     /// The batch would make the keys of all partitions of the broker exceed their share of its memory.
     #[error("the broker has no memory for more keys: delete keys, or raise memory.budget.bytes")]

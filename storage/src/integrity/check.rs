@@ -7,7 +7,7 @@ use millrace_types::Offset;
 
 use crate::disk::{DiskError, ReadAhead};
 use crate::epoch_cache::EpochCache;
-use crate::segment::Segment;
+use crate::segment::{Segment, verify_batch};
 
 /// Number of bytes to check in one step. A step always finishes its last batch, so it may check more.
 pub(crate) const STEP: u64 = 1 << 20;
@@ -42,32 +42,9 @@ pub(crate) struct CheckResult {
     pub(crate) corrupt: Option<CorruptRange>,
 }
 
-/// Validates the first batch in `bytes` and returns its header.
-///
-/// The batch must be complete, start at offset `due`, and end below offset `end`. Its checksum must be valid, and its
-/// leader epoch must match `epochs`. Base offset and epoch need their own checks because the checksum does not cover
-/// them.
+/// As [`verify_batch`], with the leader epoch that `epochs` has for `due`.
 pub(crate) fn verify(bytes: &[u8], due: Offset, end: Offset, epochs: &EpochCache) -> Result<BatchHeader, String> {
-    let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
-    let Some(batch) = bytes.get(..header.size()) else {
-        return Err(format!("a batch of {} bytes reaches beyond the records", header.size()));
-    };
-    if header.base_offset != due {
-        return Err(format!("base offset {} where {due} is expected", header.base_offset));
-    }
-    if header.last_offset_delta < 0 || header.last_offset() >= end {
-        return Err(format!("last offset delta {} where {end} is the end", header.last_offset_delta));
-    }
-    match epochs.epoch_at(due) {
-        Some(known) if known != header.leader_epoch => {
-            return Err(format!("leader epoch {} where {known} led", header.leader_epoch));
-        }
-        _ => {}
-    }
-    if !header.is_checksum_valid(batch) {
-        return Err(format!("the checksum of the batch at offset {due} does not match"));
-    }
-    Ok(header)
+    verify_batch(bytes, due, end, epochs.epoch_at(due))
 }
 
 /// Checks a segment's batches, starting with the batch at `position`, whose base offset must be `due`. Stops at offset

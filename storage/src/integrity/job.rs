@@ -13,7 +13,6 @@ use super::{CorruptRange, Rebuild, RebuildStep, Scrubber, SegmentRepair};
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
-use crate::segment::intact_prefix;
 use crate::view::{LogView, Slice};
 
 /// Maximum bytes to read at once for another replica that is repairing its copy. A single larger batch is still
@@ -91,8 +90,6 @@ pub enum IntegrityResult {
         /// Complete batches with valid checksums, starting with the batch that holds the requested offset. May be
         /// empty.
         records: Bytes,
-        /// The offset of the batch that follows `records`, if that batch is corrupt.
-        corrupt_at: Option<Offset>,
     },
     /// A job has worked on the repair of a compacted log.
     Rebuilding {
@@ -189,14 +186,11 @@ impl IntegrityJob {
                 // The swap poisons the log itself if a failure leaves the files in doubt.
                 (_, Err(error)) => IntegrityResult::Failed { error, fatal: false },
             },
-            Task::RepairRead { id, view, from, upto } if is_quarantined(&view, from) => IntegrityResult::RepairData {
-                id,
-                records: find_intact(&view, from, upto).unwrap_or_default(),
-                corrupt_at: None,
-            },
+            Task::RepairRead { id, view, from, upto } if is_quarantined(&view, from) => {
+                IntegrityResult::RepairData { id, records: find_intact(&view, from, upto).unwrap_or_default() }
+            }
             Task::RepairRead { id, view, from, upto } => {
-                let (records, corrupt_at) = read_intact(&view, from, upto);
-                IntegrityResult::RepairData { id, records, corrupt_at }
+                IntegrityResult::RepairData { id, records: read_intact(&view, from, upto) }
             }
             Task::Check { segment, at, range, epochs, integrity } => {
                 check_range(&segment, at, range, &epochs, &integrity)
@@ -205,8 +199,8 @@ impl IntegrityJob {
     }
 }
 
-/// Reads about 1 MiB of batches with valid checksums. Also returns the offset of the next batch if that is corrupt.
-pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> (Bytes, Option<Offset>) {
+/// Reads about 1 MiB of intact batches.
+pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> Bytes {
     for _ in 0..=MAX_WARM_ROUNDS {
         match view.read_kept(from, upto, REPAIR_READ, true) {
             Ok(Slice { cold: Some(job), .. }) => job.run(),
@@ -218,18 +212,16 @@ pub(super) fn read_intact(view: &LogView, from: Offset, upto: Offset) -> (Bytes,
                     && BatchHeader::parse(&slice.bytes)
                         .is_ok_and(|first| first.records > 0 || from >= view.local_start()) =>
             {
-                let (len, next) = intact_prefix(&slice.bytes, slice.first);
-                let corrupt_at = (len < slice.bytes.len()).then_some(next);
-                return (slice.bytes.slice(..len), corrupt_at);
+                return slice.bytes;
             }
-            Ok(_) => return (Bytes::new(), None),
+            Ok(_) => return Bytes::new(),
             Err(error) => {
                 tracing::warn!(from, %error, "cannot read records for the repair of another replica");
-                return (Bytes::new(), None);
+                return Bytes::new();
             }
         }
     }
-    (Bytes::new(), None)
+    Bytes::new()
 }
 
 fn check_range(

@@ -115,7 +115,7 @@ impl Rebuild {
             None if before >= end => self.finish(),
             None if before < self.own_from => Ok(RebuildStep::Borrow),
             None if self.published.readable(before, end).is_err() => Ok(RebuildStep::Borrow),
-            None => self.take(&read_intact(&LogView::new(self.published.clone()), before, end).0, false),
+            None => self.take(&read_intact(&LogView::new(self.published.clone()), before, end), false),
         };
         match outcome {
             Ok(RebuildStep::Refused(_)) if self.next() > before => RebuildStep::Continue,

@@ -14,8 +14,6 @@ use crate::view::LogView;
 
 /// The size of each read of a search.
 const READ_BYTES: usize = 1 << 20;
-/// How often a search loads the same pages before it gives up.
-const MAX_LOADS: usize = 4;
 
 /// A job that finds the first remaining batch of open transactions. It may block on disk I/O.
 #[derive(Debug)]
@@ -59,18 +57,16 @@ impl BatchSearch {
     /// Reads the log from its start. If a read fails, the remaining transactions count as beginning there.
     #[must_use]
     pub fn run(mut self) -> FirstBatches {
-        let (mut next, mut loads, mut found) = (self.from, 0, Vec::new());
+        let (mut next, mut found) = (self.from, Vec::new());
         while !self.wanted.is_empty()
-            && loads <= MAX_LOADS
-            && let Ok(slice) = self.view.read(next, Offset::MAX, READ_BYTES, true)
+            && let Ok(slice) = self.view.read_blocking(next, Offset::MAX, READ_BYTES)
+            && slice.next > next
         {
             for header in Walk::new(&slice.bytes).map(|walked| walked.header) {
                 let offset = header.base_offset.max(self.from);
                 found.extend(self.wanted.remove(&header.producer_id).map(|transaction| (transaction, offset)));
             }
-            loads = if slice.next > next { 0 } else { loads + 1 };
             next = slice.next;
-            slice.cold.into_iter().for_each(crate::WarmJob::run);
         }
         // If the records have left the disk meanwhile, an earlier leader may have reported more than `next`.
         if next >= self.view.local_start() {

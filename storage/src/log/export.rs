@@ -14,9 +14,6 @@ use crate::error::LogError;
 use crate::segment::{Segment, Walk};
 use crate::view::{LogView, PublishedLog, ReadError, Slice};
 
-/// How often a read loads the same pages before it gives up.
-const MAX_LOADS: usize = 8;
-
 /// A range of the records of one segment. Its methods may block on disk I/O.
 #[derive(Debug)]
 pub struct Export {
@@ -86,36 +83,21 @@ impl Export {
         max_bytes: usize,
         mut visit: impl FnMut(&BatchHeader, &[u8]),
     ) -> Result<Slice, ExportError> {
-        let (view, slice) = (self.view(), self.load(from, max_bytes)?);
-        let (mut due, mut end) = (from, 0);
+        let view = self.view();
+        let slice = match view.read_blocking(from, self.offsets.end, max_bytes) {
+            Ok(Slice { cold: Some(_), .. }) | Err(ReadError::OutOfRange { .. }) => return Err(ExportError::Changed),
+            Err(ReadError::Quarantined { .. }) => return Err(ExportError::Corrupt(from)),
+            read => read?,
+        };
+        let first = BatchHeader::parse(&slice.bytes).map_err(|_| ExportError::Corrupt(from))?;
+        let may_overlap = from == self.offsets.start && (from <= view.log_start() || first.records == 0);
+        if first.base_offset != from && !may_overlap {
+            return Err(ExportError::Corrupt(from));
+        }
         for walked in Walk::new(&slice.bytes) {
-            let (header, batch) = (&walked.header, &slice.bytes[walked.position..walked.end()]);
-            let may_overlap = due == self.offsets.start && (due <= view.log_start() || header.records == 0);
-            let continues = header.base_offset == due || (may_overlap && header.base_offset < due);
-            let fits = continues && (due..self.offsets.end).contains(&header.last_offset());
-            if !fits || view.epoch_at(due) != Some(header.leader_epoch) || !header.is_checksum_valid(batch) {
-                return Err(ExportError::Corrupt(due));
-            }
-            visit(header, batch);
-            (due, end) = (header.last_offset() + 1, walked.end());
+            visit(&walked.header, &slice.bytes[walked.position..walked.end()]);
         }
-        if end > 0 && (due, end) == (slice.next, slice.bytes.len()) {
-            Ok(slice)
-        } else {
-            Err(ExportError::Corrupt(due))
-        }
-    }
-
-    fn load(&self, from: Offset, max_bytes: usize) -> Result<Slice, ExportError> {
-        for _ in 0..MAX_LOADS {
-            match self.view().read(from, self.offsets.end, max_bytes, true) {
-                Ok(Slice { cold: Some(job), .. }) => job.run(),
-                Err(ReadError::OutOfRange { .. }) => break,
-                Err(ReadError::Quarantined { .. }) => return Err(ExportError::Corrupt(from)),
-                result => return Ok(result?),
-            }
-        }
-        Err(ExportError::Changed)
+        Ok(slice)
     }
 
     /// The aborted transactions that overlap `offsets`.

@@ -9,6 +9,7 @@ use millrace_types::{Now, Offset};
 use super::Log;
 use crate::integrity::{CorruptRange, Cursor, IntegrityJob, Rebuild, ScrubPosition, Scrubber, SegmentRepair};
 use crate::segment::Segment;
+use crate::view::{ReadError, Slice, Unverified};
 
 /// The result of `Log::check_from`: whether the segment with the given offset can be checked for corruption now.
 #[derive(Debug)]
@@ -94,6 +95,18 @@ impl Log {
     #[must_use]
     pub fn may_come_from_disk(&self, offset: Offset) -> bool {
         offset < self.active.base().max(self.grown_from) || self.active.may_be_cold(self.active.position_of(offset))
+    }
+
+    /// Reads at least one batch for a follower. Recent batches are not verified again: their append has done that, and
+    /// the follower's will.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read_for_follower(&self, from: Offset, upto: Offset, max_bytes: usize) -> Result<Slice, ReadError> {
+        if self.may_come_from_disk(from) {
+            return self.view().read(from, upto, max_bytes, true);
+        }
+        self.view().read_unverified(from, upto, max_bytes).map(Unverified::trust)
     }
 
     /// Whether `corrupt` lies in the active segment. Such a segment has to be sealed and checked again before it can be

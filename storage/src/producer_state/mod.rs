@@ -19,7 +19,7 @@ use millrace_types::{Offset, Producer, ProducerId, Timestamp, VerificationToken}
 use crate::error::AppendError;
 
 use entry::Entry;
-pub(crate) use rebuild::{find_aborted, list_snapshots, read_snapshot, rebuild};
+pub(crate) use rebuild::{find_aborted, list_snapshots, read_snapshot, rebuild, replay_start};
 pub use snapshot::is_snapshot;
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub use summary::ProducerSummary;

@@ -32,13 +32,24 @@ pub(crate) fn rebuild(
     snapshots: &[Offset],
     markers_from: Offset,
 ) -> Result<ProducerState, DiskError> {
-    let first = segments.first().map_or(0, |segment| segment.base());
-    let snapshots = snapshots.iter().copied().rev().filter(|offset| (first..=upto).contains(offset));
-    let (mut state, from) = newest_snapshot(home, snapshots, markers_from);
+    let (mut state, from) = replay_start(home, segments, upto, snapshots, markers_from);
     for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
         replay(&mut state, segment, from..upto, max_producers)?;
     }
     Ok(state)
+}
+
+/// The snapshot with which [`rebuild`] begins, and its offset.
+pub(crate) fn replay_start(
+    home: &SegmentDirectory,
+    segments: &[Arc<Segment>],
+    upto: Offset,
+    snapshots: &[Offset],
+    markers_from: Offset,
+) -> (ProducerState, Offset) {
+    let first = segments.first().map_or(0, |segment| segment.base());
+    let snapshots = snapshots.iter().copied().rev().filter(|offset| (first..=upto).contains(offset));
+    newest_snapshot(home, snapshots, markers_from)
 }
 
 /// Finds the aborted transactions of the segments that recovery has scanned, by a replay from the producer state at the

@@ -13,6 +13,7 @@ mod retire;
 mod seal;
 mod search;
 mod swap;
+mod verify;
 mod walk;
 mod whole_file;
 
@@ -33,6 +34,7 @@ pub use open::OpenSegments;
 pub(crate) use read::{Range as ReadRange, ReadResult};
 pub use search::search_batches;
 pub(crate) use search::{Pages, SearchResult, SearchTarget, TimestampedOffset};
+pub(crate) use verify::{verified_prefix, verify_batch};
 pub(crate) use walk::FileWalk;
 pub use walk::{Walk, WalkedBatch, intact_prefix};
 pub(crate) use whole_file::{index_file_head, read_whole, write_whole};

@@ -46,7 +46,9 @@ impl Segment {
     /// # Errors
     /// When the file cannot be opened or mapped.
     pub(crate) fn read(self: &Arc<Self>, range: Range) -> Result<ReadResult, DiskError> {
-        let Some((start, end)) = self.window(range) else { return self.warm_failed().map(|()| ReadResult::Cold) };
+        let Some((start, end, mut due)) = self.window(range) else {
+            return self.warm_failed().map(|()| ReadResult::Cold);
+        };
         let file = self.file()?;
         let end = within(start, end, file.len());
         let touched = start.saturating_add(range.max_bytes as u64).min(end);
@@ -61,15 +63,20 @@ impl Segment {
         let is_cached = asks_kernel && start >= self.reread_below.load(Ordering::Relaxed);
         let bytes = file.read(start, usize::try_from(end - start).unwrap_or(usize::MAX))?;
         let empty = ReadResult::Batches { bytes: Bytes::new(), first: range.from, next: range.from, is_cached };
-        let Some(first) = Walk::new(&bytes).find(|walked| walked.header.last_offset() >= range.from) else {
+        // No checksum covers a base offset. A batch with a corrupt one could take the place of another, so the batches
+        // from the index entry on must have consecutive offsets.
+        let mut consecutive = Walk::new(&bytes).take_while(|walked| {
+            walked.header.base_offset == std::mem::replace(&mut due, walked.header.last_offset().saturating_add(1))
+        });
+        let Some(first) = consecutive.find(|walked| walked.header.last_offset() >= range.from) else {
             return Ok(if range.from < self.content().read().next() { ReadResult::Corrupt } else { empty });
         };
-        if first.header.base_offset < range.from && !is_cached && !self.is_in_sequence(&bytes, range.from) {
-            return Ok(ReadResult::Corrupt);
-        }
         let (end, next) = self.extend(&bytes, start, (first.position, first.header.base_offset), range);
         if end == first.position {
-            return Ok(empty);
+            // A corrupt last offset would keep the batch beyond the bound for ever.
+            let is_corrupt = first.header.last_offset() >= range.upto
+                && !first.header.is_checksum_valid(&bytes[first.position..first.end()]);
+            return Ok(if is_corrupt { ReadResult::Corrupt } else { empty });
         }
         Ok(ReadResult::Batches {
             bytes: bytes.slice(first.position..end),
@@ -77,26 +84,6 @@ impl Segment {
             next,
             is_cached,
         })
-    }
-
-    /// Whether the batches up to the one that holds `offset` have consecutive offsets. `bytes` begins at the last
-    /// indexed batch at or below `offset`.
-    ///
-    /// No checksum covers a base offset. A batch with a corrupt one could seem to cover records that follow it, and
-    /// the reader would skip them.
-    fn is_in_sequence(self: &Arc<Self>, bytes: &[u8], offset: Offset) -> bool {
-        let mut walk = Walk::new(bytes);
-        let mut due = Walk::new(bytes).next().map_or(0, |first| first.header.base_offset);
-        if self.content().read().index().is_some() {
-            due = self.floor_of(offset).1;
-        }
-        while due <= offset {
-            match walk.next() {
-                Some(walked) if walked.header.base_offset == due => due = walked.header.last_offset() + 1,
-                _ => return false,
-            }
-        }
-        true
     }
 
     /// Notes that pages may come back from the disk, also those that the kernel reads ahead.
@@ -133,17 +120,19 @@ impl Segment {
 
     fn try_warm(self: &Arc<Self>, range: Range) -> Result<(), DiskError> {
         self.load_index()?;
-        let Some((start, end)) = self.window(range) else { return Ok(()) };
+        let Some((start, end, _)) = self.window(range) else { return Ok(()) };
         let file = self.file()?;
         let touched = start.saturating_add(range.max_bytes as u64).min(within(start, end, file.len()));
         file.warm(start..touched)
     }
 
-    /// The file positions between which the batches of `range` lie; `None` while the index is not in memory.
-    fn window(&self, range: Range) -> Option<(u64, u64)> {
+    /// The file positions between which the batches of `range` lie, and the offset at the first of them. `None` while
+    /// the index is not in memory.
+    fn window(&self, range: Range) -> Option<(u64, u64, Offset)> {
         let content = self.content().read();
         let index = content.index()?;
-        let start = u64::from(index.floor_offset(self.relative(range.from)).position);
+        let floor = index.floor_offset(self.relative(range.from));
+        let start = u64::from(floor.position);
         let end = if range.upto >= content.next() {
             content.used()
         } else {
@@ -151,7 +140,7 @@ impl Segment {
                 .above_offset(self.relative(range.upto))
                 .map_or_else(|| content.used(), |entry| u64::from(entry.position))
         };
-        Some((start, end.max(start)))
+        Some((start, end.max(start), self.base() + i64::from(floor.relative)))
     }
 
     /// Finds where a read ends: returns the position in `bytes` and the offset after the last batch that `range`

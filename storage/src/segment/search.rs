@@ -7,10 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_protocol::{BatchHeader, RecordIter, TimestampType};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
+use parking_lot::RwLock;
 
-use super::{Segment, Walk, WalkedBatch};
+use super::{Segment, Walk, WalkedBatch, verified_prefix};
 use crate::disk::DiskError;
-use crate::index::NO_MAX;
+use crate::epoch_cache::EpochCache;
+use crate::index::{Entry, NO_MAX};
 
 /// A record found by its timestamp: timestamp, offset, leader epoch.
 pub(crate) type TimestampedOffset = (Timestamp, Offset, LeaderEpoch);
@@ -31,6 +33,8 @@ pub(crate) enum SearchResult<T> {
     Done(T),
     /// The search needs pages that are not in memory.
     Cold,
+    /// The batch at this offset is corrupt, and the result may depend on it.
+    Corrupt(Offset),
 }
 
 /// The record to search for.
@@ -65,8 +69,9 @@ impl Segment {
         self: &Arc<Self>,
         sought: SearchTarget,
         pages: Pages,
+        epochs: &RwLock<EpochCache>,
     ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
-        let result = self.try_find(sought, pages);
+        let result = self.try_find(sought, pages, epochs);
         self.keep_failure(pages, result)
     }
 
@@ -78,8 +83,9 @@ impl Segment {
         self: &Arc<Self>,
         offsets: &Range<Offset>,
         pages: Pages,
+        epochs: &RwLock<EpochCache>,
     ) -> Result<SearchResult<Timestamp>, DiskError> {
-        let result = self.try_max(offsets, pages);
+        let result = self.try_max(offsets, pages, epochs);
         self.keep_failure(pages, result)
     }
 
@@ -87,14 +93,22 @@ impl Segment {
         self: &Arc<Self>,
         sought: SearchTarget,
         pages: Pages,
+        epochs: &RwLock<EpochCache>,
     ) -> Result<SearchResult<Option<TimestampedOffset>>, DiskError> {
         if !self.has_index(pages)? {
             return Ok(SearchResult::Cold);
         }
-        let mut at = {
+        let (mut at, mut due) = {
             let content = self.content().read();
             let back = if content.is_estimated() { MAX_DISTRUSTED } else { 0 };
-            content.index().map_or(0, |index| u64::from(index.before_timestamp(sought.timestamp, back).position))
+            // Deleted batches are passed, since nobody repairs them.
+            content.index().map_or_else(
+                || (0, self.base()),
+                |index| {
+                    let kept = index.floor_offset(self.relative(sought.from));
+                    self.place_of(index.before_timestamp(sought.timestamp, back)).max(self.place_of(kept))
+                },
+            )
         };
         // `doubted` holds the batches that may contain the record and must be decompressed. This includes batches whose
         // header has no max timestamp: such a header shows only the first record's time, and a later record may match.
@@ -111,14 +125,26 @@ impl Segment {
                 return Ok(SearchResult::Done(sought.among(&doubted)));
             }
             let Some(bytes) = self.batches(at..end, pages)? else { return Ok(SearchResult::Cold) };
-            if let ControlFlow::Break(found) = sought.scan(&bytes, &mut doubted) {
+            let (len, next) = verified_prefix(&bytes, due, epochs);
+            if let ControlFlow::Break(found) = sought.scan(&bytes.slice(..len), &mut doubted) {
                 return Ok(SearchResult::Done(found));
             }
-            at = end;
+            if next >= sought.upto {
+                return Ok(SearchResult::Done(sought.among(&doubted)));
+            }
+            if len < bytes.len() {
+                return Ok(SearchResult::Corrupt(next));
+            }
+            (at, due) = (end, next);
         }
     }
 
-    fn try_max(self: &Arc<Self>, offsets: &Range<Offset>, pages: Pages) -> Result<SearchResult<Timestamp>, DiskError> {
+    fn try_max(
+        self: &Arc<Self>,
+        offsets: &Range<Offset>,
+        pages: Pages,
+        epochs: &RwLock<EpochCache>,
+    ) -> Result<SearchResult<Timestamp>, DiskError> {
         let has_deleted = offsets.start > self.base();
         {
             let content = self.content().read();
@@ -129,7 +155,7 @@ impl Segment {
         if !self.has_index(pages)? {
             return Ok(SearchResult::Cold);
         }
-        let (before, positions) = {
+        let (before, (start, due), end) = {
             let content = self.content().read();
             let Some(index) = content.index() else { return Ok(SearchResult::Cold) };
             let (from, upto) = (self.relative(offsets.start), self.relative(offsets.end));
@@ -137,16 +163,25 @@ impl Segment {
             let last = index.floor_offset(upto);
             // The maximum in the index may be that of a deleted record, unless it has risen after those records.
             if !has_deleted || index.above_offset(from).is_some_and(|kept| kept.max_before < last.max_before) {
-                (last.max_before, u64::from(last.position)..end)
+                (last.max_before, self.place_of(last), end)
             } else {
-                (NO_MAX, u64::from(index.floor_offset(from).position)..end)
+                (NO_MAX, self.place_of(index.floor_offset(from)), end)
             }
         };
-        if positions.is_empty() {
+        if start >= end {
             return Ok(SearchResult::Done(before));
         }
-        let Some(bytes) = self.batches(positions, pages)? else { return Ok(SearchResult::Cold) };
-        Ok(SearchResult::Done(greatest(&bytes, offsets).map_or(before, |max| max.max(before))))
+        let Some(bytes) = self.batches(start..end, pages)? else { return Ok(SearchResult::Cold) };
+        let (len, next) = verified_prefix(&bytes, due, epochs);
+        if len < bytes.len() && next < offsets.end {
+            return Ok(SearchResult::Corrupt(next));
+        }
+        Ok(SearchResult::Done(greatest(&bytes.slice(..len), offsets).map_or(before, |max| max.max(before))))
+    }
+
+    /// The file position and the base offset of an indexed batch.
+    fn place_of(&self, entry: Entry) -> (u64, Offset) {
+        (u64::from(entry.position), self.base() + i64::from(entry.relative))
     }
 
     /// Whether the index is in memory. Loads it if `pages` allows disk reads.

@@ -6,19 +6,49 @@ use std::sync::Arc;
 use millrace_types::Offset;
 
 use super::slice::{ReadError, Slice, WarmJob};
+use super::verified::{Trust, Unverified};
 use super::{LogView, Segments};
 use crate::corruption::Corruption;
 use crate::segment::{ReadRange, ReadResult, Segment};
+
+/// How often a read loads the same pages before it gives up. They may be evicted again before they are read.
+const MAX_LOADS: usize = 8;
 
 impl LogView {
     /// Reads complete batches from one segment, starting with the batch that contains `from` and ending at or below
     /// `upto`. Returns at most `max_bytes`, except that `at_least_one` allows an oversized first batch. The result is
     /// empty if `from == upto`.
     ///
+    /// Every batch is verified, and the result ends before a corrupt one.
+    ///
     /// # Errors
     /// See [`ReadError`].
     pub fn read(&self, from: Offset, upto: Offset, max_bytes: usize, at_least_one: bool) -> Result<Slice, ReadError> {
-        self.read_since(self.local_start(), from, upto, max_bytes, at_least_one)
+        self.read_range(ReadRange { from, upto, max_bytes, at_least_one }, Trust::Nothing)
+    }
+
+    pub(super) fn read_range(&self, range: ReadRange, trust: Trust) -> Result<Slice, ReadError> {
+        self.verified(range.from, self.read_since(self.local_start(), range), trust)
+    }
+
+    /// As [`LogView::read`] with at least one batch, but loads cold pages itself. This blocks on disk I/O. The result is
+    /// cold only if the pages do not stay in memory.
+    pub(crate) fn read_blocking(&self, from: Offset, upto: Offset, max_bytes: usize) -> Result<Slice, ReadError> {
+        for _ in 0..MAX_LOADS {
+            match self.read(from, upto, max_bytes, true)? {
+                Slice { cold: Some(job), .. } => job.run(),
+                slice => return Ok(slice),
+            }
+        }
+        self.read(from, upto, max_bytes, true)
+    }
+
+    /// As [`LogView::read`] with at least one batch, but neither verifies nor reports anything.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read_unverified(&self, from: Offset, upto: Offset, max_bytes: usize) -> Result<Unverified, ReadError> {
+        self.read_since(self.local_start(), ReadRange { from, upto, max_bytes, at_least_one: true })
     }
 
     /// As [`LogView::read`], but also returns records below the log start offset that a segment still holds.
@@ -34,7 +64,8 @@ impl LogView {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<Slice, ReadError> {
-        self.read_since(self.first_kept(), from, upto, max_bytes, at_least_one)
+        let read = self.read_since(self.first_kept(), ReadRange { from, upto, max_bytes, at_least_one });
+        self.verified(from, read, Trust::Nothing)
     }
 
     /// The lowest offset still stored in the log's segments. It may be below the log start offset.
@@ -44,15 +75,8 @@ impl LogView {
         self.published.segments.load().first().map_or(start, |segment| segment.base().min(start))
     }
 
-    fn read_since(
-        &self,
-        start: Offset,
-        from: Offset,
-        upto: Offset,
-        max_bytes: usize,
-        at_least_one: bool,
-    ) -> Result<Slice, ReadError> {
-        let end = self.log_end();
+    fn read_since(&self, start: Offset, range: ReadRange) -> Result<Unverified, ReadError> {
+        let (from, end) = (range.from, self.log_end());
         if let Some(corruption) = &*self.published.corruption.load()
             && from >= corruption.offset
         {
@@ -62,30 +86,26 @@ impl LogView {
             let is_remote = (self.log_start()..start).contains(&from);
             return Err(if is_remote { ReadError::Remote } else { ReadError::OutOfRange { start, end } });
         }
-        let upto = upto.min(end);
-        let empty = Slice { first: from, next: from, ..Slice::default() };
+        let upto = range.upto.min(end);
+        let empty =
+            |cold| Unverified { slice: Slice { first: from, next: from, cold, ..Slice::default() }, is_cached: true };
         if from >= upto {
-            return Ok(empty);
+            return Ok(empty(None));
         }
         let upto = self
             .published
             .readable(from, upto)
             .map_err(|range| ReadError::Quarantined { from: range.start, to: range.end })?;
         let segments = self.published.segments.load();
-        let Some(segment) = containing(&segments, from) else { return Ok(empty) };
-        let range = ReadRange { from, upto, max_bytes, at_least_one };
+        let Some(segment) = containing(&segments, from) else { return Ok(empty(None)) };
+        let range = ReadRange { upto, ..range };
         match segment.read(range)? {
-            // The first batch claims to begin after `from`. A log has no gaps, so the batch's base offset must be
-            // corrupt; the checksum does not cover that field. Refuse the read rather than skip records.
-            ReadResult::Batches { bytes, first, .. } if first > from && !bytes.is_empty() => {
-                Err(ReadError::Quarantined { from, to: first })
-            }
             ReadResult::Corrupt => Err(ReadError::Quarantined { from, to: from + 1 }),
             ReadResult::Batches { bytes, first, next, is_cached } => {
                 let is_older = segments.last().is_some_and(|last| last.base() > segment.base());
-                Ok(Slice { bytes, first, next, is_older, is_cached, cold: None })
+                Ok(Unverified { slice: Slice { bytes, first, next, is_older, cold: None }, is_cached })
             }
-            ReadResult::Cold => Ok(Slice { cold: Some(WarmJob::new(segment.clone(), range)), ..empty }),
+            ReadResult::Cold => Ok(empty(Some(WarmJob::new(segment.clone(), range)))),
         }
     }
 }

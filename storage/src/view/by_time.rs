@@ -48,6 +48,7 @@ impl LogView {
         Ok(match self.search(wanted, upto, Pages::Resident)? {
             SearchResult::Done(found) => ByTime::Found(found),
             SearchResult::Cold => ByTime::Cold(WarmJob::search(self.clone(), wanted, upto)),
+            SearchResult::Corrupt(offset) => return Err(self.corrupt_at(offset)),
         })
     }
 
@@ -64,6 +65,7 @@ impl LogView {
                 SearchResult::Done(NO_MAX) => Ok(SearchResult::Done(None)),
                 SearchResult::Done(max) => self.search_from(max, true, upto, pages),
                 SearchResult::Cold => Ok(SearchResult::Cold),
+                SearchResult::Corrupt(offset) => Ok(SearchResult::Corrupt(offset)),
             },
         }
     }
@@ -84,7 +86,7 @@ impl LogView {
             if !may_hold(&segment.content().read(), &sought) {
                 continue;
             }
-            match segment.find_timestamp(sought, pages)? {
+            match segment.find_timestamp(sought, pages, &self.published.epochs)? {
                 SearchResult::Done(None) => {}
                 found => return Ok(found),
             }
@@ -99,9 +101,9 @@ impl LogView {
         for segment in self.published.segments.load().iter().rev() {
             let overlaps = segment.base().max(offsets.start) < segment.next().min(offsets.end);
             if overlaps && segment.content().read().max_timestamp() > max {
-                match segment.max_timestamp_of(&offsets, pages)? {
+                match segment.max_timestamp_of(&offsets, pages, &self.published.epochs)? {
                     SearchResult::Done(timestamp) => max = max.max(timestamp),
-                    SearchResult::Cold => return Ok(SearchResult::Cold),
+                    unfinished => return Ok(unfinished),
                 }
             }
         }

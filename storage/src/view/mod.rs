@@ -7,6 +7,7 @@ mod records;
 mod slice;
 mod transactions;
 mod unstable;
+mod verified;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ pub use by_time::ByTime;
 pub(crate) use published::{PublishedLog, Segments};
 pub use records::leading_empty;
 pub use slice::{ReadError, Slice, WarmJob};
+pub use verified::Unverified;
 
 /// A log as its readers see it. Clones share it; every method may be called from any thread.
 #[derive(Debug, Clone)]

@@ -9,6 +9,7 @@ use millrace_types::{Offset, Tiered};
 use parking_lot::RwLock;
 
 use super::unstable::UnstableTransactions;
+use super::verified::Suspect;
 use crate::corruption::Corruption;
 use crate::epoch_cache::EpochCache;
 use crate::segment::Segment;
@@ -28,8 +29,7 @@ pub(crate) struct PublishedLog {
     quarantined: RwLock<Vec<Range<Offset>>>,
     /// Start offset of the first quarantined range; `i64::MAX` if there is none.
     first_quarantined: AtomicI64,
-    /// An offset at which a consumer has met corruption, until the replica takes it; otherwise -1.
-    pub(crate) suspect: AtomicI64,
+    pub(super) suspect: Suspect,
     start: AtomicI64,
     /// See [`TierState::local_start`].
     evicted: AtomicI64,
@@ -58,7 +58,7 @@ impl PublishedLog {
             corruption: ArcSwapOption::empty(),
             quarantined: RwLock::default(),
             first_quarantined: AtomicI64::new(Offset::MAX),
-            suspect: AtomicI64::new(-1),
+            suspect: Suspect::none(),
             start: AtomicI64::new(0),
             evicted: AtomicI64::new(0),
             tiered: RwLock::default(),

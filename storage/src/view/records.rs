@@ -1,14 +1,14 @@
 //! Reads for consumers. They get no corrupt batch, and skip those that compaction has left without records.
 
-use std::sync::atomic::Ordering;
-
 use bytes::BytesMut;
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, RawRecord};
 use millrace_types::Offset;
 
+use super::verified::Trust;
 use super::{LogView, ReadError, Slice};
-use crate::segment::{Walk, WalkedBatch, intact_prefix};
+use crate::aborted::AbortedTransaction;
+use crate::segment::{ReadRange, Walk, WalkedBatch};
 
 /// Maximum number of reads by which one call skips batches without records.
 const MAX_SKIPS: usize = 256;
@@ -35,31 +35,34 @@ impl LogView {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<Slice, ReadError> {
-        let read = self.read_past_empty(from, upto, max_bytes, at_least_one).and_then(intact_part);
-        if let Err(ReadError::Quarantined { from, .. }) = read
-            && self.published.readable(from, upto).is_ok()
-        {
-            self.published.suspect.store(from, Ordering::Relaxed);
-        }
-        read
+        self.read_past_empty(ReadRange { from, upto, max_bytes, at_least_one }, Trust::Nothing)
     }
 
-    /// Takes the offset at which [`LogView::read_records`] has last met corruption that the log does not know of.
-    #[must_use]
-    pub fn take_suspect(&self) -> Option<Offset> {
-        let suspect = &self.published.suspect;
-        (suspect.load(Ordering::Relaxed) >= 0).then(|| suspect.swap(-1, Ordering::Relaxed))
-    }
-
-    #[mutation(ServeFillersAlone => self.read(from, upto, max_bytes, at_least_one))]
-    fn read_past_empty(
+    /// The read of a Fetch request: as [`LogView::read_committed`] if `committed_only`, and else as
+    /// [`LogView::read_records`]. Batches that have stayed in memory since their append are not verified again.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub fn read_for_consumer(
         &self,
         from: Offset,
         upto: Offset,
         max_bytes: usize,
         at_least_one: bool,
-    ) -> Result<Slice, ReadError> {
-        let mut slice = self.read(from, upto, max_bytes, at_least_one)?;
+        committed_only: bool,
+    ) -> Result<(Slice, Vec<AbortedTransaction>), ReadError> {
+        let range = ReadRange { from, upto, max_bytes, at_least_one };
+        if committed_only {
+            return self.read_with_aborted(range, Trust::CachedPages);
+        }
+        Ok((self.read_past_empty(range, Trust::CachedPages)?, Vec::new()))
+    }
+
+    #[mutation(ServeFillersAlone => self.read_range(range, trust))]
+    pub(super) fn read_past_empty(&self, range: ReadRange, trust: Trust) -> Result<Slice, ReadError> {
+        let ReadRange { from, upto, max_bytes, .. } = range;
+        let read = |from, max_bytes| self.read_range(ReadRange { from, max_bytes, ..range }, trust);
+        let mut slice = read(from, max_bytes)?;
         for _ in 0..MAX_SKIPS {
             let Some((len, next)) = leading_empty(&slice.bytes, from) else { break };
             if len < slice.bytes.len() {
@@ -69,10 +72,10 @@ impl LogView {
             if slice.next >= upto.min(self.log_end()) {
                 break;
             }
-            slice = self.read(slice.next, upto, max_bytes.max(MIN_SKIP_BYTES), at_least_one)?;
+            slice = read(slice.next, max_bytes.max(MIN_SKIP_BYTES))?;
         }
         if slice.first > from && slice.bytes.len() > max_bytes {
-            return self.read(slice.first, upto, max_bytes, at_least_one);
+            return read(slice.first, max_bytes);
         }
         Ok(slice)
     }
@@ -124,18 +127,6 @@ impl LogView {
             .take_while(|one| one.end() <= end)
             .for_each(|one| copy.extend_from_slice(&bytes[one.position..one.end()]));
         Slice { bytes: copy.freeze(), next, ..slice }
-    }
-}
-
-/// Ends `slice` before its first corrupt batch (rule W8). Many clients verify no checksums, and none can verify offsets.
-#[mutation(TrustReadBytes => Ok(slice))]
-fn intact_part(slice: Slice) -> Result<Slice, ReadError> {
-    if slice.is_cached || slice.bytes.is_empty() {
-        return Ok(slice);
-    }
-    match intact_prefix(&slice.bytes, slice.first) {
-        (0, _) => Err(ReadError::Quarantined { from: slice.first, to: slice.first + 1 }),
-        (len, next) => Ok(Slice { bytes: slice.bytes.slice(..len), next, ..slice }),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::segment::{Pages, ReadRange, Segment};
 
-/// Whole record batches of one segment.
+/// Whole, intact record batches of one segment.
 #[derive(Debug, Default)]
 pub struct Slice {
     /// The batches, without a copy.
@@ -24,8 +24,6 @@ pub struct Slice {
     pub next: Offset,
     /// Whether the batches come from a segment other than the last one.
     pub is_older: bool,
-    /// Whether the bytes are known to have stayed in memory since their append. Others may be corrupt.
-    pub is_cached: bool,
     /// Set when the range is not in memory. Then `bytes` is empty: run the job on a storage thread, then read again.
     pub cold: Option<WarmJob>,
 }

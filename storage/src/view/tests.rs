@@ -7,6 +7,8 @@ use millrace_protocol::{BatchBuilder, BatchHeader, BatchLimits, Codec, ValidBatc
 use millrace_types::{Now, TopicId, TopicPartition};
 use uuid::Uuid;
 
+mod readers;
+
 use super::*;
 use crate::config::LogConfig;
 use crate::disk::{Disk, FaultPlan, SimDisk};

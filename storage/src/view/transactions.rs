@@ -6,11 +6,12 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{Offset, ProducerId};
 
+use super::verified::Trust;
 use super::{LogView, ReadError, Slice, WarmJob};
 use crate::aborted::AbortedTransaction;
 use crate::disk::DiskError;
 use crate::producer_state::OpenTransaction;
-use crate::segment::Segment;
+use crate::segment::{ReadRange, Segment};
 
 /// How often a read is tried while the list of segments keeps changing. After that it returns no records.
 const MAX_READS: usize = 4;
@@ -101,9 +102,18 @@ impl LogView {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<(Slice, Vec<AbortedTransaction>), ReadError> {
+        self.read_with_aborted(ReadRange { from, upto, max_bytes, at_least_one }, Trust::Nothing)
+    }
+
+    pub(super) fn read_with_aborted(
+        &self,
+        range: ReadRange,
+        trust: Trust,
+    ) -> Result<(Slice, Vec<AbortedTransaction>), ReadError> {
+        let from = range.from;
         for _ in 0..MAX_READS {
             let segments = self.published.segments.load();
-            let slice = self.read_records(from, upto, max_bytes, at_least_one)?;
+            let slice = self.read_past_empty(range, trust)?;
             if slice.bytes.is_empty() {
                 return Ok((slice, Vec::new()));
             }

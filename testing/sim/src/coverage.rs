@@ -91,6 +91,8 @@ pub enum Case {
     EndedWithStrays,
     /// A batch in an active segment was corrupted.
     CorruptSegment,
+    /// A batch of a coordinator's log was corrupted.
+    CorruptInternal,
     /// A batch in a journal was corrupted.
     CorruptJournal,
     /// That was in a partition all of whose replicas had been corrupted.
@@ -114,7 +116,7 @@ pub enum Case {
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 52] = [
+const NAMES: [&str; 53] = [
     "uploads",
     "pages",
     "remote reads",
@@ -157,6 +159,7 @@ const NAMES: [&str; 52] = [
     "returns",
     "ends with stray writes",
     "corrupt batches in active segments",
+    "corrupt batches of coordinators",
     "corrupt batches in journals",
     "of both with all replicas hit",
     "restore points",

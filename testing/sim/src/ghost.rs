@@ -53,7 +53,8 @@ impl Mirror {
         self.start = start;
         let mut added = Vec::new();
         while self.end < end {
-            let slice = view.log.read(self.end.max(start), end, CHUNK, true).map_err(|error| error.to_string())?;
+            let read = view.log.read_unverified(self.end.max(start), end, CHUNK);
+            let slice = read.map_err(|error| error.to_string())?.trust();
             if let Some(job) = slice.cold {
                 job.run();
                 continue;

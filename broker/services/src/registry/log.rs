@@ -8,6 +8,7 @@ use millrace_metadata::config::FLUSH_MESSAGES;
 use millrace_metadata::{Command, CommandResult, DeleteTopics, SCHEMAS};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_schemas::registry::{Code, Position, Record};
+use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition, generation_of};
 
 use super::refusal::Refusal;
@@ -102,7 +103,12 @@ impl Log {
     pub(super) async fn offset(&self, timestamp: i64) -> Result<Offset, Refusal> {
         let (brokers, leaders) = (&CallerClient::new(&self.broker), &|_: &str, _| Some(self.leader));
         let ask = LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE };
-        Ok(ask.list_offsets(&[(SCHEMAS, 0)], timestamp, false).await.remove(0).map_err(unread)?.0)
+        Ok(ask
+            .list_offsets(&[(SCHEMAS, 0)], timestamp, false)
+            .await
+            .remove(0)
+            .map_err(|failure| self.unread(failure))?
+            .0)
     }
 
     pub(super) async fn fetch(&self, from: Position) -> Result<Fetched, Refusal> {
@@ -113,7 +119,7 @@ impl Log {
             LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }.fetch(SCHEMAS, &reads, limits).await;
         match fetched.answers.remove(0) {
             Ok(found) if found.diverging_epoch.epoch < 0 => Ok(Fetched::Batches(found.records.unwrap_or_default())),
-            Err(failure) if failure.code() != ErrorCode::OffsetOutOfRange => Err(unread(failure)),
+            Err(failure) if failure.code() != ErrorCode::OffsetOutOfRange => Err(self.unread(failure)),
             _ => Ok(Fetched::Elsewhere),
         }
     }
@@ -145,12 +151,16 @@ impl Log {
             _ => Err(Refusal::uncertain(failure.reason())),
         }
     }
-}
 
-/// Converts the failure of a read.
-fn unread(failure: Failure) -> Refusal {
-    match failure.code() {
-        ErrorCode::PolicyViolation | ErrorCode::UnsupportedVersion => Refusal::of(Code::Log, failure.reason()),
-        _ => Refusal::unavailable(failure.reason()),
+    /// Converts the failure of a read.
+    fn unread(&self, failure: Failure) -> Refusal {
+        let own = self.broker.node.directory.partition(&TopicPartition::new(self.topic, 0));
+        match (failure.code(), own.and_then(|view| view.log.corrupt_offsets())) {
+            (ErrorCode::PolicyViolation | ErrorCode::UnsupportedVersion, _) => Refusal::of(Code::Log, failure.reason()),
+            (ErrorCode::KafkaStorageError, Some(offsets)) => {
+                Refusal::unavailable(format!("{}. {CORRUPTION_ADVICE}", name_corruption(SCHEMAS, 0, &offsets)))
+            }
+            _ => Refusal::unavailable(failure.reason()),
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use indicatif::{DecimalBytes, HumanCount};
+use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::BrokerId;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
@@ -79,7 +80,9 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
     let cause = |(problem, affected): (&Problem, &AffectedPartitions)| {
         let topics = affected.names(is_visible);
         let (kind, broker, summary, advice) = words(problem, affected.partitions);
+        let advice = advice_for_corruption(affected, is_visible) + advice.as_str();
         let status = match problem {
+            _ if affected.corrupt.iter().any(|(_, _, corrupt)| corrupt.refuses_load) => Status::Unavailable,
             Problem::NoMajority | Problem::NoLeader | Problem::Unwritable => Status::Unavailable,
             Problem::SingleCopy(_) | Problem::Differs(_) | Problem::Unguarded(..) | Problem::Overridden(..) => {
                 Status::Healthy
@@ -92,6 +95,14 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
     causes.sort_by_key(|cause| Reverse(cause.status));
     let status = causes.first().map_or(Status::Healthy, |worst| worst.status);
     Verdict { status, causes, restore_point_age_seconds: survey.point_age }
+}
+
+/// Names the first corrupt records that the user may know of, and the way past them. Empty if there are none.
+fn advice_for_corruption(affected: &AffectedPartitions, is_visible: &dyn Fn(&str) -> bool) -> String {
+    const NAMED_MAX: usize = 3;
+    let visible = affected.corrupt.iter().filter(|(topic, ..)| is_visible(topic)).take(NAMED_MAX);
+    let named = visible.map(|(topic, partition, corrupt)| name_corruption(topic, *partition, &corrupt.offsets) + ". ");
+    named.chain((!affected.corrupt.is_empty()).then(|| format!("{CORRUPTION_ADVICE} "))).collect()
 }
 
 /// The kind, the broker, the summary and the advice of a cause.
@@ -248,6 +259,7 @@ mod tests {
         let affected = |partitions, topics: &[&str]| AffectedPartitions {
             partitions,
             topics: topics.iter().map(|name| (*name).into()).collect(),
+            ..AffectedPartitions::default()
         };
         let mut survey = Survey::default();
         assert_eq!(verdict(&survey, &|_| true).status, Status::Healthy);

@@ -1,6 +1,7 @@
 //! The facts about its own health that each broker tells the others.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -36,6 +37,14 @@ pub(super) enum Fault {
     Failed,
 }
 
+/// The first corrupt records of a replica.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Corrupt {
+    pub(super) offsets: Range<Offset>,
+    /// Whether they keep a coordinator or the keys from being loaded.
+    pub(super) refuses_load: bool,
+}
+
 /// The state of one broker that only this broker knows.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -48,6 +57,8 @@ pub(super) struct Report {
     pub(super) disk: Option<(u64, u64)>,
     /// The worst fault of each of its replicas that has one, by topic id and partition number.
     pub(super) faults: BTreeMap<uuid::Uuid, BTreeMap<i32, Fault>>,
+    /// Its replicas with corrupt records, by topic id and partition number. An older release names none.
+    pub(super) corrupt: BTreeMap<uuid::Uuid, BTreeMap<i32, Corrupt>>,
     /// The invariant that has stopped each of its replicas and witnesses, by topic id and partition number. They also
     /// have [`Fault::Failed`], since an older release reads only the faults.
     pub(super) violations: BTreeMap<uuid::Uuid, BTreeMap<i32, String>>,
@@ -86,6 +97,10 @@ impl Report {
         self.faults.get(&at.topic.0)?.get(&at.partition).copied()
     }
 
+    pub(super) fn corrupt(&self, at: TopicPartition) -> Option<&Corrupt> {
+        self.corrupt.get(&at.topic.0)?.get(&at.partition)
+    }
+
     pub(super) fn violation(&self, at: TopicPartition) -> Option<&String> {
         self.violations.get(&at.topic.0)?.get(&at.partition)
     }
@@ -93,8 +108,13 @@ impl Report {
     fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
         let (directory, tiers) = (&front.directory, TierTotals::of(front, now));
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        let mut corrupt: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for view in directory.partitions_where(|view| fault(view).is_some()) {
             let at = view.partition;
+            if let Some(offsets) = view.log.corrupt_offsets() {
+                let found = Corrupt { offsets, refuses_load: view.refuses_load() };
+                corrupt.entry(at.topic.0).or_default().insert(at.partition, found);
+            }
             faults.entry(at.topic.0).or_default().extend(fault(&view).map(|fault| (at.partition, fault)));
         }
         let mut violations: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
@@ -113,6 +133,7 @@ impl Report {
             halt: directory.observed().halt().map(ToString::to_string),
             disk: directory.space().free().zip(directory.space().total()),
             faults,
+            corrupt,
             violations,
             store_problem: tiers.problem,
             stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),

@@ -9,7 +9,7 @@ use millrace_metadata::{Assignment, Image, Topic};
 use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
-use super::report::{self, Fault, Report};
+use super::report::{self, Corrupt, Fault, Report};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::ServiceError;
@@ -76,6 +76,8 @@ pub(super) enum Problem {
 pub(super) struct AffectedPartitions {
     pub(super) partitions: u64,
     pub(super) topics: Vec<Arc<str>>,
+    /// The corrupt records, each with its topic and partition number.
+    pub(super) corrupt: Vec<(Arc<str>, i32, Corrupt)>,
 }
 
 impl AffectedPartitions {
@@ -284,7 +286,10 @@ impl Survey {
             if let Some(problem) = problem {
                 let is_slow = is_in_sync && problem == Problem::Disk(id, Fault::Hung);
                 health = health.max(if is_slow { Health::Slow } else { Health::UnderReplicated });
-                self.note(problem, topic);
+                let corrupt = brokers.reports.get(&id).and_then(|report| report.corrupt(at)).cloned();
+                let affected = self.problems.entry(problem).or_default();
+                affected.add(topic);
+                affected.corrupt.extend(corrupt.map(|corrupt| (Arc::clone(&topic.name), at.partition, corrupt)));
             }
         }
         let Some(leader) = leader else {

@@ -10,6 +10,7 @@ use millrace_cluster::leaders::LeaderQuery;
 use millrace_metadata::config::{OFFSETS_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_REPLICATION_FACTOR};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, Image, TRANSACTION_STATE, Topic};
+use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, TopicPartition};
 
@@ -134,6 +135,18 @@ fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> Coordinator
     let unavailable = |why: &str| (ErrorCode::CoordinatorNotAvailable, why.to_owned());
     let found = topic_of(image, key_type).and_then(|topic| Some((topic, place(topic, key)?)));
     let (topic, partition) = found.ok_or_else(|| unavailable("the coordinators' internal topic does not exist"))?;
+    if let Some(view) = cx.directory.partition(&partition).filter(|view| view.refuses_load()) {
+        let why = match view.log.corrupt_offsets() {
+            Some(offsets) => {
+                format!("{}. {CORRUPTION_ADVICE}", name_corruption(&topic.name, partition.partition, &offsets))
+            }
+            None => format!(
+                "partition {} of {} cannot be read; the broker's log has the cause",
+                partition.partition, topic.name
+            ),
+        };
+        return Err(unavailable(&why));
+    }
     let replicas = topic.assignment(partition.partition).map(|assignment| assignment.target_replicas());
     let leader = match (cx.directory.leader(&partition), replicas) {
         (Some(leader), _) => leader.broker,

@@ -213,11 +213,15 @@ impl<S: Shard> Coordinator<S> {
                 if self.early.push(now.instant, from, request) {
                     return;
                 }
-                ErrorCode::CoordinatorLoadInProgress
+                self.load_error()
             }
             Phase::Stopping(_) | Phase::Stopped => ErrorCode::NotCoordinator,
         };
         out.push(CoordinatorEffect::Answer { to: from, response: S::failed(error) });
+    }
+
+    fn load_error(&self) -> ErrorCode {
+        if let Phase::Loading(_, load) = &self.phase { load.error_code() } else { ErrorCode::CoordinatorLoadInProgress }
     }
 
     /// Handles the requests that were queued during the load. Serves them once the log is loaded. Refuses them if they
@@ -225,7 +229,7 @@ impl<S: Shard> Coordinator<S> {
     fn settle_early(&mut self, now: Now, out: &mut Effects<S>) {
         let refuse = |from, error| CoordinatorEffect::Answer { to: from, response: S::failed(error) };
         let late = self.early.expire(now.instant).into_iter();
-        out.extend(late.map(|(from, _)| refuse(from, ErrorCode::CoordinatorLoadInProgress)));
+        out.extend(late.map(|(from, _)| refuse(from, self.load_error())));
         let is_elsewhere = self.is_elsewhere();
         match &mut self.phase {
             Phase::Loading(..) => {}
@@ -335,6 +339,7 @@ impl<S: Shard> Coordinator<S> {
             }
             Phase::Waiting { .. } | Phase::Stopping(_) | Phase::Stopped => {}
         }
+        self.view.set_load_refused(matches!(&self.phase, Phase::Loading(_, load) if load.is_refused()));
         self.settle_early(now, out);
         self.call(out);
         self.append(now, out);

@@ -6,6 +6,8 @@
 //!
 //! Compaction may replace segments during a load. That does no harm as long as it only drops older values, since every
 //! key keeps its last record. If it removes tombstones or transaction markers, the load begins again (compaction K18).
+//!
+//! A load never passes a corrupt batch. Its read tells the replica, and it goes on after the repair (rule W8).
 
 use std::cmp::min;
 use std::collections::BTreeSet;
@@ -17,8 +19,8 @@ use millrace_coordinator::Outcome;
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, Record, RecordError, RecordIter};
 use millrace_replica::{PartitionOp, PartitionView};
-use millrace_storage::ReadError;
-use millrace_types::{Instant, Now, Offset};
+use millrace_storage::{CORRUPTION_ADVICE, ReadError, Slice, Walk};
+use millrace_types::{ErrorCode, Instant, Now, Offset};
 
 use super::event::{CoordinatorEffect, Effects};
 use super::serve::LoadedShard;
@@ -50,8 +52,8 @@ pub(super) struct Load<S> {
     /// Token of the pending page-cache read or high watermark watch.
     awaited: Option<u64>,
     retry_at: Option<Instant>,
-    /// Whether this load has already logged a failure, so that retries do not flood the broker's log output.
-    has_logged: bool,
+    /// Why the last read has failed. Each reason is logged once, so that retries do not flood the broker's log output.
+    failure: Option<String>,
     /// Topics that were deleted during the load.
     forgotten: BTreeSet<Arc<str>>,
 }
@@ -79,7 +81,7 @@ impl<S: Shard> Load<S> {
             bytes: 0,
             awaited: None,
             retry_at: None,
-            has_logged: false,
+            failure: None,
             forgotten: BTreeSet::new(),
         }
     }
@@ -87,6 +89,17 @@ impl<S: Shard> Load<S> {
     /// Records deleted topics. Their committed offsets are deleted after the load.
     pub(super) fn forget(&mut self, topics: &BTreeSet<Arc<str>>) {
         self.forgotten.extend(topics.iter().cloned());
+    }
+
+    /// Whether the load is stuck at records that cannot be read.
+    pub(super) const fn is_refused(&self) -> bool {
+        self.failure.is_some()
+    }
+
+    /// The error for a request that cannot wait any longer. The client of a refused load asks for its coordinator again,
+    /// and that answer has room for the reason.
+    pub(super) const fn error_code(&self) -> ErrorCode {
+        if self.is_refused() { ErrorCode::CoordinatorNotAvailable } else { ErrorCode::CoordinatorLoadInProgress }
     }
 
     /// Returns when loading should resume if no event arrives first.
@@ -136,10 +149,12 @@ impl<S: Shard> Load<S> {
         if self.may_have_missed_tombstones(view) {
             return Progress::Restart;
         }
+        self.end = reachable_end(view, self.end);
         if view.hides(self.end) {
-            return self.fail_step(now, view, "acknowledged records are corrupt");
+            return self.fail_step(now, view, "acknowledged records are corrupt, or were not flushed");
         }
         if self.next >= self.end {
+            self.failure = None;
             if view.reports_latest() {
                 return Progress::Done;
             }
@@ -156,7 +171,7 @@ impl<S: Shard> Load<S> {
             out.push(CoordinatorEffect::Call { token, call: Call::Partition(view.partition, op) });
             return Progress::Wait;
         }
-        match view.log.read(self.next, upto, SLICE_BYTES, true) {
+        match read(view, self.next, upto) {
             Ok(slice) => match slice.cold {
                 Some(job) => {
                     self.awaited = Some(token);
@@ -165,7 +180,7 @@ impl<S: Shard> Load<S> {
                 }
                 None if slice.next > self.next => {
                     self.replay(&slice.bytes);
-                    self.next = slice.next;
+                    (self.next, self.failure) = (slice.next, None);
                     Progress::Yield
                 }
                 None => self.fail_step(now, view, "a read below the high watermark returned no batch"),
@@ -194,38 +209,30 @@ impl<S: Shard> Load<S> {
     }
 
     fn fail_step(&mut self, now: Now, view: &PartitionView, why: &str) -> Progress {
-        if !std::mem::replace(&mut self.has_logged, true) {
-            let offset = self.next;
-            tracing::error!(topic = S::TOPIC, partition = %view.partition, offset, why, "a coordinator cannot load its log, and serves no requests until a retry succeeds");
+        if self.failure.replace(why.to_owned()).is_none_or(|before| before != why) {
+            let (offset, advice) = (self.next, view.log.is_corrupt().then_some(CORRUPTION_ADVICE));
+            tracing::error!(topic = S::TOPIC, partition = %view.partition, offset, why, advice, "a coordinator cannot load its log, and serves no requests until a retry succeeds");
         }
         self.pause(now);
         Progress::Wait
     }
 
-    /// Applies the records in `batches` to the shard. Unreadable records are logged and skipped, so that one bad record
-    /// does not make the coordinator unavailable.
+    /// Applies the records in `batches` to the shard. The batches are as they were written, so no repair would help a
+    /// record that cannot be understood. It is logged and skipped.
     fn replay(&mut self, batches: &Bytes) {
         self.bytes += batches.len() as u64;
-        let mut rest = batches.clone();
-        while !rest.is_empty() {
-            let records = match RecordIter::new(&rest) {
-                Ok(records) => records,
-                Err(error) => {
-                    tracing::error!(offset = self.next, %error, "a batch of {} cannot be read", S::TOPIC);
-                    return;
-                }
-            };
-            let header = *records.header();
-            let size = header.size();
+        for walked in Walk::new(batches) {
+            let (header, batch) = (&walked.header, batches.slice(walked.position..walked.end()));
             if !header.is_control() {
-                records.for_each(|record| self.replay_record(&header, record));
-            } else if let Some(marker) = rest.get(HEADER_LEN..size).and_then(MarkerRecord::parse) {
+                match RecordIter::new(&batch) {
+                    Ok(records) => records.for_each(|record| self.replay_record(header, record)),
+                    Err(error) => {
+                        tracing::error!(offset = header.base_offset, %error, "a batch of {} cannot be read", S::TOPIC);
+                    }
+                }
+            } else if let Some(marker) = batch.get(HEADER_LEN..).and_then(MarkerRecord::parse) {
                 self.shard.replay_marker(header.producer_id, marker.outcome);
             }
-            if size == 0 || size > rest.len() {
-                return;
-            }
-            drop(rest.split_to(size));
         }
     }
 
@@ -246,4 +253,15 @@ impl<S: Shard> Load<S> {
             Err(error) => tracing::error!(%error, "a record of {} cannot be read", S::TOPIC),
         }
     }
+}
+
+#[mutation(LoadUnverified => view.log.read_unverified(from, upto, SLICE_BYTES).map(|read| read.trust()))]
+fn read(view: &PartitionView, from: Offset, upto: Offset) -> Result<Slice, ReadError> {
+    view.log.read(from, upto, SLICE_BYTES, true)
+}
+
+/// The end of a load that was to read up to `end`. A log that has failed commits nothing more, and only a sole voter
+/// still leads then. Nobody was told that its uncommitted records are written, so it serves the state before them.
+fn reachable_end(view: &PartitionView, end: Offset) -> Offset {
+    if view.readable_end() == Offset::MAX { end } else { end.min(view.log.high_watermark()) }
 }

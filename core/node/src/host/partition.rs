@@ -113,7 +113,13 @@ impl HostedPartition {
     fn step_core(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
         let partition = self.partition;
         match event {
-            ReplicaEvent::Start => host.send(Message::Sessions(SessionsEvent::Hosted(partition))),
+            ReplicaEvent::Start => {
+                if let Some(view) = self.view() {
+                    let complete = host.completer();
+                    view.log.on_suspect(move || complete(Message::Replica(partition, ReplicaEvent::Timer)));
+                }
+                host.send(Message::Sessions(SessionsEvent::Hosted(partition)));
+            }
             ReplicaEvent::Leave => self.handing_over = true,
             _ => {}
         }

@@ -38,7 +38,7 @@ pub(super) enum CheckPurpose {
 }
 
 impl IntegrityTasks {
-    /// Queues a check of the segment from offset `at` on, after a record read for a replica or a consumer looked corrupt.
+    /// Queues a check of the segment from offset `at` on, after a reader has met a corrupt batch there.
     /// Does nothing if a check is already queued.
     pub(crate) fn check_later(&mut self, at: Offset) {
         if self.checks.is_empty() {
@@ -176,6 +176,7 @@ impl IntegrityTasks {
                 to = corrupt.to,
                 reason = corrupt.reason,
                 found = cause.name(),
+                advice = millrace_storage::CORRUPTION_ADVICE,
                 "records are corrupt"
             );
             log.integrity().found(cause, corrupt.len);

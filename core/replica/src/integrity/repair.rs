@@ -300,7 +300,7 @@ impl IntegrityTasks {
                 from,
                 to,
                 "no reachable replica has these corrupt records; the repair will be retried. Offsets `from` to `to` \
-                 are unreadable: bring back a replica with an intact copy, or delete all records below `to`"
+                 are unreadable: bring back a replica with an intact copy, or stop the broker and run `millrace repair DIR`"
             );
         }
         match log.begin_repair(repair.corrupt()) {

@@ -24,10 +24,6 @@ pub(super) struct RepairReads {
 }
 
 impl RepairReads {
-    pub(super) fn is_under_way(&self, id: u64) -> bool {
-        self.reading.contains_key(&id)
-    }
-
     /// Sends the repair response once a storage thread has read its records. The records are left out if tombstones or
     /// markers were removed during the read, since the response could not say which of them it lacks.
     pub(super) fn read(&mut self, id: u64, records: Bytes, state: &State, out: &mut Vec<ReplicaEffect>) {

@@ -223,6 +223,10 @@ impl Keys {
         self.config.keeps_values && self.config.max_bytes > 0 && self.problem.is_none()
     }
 
+    pub(crate) const fn is_unreadable(&self) -> bool {
+        matches!(self.problem, Some(Refusal::Unreadable(_)))
+    }
+
     /// The first key from `from` on whose last record is below `start`.
     pub(crate) fn first_below(&self, from: &[u8], start: Offset) -> Option<&[u8]> {
         self.index.first_below(from, start)

@@ -5,7 +5,7 @@ use std::ops::Range;
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
 use millrace_protocol::conditional::KeyedBatch;
-use millrace_storage::{AbortedTransaction, LogView, ReadError};
+use millrace_storage::{AbortedTransaction, LogView, ReadError, Walk};
 use millrace_types::Offset;
 
 use crate::settings::MAX_BATCH;
@@ -43,7 +43,7 @@ impl Load {
                         job.run();
                         continue;
                     }
-                    None => loaded.add(&slice.bytes, slice.first, &aborted),
+                    None => loaded.add(&slice.bytes, &aborted),
                 },
                 // The log has changed meanwhile, and the replica begins another load.
                 Err(ReadError::OutOfRange { .. }) => {}
@@ -56,16 +56,13 @@ impl Load {
 }
 
 impl Loaded {
-    /// Takes `batches`, which begin at the offset `due`.
-    fn add(&mut self, mut batches: &[u8], mut due: Offset, aborted: &[AbortedTransaction]) {
+    fn add(&mut self, batches: &[u8], aborted: &[AbortedTransaction]) {
         let mut bytes = 0;
-        while !batches.is_empty() && bytes < STEP_BYTES {
-            let header = BatchHeader::parse(batches).ok().filter(|header| header.base_offset == due);
-            let batch = header.and_then(|header| Some((header, batches.split_off(..header.size())?)));
-            let Some((header, batch)) = batch.filter(|(header, batch)| header.is_checksum_valid(batch)) else {
-                (self.rest.start, self.is_unreadable) = (self.rest.start.max(due), true);
-                return;
-            };
+        for walked in Walk::new(batches) {
+            if bytes >= STEP_BYTES {
+                break;
+            }
+            let (header, batch) = (walked.header, &batches[walked.position..walked.end()]);
             let end = header.last_offset() + 1;
             // A batch from before the topic's setting may be intact, and yet have no records that anybody can read.
             if !header.is_control()
@@ -73,14 +70,14 @@ impl Loaded {
                 && let Ok(records) = header.plain_records(batch, MAX_BATCH)
             {
                 bytes += records.len();
-                self.batches.push((due..end, KeyedBatch::stored(records.into_owned().into())));
+                self.batches.push((header.base_offset..end, KeyedBatch::stored(records.into_owned().into())));
             }
-            (due, self.rest.start) = (end, end);
+            self.rest.start = end;
         }
     }
 
     /// The offset at which the log could not be read.
-    pub(crate) fn unreadable_at(&self) -> Option<Offset> {
+    pub(super) fn unreadable_at(&self) -> Option<Offset> {
         self.is_unreadable.then_some(self.rest.start)
     }
 }

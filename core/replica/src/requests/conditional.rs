@@ -254,6 +254,7 @@ impl Requests {
         if let Some(conditional) = &mut self.conditional {
             conditional.held.release(state, now.instant, out);
             state.view.set_key_bytes(conditional.keys.bytes());
+            state.view.set_load_refused(conditional.keys.is_unreadable());
         }
     }
 

@@ -149,7 +149,7 @@ impl History {
         let (mut from, end) = (view.log.log_start(), view.log.log_end());
         let mut warmed = 0;
         while from < end {
-            match view.log.read(from, end, 1 << 20, true) {
+            match view.log.read_unverified(from, end, 1 << 20).map(millrace_storage::Unverified::trust) {
                 // Load uncached records and retry. Stop after 100 tries: if the test has truncated the file, the
                 // missing records never load.
                 Ok(slice) if slice.cold.is_some() && warmed < 100 => {

@@ -32,7 +32,7 @@ fn a_consumer_gets_the_intact_batches_and_an_error_for_the_other() {
     assert!(recovery.corruption.is_none(), "the start has not looked at the value");
     let view = log.view();
     let read = |from| view.read_records(from, BATCHES, 1 << 20, true).map(|slice| slice.first..slice.next).ok();
-    assert_eq!((read(0), read(3), view.take_suspect()), (Some(0..2), Some(3..5), None));
+    assert_eq!((read(0), read(3), view.take_suspect()), (Some(0..2), Some(3..5), Some(2)));
     assert_eq!((read(2), view.take_suspect(), view.take_suspect()), (None, Some(2), None));
 }
 

@@ -109,9 +109,9 @@ pub fn find_tag(bytes: &[u8]) -> Option<Value> {
 pub fn read(log: &LogView, offsets: Range<Offset>) -> Result<Vec<Batch>, Unreadable> {
     let (mut batches, mut next, mut warmed) = (Vec::new(), offsets.start, 0);
     while next < offsets.end {
-        let slice = match log.read(next, offsets.end, 1 << 20, true) {
+        let slice = match log.read_unverified(next, offsets.end, 1 << 20) {
             Err(ReadError::Quarantined { .. }) => return Err(Unreadable::Quarantined),
-            read => read.map_err(|error| Unreadable::Corrupt(error.to_string()))?,
+            read => read.map_err(|error| Unreadable::Corrupt(error.to_string()))?.trust(),
         };
         if let Some(job) = slice.cold.filter(|_| warmed < WARMED_MAX) {
             job.run();

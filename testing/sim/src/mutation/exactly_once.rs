@@ -46,6 +46,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::LoadAcrossRemovals, NODE_TESTS),
+    (Node::LoadUnverified, NODE_TESTS),
     (Node::FetchFromDeposedCoordinator, NODE_TESTS),
     (Node::AbortWithoutAllCoordinators, NODE_TESTS),
     (Node::OvertakeRefusedBatch, Simulator),

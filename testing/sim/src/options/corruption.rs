@@ -18,6 +18,8 @@ impl Options {
         for topic in &mut self.topics {
             (topic.replicas, topic.flush_messages, topic.manual) = (topic.replicas.max(3), 1, false);
         }
+        // A group member notices a coordinator that has loaded a wrong offset.
+        self.clients[3] = self.clients[3].max(1);
         // Producers write until the faults end, so that each start finds new records.
         self.safety_ms = rng.between(2_000, 5_000);
         self.send_gap = 2_000 * self.safety_ms / self.records;

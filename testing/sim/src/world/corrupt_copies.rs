@@ -106,6 +106,7 @@ impl World {
             let is_everywhere = replicas.all(|machine| machine.corrupted.contains(partition));
             let case = if in_journal { Case::CorruptJournal } else { Case::CorruptSegment };
             self.history.coverage.count(case, injected.is_ok());
+            self.history.coverage.count(Case::CorruptInternal, injected.is_ok() && self.is_internal(*partition));
             self.history.coverage.count(Case::AllCorrupt, is_everywhere);
         }
     }
@@ -120,8 +121,18 @@ impl World {
         })
     }
 
+    fn is_internal(&self, partition: TopicPartition) -> bool {
+        self.names.get(&partition).is_some_and(|part| millrace_metadata::is_internal(&part.topic))
+    }
+
+    /// The coordinators' logs are drawn more often, since only a change of leader makes anybody read them.
     fn draw_active_segment(&mut self, disk: &SimDisk) -> Option<Target> {
-        let dir = self.draw_entry(disk, Path::new(TOPICS_DIR), "")?;
+        let internal: Vec<TopicPartition> = self.names.keys().copied().filter(|at| self.is_internal(*at)).collect();
+        let dir = if !internal.is_empty() && self.fault_rng.chance(25) {
+            partition_dir(self.fault_rng.pick(&internal))
+        } else {
+            self.draw_entry(disk, Path::new(TOPICS_DIR), "")?
+        };
         let partition = parse_partition_dir(dir.file_name()?.to_str()?)?;
         let files = disk.list(&dir).ok()?;
         let path = dir.join(&files.iter().rfind(|file| file.name.ends_with(".log"))?.name);

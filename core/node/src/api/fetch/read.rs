@@ -312,7 +312,7 @@ fn slice(
     let spent = max_bytes == 0 && !budget.at_least_one;
     // The download for a remote partition begins even if this response has no room for it (rule B11).
     if from < end && ((!spent && budget.cold < MAX_COLD) || from < log.local_start()) {
-        let read = tiers.read(from, end.min(readable), max_bytes, budget.at_least_one, committed_only);
+        let read = tiers.read_for_consumer(from, end.min(readable), max_bytes, budget.at_least_one, committed_only);
         let (slice, aborted) = match read {
             Ok(read) => read,
             Err(RemoteReadError::Failed(error)) => return Err(read_error(view, &error)),

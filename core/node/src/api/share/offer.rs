@@ -170,11 +170,6 @@ impl Offers {
         let max_bytes = self.max_bytes.saturating_sub(self.bytes).min(MAX_PARTITION_BYTES);
         let (slice, aborted) = tiers.read(from, upto, max_bytes, is_first, committed_only)?;
         let offer = self.list(from, &slice, &aborted);
-        if offer.to == from && !slice.bytes.is_empty() {
-            // The first batch is corrupt. The group waits here until it is repaired.
-            part.error = ErrorCode::KafkaStorageError;
-            return Ok(());
-        }
         self.cold.extend(slice.cold);
         self.has_more |= offer.to < upto;
         (exchange.offer, part.offered) = (Some(offer).filter(|offer| offer.to > from), vec![slice.bytes]);
@@ -202,18 +197,15 @@ impl Offers {
         })
     }
 
-    /// Lists the batches of `slice` that have records for the group, up to the first corrupt one.
+    /// Lists the batches of `slice` that have records for the group.
     fn list(&mut self, from: Offset, slice: &Slice, aborted: &[AbortedTransaction]) -> Offer {
-        let (bytes, mut due, is_aborted) = (&*slice.bytes, slice.first, abortions(aborted));
+        let (bytes, is_aborted) = (&*slice.bytes, abortions(aborted));
         let mut offer = Offer { from, to: from, ..Offer::default() };
         for (header, place) in batches(bytes) {
             let Some(batch) = bytes.get(place).filter(|_| !self.is_full() && header.last_offset() >= offer.to) else {
                 break;
             };
-            if !is_intact(&header, batch, due) {
-                break;
-            }
-            (self.bytes, due) = (self.bytes + batch.len(), header.last_offset().saturating_add(1));
+            self.bytes += batch.len();
             for span in self.spans(&header, batch, is_aborted(&header)).into_iter().filter(|span| *span.end() >= from) {
                 if self.batches == 0 {
                     return offer;
@@ -223,7 +215,7 @@ impl Offers {
                 (self.records, self.batches) = (self.records - (offer.to - first), self.batches - 1);
                 offer.batches.push(first..=*span.end());
             }
-            offer.to = due;
+            offer.to = header.last_offset().saturating_add(1);
         }
         offer
     }
@@ -278,15 +270,6 @@ pub(in crate::api) fn abortions(aborted: &[AbortedTransaction]) -> impl Fn(&Batc
         let mut later = aborted.range((header.producer_id, header.base_offset)..=(header.producer_id, Offset::MAX));
         header.is_transactional() && later.next().is_some_and(|(_, first)| *first <= header.base_offset)
     }
-}
-
-/// Whether a batch is as it was written. A client rejects a corrupt batch or fails until its delivery limit, and the
-/// coordinator finishes the offsets that a corrupt header hides. Both would lose records even after the log is
-/// repaired.
-///
-/// No checksum covers the base offset. A log has no gaps, so it must be `due`, the end of the previous batch.
-pub(super) fn is_intact(header: &BatchHeader, batch: &[u8], due: Offset) -> bool {
-    header.base_offset == due && header.is_checksum_valid(batch)
 }
 
 /// Returns the last leader epochs of the log with their first offsets. The last of them is `own`.

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use millrace_coordinator::{Job, Offer, QueueOffer, ReadPlan};
 use millrace_protocol::{BatchHeader, RawRecord, RecordIter};
-use millrace_types::{ErrorCode, Offset, Timestamp};
+use millrace_types::{Offset, Timestamp};
 
-use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions, is_intact};
+use super::offer::{MAX_COLD, MAX_DECOMPRESSED, MAX_PARTITION_BYTES, Offers, abortions};
 use super::part::Part;
 use super::records::batches;
 use crate::remote::{BothTiers, RemoteReadError};
@@ -91,22 +91,16 @@ impl Offers {
                 break;
             }
             let (reached, is_aborted) = (listing.offer.to, abortions(&aborted));
-            let (mut due, mut length) = (slice.first, 0);
+            let mut length = 0;
             for (header, place) in batches(&slice.bytes) {
                 let is_needed = listing.wanted(header.last_offset().saturating_add(1)).next().is_some();
                 let Some(batch) = slice.bytes.get(place.clone()).filter(|_| is_needed && !self.is_spent()) else {
                     break;
                 };
-                if !is_intact(&header, batch, due) {
-                    break;
-                }
                 self.list_batch(&mut listing, &header, batch, is_aborted(&header));
-                (due, length) = (header.last_offset().saturating_add(1), place.end);
+                length = place.end;
             }
             if listing.offer.to == reached {
-                // The batch is corrupt. The group waits in front of it until it is repaired.
-                part.error =
-                    if reached == from && !slice.bytes.is_empty() { ErrorCode::KafkaStorageError } else { part.error };
                 break;
             }
             self.bytes += length;

@@ -2,6 +2,7 @@
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_replica::Acks;
+use millrace_storage::Operation;
 
 use super::*;
 
@@ -39,10 +40,55 @@ fn a_coordinator_with_a_corrupt_log_returns_no_older_offset() {
     let early = host.ask(fetch());
     assert!(host.responses.is_empty());
     host.advance(1_000);
-    let loading = GroupResponse::Failed(ErrorCode::CoordinatorLoadInProgress);
-    assert_eq!(host.responses.remove(&early), Some(loading.clone()));
-    assert_eq!(host.answer(fetch()), loading, "later requests do not wait again");
+    let refused = GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(host.responses.remove(&early), Some(refused.clone()));
+    assert_eq!(host.answer(fetch()), refused, "later requests do not wait again");
     assert!(host.core.stats().loading);
+}
+
+#[test]
+fn a_load_waits_at_a_corrupt_batch_and_goes_on_after_its_repair() {
+    let story = || {
+        let mut host = Host::new();
+        for offset in [5, 777] {
+            assert!(is_committed(&host.answer(commit(&[(0, offset)], ""))));
+        }
+        let view = host.world.replica(host.partition).view();
+        let bytes = view.log.read(0, 2, 1_000, true).expect("intact").bytes;
+        let position = bytes.windows(8).rposition(|field| field == 777_i64.to_be_bytes()).expect("the offset") + 6;
+        let file = millrace_storage::partition_dir(host.partition).join(format!("{:020}.log", 0));
+        let flip =
+            |host: &Host| host.world.storage.disk.flip_bit(&file, position as u64, 2).expect("the file is there");
+        flip(&host);
+        let mut host = Host::over(host.world, host.partition);
+        let early = host.ask(fetch());
+        assert!(host.responses.is_empty() && view.refuses_load());
+        assert_eq!(view.log.take_suspect(), Some(1));
+        flip(&host);
+        host.advance(1_000);
+        assert!(host.responses.contains_key(&early) && !view.refuses_load());
+        assert_eq!(host.offset(0), 777);
+    };
+    story();
+    assert_noticed(
+        "a_load_waits_at_a_corrupt_batch_and_goes_on_after_its_repair",
+        &[(Mutation::LoadUnverified, story)],
+    );
+}
+
+#[test]
+fn a_sole_replica_serves_its_committed_state_after_a_failed_write() {
+    for operation in [Operation::Write, Operation::Flush] {
+        let mut host = Host::new();
+        host.core.may_probe = true;
+        assert!(is_committed(&host.answer(commit(&[(0, 5)], ""))));
+        host.world.storage.disk.inject(millrace_storage::Fault::new(operation, 1).on(".log"));
+        for offset in [6, 7] {
+            assert_eq!(host.answer(commit(&[(0, offset)], "")), GroupResponse::Failed(ErrorCode::NotCoordinator));
+            host.advance(100);
+            assert_eq!(host.offset(0), 5, "{operation:?}");
+        }
+    }
 }
 
 #[test]
