@@ -80,3 +80,16 @@ fn a_restored_store_repeats_no_epoch_and_no_revision() {
     let (lost, new) = (put(&data, &["kv put s lost 1", "kv put s lost 2"]), put(&copy, &["kv put s new 1"]));
     assert!(new.0 > lost.0 && new.1 > lost.1, "{lost:?} before the restore, and {new:?} after it");
 }
+
+#[test]
+fn a_store_within_its_lowered_limit_loads_after_a_restart() {
+    let (directory, broker, shell) = start();
+    let large = format!("kv put s large {}", "v".repeat(5_000));
+    let limit = "topic alter s --config conditional.append.max.bytes=1000";
+    for line in ["kv create s", &large, "kv delete s large", limit, "kv put s a 1"] {
+        shell.run(line, 0);
+    }
+    assert!(broker.stop().success());
+    let broker = Broker::start(directory.path(), &[]);
+    assert_eq!(Shell(broker.address.to_string()).run("kv get s a", 0).trim(), "1");
+}

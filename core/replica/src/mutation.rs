@@ -133,6 +133,8 @@ pub enum Mutation {
     ExpireEarly,
     /// A renewal changes the token (rule C8).
     RenewWithNewToken,
+    /// A load gives up at an earlier state of the log that exceeds the limit of keys (rule C6).
+    LimitKeysOfHistory,
     /// Retention and DeleteRecords remove the keys of a store without tombstones (rule C9).
     RemoveKeysInSilence,
     /// A second restore of one copy gives the offsets of the first again (rule C10).

@@ -6,6 +6,7 @@ use millrace_types::Offset;
 
 use super::catalog::Catalog;
 use super::error::{Code, RegistryError};
+use super::last_values::LastValues;
 use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::view::View;
@@ -28,6 +29,8 @@ pub struct Page {
 struct Replayed {
     catalog: Arc<Catalog>,
     position: Position,
+    /// Set if a replay of all records was too large. The log is then read twice: for these, and for the catalog.
+    last_values: Option<LastValues>,
 }
 
 /// The schemas as one broker knows them.
@@ -37,6 +40,8 @@ pub struct Registry {
     loading: Option<Replayed>,
     parsed: Arc<Mutex<ParserState>>,
     max_bytes: usize,
+    /// The memory that a replay may take whatever `max_bytes` is.
+    pub(super) least_replay_bytes: usize,
 }
 
 impl Default for Registry {
@@ -46,6 +51,7 @@ impl Default for Registry {
             loading: Some(Replayed::default()),
             parsed: Arc::default(),
             max_bytes: BYTES_MAX,
+            least_replay_bytes: BYTES_MAX,
         }
     }
 }
@@ -78,7 +84,7 @@ impl Registry {
     /// Applies a page, and returns the number of records that have no meaning here.
     ///
     /// # Errors
-    /// The log holds more than the registry may keep in memory.
+    /// The last values of the log are more than the registry may keep in memory.
     pub fn replay(&mut self, Page { records, next, end }: &Page) -> Result<usize, RegistryError> {
         let has_gap = usize::try_from(next.offset - self.position().offset) != Ok(records.len());
         if has_gap && !self.is_loading() {
@@ -88,22 +94,34 @@ impl Registry {
         }
         let target = self.loading.as_mut().unwrap_or(&mut self.current);
         // Only a copied log, or one of a leader with a higher limit, gets that far.
-        let most = self.max_bytes.saturating_mul(2).max(BYTES_MAX);
-        if target.catalog.bytes > most {
+        let most = self.max_bytes.saturating_mul(2).max(self.least_replay_bytes);
+        if target.catalog.bytes > most && target.last_values.is_none() {
+            // Later records may delete these schemas.
+            self.loading = Some(Replayed { last_values: Some(LastValues::default()), ..Replayed::default() });
+            return Ok(0);
+        }
+        if target.last_values.as_ref().is_some_and(|last| last.bytes.max(target.catalog.bytes) > most) {
             return Code::Log.refuse(format!(
                 "The log has more than {} MiB of schemas: raise schema.registry.max.bytes.",
                 most >> 20
             ));
         }
+        if let Some(last) = target.last_values.as_mut().filter(|last| last.end.is_none()) {
+            records.iter().flatten().for_each(|record| last.note(record));
+            last.end = Some(next.offset).filter(|offset| offset >= end);
+            target.position = if last.end.is_some() { Position::default() } else { *next };
+            return Ok(0);
+        }
         let skipped = records
             .iter()
             .flatten()
+            .filter(|record| target.last_values.as_ref().is_none_or(|last| !last.replaces(record, next.offset)))
             .filter(|record| Arc::make_mut(&mut target.catalog).apply(record).is_none())
             .count();
         target.position = *next;
         if let Some(mut loaded) = self.loading.take_if(|_| next.offset >= *end) {
             Arc::make_mut(&mut loaded.catalog).inherit_ids(&self.current.catalog);
-            (self.current, self.parsed) = (loaded, Arc::default());
+            (self.current, self.parsed) = (Replayed { last_values: None, ..loaded }, Arc::default());
         }
         Ok(skipped)
     }
@@ -117,7 +135,7 @@ impl Registry {
     /// Returns the present state.
     #[must_use]
     pub fn view(&self) -> View {
-        let (Replayed { catalog, position }, parsed) = (&self.current, Some(Arc::clone(&self.parsed)));
+        let (Replayed { catalog, position, .. }, parsed) = (&self.current, Some(Arc::clone(&self.parsed)));
         View { catalog: Arc::clone(catalog), position: *position, parsed, max_bytes: self.max_bytes }
     }
 }

@@ -11,6 +11,7 @@ mod compatibility;
 mod contract;
 mod delete;
 mod error;
+mod last_values;
 mod machine;
 mod model;
 mod names;

@@ -13,11 +13,16 @@ use super::check::check;
 use super::index::Index;
 use super::load::{Load, Loaded};
 use super::memory::{KeyMemory, MemoryGuard};
+use super::range::KeyRange;
 
 /// The time between two loads of a follower that has caught up.
 const FOLLOWER_PAUSE: Duration = Duration::from_millis(50);
 /// The time after a load that has got no further.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The time after which a follower with too many keys loads a log again that has grown.
+const OVERFULL_PAUSE: Duration = Duration::from_secs(60);
+/// A load may exceed the size of a valid index by at least this many bytes. With less, it would read a log too often.
+const MIN_LOAD_ROOM: u64 = 16 << 20;
 
 /// The facts about a replica that its keys follow.
 #[derive(Debug, Clone, Copy)]
@@ -50,7 +55,8 @@ enum Loading {
     Obsolete,
 }
 
-/// The keys of a replica. Invariant: without `problem`, `index` shows exactly the records in `start..next`.
+/// The keys of a replica. Invariant: without `problem`, `index` shows exactly the records in `start..next` for the keys
+/// of `range`.
 #[derive(Debug)]
 pub(crate) struct Keys {
     config: ConditionalConfig,
@@ -60,7 +66,12 @@ pub(crate) struct Keys {
     next: Offset,
     removed: (Offset, u64),
     loading: Loading,
+    range: KeyRange,
+    /// Whether the last load has reached the end of the stable records.
+    has_caught_up: bool,
     problem: Option<Refusal>,
+    /// The offset at which the log had too many keys, and when that was found.
+    overfull_at: (Offset, Instant),
     led: Option<LeaderEpoch>,
     has_deleted: bool,
 }
@@ -75,7 +86,10 @@ impl Keys {
             next: 0,
             removed: (0, 0),
             loading: Loading::Idle,
+            range: KeyRange::default(),
+            has_caught_up: false,
             problem: None,
+            overfull_at: (0, Instant::ZERO),
             led: None,
             has_deleted: false,
         }
@@ -88,20 +102,15 @@ impl Keys {
             && (config.keeps_values != self.config.keeps_values || config.max_bytes == 0 || !self.is_kept());
         let is_stale = self.is_truncated(source.end) || start < self.start || self.may_miss_tombstones(source.removed);
         (self.config, self.removed) = (config, source.removed);
-        let mut freeing = None;
-        if needs_other_index || is_stale {
-            freeing = self.begin_again(None);
-        } else if self.is_overfull() {
-            let refusal = Refusal::TooManyKeys(config.max_bytes);
-            tracing::warn!(partition = %source.log.partition(), "{refusal}");
-            freeing = self.begin_again(Some(refusal));
-        }
+        let begins_again = needs_other_index || is_stale || self.may_fit_again(source, now);
+        let freeing = if begins_again { self.begin_again(None) } else { None };
         if start > self.start {
             self.index.forget_below(start);
             (self.start, self.next, self.has_deleted) = (start, self.next.max(start), true);
             // The keys or the corruption may have gone with the records.
-            self.problem = self.problem.filter(|_| freeing.is_some());
+            self.problem = None;
         }
+        let freeing = freeing.or_else(|| self.end_range(source, now));
         self.index.leases.restored_at = source.restored_at;
         if std::mem::replace(&mut self.led, source.led) != source.led && source.led.is_some() {
             self.index.leases.restart(now);
@@ -110,18 +119,57 @@ impl Keys {
         freeing
     }
 
+    /// Judges the size of the index once it shows a present state of the log, and turns to the keys that are left.
+    fn end_range(&mut self, source: &Source<'_>, now: Instant) -> Option<StorageJob> {
+        let has_caught_up = std::mem::take(&mut self.has_caught_up) || (1..=self.next).contains(&source.stable);
+        if !self.is_range_loaded(has_caught_up) {
+            return None;
+        }
+        if self.index.bytes() > self.most_bytes() {
+            let (refusal, start) = (Refusal::TooManyKeys(self.config.max_bytes), self.start);
+            tracing::warn!(partition = %source.log.partition(), "{refusal}");
+            self.overfull_at = (self.next, now);
+            let freeing = self.begin_again(Some(refusal));
+            (self.start, self.next) = (start, start);
+            return freeing;
+        }
+        if let Some(rest) = std::mem::take(&mut self.range).rest(self.next).filter(|_| self.start < self.next) {
+            (self.range, self.next) = (rest, self.start);
+            self.drop_load();
+        }
+        None
+    }
+
+    /// Whether the load of the range is over. An earlier state of the log may have more keys than the limit allows now.
+    #[mutation(LimitKeysOfHistory => has_caught_up || self.index.bytes() > self.most_bytes())]
+    fn is_range_loaded(&self, has_caught_up: bool) -> bool {
+        self.range.end.map_or(has_caught_up, |end| self.next >= end)
+    }
+
+    /// Whether the log has changed since it had too many keys, and another load is due.
+    #[mutation(LimitKeysOfHistory => false)]
+    fn may_fit_again(&self, source: &Source<'_>, now: Instant) -> bool {
+        let (offset, since) = self.overfull_at;
+        let is_due = source.led.is_some() || since.after(OVERFULL_PAUSE) <= now;
+        self.is_overfull() && (source.end < offset || (source.stable > offset && is_due))
+    }
+
     fn is_kept(&self) -> bool {
-        self.config.max_bytes > 0 && !matches!(self.problem, Some(Refusal::TooManyKeys(_)))
+        self.config.max_bytes > 0 && !self.is_overfull()
+    }
+
+    const fn is_overfull(&self) -> bool {
+        matches!(self.problem, Some(Refusal::TooManyKeys(_)))
     }
 
     /// A follower may learn later than its leader that retention has made room, so it allows a quarter more.
-    fn is_overfull(&self) -> bool {
-        self.index.bytes() > self.config.max_bytes.saturating_add(self.config.max_bytes / 4)
+    const fn most_bytes(&self) -> u64 {
+        self.config.max_bytes.saturating_add(self.config.max_bytes / 4)
     }
 
     #[mutation(KeepTruncatedKeys => false)]
     fn is_truncated(&self, end: Offset) -> bool {
-        end < self.next || matches!(self.loading, Loading::Running(upto) if end < upto)
+        end < self.range.end.unwrap_or(self.next) || matches!(self.loading, Loading::Running(upto) if end < upto)
     }
 
     #[mutation(IndexAcrossRemovals => false)]
@@ -132,10 +180,15 @@ impl Keys {
     fn begin_again(&mut self, problem: Option<Refusal>) -> Option<StorageJob> {
         let index = std::mem::replace(&mut self.index, Index::new(self.config.keeps_values));
         (self.start, self.next, self.problem) = (0, 0, problem);
+        (self.range, self.has_caught_up) = (KeyRange::default(), false);
+        self.drop_load();
+        (index.bytes() > 0).then(|| StorageJob::background("free keys", move || drop(index)))
+    }
+
+    const fn drop_load(&mut self) {
         if let Loading::Running(_) = self.loading {
             self.loading = Loading::Obsolete;
         }
-        (index.bytes() > 0).then(|| StorageJob::background("free keys", move || drop(index)))
     }
 
     /// Returns the next load, if one is due.
@@ -162,23 +215,25 @@ impl Keys {
         } else if loaded.rest.is_empty() {
             self.loading = Loading::Paused { until: now.after(FOLLOWER_PAUSE), has_failed: false };
         }
-        self.next = self.next.max(loaded.rest.start);
+        self.has_caught_up = loaded.rest.is_empty();
+        self.next = self.next.max(loaded.rest.start.min(self.range.end.unwrap_or(Offset::MAX)));
     }
 
     /// Adds a batch that the leader has appended at `base_offset..end`.
     pub(crate) fn appended(&mut self, batch: &KeyedBatch, base_offset: Offset, end: Offset, now: Instant) {
-        if self.is_kept() && self.next == base_offset {
+        if self.is_kept() && self.range.is_whole() && self.next == base_offset {
             self.apply(batch, &(base_offset..end), now);
             self.next = end;
         }
     }
 
     fn apply(&mut self, batch: &KeyedBatch, offsets: &Range<Offset>, now: Instant) {
+        let max_bytes = self.most_bytes().saturating_add(MIN_LOAD_ROOM.max(self.config.max_bytes / 4));
         // A compressed record from before the topic's setting was not checked, and can name any offset.
         for record in batch.records(offsets.start).filter(|record| offsets.contains(&record.offset)) {
-            // An overfull index stays so until `follow` drops it in this step.
-            if record.offset >= self.next && !self.is_overfull() {
+            if record.offset >= self.next && self.range.takes(record.key.unwrap_or_default(), record.offset) {
                 self.index.apply(&record, now);
+                self.range.narrow(&mut self.index, max_bytes);
                 self.has_deleted |= record.value.is_none();
             }
         }
@@ -193,7 +248,10 @@ impl Keys {
     /// Whether requests must wait until the index has reached `end`.
     #[mutation(CheckBeforeLoaded => false)]
     pub(crate) fn is_behind(&self, end: Offset) -> bool {
-        self.config.max_bytes > 0 && self.problem.is_none() && self.next < end
+        match self.problem {
+            None => self.config.max_bytes > 0 && (self.next < end || !self.range.is_whole()),
+            Some(_) => self.is_overfull() && self.led.is_some() && self.overfull_at.0 < end,
+        }
     }
 
     /// Checks `batch` for an append at the offset `end`.
@@ -239,7 +297,7 @@ impl Keys {
 
     /// The key whose lease ends first, and the time. Only an index that has reached `end` knows all renewals.
     pub(crate) fn first_lease(&self, end: Offset) -> Option<(Instant, &[u8])> {
-        self.index.leases.first().filter(|_| self.next == end)
+        self.index.leases.first().filter(|_| self.next == end && self.range.is_whole())
     }
 
     /// The size of the index. One that was dropped for its size counts as full, so that an alert goes on.

@@ -93,6 +93,13 @@ impl Index {
         }
     }
 
+    /// Removes the greatest key, if it is above `floor`.
+    pub(super) fn pop_above(&mut self, floor: &[u8]) -> Option<Box<[u8]>> {
+        let (key, last) = self.last.last_entry().filter(|last| &**last.key() > floor)?.remove_entry();
+        self.bytes -= size(&key, &last.value, self.leases.remove(&key));
+        Some(key)
+    }
+
     /// Returns the page for `query`, without the offsets of the log.
     pub(super) fn read(&self, query: &Query, now: Instant) -> Page {
         let prefix = query.prefix.as_deref();

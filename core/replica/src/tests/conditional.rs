@@ -146,6 +146,7 @@ fn broken_rules_of_conditional_appends_are_noticed() {
             (Mutation::KeepTruncatedKeys, index::truncated_records_leave_the_index),
             (Mutation::IndexAcrossRemovals, index::a_load_begins_again_when_unread_tombstones_are_removed),
             (Mutation::IndexAborted, index::an_earlier_transaction_is_awaited_and_its_abort_respected),
+            (Mutation::LimitKeysOfHistory, index::keys_within_the_limit_load_whatever_their_history),
             (Mutation::KeepLeaseAfterElection, locks::a_new_leader_gives_a_lease_its_whole_time),
             (Mutation::ExpireEarly, locks::a_token_is_valid_until_the_renewed_lease_ends),
             (Mutation::RenewWithNewToken, locks::a_token_is_valid_until_the_renewed_lease_ends),

@@ -19,6 +19,7 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::ExpireEarly, Simulator),
     (Replica::RenewWithNewToken, Simulator),
     (Replica::IgnoreFence, Simulator),
+    (Replica::LimitKeysOfHistory, BESIDE),
     (Replica::RemoveKeysInSilence, BESIDE),
     (Replica::RepeatLostOffsets, BESIDE),
 ];

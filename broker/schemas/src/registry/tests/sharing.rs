@@ -116,3 +116,23 @@ fn a_lookup_finds_the_forms_that_java_sends() {
     let respelled = Draft { schema: written.schema.clone().map(|text| text + " "), ..written };
     assert_eq!(fixture.register("p", respelled), placed(3, 1), "the closest version counts");
 }
+
+#[test]
+fn schemas_within_the_limit_load_whatever_their_history() {
+    let mut fixture = Fixture::default();
+    for number in 0..30 {
+        let schema = json!({"type": "record", "name": format!("R{number}"), "fields": [], "doc": "d".repeat(10_000)});
+        let draft = Draft { schema: Some(schema.to_string()), ..Draft::default() };
+        fixture.register(&format!("s{number}"), draft).unwrap();
+    }
+    for (number, is_permanent) in (1..30).flat_map(|number| [(number, false), (number, true)]) {
+        fixture.change(&delete(&format!("s{number}"), None, is_permanent)).unwrap();
+    }
+    let (kept, bytes) = (fixture.read(&version("s0", 1)), fixture.registry.bytes());
+    assert!(bytes < 100_000, "{bytes}");
+    fixture.registry = Registry::default();
+    fixture.registry.within(bytes).least_replay_bytes = 0;
+    assert_eq!((fixture.read(&version("s0", 1)), fixture.registry.bytes()), (kept, bytes));
+    fixture.registry.within(1 << 20);
+    assert_eq!(fixture.register("new", record("x")).unwrap()["id"], 31, "no id is given twice");
+}

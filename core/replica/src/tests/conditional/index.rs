@@ -118,6 +118,40 @@ fn a_full_index_takes_only_batches_that_need_no_more_room() {
 }
 
 #[test]
+pub(super) fn keys_within_the_limit_load_whatever_their_history() {
+    // The second history is too large for the memory of a load, which then reads the log again for the greater keys.
+    for count in [2, 18] {
+        let mut store = KvStore::of(Cluster::new(1, 1, config(64 << 20), 1));
+        let value = "v".repeat(900_000);
+        store.write("a=1, z=1 lease.ms=60000", "at 0");
+        (0..count).for_each(|at| store.write(&format!("k{at}={value}"), &format!("at {}", 2 + at)));
+        (0..count).for_each(|at| store.write(&format!("k{at}"), &format!("at {}", 2 + count + at)));
+        store.write("k9=1", &format!("at {}", 2 + 2 * count));
+        let (keys, bytes) = (store.list(), store.cluster.view(0).key_bytes());
+        store.configure(config(0));
+        store.configure(config(1_000));
+        assert_eq!((store.list(), store.cluster.view(0).key_bytes()), (keys, bytes));
+        store.write("a=2 fence=1:z", &format!("at {}", 3 + 2 * count));
+    }
+}
+
+#[test]
+fn a_replica_that_had_too_many_keys_loads_them_again_as_the_leader() {
+    let mut store = KvStore::new(3);
+    let (leader, follower) = (store.at, (store.at + 1) % 3);
+    store.write("a=1, b=1", "at 0");
+    store.at = follower;
+    store.configure(config(100));
+    store.cluster.run(1_000);
+    assert_eq!(store.cluster.view(follower).key_bytes(), 100, "it has dropped its index");
+    store.at = leader;
+    store.write("a", "at 2");
+    store.begin_handover(follower);
+    store.follow_leader();
+    assert_eq!((store.at, store.list().as_str()), (follower, "b=1@1"));
+}
+
+#[test]
 fn keys_below_the_log_start_are_absent_and_take_no_room() {
     // An index that is too large for its limit knows no keys, so it appends no tombstone (rule C9).
     for (limit, end) in [(1_000, 3), (100, 2)] {
