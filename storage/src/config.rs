@@ -169,6 +169,12 @@ impl LogConfig {
     /// its segments at the same point as in Kafka.
     const INDEX_ENTRY: u64 = 8;
 
+    /// Whether the log is that of a key-value store, whose offsets are revisions and tokens.
+    #[must_use]
+    pub fn is_store(&self) -> bool {
+        self.conditional.is_some_and(|config| config.keeps_values && config.max_bytes > 0)
+    }
+
     /// Returns the size at which a segment is rolled: `segment_bytes`, capped so that file positions fit into an `i32`.
     #[must_use]
     pub fn segment_limit(&self) -> u64 {

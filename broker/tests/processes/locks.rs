@@ -189,6 +189,8 @@ fn the_command_is_killed_at_once_if_its_store_was_replaced() {
     let (_directory, _broker, shell) = start();
     let mut holder = shell.hold(2 * TTL, STUBBORN);
     holder.line();
+    assert!(shell.run("topic delete millrace-locks", 5).contains("give earlier tokens again"));
+    shell.run("topic alter millrace-locks --config conditional.append.max.bytes=0", 0);
     shell.run("topic delete millrace-locks", 0);
     shell.run("kv create millrace-locks", 0);
     assert_eq!(holder.code(), Some(7));

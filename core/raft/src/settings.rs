@@ -45,6 +45,8 @@ pub struct Settings {
     pub flush: FlushMode,
     /// How a leader is elected when too many voters may have lost acknowledged records ([`UncleanRecovery`]).
     pub unclean_recovery: UncleanRecovery,
+    /// Whether such an election skips many epochs, so that every later leader knows that records may be lost (rule C10).
+    pub marks_losses: bool,
     /// How long a peer may be silent before the host reports its session as down. The leader repeats `BeginEpoch` at
     /// this interval, and resigns after 1.5 times this duration without contact with a majority.
     pub session_timeout: Duration,
@@ -76,6 +78,7 @@ impl Default for Settings {
             min_in_sync: 1,
             flush: FlushMode::Durable,
             unclean_recovery: UncleanRecovery::Unanimous,
+            marks_losses: false,
             session_timeout: Duration::from_millis(400),
             election_timeout: Duration::from_millis(300),
             rank_delay: Duration::from_millis(60),

@@ -68,7 +68,7 @@ impl Raft {
 
     /// Runs the pre-vote round. It keeps a replica that cannot win from raising the epoch and deposing a healthy leader
     /// (rule R16).
-    #[mutation(NoPreVote => self.become_candidate(now, out))]
+    #[mutation(NoPreVote => self.become_candidate(now, false, out))]
     fn ask_for_pre_votes(&mut self, now: Instant, transfer: Option<ReplicaKey>, out: &mut Vec<Effect>) {
         self.ask_voters(true, transfer, out);
         self.count_votes(now, out);
@@ -76,11 +76,13 @@ impl Raft {
 
     /// Enters the next epoch and votes for this replica. The other voters are asked only once that vote is durable.
     /// Otherwise the replica could crash, forget the epoch, and run in it again with a different log.
-    pub(crate) fn become_candidate(&mut self, now: Instant, out: &mut Vec<Effect>) {
+    ///
+    /// `is_unanimous` tells whether the pre-vote was.
+    pub(crate) fn become_candidate(&mut self, now: Instant, is_unanimous: bool, out: &mut Vec<Effect>) {
         let until = now.after(self.state.election_timeout());
         self.transition(Role::Candidate(Candidate::new(until)));
         self.state.counters.epoch_begun();
-        let epoch = self.state.next_epoch();
+        let epoch = if is_unanimous { self.state.epoch_after_loss() } else { self.state.next_epoch() };
         self.state.enter_epoch(epoch, Some(self.state.key()), out);
         self.state.writes.then(Continuation::SelfVote(epoch));
     }

@@ -76,7 +76,7 @@ impl Raft {
             _ => (false, None),
         };
         match outcome {
-            Outcome::Won { .. } if is_prospective => self.become_candidate(now, out),
+            Outcome::Won { electors } if is_prospective => self.become_candidate(now, !electors.is_empty(), out),
             Outcome::Won { electors } => self.become_leader(now, electors, out),
             Outcome::Lost => self.back_off(now, leader),
             Outcome::Open => {}

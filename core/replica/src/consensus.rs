@@ -16,7 +16,14 @@ pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Setti
     // A replica gets as much time to go on reading as a consumer does.
     let retention = log.compaction.map_or(0, |config| u64::try_from(config.delete_retention_ms).unwrap_or(0));
     let copy_timeout = timing.copy_timeout.max(Duration::from_millis(retention));
-    Settings { ack_policy, min_in_sync, flush, unclean_recovery, lag_max, copy_timeout, ..*timing }
+    let marks_losses = marks_losses(log);
+    Settings { ack_policy, min_in_sync, flush, unclean_recovery, marks_losses, lag_max, copy_timeout, ..*timing }
+}
+
+/// The winner of an unclean election may fail before it has skipped the tokens that are lost (rule C10).
+#[mutation(LoseTokensInSecret => false)]
+fn marks_losses(log: &LogConfig) -> bool {
+    log.is_store()
 }
 
 /// With `flush.messages=1`, records are flushed before they are acknowledged. With a higher value they are acknowledged

@@ -137,6 +137,12 @@ pub enum Mutation {
     LimitKeysOfHistory,
     /// Retention and DeleteRecords remove the keys of a store without tombstones (rule C9).
     RemoveKeysInSilence,
+    /// Keys that were removed on a full disk never get their tombstones (rule C9).
+    KeepRemovalsSecret,
+    /// Retention and DeleteRecords remove the record of a held lock (rule C9).
+    RemoveHeldLocks,
+    /// Only its winner knows that an election of a store was unclean (rule C10).
+    LoseTokensInSecret,
     /// A second restore of one copy gives the offsets of the first again (rule C10).
     RepeatSkippedOffsets,
     /// A lock of the lost cluster still holds after a restore (rule C11).

@@ -193,7 +193,10 @@ impl Requests {
         // `FLUSH_TIMEOUT`, even if the client's timeout is shorter. The same holds for a produce.
         let deadline = if state.is_alone() { deadline.max(now.instant.after(FLUSH_TIMEOUT)) } else { deadline };
         let before = if before == TO_HIGH_WATERMARK { state.raft.latest().unwrap_or(before) } else { before };
-        if before <= state.high_watermark() && before > 0 && self.deletable(before, state) < before {
+        let is_valid = before <= state.high_watermark() && before > 0;
+        if is_valid && self.below_locks(before, now, state) < before {
+            refuse(out, from, ErrorCode::PolicyViolation);
+        } else if is_valid && self.deletable(before, state) < before {
             self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
         } else {
             self.deletions.delete(from, before, deadline, state, out);

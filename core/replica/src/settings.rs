@@ -26,6 +26,7 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
     let segment_bytes = u64::try_from(topic.segment_bytes).unwrap_or(0);
     // A mirror's log start offset follows the source's (rule E3).
     let has_retention = topic.delete && topic.origin != Origin::Mirror;
+    let is_store = topic.compact && topic.conditional_bytes.is_some_and(|bytes| bytes > 0);
     LogConfig {
         segment_bytes,
         segment_index_bytes: u64::try_from(topic.segment_index_bytes).unwrap_or(0),
@@ -45,7 +46,8 @@ pub fn log_config(topic: &TopicSettings, image: &Image) -> LogConfig {
         gone_folder: topic.gone_folder,
         max_message_bytes: usize::try_from(topic.max_message_bytes).unwrap_or(0).min(MAX_BATCH),
         index_interval_bytes: u32::try_from(topic.index_interval_bytes).unwrap_or(0),
-        flush_messages: u64::try_from(topic.flush_messages).unwrap_or(1),
+        // A store that lost acknowledged records would give a lock to a second holder, with the same token.
+        flush_messages: if is_store { 1 } else { u64::try_from(topic.flush_messages).unwrap_or(1) },
         flush_ms: topic.flush_ms,
         timestamp_type: match topic.timestamp_type {
             TopicTimestamps::CreateTime => TimestampType::CreateTime,
@@ -158,6 +160,14 @@ mod tests {
 
     fn logs(image: &Image, overrides: &[(&str, &str)]) -> LogConfig {
         log_config(&TopicSettings::resolve(&map(overrides), &image.layers()), image)
+    }
+
+    #[test]
+    fn a_store_flushes_before_it_acknowledges() {
+        let image = image(&[("log.flush.interval.messages", "100")]);
+        let flushes =
+            |policy| logs(&image, &[("conditional.append.enable", "true"), ("cleanup.policy", policy)]).flush_messages;
+        assert_eq!(["compact", "delete"].map(flushes), [1, 100]);
     }
 
     #[test]

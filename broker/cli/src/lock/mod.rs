@@ -16,7 +16,7 @@ use super::exit_code::EXIT_CONDITION;
 use super::values::ttl;
 
 /// The store that is created on first use.
-const DEFAULT_TOPIC: &str = "millrace-locks";
+const DEFAULT_TOPIC: &str = millrace_metadata::kinds::LOCKS;
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
 
 const AFTER_HELP: &str = "\

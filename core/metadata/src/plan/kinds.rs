@@ -14,6 +14,9 @@ use crate::name::{TRANSACTION_STATE, holds_state};
 use crate::outcome::{ItemError, Outcome};
 use crate::topic::Topic;
 
+/// The store that `millrace lock` creates on its first use.
+pub const LOCKS: &str = "millrace-locks";
+
 /// The things that a client can ask of an existing topic, reads aside.
 #[derive(Debug, Clone, Copy)]
 pub enum Request<'a> {
@@ -137,6 +140,9 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
         _ if !has_keys(old, old.tier.is_some()) => return Ok(()),
         Request::AddPartitions => {
             (ErrorCode::InvalidPartitions, "clients would send a key to another partition, where a held lock is free")
+        }
+        Request::Delete if &*topic.name == LOCKS && !topic.is_mirror() => {
+            (ErrorCode::PolicyViolation, "the next lock would create it anew, and give earlier tokens again")
         }
         Request::Inherit { compacts: false } if old.compact && inherits_policy(topic) => {
             let text = format!("Topic '{}' is a store: {UNREADABLE}. Set its own cleanup.policy first.", topic.name);

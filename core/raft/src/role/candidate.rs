@@ -1,7 +1,7 @@
 //! The candidate role: the replica has begun an epoch and asks for votes (Raft 5.2).
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, LeaderEpoch, first_epoch, generation_of};
+use millrace_types::{Instant, LeaderEpoch, SKIPPED_EPOCHS, first_epoch, generation_of};
 
 use super::Votes;
 use crate::state::State;
@@ -51,6 +51,14 @@ impl State {
     #[mutation(MeetLostEpochs => self.epoch().saturating_add(1))]
     pub(crate) fn next_epoch(&self) -> LeaderEpoch {
         self.epoch().saturating_add(1).max(first_epoch(self.configuration().id.generation))
+    }
+
+    /// Returns the epoch for an election that may lose committed records. The last epochs of a generation stay free for
+    /// ordinary elections.
+    pub(crate) fn epoch_after_loss(&self) -> LeaderEpoch {
+        let (next, step) = (self.next_epoch(), LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0));
+        let has_room = generation_of(next.saturating_add(64 * step)) == generation_of(next);
+        if self.settings().marks_losses && has_room { next.saturating_add(step) } else { next }
     }
 
     /// Whether the next epoch is still in the range of epochs reserved for the generation of this replica's

@@ -1,5 +1,6 @@
 //! Keeps the key index equal to the log (rules C5, C6).
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,6 +75,9 @@ pub(crate) struct Keys {
     overfull_at: (Offset, Instant),
     led: Option<LeaderEpoch>,
     has_deleted: bool,
+    /// The keys that this leader has removed without a tombstone, as a full disk does (rule C9). They come from the
+    /// index, and get their tombstones as soon as the log takes new keys.
+    unannounced: BTreeSet<Box<[u8]>>,
 }
 
 impl Keys {
@@ -92,6 +96,7 @@ impl Keys {
             overfull_at: (0, Instant::ZERO),
             led: None,
             has_deleted: false,
+            unannounced: BTreeSet::new(),
         }
     }
 
@@ -105,7 +110,8 @@ impl Keys {
         let begins_again = needs_other_index || is_stale || self.may_fit_again(source, now);
         let freeing = if begins_again { self.begin_again(None) } else { None };
         if start > self.start {
-            self.index.forget_below(start);
+            let is_watched = source.led.is_some() && config.keeps_values;
+            self.index.forget_below(start, |key| self.unannounced.extend(is_watched.then_some(key)));
             (self.start, self.next, self.has_deleted) = (start, self.next.max(start), true);
             // The keys or the corruption may have gone with the records.
             self.problem = None;
@@ -233,6 +239,7 @@ impl Keys {
         for record in batch.records(offsets.start).filter(|record| offsets.contains(&record.offset)) {
             if record.offset >= self.next && self.range.takes(record.key.unwrap_or_default(), record.offset) {
                 self.index.apply(&record, now);
+                self.unannounced.remove(record.key.unwrap_or_default());
                 self.range.narrow(&mut self.index, max_bytes);
                 self.has_deleted |= record.value.is_none();
             }
@@ -288,6 +295,19 @@ impl Keys {
     /// The first key from `from` on whose last record is below `start`.
     pub(crate) fn first_below(&self, from: &[u8], start: Offset) -> Option<&[u8]> {
         self.index.first_below(from, start)
+    }
+
+    /// A key that is absent, but has no tombstone yet.
+    #[mutation(KeepRemovalsSecret => None)]
+    pub(crate) fn first_unannounced(&self) -> Option<&[u8]> {
+        self.unannounced.first().filter(|_| self.is_readable()).map(|key| &**key)
+    }
+
+    /// The lowest offset among the last records of held locks, if the index has reached `end`.
+    #[mutation(RemoveHeldLocks => None)]
+    pub(crate) fn first_held(&self, end: Offset, now: Instant) -> Option<Offset> {
+        let held = self.index.leases.held(now).map(|key| self.index.version(key).offset);
+        held.min().filter(|_| self.problem.is_none() && !self.is_behind(end))
     }
 
     /// Whether a key may have been deleted since the last call.

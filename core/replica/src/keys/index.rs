@@ -86,10 +86,11 @@ impl Index {
         later.find(|(_, last)| last.offset < start).map(|(key, _)| &**key)
     }
 
-    /// Forgets the keys whose last record is below `start`.
-    pub(super) fn forget_below(&mut self, start: Offset) {
+    /// Forgets the keys whose last record is below `start`, and passes each to `forgotten`.
+    pub(super) fn forget_below(&mut self, start: Offset, mut forgotten: impl FnMut(Box<[u8]>)) {
         for (key, last) in self.last.extract_if(.., |_, last| last.offset < start) {
             self.bytes -= size(&key, &last.value, self.leases.remove(&key));
+            forgotten(key);
         }
     }
 

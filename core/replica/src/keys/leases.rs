@@ -58,6 +58,11 @@ impl Leases {
         self.by_key.get(key).map(|lease| Lease { token: lease.token, ttl: lease.ttl, remaining: lease.ends.since(now) })
     }
 
+    /// The keys whose leases last beyond `now`.
+    pub(super) fn held(&self, now: Instant) -> impl Iterator<Item = &[u8]> {
+        self.by_end.iter().rev().take_while(move |(ends, _)| *ends > now).map(|(_, key)| &**key)
+    }
+
     /// The lease that ends first.
     pub(super) fn first(&self) -> Option<(Instant, &[u8])> {
         self.by_end.first().map(|(ends, key)| (*ends, &**key))

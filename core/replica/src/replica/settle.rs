@@ -57,6 +57,7 @@ impl Replica {
             let is_local = self.tiering.as_ref().is_none_or(|tiering| tiering.retains_locally(self.state.log.stored()));
             let deletable = self.state.raft.latest().filter(|_| is_local && self.state.leads());
             if let Some(wanted) = self.state.log.delete_old(now, deletable, out) {
+                let wanted = self.requests.below_locks(wanted, now, &self.state);
                 let allowed = self.requests.deletable(wanted, &self.state);
                 self.state.log.retain_from(now, wanted, allowed, out);
             }

@@ -60,18 +60,20 @@ impl Conditional {
     /// The time at which this leader must append its next tombstone.
     fn next_expiry(&self, state: &State) -> Option<Instant> {
         let end = state.log.stored().log_end();
-        let removal = (self.removals.is_due(state) && !self.keys.is_behind(end)).then_some(Instant::ZERO);
+        let is_due = self.removals.is_due(state) || self.keys.first_unannounced().is_some();
+        let removal = (is_due && !self.keys.is_behind(end)).then_some(Instant::ZERO);
         let first = removal.or_else(|| Some(self.keys.first_lease(end)?.0));
         first
             .filter(|_| state.leads() && state.takes_writes() && lost_offsets(state).is_none())
             .map(|at| at.max(self.expire_from))
     }
 
-    /// The key whose lease is over, or else one whose record is about to be removed.
+    /// The key whose lease is over, or else one whose record is removed, or about to be.
     fn expired_key(&mut self, now: Instant, state: &State) -> Option<Box<[u8]>> {
         self.next_expiry(state).filter(|at| *at <= now)?;
         let lease = self.keys.first_lease(state.log.stored().log_end()).filter(|(ends, _)| *ends <= now);
-        lease.map(|(_, key)| Box::from(key)).or_else(|| self.removals.next_key(&self.keys, state))
+        let key = lease.map(|(_, key)| key).or_else(|| self.keys.first_unannounced());
+        key.map(Box::from).or_else(|| self.removals.next_key(&self.keys, state))
     }
 }
 
@@ -225,10 +227,21 @@ impl Requests {
         }
     }
 
-    /// Returns how far the log start offset may rise towards `start` now. A full disk takes no tombstones, and needs
-    /// the space.
+    /// Lowers `start` so that the records of held locks stay.
+    pub(crate) fn below_locks(&mut self, start: Offset, now: Now, state: &State) -> Offset {
+        let conditional = self.enabled(state).filter(|_| state.takes_writes());
+        let held = conditional.and_then(|one| one.keys.first_held(state.log.stored().log_end(), now.instant));
+        held.map_or(start, |held| held.min(start))
+    }
+
+    /// Returns how far the log start offset may rise towards `start` now. A full disk needs the space first, and takes
+    /// the tombstones afterwards.
     #[mutation(RemoveKeysInSilence => start)]
     pub(crate) fn deletable(&mut self, start: Offset, state: &State) -> Offset {
+        if state.takes_writes() && self.awaits_keys(state) {
+            // The locks are not known yet.
+            return start.min(state.log.stored().log_start());
+        }
         let is_watched =
             |one: &&mut Conditional| one.keys.is_readable() && state.takes_writes() && !state.log.disk_is_full();
         self.enabled(state).filter(is_watched).map_or(start, |one| one.removals.allow(start, state))
@@ -268,12 +281,12 @@ impl Requests {
 
 /// Returns the number of offsets that a store's new leader must skip, so that no token or revision repeats (rule C10).
 ///
-/// A forced recovery and a restore skip many epochs. Every later leader sees that, until a record follows the skip.
+/// A forced recovery, a restore and an unclean election skip many epochs. Every later leader sees that, until a record
+/// follows the skip.
 #[mutation(RepeatLostOffsets => None)]
 fn lost_offsets(state: &State) -> Option<Offset> {
     let (log, epoch) = (state.log.stored(), state.raft.epoch());
-    let is_store = log.config().conditional.is_some_and(|config| config.keeps_values && config.max_bytes > 0);
-    if !is_store || !state.is_ready_to_lead() || !state.takes_writes() {
+    if !log.config().is_store() || !state.is_ready_to_lead() || !state.takes_writes() {
         return None;
     }
     let last = state.view.log.epoch_at(log.log_end() - 1).or_else(|| state.view.has_cut().then_some(epoch));

@@ -152,6 +152,9 @@ fn broken_rules_of_conditional_appends_are_noticed() {
             (Mutation::RenewWithNewToken, locks::a_token_is_valid_until_the_renewed_lease_ends),
             (Mutation::IgnoreFence, locks::a_token_is_valid_until_the_renewed_lease_ends),
             (Mutation::RemoveKeysInSilence, losses::keys_get_tombstones_before_their_records_are_deleted),
+            (Mutation::KeepRemovalsSecret, losses::keys_that_a_full_disk_removes_get_their_tombstones_later),
+            (Mutation::RemoveHeldLocks, losses::the_record_of_a_held_lock_stays),
+            (Mutation::LoseTokensInSecret, losses::every_later_leader_knows_of_an_unclean_election),
             (Mutation::RepeatLostOffsets, losses::no_token_repeats_after_a_forced_recovery),
         ],
     );

@@ -21,5 +21,8 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::IgnoreFence, Simulator),
     (Replica::LimitKeysOfHistory, BESIDE),
     (Replica::RemoveKeysInSilence, BESIDE),
+    (Replica::KeepRemovalsSecret, BESIDE),
+    (Replica::RemoveHeldLocks, BESIDE),
+    (Replica::LoseTokensInSecret, BESIDE),
     (Replica::RepeatLostOffsets, BESIDE),
 ];

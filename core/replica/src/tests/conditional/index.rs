@@ -156,7 +156,7 @@ fn keys_below_the_log_start_are_absent_and_take_no_room() {
     // An index that is too large for its limit knows no keys, so it appends no tombstone (rule C9).
     for (limit, end) in [(1_000, 3), (100, 2)] {
         let mut store = KvStore::new(1);
-        store.write("a=1 lease.ms=100, b=1", "at 0");
+        store.write("a=1, b=1", "at 0");
         store.configure(config(limit));
         store.cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
         store.cluster.run(200);

@@ -48,3 +48,49 @@ pub(super) fn no_token_repeats_after_a_forced_recovery() {
     store.cluster.run(1_000);
     assert_eq!((store.list(), store.end()), (format!("a=1@0 lock=new@{token}"), token + 1));
 }
+
+#[test]
+pub(super) fn the_record_of_a_held_lock_stays() {
+    let mut store = KvStore::new(1);
+    store.write("a=1, lock=me lease.ms=2000000, b=1", "at 0");
+    let call = store.cluster.call(0, PartitionOp::DeleteRecords { before: 2, deadline: Instant::NEVER });
+    assert_eq!(store.outcome(call), "PolicyViolation");
+    store.configure(LogConfig { retention_ms: 1_000, ..config(4 << 20) });
+    store.cluster.run(1_000_000);
+    assert_eq!(store.list(), "b=1@2 lock=me@1");
+    store.cluster.run(2_000_000);
+    assert_eq!(store.list(), "", "retention goes on after the lease");
+}
+
+#[test]
+pub(super) fn keys_that_a_full_disk_removes_get_their_tombstones_later() {
+    let mut store = KvStore::new(1);
+    store.write("a=1, b=1", "at 0");
+    store.cluster.nodes[0].storage.disk.set_capacity(Some(0));
+    for _ in 0..10 {
+        store.send(&format!("large={}", "v".repeat(900_000)));
+        store.cluster.run(500);
+    }
+    assert!(store.cluster.view(0).is_full());
+    let end = store.end();
+    store.cluster.call(0, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
+    store.cluster.run(100);
+    assert_eq!(store.cluster.view(0).log.log_start(), 1);
+    store.cluster.nodes[0].storage.disk.set_capacity(None);
+    store.cluster.run(1_000);
+    assert_eq!(store.end(), end + 1, "a watch sees the end of a");
+}
+
+/// A leader that finds so many epochs without a record skips offsets, whoever has won the election.
+#[test]
+pub(super) fn every_later_leader_knows_of_an_unclean_election() {
+    let mut store = KvStore::of(Cluster::new(1, 3, LogConfig { flush_messages: 100, ..config(4 << 20) }, 1));
+    store.write("a=1", "at 0");
+    let before = store.cluster.view(store.at).epoch();
+    (0..3).for_each(|at| store.cluster.crash(at, CrashKind::Power));
+    (0..3).for_each(|at| store.cluster.start(at));
+    store.cluster.run_until("a leader", |cluster| cluster.leader().is_some());
+    store = KvStore::of(store.cluster);
+    assert!(i64::from(store.cluster.view(store.at).epoch() - before) >= millrace_types::SKIPPED_EPOCHS);
+    assert!(store.end() >= 1 << 30);
+}
