@@ -75,6 +75,7 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     tracing::info!(clean, "stopped");
     match removal_reason {
         Some(RemovalReason::Superseded) => Err(StartError::Superseded { path }),
+        Some(RemovalReason::Replaced) => Err(StartError::Replaced { path }),
         Some(RemovalReason::Outdated { .. }) => Ok(signal.is_none()),
         Some(RemovalReason::Removed) | None => Ok(returns && signal.is_none()),
     }

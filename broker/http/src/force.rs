@@ -117,7 +117,7 @@ async fn ask(caller: &Caller, partition: TopicPartition, voters: &[i32]) -> Resu
     }
 }
 
-fn conflict(error: &str, message: &str) -> ApiError {
+pub(crate) fn conflict(error: &str, message: &str) -> ApiError {
     ApiError::new(StatusCode::CONFLICT, error, message.to_owned())
 }
 

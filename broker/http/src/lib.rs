@@ -18,6 +18,7 @@ mod explain;
 mod exposition;
 mod fallback;
 mod force;
+mod force_metadata;
 mod gate;
 mod groups;
 mod head;

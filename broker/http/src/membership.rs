@@ -109,7 +109,7 @@ async fn change(caller: &Caller, command: MembershipCommand) -> Result<Membershi
     }
 }
 
-fn unexpected() -> ApiError {
+pub(crate) fn unexpected() -> ApiError {
     let message = "the metadata core has answered with the result of another command";
     ApiError(ServiceError::internal(message.to_owned()))
 }

@@ -29,6 +29,7 @@ pub(crate) fn all() -> Vec<Route> {
         crate::emergency::routes(),
         crate::explain::routes(),
         crate::force::routes(),
+        crate::force_metadata::routes(),
         crate::groups::routes(),
         crate::queues::routes(),
         crate::health::routes(),

@@ -140,6 +140,15 @@ pub enum StartError {
         /// The directory.
         path: PathBuf,
     },
+    /// A forced metadata log has given the broker's id to another data directory.
+    #[error(
+        "data directory {}: an operator has given this broker up by `millrace cluster force`, and another directory \
+         runs under its id. This one is kept; start the broker on an empty directory and without that id", path.display()
+    )]
+    Replaced {
+        /// The directory.
+        path: PathBuf,
+    },
     /// The process cannot replace itself.
     #[error("the data directory is now marked as restored, and the broker must be started again")]
     StartAgain(#[source] std::io::Error),

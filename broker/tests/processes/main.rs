@@ -26,6 +26,7 @@ mod deleted_while_opening;
 mod disk_full;
 mod emergencies;
 mod force;
+mod force_metadata;
 mod garbage;
 mod garbage_batches;
 mod garbage_requests;

@@ -10,6 +10,7 @@ use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
 use crate::common::site::{PROMPT, TIERED};
 use crate::common::{Broker, Starting, binary, program, text, until};
+use crate::force_metadata::{force, partition_folders};
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
 
@@ -151,15 +152,29 @@ fn records_that_an_unnoticed_snapshot_loses_are_set_aside_and_got_back() {
 }
 
 #[test]
-fn a_metadata_log_that_an_unnoticed_snapshot_splits_stops() {
+fn a_metadata_log_that_an_unnoticed_snapshot_splits_stops_until_an_operator_names_a_history() {
     let cluster = after_outage(create_late);
     shell(&cluster.directory(2), UNNOTICED);
-    let [_two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(Starting::ready);
+    let [two, three] = [2, 3].map(|id| Starting::run(cluster.command(id))).map(Starting::ready);
     assert_eq!(three.connect().create_replicated("other", 1, 1, &[]), 0);
+    write(&[&two, &three], "other", "of the other history");
     let one = Starting::run(cluster.command(1));
     one.logged("the metadata log is split");
     three.logged("the metadata log is split");
     until("it is not ready", || (three.http("GET", "/health/ready", "").0 == 503).then_some(()));
+
+    let one = one.ready();
+    let logs = || [2, 3].map(|id| partition_folders(&cluster.directory(id)));
+    let before = logs();
+    assert!(force(&one, "", 5).contains("--survivors 1,2,3 --history-of BROKER"));
+    assert!(force(&one, "--survivors 1,2,3 --accept-loss", 5).contains("name the broker whose history"));
+    assert!(force(&three, "--survivors 1,2,3 --history-of 1 --accept-loss", 5).contains("only broker 1"));
+    force(&one, "--survivors 1,2,3 --history-of 1 --accept-loss", 0);
+    until("it is ready", || (three.http("GET", "/health/ready", "").0 == 200).then_some(()));
+    assert_eq!(three.connect().create_replicated("next", 1, 3, &[]), 0);
+    assert_eq!(three.http("GET", "/api/v1/topics/other", "").0, 404);
+    assert_eq!(values(&three, "late"), ["acknowledged"]);
+    assert!(before.iter().zip(logs()).all(|(before, after)| before.is_subset(&after)), "a log is deleted");
 }
 
 #[test]

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::adoption::AdoptionCommand;
 use crate::broker::Broker;
+use crate::force::ForceOrder;
 use crate::identity::Acceptor;
 use crate::membership::MembershipCommand;
 use crate::security::SecurityCommand;
@@ -49,6 +50,8 @@ pub enum Command {
     ReportStore(StoreReport),
     /// Change the link to another cluster, or the topics adopted from it.
     Adoption(AdoptionCommand),
+    /// Continue without a lost or split majority of the acceptors. Without an order, only compare the brokers' logs.
+    Force(Option<ForceOrder>),
 }
 
 /// A topic to create from a folder of the remote store (rule B18).

@@ -12,6 +12,7 @@ use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
+use crate::force::generation_of;
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::{FEATURE_LEVEL, Feature, Membership, returned_directory};
 use crate::named::{ByCollidingName, ById, ByName};
@@ -133,10 +134,16 @@ impl Image {
         self.unreachable.contains(&broker)
     }
 
-    /// The metadata epoch: the number of entries applied.
+    /// The metadata epoch. It grows by one with each entry, and leaps when the log is forced.
     #[must_use]
     pub const fn epoch(&self) -> u64 {
         self.epoch
+    }
+
+    /// How often an operator has forced the log (M16).
+    #[must_use]
+    pub const fn generation(&self) -> u64 {
+        generation_of(self.epoch)
     }
 
     /// The hash chain over the entries applied.

@@ -23,6 +23,7 @@ mod command;
 pub mod config;
 mod entry;
 mod feature;
+mod force;
 pub mod gossip;
 mod identity;
 mod image;
@@ -56,6 +57,7 @@ pub use command::{
     SetConfigs, TopicRef,
 };
 pub use entry::{Change, Entry, EntryError, NewAssignments, TopicRecord};
+pub use force::{ComparedLog, ForceOrder, ForceRefusal, ForceResult, LogEnd};
 pub use identity::{Acceptor, Proposal, Proposer};
 pub use image::{ClientMetrics, GroupConfigs, Image, LocalState};
 pub use name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};

@@ -1,6 +1,6 @@
 //! The rules of this crate that a test can break on purpose, to prove that the tests would notice.
 
-/// A broken rule. M1 to M15 are the rules of `docs/internals/metadata_log.md`.
+/// A broken rule. M1 to M18 are the rules of `docs/internals/metadata_log.md`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mutation {
@@ -50,6 +50,22 @@ pub enum Mutation {
     ShareBeforeDurable,
     /// M13: a broker registers a new directory while the process with the old one is reachable.
     RegisterOverLiving,
+    /// M16: the log is forced although a majority of the acceptors is reachable.
+    ForceBesideMajority,
+    /// M16: the log is forced by an order that leaves a survivor out.
+    ForceWithoutSurvivor,
+    /// M16: a forced log continues from the asked broker's history, although a survivor has a longer one.
+    ForceShortHistory,
+    /// M16: a forced log drops an entry that a survivor has accepted.
+    ForceDropsAccepted,
+    /// M16: a forced log continues with the next epoch.
+    ForceWithoutLeap,
+    /// M16: a forced log gives out the numbers of starts and of ranges of producer ids again.
+    ForceRepeatsNumbers,
+    /// M16: a broker that only lost entries knew counts its starts from one again.
+    NewcomerRepeatsStarts,
+    /// M18: a broker that knows of a later generation still votes in its own.
+    VoteInGivenUpHistory,
     /// Placement: a witness-only broker gets replicas.
     ReplicaOnWitness,
     /// Placement: an unreachable broker gets replicas although there are enough others.

@@ -6,6 +6,7 @@ use millrace_types::TopicId;
 use serde::{Deserialize, Serialize};
 
 use crate::command::{ConfigResource, TopicRef};
+use crate::force::ForceResult;
 pub use crate::item_error::{ItemError, Outcome};
 use crate::membership::MembershipResult;
 use crate::security::SecurityResult;
@@ -44,6 +45,8 @@ pub enum CommandResult {
     StoreReported,
     /// The result of `Adoption`: the topics, ACLs or quotas that were refused.
     Adoption(Vec<(String, ItemError)>),
+    /// The result of `Force`.
+    Force(ForceResult),
     /// The whole command has failed, and nothing has changed.
     Failed(ItemError),
 }

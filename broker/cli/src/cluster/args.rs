@@ -40,6 +40,13 @@ pub(super) enum ClusterCommand {
         after_help = "Examples:\n  millrace cluster move orders 0 --to 2,3,4\n  millrace cluster move orders 0 --leader 3"
     )]
     Move(MoveArgs),
+    /// Continue without a majority of the acceptors that is permanently lost, or end a split of the metadata log.
+    /// Without --accept-loss, only compare the logs of the reachable brokers.
+    #[command(
+        after_help = "Examples:\n  millrace cluster force\n  millrace cluster force --survivors 1 --accept-loss\n  \
+                            millrace cluster force --survivors 1,2,3 --history-of 1 --accept-loss --admin broker1:9644"
+    )]
+    Force(ForceArgs),
     /// Print the state and the settings of the cluster for a bug report, without secrets and records.
     #[command(after_help = "Example:\n  millrace cluster bundle > bundle.json")]
     Bundle,
@@ -157,4 +164,17 @@ pub(super) struct MoveArgs {
     /// Begin the move, and do not wait for it.
     #[arg(long)]
     pub(super) no_wait: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ForceArgs {
+    /// Ids of all reachable brokers that have kept their disks, separated by commas. The longest history continues.
+    #[arg(long, value_name = "BROKERS", value_delimiter = ',')]
+    pub(super) survivors: Vec<i32>,
+    /// For a split log: the broker whose history continues. Name its address with --admin.
+    #[arg(long, value_name = "BROKER")]
+    pub(super) history_of: Option<i32>,
+    /// Accept that changes of topics, settings, users and ACLs are lost.
+    #[arg(long, requires = "survivors")]
+    pub(super) accept_loss: bool,
 }

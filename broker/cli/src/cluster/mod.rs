@@ -5,6 +5,7 @@ mod begin;
 mod display;
 mod emergency;
 mod follow;
+mod force;
 mod status;
 mod wait;
 
@@ -39,6 +40,7 @@ pub(super) fn run(ClusterArgs { flags, command }: &ClusterArgs) -> CliResult {
         }
         ClusterCommand::Config(ref args) => emergency::config(flags, args),
         ClusterCommand::Move(ref args) => return emergency::move_partition(flags, args),
+        ClusterCommand::Force(ref args) => force::run(flags, args),
         ClusterCommand::Bundle => emergency::bundle(flags),
         ClusterCommand::Drain { broker, force, no_wait } => {
             begin::run(flags, vec![NewOperation { force, ..request(Kind::Drain, Some(broker), None) }], no_wait)?;

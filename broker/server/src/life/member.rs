@@ -122,6 +122,9 @@ impl DiscoveryState {
                     if greeted.is_duplicate {
                         shared.life.set_refused_as_duplicate();
                     }
+                    if greeted.is_replaced {
+                        shared.life.expel(RemovalReason::Replaced);
+                    }
                     if greeted.is_removed {
                         shared.life.expel(RemovalReason::Removed);
                     }

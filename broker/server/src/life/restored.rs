@@ -44,8 +44,8 @@ pub(super) async fn until_registered(shared: &ServerState) {
             tracing::warn!(
                 unreachable = majority::unreachable(shared),
                 "not serving clients: a restored data directory needs a majority of intact acceptors, or else all \
-                 brokers. Its original must not run. If brokers are lost for good, start this one with --set \
-                 unclean.recovery.strategy=after:10000, which gives up the changes that only they know"
+                 brokers. Its original must not run. If brokers are lost for good, `millrace cluster force` at this \
+                 broker's admin address gives up the changes that only they know"
             );
         }
         tokio::time::sleep(INTERVAL).await;

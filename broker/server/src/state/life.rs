@@ -88,6 +88,8 @@ pub enum RemovalReason {
     Removed,
     /// The cluster has accepted another process on a copy of this broker's data directory.
     Superseded,
+    /// A forced metadata log has given this broker's id to another data directory.
+    Replaced,
     /// Another broker knows a later state of this broker's data directory.
     Outdated {
         /// The incarnation of the process that wrote that state.

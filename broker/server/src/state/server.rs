@@ -169,9 +169,14 @@ impl ServerState {
     /// they are a majority.
     ///
     /// A broker that is still joining does not count, so adding a broker never makes the existing ones fail their
-    /// readiness check.
+    /// readiness check. Nor do the lost brokers of a forced log, as long as its acceptors have a majority.
     pub(crate) fn without_majority(&self) -> Option<String> {
         let (image, report) = (self.node.directory.image(), self.peers.report());
+        let is_up = |id: BrokerId| id == self.node.settings.broker_id || self.node.directory.is_reachable(id);
+        let voting = image.acceptors().iter().filter(|acceptor| is_up(acceptor.broker)).count();
+        if image.generation() > 0 && 2 * voting > image.acceptors().len() {
+            return None;
+        }
         let is_listed =
             |id: BrokerId| self.peers.members.as_ref().is_some_and(|file| file.load().address(id).is_some());
         let counts = |id: BrokerId| image.cluster_id().is_empty() || image.broker(id).is_some() || is_listed(id);

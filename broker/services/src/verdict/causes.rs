@@ -116,13 +116,18 @@ fn words(problem: &Problem, count: u64) -> CauseText {
             "no-majority",
             None,
             "No majority of the acceptors is reachable: topics, settings and brokers cannot change".to_owned(),
-            "Start the brokers that are down, or repair the network to them.".to_owned(),
+            "Start the brokers that are down, or repair the network to them. If they are lost for good, run `millrace \
+             cluster force`."
+                .to_owned(),
         ),
         Problem::Halted(id, ref why) => (
             "metadata-halted",
             Some(id),
             format!("The metadata log of broker {id} has stopped: {why}"),
-            format!("Read the errors in the log of broker {id}, remove their cause, and restart it."),
+            format!(
+                "Read the errors in the log of broker {id}, remove their cause, and restart it. If the metadata log is \
+                 split, run `millrace cluster force`."
+            ),
         ),
         Problem::Down(id) => down(id, count),
         Problem::Cut(one, other) => (

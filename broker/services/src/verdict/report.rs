@@ -130,7 +130,7 @@ impl Report {
                 .copied()
                 .filter(|id| !directory.is_reachable(*id))
                 .collect(),
-            halt: directory.observed().halt().map(ToString::to_string),
+            halt: directory.observed().halt().map(|why| why.to_string()),
             disk: directory.space().free().zip(directory.space().total()),
             faults,
             corrupt,

@@ -2,7 +2,6 @@
 //! but are not stored in the metadata log.
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use millrace_metadata::log::HaltReason;
@@ -66,7 +65,7 @@ pub struct ObservedState {
     /// The last report about each operation, and the most bytes that any report has had left.
     progress: RwLock<BTreeMap<u64, (Progress, u64)>>,
     space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
-    halt: OnceLock<HaltReason>,
+    halt: RwLock<Option<HaltReason>>,
     violations: RwLock<BTreeMap<TopicPartition, InvariantViolation>>,
 }
 
@@ -126,13 +125,15 @@ impl ObservedState {
 
     /// The reason why this broker's metadata log has stopped, if it has.
     #[must_use]
-    pub fn halt(&self) -> Option<&HaltReason> {
-        self.halt.get()
+    pub fn halt(&self) -> Option<HaltReason> {
+        self.halt.read().clone()
     }
 
-    /// Publishes that this broker's metadata log has stopped until the process restarts.
-    pub fn set_halt(&self, reason: &HaltReason) {
-        self.halt.get_or_init(|| reason.clone());
+    /// Publishes whether this broker's metadata log has stopped.
+    pub fn set_halt(&self, reason: Option<&HaltReason>) {
+        if self.halt.read().as_ref() != reason {
+            *self.halt.write() = reason.cloned();
+        }
     }
 
     /// This broker's replicas and witnesses that a violated invariant has stopped.

@@ -37,6 +37,9 @@ pub struct DiscoveryOutcome {
     pub is_removed: bool,
     /// Whether a member has a session with another process that has this broker's id.
     pub is_duplicate: bool,
+    /// Whether a later generation of the metadata log has given this broker's id to another directory. The broker gets
+    /// no session to learn of that generation, so it must stop (M18).
+    pub is_replaced: bool,
     /// A refusal that the operator should know of.
     pub refusal: Option<String>,
 }
@@ -128,7 +131,11 @@ impl AddressFinder {
                     greeted.refusal = Some(format!("it belongs to cluster {other}, and this broker to {own}"));
                 }
                 JoinDecision::Removed | JoinDecision::Healed => greeted.is_removed = true,
-                JoinDecision::Duplicate(why) => (greeted.is_duplicate, greeted.refusal) = (true, Some(why.clone())),
+                JoinDecision::Duplicate(why) => {
+                    let image = directory.image();
+                    greeted.is_replaced |= image.epoch() > 0 && image.generation() < member.replaced_in;
+                    (greeted.is_duplicate, greeted.refusal) = (true, Some(why.clone()));
+                }
                 JoinDecision::Later(why) | JoinDecision::Refused(why) => greeted.refusal = Some(why.clone()),
                 JoinDecision::Noted | JoinDecision::Admitted(_) => {
                     greeted.has_changes |= self.note_contacts(directory, member)

@@ -76,7 +76,13 @@ impl Member {
                     Ok(has_changes) => {
                         Reply::Answer { answer: self.with_contacts(directory, JoinDecision::Noted), has_changes }
                     }
-                    Err(why) => plain(JoinDecision::Duplicate(why)),
+                    Err(why) => {
+                        let image = directory.image();
+                        let successor = image.broker(broker).filter(|known| known.directory != discovery.directory);
+                        let replaced_in = successor.map_or(0, |_| image.generation());
+                        let answer = BoundAnswer { replaced_in, ..self.stated(JoinDecision::Duplicate(why)) };
+                        Reply::Answer { answer: Answer::Bound(answer), has_changes: false }
+                    }
                 }
             }
         }
@@ -124,7 +130,7 @@ impl Member {
 
     pub(super) fn stated(&self, verdict: JoinDecision) -> BoundAnswer {
         let (cluster_id, founder, directory) = (self.cluster_id.clone(), self.founder, self.contact.directory);
-        BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts: Vec::new() }
+        BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts: Vec::new(), replaced_in: 0 }
     }
 
     fn with_contacts(&self, directory: &Directory, verdict: JoinDecision) -> Answer {

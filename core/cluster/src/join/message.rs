@@ -106,6 +106,14 @@ pub struct BoundAnswer {
     /// Its own contact, then those of other members. A running member sends them only if it admits the sender, or
     /// accepts the sender's greeting.
     pub contacts: Vec<Contact>,
+    /// With [`JoinDecision::Duplicate`]: the generation of its metadata log, if that has registered another directory
+    /// under the sender's id. Otherwise 0.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub replaced_in: u64,
+}
+
+const fn is_zero(generation: &u64) -> bool {
+    *generation == 0
 }
 
 /// A member's response to the purpose of a discovery request.

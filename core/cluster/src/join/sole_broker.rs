@@ -72,6 +72,7 @@ impl SoleBroker {
             may_yield: self.may_yield(),
             verdict: JoinDecision::Later("the member is starting".to_owned()),
             contacts: vec![own],
+            replaced_in: 0,
         })
     }
 

@@ -164,8 +164,11 @@ impl Log {
         whole.then_some((image, records))
     }
 
-    /// Replaces this broker's image and journal with a fetched snapshot.
-    fn install(&mut self, image: Image, records: Vec<Vec<u8>>) {
+    /// Replaces this broker's image and journal with a fetched or forced snapshot.
+    pub(super) fn install(&mut self, image: Image, records: Vec<Vec<u8>>) {
+        if image.generation() > self.head.generation() {
+            self.leave_generation();
+        }
         let epoch = image.epoch();
         self.journal.replace(records, &image);
         self.tail = Tail::starting_after(epoch);

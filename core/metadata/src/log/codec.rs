@@ -11,7 +11,7 @@ use crate::identity::Proposer;
 use crate::outcome::CommandResult;
 use crate::security::SecurityCommand;
 
-use super::message::Message;
+use super::message::{Message, Standing};
 
 /// The largest message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
@@ -97,7 +97,11 @@ kinds!(LogFormat, Message {
     13 => Snapshot { epoch, total, offset, bytes },
     14 => Forward { id, slot, number, commands },
     15 => Forwarded { id, outcome },
+    // No single changed bit turns an earlier kind into one of these.
+    48 => Survey { id },
+    49 => Surveyed { id, standing },
 });
+fields!(LogFormat, Standing { applied, hash, topics, accepted, is_split, has_majority });
 fields!(LogFormat, Ballot { n, by }, Proposer { broker, directory, incarnation });
 layout!(LogFormat, ChainHash, |hash, out| out.put(hash.as_bytes()), |from, name| from.get(name).map(Self::from_bytes));
 layout!(LogFormat, Vec<Command>, |commands, out| put_json(commands, out), |from, name| get_json(from, name));

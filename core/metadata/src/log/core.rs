@@ -20,6 +20,7 @@ use super::request::{Batch, Origin, PendingAnswer, Request, storage_failed, time
 use super::round::{Round, Stage};
 use super::sessions::Sessions;
 use super::settings::Settings;
+use super::survey::Survey;
 use super::tail::Tail;
 use super::writes::Journal;
 
@@ -66,6 +67,7 @@ pub struct Log {
     pub(super) pending_answers: VecDeque<PendingAnswer>,
     pub(super) catch_up: CatchUp,
     pub(super) maintenance: Maintenance,
+    pub(super) survey: Option<Survey>,
     /// The time since which this broker has been unable to reach a majority of the acceptors; `None` while it can.
     pub(super) minority_since: Option<Instant>,
     /// The last sequence number that this process gave to a proposal, a barrier query or a forwarded request.
@@ -121,6 +123,7 @@ impl Log {
             pending_answers: VecDeque::new(),
             catch_up: CatchUp::default(),
             maintenance: Maintenance::default(),
+            survey: None,
             minority_since: None,
             number: 0,
             registering: false,
@@ -179,17 +182,18 @@ impl Log {
     pub fn step(&mut self, now: Instant, event: Event, out: &mut Vec<Effect>) {
         self.now = now;
         std::mem::swap(&mut self.out, out);
-        self.handle(event);
+        if let Some(event) = self.intercept(event) {
+            self.handle(event);
+        }
         self.make_progress();
+        self.advance_survey();
         std::mem::swap(&mut self.out, out);
     }
 
     fn handle(&mut self, event: Event) {
         if self.halted.is_some() {
-            match event {
-                Event::Commit { ticket, .. } => self.answer_failure(Origin::Local(ticket), &storage_failed()),
-                Event::SessionUp(peer) => self.report_split(peer.broker),
-                _ => {}
+            if let Event::Commit { ticket, .. } = event {
+                self.answer_failure(Origin::Local(ticket), &storage_failed());
             }
             return;
         }
@@ -249,6 +253,8 @@ impl Log {
             }
             Message::Forward { id, slot, number, commands } => self.on_forward(from, id, slot, number, commands),
             Message::Forwarded { id, outcome } => self.on_forwarded(from, id, outcome),
+            // `intercept` handles these, since a split log needs them too.
+            Message::Survey { .. } | Message::Surveyed { .. } => {}
         }
     }
 
@@ -297,7 +303,7 @@ impl Log {
         self.begin_batch()
     }
 
-    fn session_up(&mut self, peer: Proposer) {
+    pub(super) fn session_up(&mut self, peer: Proposer) {
         self.expect_no_answer(peer.broker);
         self.sessions.up(peer, self.durable.epoch());
         self.status_at = self.status_at.min(self.now.after(self.settings.status));
@@ -334,7 +340,8 @@ impl Log {
         }
     }
 
-    /// Halts the metadata log until the process restarts. Waiting commands fail, since their results are unknown.
+    /// Halts the metadata log until the process restarts, or a new generation ends a split. Waiting commands fail, since
+    /// their results are unknown.
     pub(super) fn halt(&mut self, reason: HaltReason) {
         if self.halted.is_some() {
             return;

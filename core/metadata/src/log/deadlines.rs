@@ -4,14 +4,16 @@ use millrace_types::Instant;
 
 use super::core::Log;
 use super::round::Stage;
+use super::survey::Survey;
 
 impl Log {
     /// Returns when the host must deliver the next [`super::Event::Timer`]. Returns [`Instant::NEVER`] if the log has
     /// halted, or is idle in a single-broker cluster.
     #[must_use]
     pub fn deadline(&self) -> Instant {
+        let survey = self.survey.as_ref().map(Survey::deadline);
         if self.halted.is_some() {
-            return Instant::NEVER;
+            return survey.unwrap_or(Instant::NEVER);
         }
         let stage = match &self.round.stage {
             Stage::Idle => None,
@@ -23,7 +25,7 @@ impl Log {
         let queued = self.queue.front().map(|request| request.deadline);
         let batch = self.batch.as_ref().map(|batch| batch.deadline);
         let fetch = self.catch_up.asked.map(|(_, until)| until);
-        let due = [stage, queued, batch, fetch, self.found_at.filter(|at| *at > self.now)];
+        let due = [stage, queued, batch, fetch, survey, self.found_at.filter(|at| *at > self.now)];
         let due = due.into_iter().flatten().min().unwrap_or(Instant::NEVER);
         let later = [self.status_at, self.register_at, self.full_until]
             .into_iter()

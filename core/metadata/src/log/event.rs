@@ -99,11 +99,11 @@ pub enum Effect {
         /// The result.
         result: CommandResult,
     },
-    /// The log has stopped until the process restarts.
+    /// The log has stopped.
     Halted(HaltReason),
 }
 
-/// Why the log has stopped until the process restarts.
+/// Why the log has stopped. It runs again after a restart, or in a new generation unless a write has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HaltReason {

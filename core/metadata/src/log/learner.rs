@@ -163,7 +163,7 @@ impl Log {
             self.check_hash(from, applied, hash);
         } else if self.contradict(from, applied, hash).is_some() {
             // The restored peer has decided entries of its own before it knew. Its log stops, and this one continues.
-            self.sessions.down(from.broker);
+            self.sessions.set_apart(from);
         }
     }
 

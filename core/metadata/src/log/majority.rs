@@ -16,6 +16,13 @@ impl Log {
         self.voters().into_iter().filter(|id| !is_reachable(id)).collect()
     }
 
+    /// Whether the reachable acceptors can decide an entry. Restored ones may be a majority, and still too few (M15).
+    pub(super) fn reaches_quorum(&self) -> bool {
+        let (mut reachable, unreachable) = (self.voters(), self.unreachable_acceptors());
+        reachable.retain(|id| !unreachable.contains(id));
+        self.needed().is_reached_by(reachable.iter())
+    }
+
     /// Notes whether a majority of the acceptors is reachable. Before the cluster is founded, a missing majority is not
     /// recorded.
     pub(super) fn note_majority(&mut self) {

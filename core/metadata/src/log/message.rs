@@ -132,4 +132,33 @@ pub enum Message {
         /// executed.
         outcome: Option<(u64, Vec<CommandResult>)>,
     },
+    /// Asks for the end of the receiver's log, on an operator's request. Release 0.1.3 drops this message.
+    Survey {
+        /// Identifies the request. The answer carries the same id.
+        id: u64,
+    },
+    /// The answer to [`Message::Survey`].
+    Surveyed {
+        /// The id of the request.
+        id: u64,
+        /// The end of the sender's log.
+        standing: Standing,
+    },
+}
+
+/// The end of a broker's log, and whether the log can go on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Standing {
+    /// Epoch of the last entry.
+    pub applied: u64,
+    /// The hash chain at this epoch.
+    pub hash: ChainHash,
+    /// The number of topics at this epoch.
+    pub topics: u64,
+    /// The entry that the broker has accepted last in the next slot, with its ballot.
+    pub accepted: Option<(Ballot, Value)>,
+    /// Whether the log has halted at another history.
+    pub is_split: bool,
+    /// Whether the broker reaches enough acceptors to decide an entry.
+    pub has_majority: bool,
 }

@@ -2,7 +2,7 @@
 //!
 //! [`Log`] is a deterministic state machine: [`Log::step`] takes an event and returns effects. Slot *s* decides the
 //! entry of epoch *s*, and the image at epoch *s - 1* lists the slot's acceptors. Any broker that reaches a majority of
-//! these acceptors can commit. The rules M1 to M14, each with the failure that it prevents, are in
+//! these acceptors can commit. The rules M1 to M18, each with the failure that it prevents, are in
 //! `docs/internals/metadata_log.md`. The wire format is in `docs/metadata_protocol.md`.
 //!
 //! # The host's duties
@@ -33,6 +33,7 @@ mod deadlines;
 mod event;
 mod forward;
 mod founding;
+mod generation;
 mod journal;
 mod learner;
 mod maintenance;
@@ -48,6 +49,7 @@ mod restored;
 mod round;
 mod sessions;
 mod settings;
+mod survey;
 mod tail;
 mod writes;
 
@@ -55,7 +57,7 @@ pub use codec::{DecodeError, MAX_MESSAGE_BYTES};
 pub use core::{Log, LogOptions};
 pub use event::{Effect, Event, HaltReason};
 pub use members::{Member, Members};
-pub use message::Message;
+pub use message::{Message, Standing};
 pub use settings::Settings;
 
 #[cfg(test)]

@@ -50,10 +50,13 @@ pub(super) struct Sessions {
     /// For each broker whose session has ended: its process, and the id of the last request that it forwarded. Kept to
     /// detect duplicate requests if the same process reconnects.
     ended: BTreeMap<BrokerId, (Proposer, u64)>,
+    /// Reachable processes with another history. They take part only in a forced recovery.
+    apart: BTreeMap<BrokerId, Proposer>,
 }
 
 impl Sessions {
     pub(super) fn up(&mut self, peer: Proposer, epoch: u64) {
+        self.apart.remove(&peer.broker);
         let known = self.live.get(&peer.broker).map(|session| (session.peer, session.forwarded));
         let forwarded = known.or_else(|| self.ended.get(&peer.broker).copied());
         let forwarded = forwarded.filter(|(process, _)| *process == peer).map_or(0, |(_, last)| last);
@@ -61,9 +64,30 @@ impl Sessions {
     }
 
     pub(super) fn down(&mut self, broker: BrokerId) {
+        self.apart.remove(&broker);
         if let Some(session) = self.live.remove(&broker) {
             self.ended.insert(broker, (session.peer, session.forwarded));
         }
+    }
+
+    /// Ends the session with `peer`, which stays reachable.
+    pub(super) fn set_apart(&mut self, peer: Proposer) {
+        self.down(peer.broker);
+        self.apart.insert(peer.broker, peer);
+    }
+
+    pub(super) fn take_apart(&mut self) -> Vec<Proposer> {
+        std::mem::take(&mut self.apart).into_values().collect()
+    }
+
+    /// The reachable processes, including those that are set apart.
+    pub(super) fn processes(&self) -> impl Iterator<Item = Proposer> + '_ {
+        self.live.values().map(|session| session.peer).chain(self.apart.values().copied())
+    }
+
+    /// Whether `peer` is among [`Self::processes`].
+    pub(super) fn knows(&self, peer: Proposer) -> bool {
+        self.has(peer) || self.apart.get(&peer.broker) == Some(&peer)
     }
 
     /// Returns the session with the process `peer`, if there is one.

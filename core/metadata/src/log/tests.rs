@@ -1,6 +1,7 @@
 //! Tests that drive a single metadata log and check its effects.
 
 mod fleet;
+mod force;
 mod membership;
 mod restored;
 mod security;

@@ -7,6 +7,7 @@ use super::membership::{done, duty_of, removal};
 use super::{CommandPlan, internal_topic, operations};
 use crate::broker::Broker;
 use crate::entry::Change;
+use crate::force::SKIPPED_NUMBERS;
 use crate::image::Image;
 use crate::membership::{
     Admission, Applicant, Feature, MAX_BROKER_ID, MembershipChange, MembershipCommand, MembershipResult,
@@ -60,8 +61,17 @@ pub(super) fn register(image: &Image, broker: Broker) -> CommandPlan {
     let unused = admitted.filter(|(id, admission)| **id != broker.id && admission.directory == broker.directory);
     let mut changes: Vec<Change> =
         unused.map(|(id, _)| Change::Membership(MembershipChange::ForgetAdmission(*id))).collect();
+    changes.extend(skipped_starts(image, broker.id));
     changes.extend((!is_known).then_some(Change::RegisterBroker(broker)));
     CommandPlan::new(changes, CommandResult::Registered)
+}
+
+/// Lets a new broker of a forced log skip the starts that lost entries may have given to its id (M16).
+#[mutation(NewcomerRepeatsStarts => None)]
+fn skipped_starts(image: &Image, id: BrokerId) -> Option<Change> {
+    let skipped = (id, image.generation() * SKIPPED_NUMBERS);
+    let all = || image.starts.iter().map(|(id, start)| (*id, *start)).chain([skipped]).collect();
+    (image.generation() > 0 && image.start_of(id).is_none()).then(|| Change::BrokerStarts(all()))
 }
 
 /// Whether the directory belongs to a removed broker. Its replicas are outdated, so it must not return.

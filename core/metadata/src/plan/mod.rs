@@ -87,6 +87,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan 
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),
         Command::SetAcceptors { acceptors } => acceptors::plan(image, acceptors),
+        Command::Force(_) => CommandPlan::refused(ErrorCode::InvalidRequest, "No entry can force the metadata log."),
         Command::EnsureInternalTopic { name } => {
             tiering::above_lost_cluster(image, internal_topic::plan(image, ids, &name))
         }

@@ -23,6 +23,8 @@ struct Asked {
 pub(crate) struct History {
     /// The chosen entries from epoch 1, with the state after each.
     chosen: Vec<(Entry, Image)>,
+    /// The states of forced generations that were seen, by epoch.
+    pub(crate) forced: BTreeMap<u64, Image>,
     asked: BTreeMap<u64, Asked>,
     /// The highest metadata epoch in any answer so far.
     answered: u64,
@@ -36,7 +38,7 @@ fn violated(invariant: &'static str, text: String) -> Result<(), Violated> {
 
 impl History {
     pub(crate) const fn new() -> Self {
-        Self { chosen: Vec::new(), asked: BTreeMap::new(), answered: 0, rest: u64::MAX }
+        Self { chosen: Vec::new(), forced: BTreeMap::new(), asked: BTreeMap::new(), answered: 0, rest: u64::MAX }
     }
 
     pub(crate) fn next_ticket(&self) -> u64 {
@@ -54,6 +56,9 @@ impl History {
     /// Checks entries that have become durable on a broker: all brokers have the same entry (I14) and the same hash
     /// (I15) at each epoch, and the resulting image is consistent (I16).
     pub(crate) fn applied(&mut self, after: &Image, entries: &[Entry]) -> Result<(), Violated> {
+        if after.generation() > 0 {
+            return self.replaced(after);
+        }
         let first = after.epoch() - entries.len() as u64 + 1;
         for (epoch, entry) in (first..).zip(entries) {
             match self.chosen.get(epoch as usize - 1) {
@@ -77,9 +82,13 @@ impl History {
 
     /// Checks that a broker's durable image is consistent (I16), and matches the image that the chosen entries give for
     /// its epoch (I15).
-    pub(crate) fn replaced(&self, image: &Image) -> Result<(), Violated> {
+    pub(crate) fn replaced(&mut self, image: &Image) -> Result<(), Violated> {
         if let Err(text) = image.check() {
             return violated("I16", text);
+        }
+        if image.generation() > 0 {
+            let is_same = self.forced.entry(image.epoch()).or_insert_with(|| image.clone()).hash() == image.hash();
+            return if is_same { Ok(()) } else { violated("I15", format!("epoch {} has two hashes", image.epoch())) };
         }
         match self.state(image.epoch()) {
             Some(known) if known.hash() == image.hash() => {}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::log::{Effect, Event, Log, LogOptions, Member, Members};
-use millrace_metadata::{Broker, BrokerRole, Endpoint, Entry, Image, LocalState, Proposer, Replay};
+use millrace_metadata::{Broker, BrokerRole, Endpoint, Entry, Image, LocalState, Proposer, Replay, Restored};
 use millrace_support::SeededRng;
 use millrace_types::{BrokerId, DirectoryId, Instant};
 
@@ -73,10 +73,6 @@ impl Host {
     pub(crate) fn start(&mut self, plan: &Plan) -> (Image, Vec<Entry>) {
         self.incarnation += 1;
         self.boot += 1;
-        let mut replay = Replay::new(LocalState { broker: Some(self.id), ..LocalState::default() });
-        for record in &self.journal {
-            replay.feed(record).expect("the journal replays");
-        }
         let member = Member { host: "h".to_owned(), port: 1 };
         let options = LogOptions {
             cluster_id: "cluster".to_owned(),
@@ -85,12 +81,21 @@ impl Host {
             settings: plan.settings.clone(),
             seed: u128::from(plan.seed) << 64 | self.directory << 20 | u128::from(self.boot),
         };
-        let restored = replay.restore().expect("the journal is whole");
+        let restored = self.replay();
         let entries = restored.tail.iter().map(|(value, _)| Entry::decode(value).expect("it was applied")).collect();
         let image = restored.image.clone();
         self.log = Some(Log::new(options, restored));
         self.timer = u64::MAX;
         (image, entries)
+    }
+
+    /// The durable state.
+    pub(crate) fn replay(&self) -> Restored {
+        let mut replay = Replay::new(LocalState { broker: Some(self.id), ..LocalState::default() });
+        for record in &self.journal {
+            replay.feed(record).expect("the journal replays");
+        }
+        replay.restore().expect("the journal is whole")
     }
 
     /// Crashes the process. A write in progress may reach the disk fully, in part or not at all.

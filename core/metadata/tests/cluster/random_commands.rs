@@ -181,6 +181,7 @@ fn answered(result: &CommandResult, items: usize) -> bool {
         CommandResult::Registered
         | CommandResult::FinishedReassignment
         | CommandResult::AcceptorsSet
+        | CommandResult::Force(_)
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
         | CommandResult::StoreReported
@@ -224,6 +225,7 @@ proptest! {
                 | Command::RestoreTopic(_)
                 | Command::ReportStore(_)
                 | Command::Adoption(_)
+                | Command::Force(_)
                 | Command::SetAcceptors { .. } => 1,
             };
             // Replace every second command with the completion of a reassignment, if one is in progress.

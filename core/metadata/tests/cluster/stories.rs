@@ -20,11 +20,11 @@ fn cluster(brokers: usize) -> World {
 }
 
 impl World {
-    fn pass(&mut self, micros: u64) {
+    pub(crate) fn pass(&mut self, micros: u64) {
         self.run_until(self.now + micros);
     }
 
-    fn lose(&mut self, links: &[(usize, usize)]) {
+    pub(crate) fn lose(&mut self, links: &[(usize, usize)]) {
         for (from, to) in links {
             self.blocked.insert((from - 1, to - 1), self.now);
         }

@@ -73,6 +73,7 @@ pub(super) fn error_of(result: CommandResult) -> ItemError {
         | CommandResult::FinishedReassignment
         | CommandResult::Registered
         | CommandResult::AcceptorsSet
+        | CommandResult::Force(_)
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
         | CommandResult::StoreReported

@@ -155,9 +155,7 @@ impl HostedMetadata {
         }
         let mut effects = Vec::new();
         self.core.step(now, event, &mut effects);
-        if let Some(reason) = self.core.halted() {
-            host.context().front.directory.observed().set_halt(reason);
-        }
+        host.context().front.directory.observed().set_halt(self.core.halted());
         for effect in effects {
             self.carry_out(now, effect, host);
         }

@@ -411,6 +411,7 @@ fn topics(image: &Image, result: &CommandResult) -> Vec<TopicId> {
         | CommandResult::SetConfigs(_)
         | CommandResult::Registered
         | CommandResult::AcceptorsSet
+        | CommandResult::Force(_)
         | CommandResult::Membership(_)
         | CommandResult::Security(_)
         | CommandResult::StoreReported

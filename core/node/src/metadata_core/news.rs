@@ -2,9 +2,18 @@
 
 use millrace_metadata::Image;
 
-/// Logs four kinds of change from `before` to `after`: different acceptors (the brokers that vote in the metadata
-/// log), removed brokers, a higher feature level, and other safety switches.
+/// Logs these changes from `before` to `after`: a forced log, different acceptors (the brokers that vote in the
+/// metadata log), removed brokers, a higher feature level, and other safety switches.
 pub(super) fn log(before: &Image, after: &Image) {
+    if before.generation() < after.generation() {
+        let lacking = before.topics().filter(|topic| after.topic_by_id(topic.id).is_none());
+        tracing::warn!(
+            generation = after.generation(),
+            own_epoch = before.epoch(),
+            lacking_topics = ?lacking.map(|topic| format!("{} ({})", topic.name, topic.id)).collect::<Vec<_>>(),
+            "an operator has forced the metadata log; this broker follows the forced history"
+        );
+    }
     let acceptors = |image: &Image| image.acceptors().iter().map(|acceptor| acceptor.broker.0).collect::<Vec<_>>();
     if acceptors(before) != acceptors(after) {
         tracing::info!(acceptors = ?acceptors(after), "the acceptors of the metadata log have changed");

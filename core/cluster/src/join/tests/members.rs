@@ -66,6 +66,28 @@ fn only_an_unreachable_broker_moves() {
 }
 
 #[test]
+fn a_broker_stops_if_a_forced_log_has_given_its_id_to_another_directory() {
+    let is_replaced = |epoch: u64, own: &Directory| {
+        // A forced log is a snapshot with an epoch of the next generation.
+        let image = knowing(2, Vec::new()).image();
+        let mut records = millrace_metadata::snapshot_records(&image).unwrap();
+        let head = String::from_utf8(records[0].clone()).unwrap();
+        records[0] = head.replace(&format!("\"epoch\":{}", image.epoch()), &format!("\"epoch\":{epoch}")).into_bytes();
+        let mut replay = millrace_metadata::Replay::new(LocalState::default());
+        records.iter().for_each(|record| replay.feed(record).unwrap());
+        let known = Directory::new(Image::new(LocalState::default()));
+        known.publish_image(Arc::new(replay.finish().unwrap()));
+        known.hints().set_reachable(BrokerId(2), true);
+        let lost = Member { contact: Contact { directory: directory(9), ..member(2).contact }, ..member(2) };
+        let answers = Ok(vec![answer(&member(1), &known, &lost.greeting()).0]);
+        AddressFinder::new(lost, Vec::new()).answered(at_ms(0).instant, own, &address(1), &answers).is_replaced
+    };
+    let (lost, empty) = (knowing(2, Vec::new()), Directory::new(Image::new(LocalState::default())));
+    assert!(is_replaced(1_000_000_000, &lost));
+    assert!(!is_replaced(7, &lost) && !is_replaced(1_000_000_000, &empty));
+}
+
+#[test]
 fn unauthenticated_clients_and_removed_brokers_learn_no_address() {
     let known = knowing(3, vec![Change::Membership(MembershipChange::RemoveBroker(BrokerId(3)))]);
     let ask = |discovery: &DiscoveryRequest| verdict(&answer(&member(1), &known, discovery).0);

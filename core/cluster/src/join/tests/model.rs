@@ -65,7 +65,15 @@ impl Node {
                 let admits = discovery.purpose == Purpose::Join { cluster_id: cluster_id.clone(), id: None };
                 let verdict = if admits { JoinDecision::Admitted(BrokerId(2)) } else { JoinDecision::Noted };
                 let contacts = Vec::new();
-                Answer::Bound(BoundAnswer { cluster_id, founder, directory, may_yield: false, verdict, contacts })
+                Answer::Bound(BoundAnswer {
+                    cluster_id,
+                    founder,
+                    directory,
+                    may_yield: false,
+                    verdict,
+                    contacts,
+                    replaced_in: 0,
+                })
             }
         }
     }

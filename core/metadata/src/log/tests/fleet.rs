@@ -80,6 +80,12 @@ impl Fleet {
         *self.incarnations.entry(id).or_default() += 1 << millrace_types::START_BITS;
     }
 
+    /// Empties the disk of the stopped broker `id`.
+    pub(super) fn wipe(&mut self, id: i32) {
+        self.journals.remove(&id);
+        self.incarnations.remove(&id);
+    }
+
     pub(super) fn stop(&mut self, id: i32) {
         if self.logs.remove(&id).is_some() {
             self.events.extend(self.logs.keys().map(|other| (*other, Event::SessionDown(BrokerId(id)))));
