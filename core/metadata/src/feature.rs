@@ -91,6 +91,8 @@ features! {
 
     /// The metadata holds the safety switches, such as ACLs and the schema registry.
     ClusterSwitches = 4,
+    /// The finalization records that a cluster is new, so that its replication factors follow its size.
+    RecordedSizing = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

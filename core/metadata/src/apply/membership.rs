@@ -24,12 +24,14 @@ pub(super) fn apply(image: &mut Image, change: &MembershipChange) -> Result<(), 
     let membership = Arc::make_mut(&mut image.membership);
     match change {
         MembershipChange::SetFeature(level) => {
-            // An upgrade restarts every broker, so a cluster in which none has restarted is new.
+            // An upgrade restarts every broker, so a cluster in which none has restarted is new. Journals depend on this
+            // rule. `FollowSize` covers the new clusters that it misses.
             let is_new = image.epoch == 0 || image.starts.values().all(|start| *start == 1);
             let is_first_level = membership.feature_level == 0;
             membership.feature_level = *level;
             membership.follows_size |= is_new && is_first_level && membership.supports(Feature::ReplicationBySize);
         }
+        MembershipChange::FollowSize => membership.follows_size = true,
         MembershipChange::Found(founders) => membership.founders = Some(founders.clone()),
         MembershipChange::Open => membership.founders = None,
         MembershipChange::AdmitBroker(id, admission) => {

@@ -14,6 +14,8 @@ use super::{Admission, Ended, Founder, Membership, Operation};
 pub enum MembershipChange {
     /// Finalizes an upgrade to this feature level.
     SetFeature(u16),
+    /// Lets unset replication factors follow the size of the cluster. It is part of a finalization.
+    FollowSize,
     /// Keeps a new cluster closed to clients until a majority of these brokers has joined.
     Found(Vec<Founder>),
     /// Opens a new cluster to clients.

@@ -106,8 +106,17 @@ fn finalize(image: &Image) -> CommandPlan {
     let brokers = image.brokers().values().cloned().map(Change::RegisterBroker);
     let shrunk =
         internal_topic::shrink_offsets_segments(image).filter(|_| !image.membership().supports(Feature::Compaction));
-    let changes = std::iter::once(level).chain(brokers).chain(shrunk);
+    let changes = std::iter::once(level).chain(sizing(image)).chain(brokers).chain(shrunk);
     CommandPlan::new(changes.collect(), CommandResult::Membership(MembershipResult::Done))
+}
+
+/// Lets the replication factors follow the size if no release without that default has ever run in the cluster, however
+/// often its founders have restarted.
+fn sizing(image: &Image) -> Option<Change> {
+    let is_new = image.founding_level >= Feature::ReplicationBySize.level();
+    let is_readable = image.local().release_level >= Feature::RecordedSizing.level();
+    (is_new && is_readable && !image.membership().follows_size)
+        .then_some(Change::Membership(MembershipChange::FollowSize))
 }
 
 /// The brokers that keep an upgrade from being finalized: their last process did not report this release's feature

@@ -8,6 +8,7 @@ use super::create;
 use super::fleet::{Fleet, broker, file};
 use crate::broker::Broker;
 use crate::command::Command;
+use crate::config::DEFAULT_REPLICATION_FACTOR;
 use crate::log::{Members, Message};
 use crate::membership::{Applicant, FEATURE_LEVEL, Founder, MembershipCommand, MembershipResult};
 use crate::mutation::{Mutation, with_broken};
@@ -340,6 +341,21 @@ fn a_cluster_is_still_new_after_its_founders_have_restarted() {
     fleet.start(broker(3), file(3));
     fleet.pass(10);
     assert_eq!(fleet.image(3).membership().feature_level, FEATURE_LEVEL);
+    assert_eq!(fleet.image(3).replication_factor(DEFAULT_REPLICATION_FACTOR), 3);
+}
+
+#[test]
+fn a_restart_before_the_founding_keeps_its_effect_in_old_journals_until_the_finalization() {
+    for (feature_level, factor) in [(2, 1), (3, 3)] {
+        let mut fleet = Fleet::default();
+        [1, 1, 2, 3].into_iter().for_each(|id| fleet.start(Broker { feature_level, ..broker(id) }, file(3)));
+        fleet.pass(10);
+        (1..=3).for_each(|id| fleet.start(broker(id), file(3)));
+        fleet.pass(2);
+        assert_eq!(fleet.image(1).replication_factor(DEFAULT_REPLICATION_FACTOR), 1);
+        assert_eq!(fleet.ask(1, Command::Membership(MembershipCommand::Finalize)), DONE);
+        assert_eq!(fleet.image(1).replication_factor(DEFAULT_REPLICATION_FACTOR), factor);
+    }
 }
 
 #[test]
