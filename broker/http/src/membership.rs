@@ -2,13 +2,15 @@
 
 use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
-use actix_web::web::{Json, Path};
+use actix_web::web::{Json, Path, Query};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, ResponseError, delete, get, post};
 use millrace_metadata::membership::{MembershipCommand, MembershipResult, OperationKind};
 use millrace_metadata::{Command, CommandResult};
 use millrace_services::error::{ErrorBody, ServiceError};
 use millrace_services::operation::{Finalized, NewOperation, Operation};
 use millrace_types::{BrokerId, ErrorCode, acl};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::caller::Caller;
 use super::error::ApiError;
@@ -71,19 +73,38 @@ async fn cancel(caller: Caller, number: Path<u64>) -> Result<Json<Operation>, Ap
     }
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+struct Finalization {
+    /// The ids of brokers that are lost for good, and need not be upgraded, separated by commas.
+    without: Option<String>,
+}
+
 /// Finalizes an upgrade. Afterwards the previous release cannot run in this cluster.
-#[utoipa::path(tag = "cluster",
+#[utoipa::path(tag = "cluster", params(Finalization),
     responses((status = 200, body = Finalized), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/api/v1/cluster/finalize")]
-async fn finalize(caller: Caller, request: HttpRequest) -> Result<Json<Finalized>, ApiError> {
+async fn finalize(
+    caller: Caller,
+    request: HttpRequest,
+    wanted: Query<Finalization>,
+) -> Result<Json<Finalized>, ApiError> {
     // Protect against cross-site requests. A browser lets any web page send a POST to another site, but with a JSON
     // content type it first asks that site for permission (a CORS preflight). So require JSON if the request comes from
     // a browser, which the `Origin` header shows.
     if request.headers().contains_key(ORIGIN) && request.content_type() != "application/json" {
         return Err(ApiError::bad(&"a request from a web page needs the content type application/json"));
     }
-    change(&caller, MembershipCommand::Finalize).await?;
+    let command = match &wanted.without {
+        None => MembershipCommand::Finalize,
+        Some(ids) => {
+            let lost: Result<Vec<BrokerId>, _> = ids.split(',').map(|id| id.parse().map(BrokerId)).collect();
+            MembershipCommand::FinalizeWithout(
+                lost.map_err(|_| ApiError::bad(&"without: this is no list of broker ids"))?,
+            )
+        }
+    };
+    change(&caller, command).await?;
     Ok(Json(Finalized { feature_level: caller.node.directory.image().membership().feature_level }))
 }
 

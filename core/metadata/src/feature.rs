@@ -93,6 +93,8 @@ features! {
     ClusterSwitches = 4,
     /// The finalization records that a cluster is new, so that its replication factors follow its size.
     RecordedSizing = 4,
+    /// `broker.lost.timeout` changes while the brokers run, and a finalization can leave lost brokers out.
+    LostBrokers = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -111,7 +111,11 @@ pub(super) enum ClusterCommand {
         broker: i32,
     },
     /// Finalize an upgrade after all brokers have the new release. The previous release cannot run afterwards.
-    Finalize,
+    Finalize {
+        /// Ids of brokers that are lost for good, and need not be upgraded, separated by commas.
+        #[arg(long, value_name = "BROKERS", value_delimiter = ',')]
+        without: Vec<i32>,
+    },
 }
 
 /// Flags of the operations that copy records.

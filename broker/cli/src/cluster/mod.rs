@@ -62,7 +62,7 @@ pub(super) fn run(ClusterArgs { flags, command }: &ClusterArgs) -> CliResult {
         ClusterCommand::Cancel { number: Some(number) } => cancel(flags, number),
         ClusterCommand::Cancel { number: None } => only_operation(flags).and_then(|number| cancel(flags, number)),
         ClusterCommand::Forget { broker } => forget(flags, broker),
-        ClusterCommand::Finalize => finalize(flags),
+        ClusterCommand::Finalize { ref without } => finalize(flags, without),
     })
 }
 
@@ -132,7 +132,9 @@ fn forget(flags: &AdminFlags, broker: i32) -> Result<(), CliError> {
     print(flags.json, &json!({"broker": broker, "result": "forgotten"}), || format!("forgot broker {broker}"))
 }
 
-fn finalize(flags: &AdminFlags) -> Result<(), CliError> {
-    let finalized: Finalized = flags.ask("POST", "cluster/finalize", None)?;
+fn finalize(flags: &AdminFlags, without: &[i32]) -> Result<(), CliError> {
+    let lost = without.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let query = if lost.is_empty() { lost } else { format!("?without={lost}") };
+    let finalized: Finalized = flags.ask("POST", &format!("cluster/finalize{query}"), None)?;
     print(flags.json, &json!(finalized), || format!("feature level {} is finalized", finalized.feature_level))
 }

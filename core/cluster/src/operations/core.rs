@@ -57,8 +57,9 @@ struct Parts {
 impl Operations {
     /// Creates the executor of broker `me`.
     #[must_use]
-    pub fn new(me: BrokerId, directory: Arc<Directory>, settings: OperationSettings) -> Self {
+    pub fn new(me: BrokerId, directory: Arc<Directory>) -> Self {
         let image = Arc::new(Image::new(directory.image().local().clone()));
+        let settings = OperationSettings::of(&image);
         Self { me, directory, settings, image, reassigned: Vec::new(), parts: Parts::default(), timer: Instant::NEVER }
     }
 
@@ -90,6 +91,7 @@ impl Operations {
         if !membership.operations.is_empty() || has_throttle(&image) {
             self.reassigned.extend(moving(&image).map(|(partition, ..)| partition));
         }
+        self.settings = OperationSettings::of(&image);
         self.image = image;
     }
 }

@@ -29,4 +29,3 @@ mod tests;
 
 pub use self::core::Operations;
 pub use self::event::{OperationsEffect, OperationsEvent};
-pub use self::settings::OperationSettings;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use millrace_metadata::Image;
 use millrace_metadata::config::{
-    AUTO_LEADER_REBALANCE_ENABLE, BROKER_LOST_TIMEOUT_MS, BrokerConfig, BrokerKey, REPLICA_CATCH_UP_BYTES_PER_SECOND,
+    AUTO_LEADER_REBALANCE_ENABLE, BROKER_LOST_TIMEOUT_MS, BrokerKey, REPLICA_CATCH_UP_BYTES_PER_SECOND,
 };
 
 /// The value of `receiver_timeout` if `broker.lost.timeout.ms` turns the replacement of lost brokers off.
@@ -11,29 +12,29 @@ const RECEIVER_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The settings for executing operations, and for healing: the automatic replacement of lost brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct OperationSettings {
+pub(super) struct OperationSettings {
     /// `broker.lost.timeout.ms`: how long a broker must be unreachable before it is replaced automatically. `None`
     /// turns that off.
-    pub lost_timeout: Option<Duration>,
+    pub(super) lost_timeout: Option<Duration>,
     /// How long a broker must be unreachable before the unfinished moves to it are redirected to another broker.
-    pub receiver_timeout: Duration,
+    pub(super) receiver_timeout: Duration,
     /// How long a broker must be unreachable before plans stop moving replicas to it. The delay keeps a mere restart
     /// from unbalancing the cluster.
-    pub avoid_timeout: Duration,
+    pub(super) avoid_timeout: Duration,
     /// The interval between reports of progress, and between repetitions of a command that has had no effect.
-    pub interval: Duration,
+    pub(super) interval: Duration,
     /// The time between the two samples from which the write rate of a partition is computed.
-    pub rate_window: Duration,
+    pub(super) rate_window: Duration,
     /// `replica.catch.up.bytes.per.second`: the rate of an operation that has none of its own.
-    pub bytes_per_second: u64,
+    pub(super) bytes_per_second: u64,
     /// `auto.leader.rebalance.enable`: whether leaderships go to the preferred leaders when a rebalance ends.
-    pub prefers_leaders: bool,
+    pub(super) prefers_leaders: bool,
 }
 
 impl OperationSettings {
-    /// The settings of a broker that was started with `config`.
-    #[must_use]
-    pub fn of(config: &BrokerConfig) -> Self {
+    /// The settings of the broker that holds `image`.
+    pub(super) fn of(image: &Image) -> Self {
+        let config = image.layers();
         let number = |key: BrokerKey<i64>| u64::try_from(config.get(key)).ok();
         let lost_timeout = number(BROKER_LOST_TIMEOUT_MS).filter(|millis| *millis > 0).map(Duration::from_millis);
         let receiver_timeout = lost_timeout.unwrap_or(RECEIVER_TIMEOUT);

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_metadata::Command;
 use millrace_metadata::membership::{Ended, MembershipCommand, OperationKind};
 use millrace_metadata::moves::moving;
+use millrace_metadata::{Command, ConfigOperation, ConfigResource, ResourceChange, SetConfigs};
 use millrace_replica::testing::at_ms;
 use millrace_replica::{Leadership, PartitionView, SpaceReport};
 use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk};
@@ -247,6 +247,24 @@ fn a_lost_broker_is_healed_after_the_timeout() {
     assert_eq!(world.image.membership().last_operation, 0);
     world.run(4_000);
     assert_eq!((outcomes(&world), world.held_by(4)), (vec![Ended::Done], 12));
+}
+
+#[test]
+fn the_timeout_for_a_lost_broker_changes_while_the_brokers_run() {
+    let set = |world: &mut World, value: &str| {
+        let operation = ConfigOperation::Replace(vec![("broker.lost.timeout".to_owned(), Some(value.to_owned()))]);
+        let resources = vec![ResourceChange { resource: ConfigResource::Broker(None), operation }];
+        world.command(1, Command::SetConfigs(SetConfigs { resources, validate_only: false }));
+    };
+    let mut world = World::new(&[""; 4], 12);
+    world.set_down(2, true);
+    set_gossip(&world, 2, Liveness::Down);
+    set(&mut world, "-1");
+    world.run(3 * LOST_MS);
+    assert_eq!(world.image.membership().last_operation, 0);
+    set(&mut world, &LOST_MS.to_string());
+    world.run(4_000);
+    assert_eq!(outcomes(&world), [Ended::Done]);
 }
 
 #[test]

@@ -44,10 +44,10 @@ keys! {
     AUTO_LEADER_REBALANCE_ENABLE: bool = key("auto.leader.rebalance.enable", Kind::Boolean(true),
         "Whether a broker takes over the partitions of which it is the preferred leader.");
     BROKER_ID: i64 = key("broker.id", int(0, 1), "The broker's id in its cluster; 'node.id' takes precedence.");
-    BROKER_LOST_TIMEOUT: i64 = key("broker.lost.timeout", long(-1, 600_000),
+    BROKER_LOST_TIMEOUT: i64 = dynamic("broker.lost.timeout", long(-1, 600_000),
         "Time for which a broker must be unreachable until its replicas move to other brokers and it is removed; -1 or 0 to disable. 'broker.lost.timeout.ms' takes precedence.")
         .unit(Unit::Millis);
-    BROKER_LOST_TIMEOUT_MS: i64 = key("broker.lost.timeout.ms", Kind::Long(optional(-1, i64::MAX)),
+    BROKER_LOST_TIMEOUT_MS: i64 = dynamic("broker.lost.timeout.ms", Kind::Long(optional(-1, i64::MAX)),
         "The same as 'broker.lost.timeout'.").synonyms(&[of(BROKER_LOST_TIMEOUT)]).unit(Unit::Millis);
     BROKER_RACK: Option<String> = key("broker.rack", Kind::Text(None, Valid::NotEmpty),
         "The rack of the broker. The replicas of a partition are spread over racks.");

@@ -5,7 +5,7 @@ use millrace_mutation::mutation;
 
 use crate::command::Command;
 use crate::identity::{Proposal, Proposer};
-use crate::membership::Feature;
+use crate::membership::{Feature, MembershipCommand};
 use crate::outcome::CommandResult;
 use crate::tiering::StoreReport;
 
@@ -46,6 +46,7 @@ impl Log {
     #[mutation(ForwardUnknownCommand => true)]
     fn all_can_read(&self, commands: &[Command]) -> bool {
         let feature = |command: &Command| match command {
+            Command::Membership(MembershipCommand::FinalizeWithout(_)) => Some(Feature::LostBrokers),
             Command::Membership(_) => Some(Feature::DynamicMembership),
             Command::Security(_) => Some(Feature::Security),
             Command::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),

@@ -11,6 +11,8 @@ use crate::broker::PeerAddress;
 pub enum MembershipCommand {
     /// Finalize the upgrade, if every registered broker supports this release's feature level.
     Finalize,
+    /// Finalize the upgrade although these unreachable brokers have not started with this release.
+    FinalizeWithout(Vec<BrokerId>),
     /// Open a new cluster to clients, once enough of its founding brokers have joined (membership J8).
     Open,
     /// Give a broker id to a data directory. The same directory gets the same id again.

@@ -18,11 +18,12 @@ use crate::outcome::CommandResult;
 /// The most brokers that are admitted and not yet registered.
 const MAX_ADMITTED: usize = 256;
 
-/// Plans a membership command. In a cluster that comes from release 0.1.0, every command except `Finalize` is refused,
-/// because that release could not read the resulting entry (membership U5).
+/// Plans a membership command. In a cluster that comes from release 0.1.0, every command except a finalization is
+/// refused, because that release could not read the resulting entry (membership U5).
 pub(super) fn plan(image: &Image, command: MembershipCommand) -> CommandPlan {
     match command {
-        MembershipCommand::Finalize => finalize(image),
+        MembershipCommand::Finalize => finalize(image, &[]),
+        MembershipCommand::FinalizeWithout(lost) => finalize(image, &lost),
         _ if !image.membership().supports(Feature::DynamicMembership) => CommandPlan::refused(
             ErrorCode::UnsupportedVersion,
             "The cluster's upgrade is not finalized. Upgrade all brokers, then run `millrace cluster finalize`.",
@@ -88,17 +89,19 @@ fn refused_as_removed() -> CommandPlan {
 /// Raises the feature level. The entry also repeats the registration of every broker.
 ///
 /// Release 0.1.0 omits peer addresses and feature levels from its snapshots. A broker that loaded such a snapshot gets
-/// them back from the repeated registrations (membership U3).
-fn finalize(image: &Image) -> CommandPlan {
+/// them back from the repeated registrations (membership U3). The operator has declared the brokers `lost`, which may
+/// therefore have an earlier release.
+fn finalize(image: &Image, lost: &[BrokerId]) -> CommandPlan {
     if !image.has_upgrade_to_finalize() {
         return done(None);
     }
-    let outdated = outdated_brokers(image);
+    let mut outdated = outdated_brokers(image);
+    outdated.retain(|id| !lost.contains(id) || (image.broker(*id).is_some() && !image.is_unreachable(*id)));
     if !outdated.is_empty() {
         let list = outdated.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let text = format!(
-            "These brokers have not started with this release yet: {list}. Upgrade them first. Start one that is lost \
-             for good with its id, the cluster file and an empty data directory."
+            "These brokers have not started with this release yet: {list}. Upgrade them first. `millrace cluster \
+             finalize --without BROKERS` leaves out those that are unreachable and lost for good."
         );
         return CommandPlan::refused(ErrorCode::FeatureUpdateFailed, &text);
     }

@@ -155,6 +155,7 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     }
     if (POLICY_KEYS.contains(&key) && !image.membership().supports(Feature::SharedDefaults))
         || (key.ends_with(".throttled.rate") && !image.membership().supports(Feature::ThrottledRates))
+        || (key.starts_with("broker.lost.timeout") && !image.membership().supports(Feature::LostBrokers))
     {
         let text = format!(
             "Cannot update these configs dynamically: Set({key}). Upgrade all brokers, then run `millrace cluster finalize`."

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use millrace_cluster::operations::{OperationSettings, Operations, OperationsEffect, OperationsEvent};
+use millrace_cluster::operations::{Operations, OperationsEffect, OperationsEvent};
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_metadata::Command;
 use millrace_replica::{Core, ReplicaEvent};
@@ -32,8 +32,7 @@ impl HostedOperations {
     pub(super) fn step(&mut self, now: Now, event: OperationsEvent, host: &mut impl Host) {
         let core = self.core.get_or_insert_with(|| {
             let context = host.context();
-            let settings = OperationSettings::of(&context.front.directory.image().local().config);
-            Operations::new(context.me.key.broker, Arc::clone(&context.front.directory), settings)
+            Operations::new(context.me.key.broker, Arc::clone(&context.front.directory))
         });
         let mut effects = Vec::new();
         core.step(now, event, &mut effects);

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::directory::{Directory, Hint, Progress};
 use crate::operations::codec::{Message, Size};
-use crate::operations::{OperationSettings, Operations, OperationsEffect, OperationsEvent};
+use crate::operations::{Operations, OperationsEffect, OperationsEvent};
 
 /// `broker.lost.timeout` in these tests.
 pub(super) const LOST_MS: u64 = 10_000;
@@ -90,12 +90,12 @@ impl World {
             partitions,
             overrides: BTreeMap::new(),
         }));
-        let mut image = Image::new(LocalState::default());
-        apply(&mut image, &Entry::new(changes)).unwrap();
         let config = BrokerConfig::new([("broker.lost.timeout", LOST_MS.to_string())]).unwrap();
+        let mut image = Image::new(LocalState { config, ..LocalState::default() });
+        apply(&mut image, &Entry::new(changes)).unwrap();
         let side = |id: &BrokerId| {
             let directory = Arc::new(Directory::new(image.clone()));
-            let core = Operations::new(*id, Arc::clone(&directory), OperationSettings::of(&config));
+            let core = Operations::new(*id, Arc::clone(&directory));
             (id.0, Side { core, directory, limits: BTreeMap::new(), transfers: Vec::new() })
         };
         let (sides, (cuts, events)) = (image.brokers().keys().map(side).collect(), Default::default());

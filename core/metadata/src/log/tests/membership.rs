@@ -291,6 +291,19 @@ fn an_upgrade_is_finalized_only_when_all_brokers_have_it() {
 }
 
 #[test]
+fn an_operator_finalizes_an_upgrade_without_a_lost_broker_but_not_without_a_running_one() {
+    let without = |id| Command::Membership(MembershipCommand::FinalizeWithout(vec![BrokerId(id)]));
+    let mut fleet = upgrading(&[1, 2]);
+    assert_eq!(code(&fleet.ask(1, without(3))), Some(ErrorCode::FeatureUpdateFailed));
+    fleet.stop(3);
+    assert_eq!(code(&fleet.ask(1, without(2))), Some(ErrorCode::FeatureUpdateFailed));
+    assert_eq!(fleet.ask(1, without(3)), DONE);
+    fleet.start(broker(3), file(3));
+    fleet.pass(2);
+    assert!(fleet.logs[&3].is_member() && fleet.image(3).membership().feature_level == FEATURE_LEVEL);
+}
+
+#[test]
 fn an_upgrade_finalizes_itself_after_its_delay_and_a_new_cluster_at_once() {
     let mut fleet = upgrading(&[1, 2]);
     fleet.logs.values_mut().for_each(|log| log.settings.finalize_after = Some(std::time::Duration::from_secs(30)));
