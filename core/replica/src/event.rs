@@ -22,11 +22,13 @@ pub struct TargetVoters {
     /// During a reassignment: the metadata epoch in which these voters were requested. Once the actual voters equal
     /// `voters`, the leader reports this epoch in `TargetReached`.
     pub epoch: Option<u64>,
+    /// Whether the reassignment began at an only replica, whose broker has another data directory now.
+    pub is_source_lost: bool,
 }
 
 impl From<Vec<Voter>> for TargetVoters {
     fn from(voters: Vec<Voter>) -> Self {
-        Self { voters, epoch: None }
+        Self { voters, ..Self::default() }
     }
 }
 

@@ -8,10 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use millrace_raft::{Configuration, ConfigurationId, Event, Voter};
+use millrace_raft::{Configuration, ConfigurationId, Event, ReplicaKey, Voter, VoterRole};
 use millrace_types::{BrokerId, Instant, Now};
 
-use crate::event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect};
+use crate::event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, TargetVoters};
 use crate::lifecycle::Phase;
 use crate::state::State;
 
@@ -32,11 +32,12 @@ impl Force {
         now: Now,
         token: u64,
         voters: &[BrokerId],
+        target: &TargetVoters,
         state: &State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Event> {
         self.note_leader(now, state);
-        match self.next_configuration(now, voters, state) {
+        match self.next_configuration(now, voters, target, state) {
             Ok(configuration) => {
                 self.asked = Some((token, configuration.id.generation));
                 Some(Event::Force(configuration))
@@ -50,13 +51,20 @@ impl Force {
 
     /// Checks the request, and builds the forced configuration. Its generation number is higher than any that this
     /// replica has seen, so it supersedes all earlier configurations.
-    fn next_configuration(&self, now: Now, voters: &[BrokerId], state: &State) -> Result<Configuration, ForceRefusal> {
+    fn next_configuration(
+        &self,
+        now: Now,
+        voters: &[BrokerId],
+        target: &TargetVoters,
+        state: &State,
+    ) -> Result<Configuration, ForceRefusal> {
         let raft = &state.raft;
         let present = raft.configuration();
         let me = raft.me().key;
         let named: BTreeSet<BrokerId> = voters.iter().copied().collect();
         let takes_part = state.lifecycle.phase() == Phase::Running && !state.log.stored().is_poisoned();
-        if !takes_part || !present.is_data_voter(me) {
+        let eligible = eligible(present, me, target);
+        if !takes_part || eligible.iter().all(|voter| voter.key != me) {
             return Err(ForceRefusal::NotHere);
         }
         if self.asked.is_some() {
@@ -70,19 +78,18 @@ impl Force {
         } else if let Some(leader) = raft.leader() {
             return Err(ForceRefusal::Led(leader.broker));
         }
-        if let Some(unknown) = named.iter().find(|broker| present.data_voters().all(|voter| voter.broker != **broker)) {
+        if let Some(unknown) = named.iter().find(|broker| eligible.iter().all(|voter| voter.key.broker != **broker)) {
             return Err(ForceRefusal::Unknown(*unknown));
         }
         if !named.contains(&me.broker) {
             return Err(ForceRefusal::NotNamed(me.broker));
         }
-        let mut left_out = present.data_voters().filter(|voter| !named.contains(&voter.broker));
+        let mut left_out = eligible.iter().map(|voter| voter.key).filter(|voter| !named.contains(&voter.broker));
         if let Some(reachable) = left_out.find(|voter| raft.is_reachable(*voter)) {
             return Err(ForceRefusal::LeftOut(reachable.broker));
         }
-        let stays = |voter: &&Voter| named.contains(&voter.key.broker) && present.is_data_voter(voter.key);
         let id = ConfigurationId { generation: raft.newest_generation() + 1, epoch: 0, version: 1 };
-        let voters = present.voters.iter().filter(stays).copied().collect();
+        let voters = eligible.into_iter().filter(|voter| named.contains(&voter.key.broker)).collect();
         Ok(Configuration { id, voters, learners: Vec::new(), cut: present.cut })
     }
 
@@ -118,4 +125,14 @@ impl Force {
         let has_leader = state.raft.leader().is_some_and(|leader| state.raft.is_reachable(leader));
         self.leaderless_since = if has_leader { None } else { Some(self.leaderless_since.unwrap_or(now.instant)) };
     }
+}
+
+/// The replicas that an order at `me` may make voters: the data voters. If an only replica is lost before its move has
+/// given `me` a vote, the replicas of the target join them, with the records that they have copied.
+fn eligible(present: &Configuration, me: ReplicaKey, target: &TargetVoters) -> Vec<Voter> {
+    let is_data = |voter: &&Voter| voter.role == VoterRole::Data;
+    let may_join = target.is_source_lost && !present.is_data_voter(me);
+    let joining: Vec<Voter> = target.voters.iter().filter(is_data).filter(|_| may_join).copied().collect();
+    let is_other = |voter: &&Voter| joining.iter().all(|one| one.key.broker != voter.key.broker);
+    present.voters.iter().filter(is_data).filter(is_other).chain(&joining).copied().collect()
 }

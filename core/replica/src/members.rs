@@ -67,6 +67,10 @@ impl Members {
         }
     }
 
+    pub(crate) const fn target(&self) -> &TargetVoters {
+        &self.target
+    }
+
     /// When to retry the membership change.
     pub(crate) const fn deadline(&self) -> Instant {
         self.retry_at

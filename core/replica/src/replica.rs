@@ -250,7 +250,7 @@ impl Replica {
                 self.force_past_corrupt_range(token, out)
             }
             ReplicaEvent::Force { token, voters } => {
-                if let Some(event) = self.force.request(now, token, &voters, &self.state, out) {
+                if let Some(event) = self.force.request(now, token, &voters, self.members.target(), &self.state, out) {
                     self.deliver(now, event, out);
                 }
             }

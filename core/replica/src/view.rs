@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use millrace_raft::InvariantViolation;
+use millrace_raft::{Configuration, InvariantViolation};
 use millrace_storage::LogView;
 use millrace_tier::TierStatus;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, ProducerId, TopicPartition, TransactionFlow, VerificationToken};
@@ -82,6 +82,7 @@ pub struct PartitionView {
     cut: AtomicI64,
     has_cut: AtomicBool,
     tier_status: ArcSwapOption<TierStatus>,
+    configuration: ArcSwapOption<Configuration>,
     violation: OnceLock<InvariantViolation>,
 }
 
@@ -114,6 +115,7 @@ impl PartitionView {
             cut: AtomicI64::new(-1),
             has_cut: AtomicBool::new(false),
             tier_status: ArcSwapOption::empty(),
+            configuration: ArcSwapOption::empty(),
             violation: OnceLock::new(),
         }
     }
@@ -319,6 +321,17 @@ impl PartitionView {
         if status.is_some() || self.tier_status.load().is_some() {
             self.tier_status.store(status.map(Arc::new));
         }
+    }
+
+    /// The members of the partition as this replica knows them; `None` until it takes part.
+    #[must_use]
+    pub fn configuration(&self) -> Option<Arc<Configuration>> {
+        self.configuration.load_full()
+    }
+
+    /// Publishes the members.
+    pub fn set_configuration(&self, configuration: Configuration) {
+        self.configuration.store(Some(Arc::new(configuration)));
     }
 
     /// The last epoch that this replica led; 0 for none.

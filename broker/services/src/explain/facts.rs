@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_cluster::{Leader, Liveness};
 use millrace_metadata::Assignment;
-use millrace_node::api::reports::ReplicaReport;
+use millrace_node::api::reports::{ReplicaReport, ReportedVoters};
 use millrace_types::BrokerId;
 
 use crate::adoption::MirrorProgress;
@@ -56,7 +56,7 @@ pub(super) struct PartitionFacts {
     pub(super) last_in_sync: Vec<BrokerId>,
     /// The state of each replica, as reported by the broker that hosts it.
     pub(super) reports: BTreeMap<BrokerId, ReplicaReport>,
-    /// The voters whose data directory has been replaced since the partition was assigned to them.
+    /// The voters whose data directory has been replaced since they got their vote.
     pub(super) wiped: Vec<BrokerId>,
     /// Where its records are, if the topic is tiered and the leader has answered.
     pub(super) tiers: Option<PartitionTiers>,
@@ -113,9 +113,17 @@ impl PartitionFacts {
         named.chain(known).max_by_key(|leader| leader.epoch)
     }
 
+    /// The voters that the replicas know, or those of the assignment if none has reported any.
+    pub(super) fn voters(&self) -> Vec<BrokerId> {
+        match reported_voters(&self.reports) {
+            Some(reported) => reported.keys.iter().map(|(broker, _)| *broker).collect(),
+            None => self.assignment.hosts().collect(),
+        }
+    }
+
     /// The number of voters that elect a leader and commit a record.
     pub(super) fn majority(&self) -> usize {
-        self.assignment.hosts().count() / 2 + 1
+        self.voters().len() / 2 + 1
     }
 
     /// Returns how many records `follower` is behind `leader`, or `None` if that is unknown.
@@ -133,4 +141,10 @@ impl PartitionFacts {
         let is_slowest = replicas.contains(&follower) && replicas.iter().filter(|id| **id != follower).all(is_ahead);
         is_slowest.then_some(led.max_lag)
     }
+}
+
+/// The voters of the newest configuration in `reports`.
+pub(super) fn reported_voters(reports: &BTreeMap<BrokerId, ReplicaReport>) -> Option<&ReportedVoters> {
+    let all = reports.values().filter_map(|report| report.voters.as_ref());
+    all.max_by_key(|voters| (voters.generation, voters.epoch, voters.version))
 }

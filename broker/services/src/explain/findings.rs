@@ -109,11 +109,13 @@ impl<'a> Findings<'a> {
 
     pub(super) fn name_voters(&mut self) {
         let (assignment, majority) = (&self.partition.assignment, self.partition.majority());
-        match assignment.hosts().collect::<Vec<_>>()[..] {
-            [only] => self.say(format!("Broker {only} has the only replica.")),
+        let voters = self.partition.voters();
+        match voters[..] {
+            [only] if assignment.replicas == [only] => self.say(format!("Broker {only} has the only replica.")),
+            [only] => self.say(format!("Broker {only} is the only voter.")),
             ref voters => self.say(format!("The voters are {}; a majority is {majority}.", brokers(voters))),
         }
-        if let Some(witness) = assignment.witness {
+        for witness in voters.into_iter().filter(|id| assignment.has_witness(*id)) {
             self.say(format!("Broker {witness} is a witness, which stores no records."));
         }
     }

@@ -12,7 +12,7 @@ use millrace_metadata::{Assignment, Image, Topic};
 use millrace_node::api::reports::{self, ReplicaReport};
 use millrace_types::{BrokerId, TopicPartition};
 
-use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts};
+use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts, reported_voters};
 use crate::adoption::{self, AdoptionQuery};
 use crate::caller::Caller;
 use crate::codec::topic_name;
@@ -72,13 +72,14 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);
         let report = |id| Some((id, answers.get_mut(&id)?.as_mut().ok()?.replicas.remove(&number)?));
+        let reports = assignment.involved().filter_map(report).collect();
         PartitionFacts {
             number,
             assignment: assignment.clone(),
             known_leader: directory.leader(&at),
             last_in_sync: directory.last_in_sync(&at).map(|brokers| brokers.to_vec()).unwrap_or_default(),
-            reports: assignment.involved().filter_map(report).collect(),
-            wiped: wiped(image, assignment),
+            wiped: wiped(image, assignment, &reports),
+            reports,
             tiers: tiers.partitions.remove(&number),
             mirror: adoption.mirror(image, topic, number).map(|it| MirrorFacts {
                 progress: it.progress(now),
@@ -114,9 +115,10 @@ fn set_aside(directory: &Directory, id: BrokerId, topic: &Topic, numbers: &Range
     all.filter(|at| at.topic == topic.id && numbers.contains(&at.partition)).map(note).collect()
 }
 
-fn wiped(image: &Image, assignment: &Assignment) -> Vec<BrokerId> {
-    let placed = assignment.hosts().zip(&assignment.directories);
-    let changed = placed.filter(|(id, directory)| image.broker(*id).is_some_and(|now| now.directory != **directory));
+fn wiped(image: &Image, assignment: &Assignment, reports: &BTreeMap<BrokerId, ReplicaReport>) -> Vec<BrokerId> {
+    let placed = || assignment.hosts().zip(assignment.directories.iter().copied()).collect();
+    let voters = reported_voters(reports).map_or_else(placed, |reported| reported.keys.clone()).into_iter();
+    let changed = voters.filter(|(id, directory)| image.broker(*id).is_some_and(|now| now.directory != *directory));
     changed.map(|(id, _)| id).collect()
 }
 

@@ -2,8 +2,8 @@
 
 use millrace_cluster::{Leader, Liveness};
 use millrace_metadata::{Assignment, Reassignment};
-use millrace_node::api::reports::{DiskFault, ReplicaReport};
-use millrace_types::BrokerId;
+use millrace_node::api::reports::{DiskFault, ReplicaReport, ReportedVoters};
+use millrace_types::{BrokerId, DirectoryId};
 
 use super::facts::{BrokerFacts, MirrorFacts};
 use super::*;
@@ -124,6 +124,12 @@ impl Fixture {
         self
     }
 
+    fn voters(&mut self, by: i32, generation: u32, voters: &[i32]) -> &mut Self {
+        let keys = ids(voters).into_iter().map(|id| (id, DirectoryId::from_u128(1))).collect();
+        self.report(by).voters = Some(ReportedVoters { generation, keys, ..ReportedVoters::default() });
+        self
+    }
+
     fn with(&mut self, change: impl FnOnce(&mut Self)) -> &mut Self {
         change(self);
         self
@@ -239,6 +245,33 @@ fn a_move_names_its_operation() {
             MOVING,
             "a majority of the acceptors",
             &[],
+        ),
+    ]);
+}
+
+#[test]
+fn the_voters_are_those_of_the_newest_configuration() {
+    check(&[
+        (
+            |s| s.voters(1, 1, &[1]).voters(2, 0, &[1, 2, 3]).in_sync(&[1]),
+            Health::UnderReplicated,
+            "broker 2 to catch up",
+            &["Broker 1 is the only voter.", "!The voters are"],
+        ),
+        (
+            |s| s.moving(None).voters(2, 0, &[1, 2, 3, 4]).stop(1).stop(3).depose(),
+            Health::Unavailable,
+            "3 of its 4 voters are needed, and it has 2",
+            &["The voters are brokers 1, 2, 3 and 4", "--voters 2,4 "],
+        ),
+        (
+            |s| {
+                s.partition.assignment = Assignment::new(ids(&[1]));
+                s.moving(None).voters(2, 0, &[1]).depose().with(|s| s.partition.wiped = ids(&[1]))
+            },
+            Health::Unavailable,
+            "the replica on broker 1",
+            &["Broker 1 has a new data directory", "--voters 1,2,4 "],
         ),
     ]);
 }

@@ -3,6 +3,7 @@
 use millrace_node::api::reports::DiskFault;
 use millrace_types::BrokerId;
 
+use super::facts::reported_voters;
 use super::findings::{Findings, Health, brokers};
 
 /// Writes the findings: the state of each voter, and what keeps the voters from electing a leader.
@@ -10,7 +11,7 @@ pub(super) fn explain(findings: &mut Findings<'_>) {
     let (topic, partition) = (findings.topic, findings.partition);
     findings.say("No broker leads it, so it can be neither written nor read.".to_owned());
     findings.name_voters();
-    let voters: Vec<BrokerId> = partition.assignment.hosts().collect();
+    let voters = partition.voters();
     let able: Vec<BrokerId> = voters.iter().copied().filter(|id| check_voter(findings, *id)).collect();
     let absent: Vec<BrokerId> = voters.iter().copied().filter(|id| !topic.is_running(*id)).collect();
     if !absent.is_empty() {
@@ -58,9 +59,9 @@ fn check_voter(findings: &mut Findings<'_>, id: BrokerId) -> bool {
     }
     let has_fault = findings.name_faults(id).is_some();
     let Some(report) = partition.reports.get(&id) else { return !has_fault };
-    // `wiped` lists the brokers whose data directory was replaced. A broker stays in it even after a leader has
-    // refilled its log, because the assignment keeps the old directory id. So also check that the log is still empty.
-    if partition.wiped.contains(&id) && report.log_end == 0 {
+    // Without reported voters, `wiped` follows from the assignment, which keeps the old directory id even after a leader
+    // has refilled the log. So the log must then be empty too.
+    if partition.wiped.contains(&id) && (report.log_end == 0 || reported_voters(&partition.reports).is_some()) {
         findings.say(format!("Broker {id} has a new data directory, and votes only after a leader has refilled it."));
         return false;
     }
@@ -90,7 +91,12 @@ fn await_election(findings: &mut Findings<'_>, able: &[BrokerId]) {
 
 fn advise_force(findings: &mut Findings<'_>, able: &[BrokerId]) {
     let (name, partition) = (&findings.topic.name, findings.partition);
-    let survivors = able.iter().filter(|id| partition.assignment.has_replica(**id));
+    let assignment = &partition.assignment;
+    // The target of a move keeps what it has copied of an only replica whose disk is lost.
+    let is_source_lost =
+        assignment.reassignment.is_some() && assignment.hosts().count() == 1 && partition.wiped == assignment.replicas;
+    let candidates = if is_source_lost && able.is_empty() { assignment.target_replicas() } else { able };
+    let survivors = candidates.iter().filter(|id| assignment.has_replica(**id) && findings.topic.is_running(**id));
     let survivors: Vec<String> = survivors.map(ToString::to_string).collect();
     if let Some(first) = survivors.first() {
         findings.advise(format!(

@@ -14,7 +14,7 @@ use millrace_cluster::{Directory, Progress};
 use millrace_metadata::membership::Ended;
 use millrace_replica::PartitionView;
 use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
-use millrace_types::{BrokerId, LeaderEpoch, Offset};
+use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
 
 /// The tag of the field that holds the reports. Kafka's own tags cannot collide with it: Kafka counts them from 0, and
 /// has fewer than ten in any struct.
@@ -22,6 +22,9 @@ pub const TAG: i32 = 10_000;
 
 /// The tag of the field with [`ReplicaReport::violation`], as text. Earlier releases ignore it, and see a failed log.
 const VIOLATION_TAG: i32 = 10_003;
+
+/// The tag of the field with [`ReplicaReport::voters`]. Earlier releases neither send nor read it.
+const VOTERS_TAG: i32 = 10_004;
 
 /// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
@@ -64,7 +67,25 @@ pub struct ReplicaReport {
     pub in_sync: Vec<BrokerId>,
     /// The violated invariant that has stopped the replica. It is then the cause of [`DiskFault::Failed`].
     pub violation: Option<String>,
+    /// The voters, if the replica knows any.
+    pub voters: Option<ReportedVoters>,
 }
+
+/// The voters in a replica's configuration. They differ from the assignment during a move, and after a wiped disk or a
+/// forced configuration.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReportedVoters {
+    /// The generation of the configuration.
+    pub generation: u32,
+    /// The epoch of the leader that has issued it.
+    pub epoch: LeaderEpoch,
+    /// Its version.
+    pub version: u32,
+    /// The voters with their data directories.
+    pub keys: Vec<(BrokerId, DirectoryId)>,
+}
+
+millrace_types::fields!(Reports, ReportedVoters { generation, epoch, version, keys });
 
 /// A fault of a replica's disk. The discriminant is its bit on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,7 +112,14 @@ impl ReplicaReport {
             (view.log.is_corrupt(), DiskFault::Corrupt),
             (view.waits_for_space(), DiskFault::NoRoom),
         ];
+        let voters = view.configuration().filter(|known| !known.voters.is_empty()).map(|known| ReportedVoters {
+            generation: known.id.generation,
+            epoch: known.id.epoch,
+            version: known.id.version,
+            keys: known.voters.iter().map(|voter| (voter.key.broker, voter.key.directory)).collect(),
+        });
         Self {
+            voters,
             log_end: view.log.log_end(),
             epoch: view.epoch(),
             leader: view.leader().map(|(leader, _)| leader),
@@ -108,6 +136,11 @@ impl ReplicaReport {
         out.put(&self.log_end).put(&self.epoch).put(&leader).put(&self.max_lag).put(&faults).put(&self.in_sync);
         let mut tags = tagged(bytes);
         tags.extend(self.violation.clone().map(|text| (VIOLATION_TAG, Bytes::from(text))));
+        if let Some(voters) = &self.voters {
+            let mut bytes = Vec::new();
+            Writer::<Reports>(&mut bytes).put(voters);
+            tags.insert(VOTERS_TAG, Bytes::from(bytes));
+        }
         tags
     }
 
@@ -121,7 +154,8 @@ impl ReplicaReport {
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
         let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
         let violation = tags.get(&VIOLATION_TAG).map(|text| String::from_utf8_lossy(text).into_owned());
-        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()?, violation })
+        let voters = tags.get(&VOTERS_TAG).and_then(|bytes| Reader::<Reports>::sharing(bytes).get("voters").ok());
+        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()?, violation, voters })
     }
 }
 

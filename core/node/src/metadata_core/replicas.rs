@@ -257,7 +257,13 @@ pub fn target(topic: &Topic, partition: i32, image: &Image) -> TargetVoters {
         Some(Voter { key: ReplicaKey { broker: host, directory }, role })
     };
     let voters = assignment.target_hosts().map(voter).collect::<Option<Vec<_>>>().unwrap_or_default();
-    TargetVoters { voters, epoch: assignment.reassignment.as_ref().map(|reassignment| reassignment.epoch) }
+    let epoch = assignment.reassignment.as_ref().map(|reassignment| reassignment.epoch);
+    // An only replica has a directory in its assignment just while it moves.
+    let is_source_lost = match (&assignment.replicas[..], &assignment.directories[..]) {
+        ([only], [directory]) => image.broker(*only).is_some_and(|broker| broker.directory != *directory),
+        _ => false,
+    };
+    TargetVoters { voters, epoch, is_source_lost }
 }
 
 fn assignment(image: &Image, partition: TopicPartition) -> Option<&Assignment> {

@@ -138,6 +138,7 @@ impl Replica {
             Effect::Configured(members) => {
                 tracing::debug!(partition = %self.state.partition(), version = members.id.version, "configuration changed");
                 self.force.configured(&members, &self.state, out);
+                self.state.view.set_configuration(members);
             }
             Effect::TransferRefused { to } => {
                 tracing::debug!(partition = %self.state.partition(), %to, "leadership transfer failed");

@@ -41,6 +41,7 @@ impl Replica {
 
     fn take_part(&mut self, now: Now, flush: Option<FlushWork>, out: &mut Vec<ReplicaEffect>) {
         self.report_compaction(now, out);
+        self.state.view.set_configuration(self.state.raft.configuration().clone());
         self.deliver(now, Event::Start, out);
         self.state.lifecycle.run();
         self.state.log.started(flush, out);

@@ -1,13 +1,14 @@
 //! Tests forced configurations after the permanent loss of a majority. A lost replica that returns must not undo the
 //! forced configuration (rule R15).
 
+use millrace_raft::{Voter, VoterRole};
 use millrace_storage::{CrashKind, LogConfig};
 use millrace_types::{BrokerId, Instant, Offset};
 
 use crate::call::{Acks, PartitionAnswer};
 use crate::settings::Replication;
 use crate::testing::{Cluster, batch, records};
-use crate::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEvent};
+use crate::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEvent, TargetVoters};
 
 pub(super) fn broker(cluster: &Cluster, at: usize) -> BrokerId {
     cluster.replica(at).consensus().me().key.broker
@@ -133,4 +134,31 @@ fn recovering_by_hand_waits_for_the_operator_and_has_one() {
     assert_eq!(force(&mut cluster, 0, &voters).expect("forced").generation, 1);
     cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
     write(&mut cluster, "on");
+}
+
+#[test]
+fn the_target_of_a_move_continues_if_the_only_replica_is_wiped() {
+    for has_begun in [false, true] {
+        let mut cluster = Cluster::with_spares(4, 1, 2, None, LogConfig::default(), 1);
+        cluster.run_until("a leader", |cluster| cluster.leader().is_some_and(|at| cluster.view(at).reports_latest()));
+        write(&mut cluster, "copied");
+        if !has_begun {
+            cluster.wipe(0);
+        }
+        cluster.move_to(&[1, 2], 1);
+        if has_begun {
+            cluster.run_until("a copy", |cluster| cluster.view(1).log.log_end() == 1);
+            cluster.wipe(0);
+        }
+        wait_out(&mut cluster);
+        let voters = [1, 2].map(|at| broker(&cluster, at));
+        assert_eq!(force(&mut cluster, 2, &voters), Err(ForceRefusal::NotHere), "the replica may be merely down");
+        let keys = [1, 2].map(|at| Voter { key: cluster.replica(at).consensus().me().key, role: VoterRole::Data });
+        let target = TargetVoters { voters: keys.to_vec(), epoch: Some(1), is_source_lost: true };
+        [1, 2].into_iter().for_each(|at| cluster.step(at, ReplicaEvent::Target(target.clone())));
+        assert_eq!(force(&mut cluster, 2, &voters[1..]), Err(ForceRefusal::LeftOut(voters[0])));
+        force(&mut cluster, 2, &voters).expect("forced");
+        cluster.run_until("the move ends", |cluster| cluster.reached.contains(&1));
+        assert_eq!(write(&mut cluster, "next"), Offset::from(has_begun));
+    }
 }

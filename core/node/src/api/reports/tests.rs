@@ -65,6 +65,15 @@ fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
 }
 
 #[test]
+fn the_voters_read_back_from_a_tag_of_their_own() {
+    let keys = vec![(BrokerId(2), DirectoryId::from_u128(5))];
+    let voters = Some(ReportedVoters { generation: 1, epoch: 7, version: 3, keys });
+    let report = ReplicaReport { voters, ..ReplicaReport::default() };
+    assert_eq!(report.write()[&TAG], ReplicaReport::default().write()[&TAG]);
+    assert_eq!(ReplicaReport::read(&report.write()), Some(report));
+}
+
+#[test]
 fn the_cluster_reports_operations_only_on_request() {
     let mut admin = Admin::new(&[]);
     let kind = OperationKind::Rebalance { replicas: None };
@@ -88,7 +97,8 @@ fn the_cluster_reports_operations_only_on_request() {
 #[test]
 fn the_format_is_that_of_earlier_releases() {
     let (leader, faults, in_sync) = (Some(BrokerId(3)), [DiskFault::Full].into(), vec![BrokerId(5)]);
-    let replica = ReplicaReport { log_end: 1, epoch: 2, leader, max_lag: 4, faults, in_sync, violation: None }.write();
+    let replica =
+        ReplicaReport { log_end: 1, epoch: 2, leader, max_lag: 4, faults, in_sync, ..ReplicaReport::default() }.write();
     let report = |ended, progress| OperationReport { number: 1, ended, moved: 2, progress };
     let operations = OperationReport::write_all(&[report(None, Some(progress())), report(Some(Ended::Done), None)]);
     let samples = [replica, operations].map(|tags| tags[&TAG].clone());
