@@ -154,7 +154,7 @@ rows! {
     GROUPS_SHARE = "millrace_groups_share", Gauge, Count, "",
         "Share groups that this broker coordinates (KIP-932).";
     HANGING_TRANSACTIONS = "millrace_hanging_transactions_aborted_total", Counter, Count, "",
-        "Transactions that a partition has aborted because their marker was lost.";
+        "Transactions that a partition has aborted because their marker was lost and no coordinator knew it.";
     IN_SYNC_EXPANSIONS = "millrace_in_sync_expansions_total", Counter, Count, "",
         "Replicas that have joined the in-sync replicas of a partition led by this broker.";
     IN_SYNC_SHRINKS = "millrace_in_sync_shrinks_total", Counter, Count, "",

@@ -38,6 +38,7 @@ mod kv_client;
 mod lag;
 mod locks;
 mod login;
+mod lost_markers;
 mod majority;
 mod memory;
 mod operations;

@@ -38,6 +38,8 @@ pub enum Mutation {
     ServeOlderConnections,
     /// Transactions T14: each new coordinator gives an open transaction its whole timeout again.
     RestartTimeoutAtLoad,
+    /// Transactions T15: a coordinator takes a transaction that has lost its marker for the ongoing one.
+    OverlookLostMarker,
     /// Share groups D1: acknowledgements and locks are not written to the log.
     KeepDeliveryInMemory,
     /// Share groups D2: a member may acknowledge a record that is not locked for it.

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Marker, Producer, VerificationToken};
+use millrace_types::{ErrorCode, Marker, MarkerSpan, Producer, VerificationToken};
 
 use crate::response::GroupResponse;
 
@@ -98,8 +98,13 @@ impl TransactionalWrite {
 pub enum WriteResult {
     /// The batch was appended, and is committed.
     Committed,
-    /// The log already had this marker, so nothing was appended.
-    Repeated,
+    /// The marker is committed.
+    Marked {
+        /// The extent of its transaction.
+        span: MarkerSpan,
+        /// Whether the log already had the marker, so that nothing was appended.
+        is_repeated: bool,
+    },
     /// The partition has refused the batch, and nothing was appended.
     Refused(ErrorCode),
 }

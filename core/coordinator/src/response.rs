@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, LeaderEpoch, Offset, TopicId};
+use millrace_types::{ErrorCode, LeaderEpoch, MarkerSpan, Offset, TopicId};
 
 use crate::config::Assignor;
 use crate::import::{HeldImports, ImportResult};
@@ -26,7 +26,7 @@ pub enum GroupResponse {
     /// `OffsetCommit`: topics and partitions in the order of the request.
     Commit(Vec<CommittedTopic>),
     /// A marker is committed, and the offsets of its transaction are committed or dropped.
-    MarkerWritten,
+    MarkerWritten(Option<MarkerSpan>),
     /// A `TxnOffsetCommit` is not served, because its producer has used a newer connection since. The broker closes the
     /// request's connection.
     Superseded,

@@ -95,6 +95,8 @@ features! {
     RecordedSizing = 4,
     /// `broker.lost.timeout` changes while the brokers run, and a finalization can leave lost brokers out.
     LostBrokers = 4,
+    /// Transaction coordinators remember their markers, so that a partition can restore a lost one.
+    MarkerHistory = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -6,7 +6,8 @@ use millrace_coordinator::{GroupRequest, GroupResponse, HeldImports, JobCounts, 
 use millrace_metadata::{Command, CommandResult};
 use millrace_replica::{PartitionAnswer, PartitionOp};
 use millrace_tier::point::{PausedCoordinator, PointAnswer};
-use millrace_types::{BrokerId, ErrorCode, Instant, TopicPartition};
+use millrace_types::field::{BigEndian, Writer};
+use millrace_types::{BrokerId, ErrorCode, Instant, MarkerSpan, TopicPartition, TransactionOutcome};
 
 /// A call of one core to another.
 #[derive(Debug)]
@@ -67,9 +68,15 @@ impl Answer {
             Self::Transaction(TransactionResponse::Paused { epoch, stamp, missing }) => {
                 RoutedAnswer::Data(PointAnswer::Paused(PausedCoordinator { epoch, stamp, missing }).encode())
             }
-            Self::Partition(PartitionAnswer::MarkerCommitted { .. } | PartitionAnswer::Produced { .. })
-            | Self::Metadata(CommandResult::DeletedTopics(_)) => RoutedAnswer::Done,
-            Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten) => {
+            Self::Partition(PartitionAnswer::MarkerCommitted { span, .. }) => marker_answer(&span),
+            Self::Group(GroupResponse::MarkerWritten(Some(span))) => marker_answer(&span),
+            Self::Transaction(TransactionResponse::Ended(outcome)) => {
+                RoutedAnswer::Data(vec![u8::from(outcome == TransactionOutcome::Commit)].into())
+            }
+            Self::Partition(PartitionAnswer::Produced { .. }) | Self::Metadata(CommandResult::DeletedTopics(_)) => {
+                RoutedAnswer::Done
+            }
+            Self::Transaction(TransactionResponse::Done) | Self::Group(GroupResponse::MarkerWritten(None)) => {
                 RoutedAnswer::Done
             }
             Self::Partition(PartitionAnswer::Refused { error, .. }) => RoutedAnswer::Failed(error.error_code()),
@@ -81,4 +88,10 @@ impl Answer {
             _ => RoutedAnswer::Failed(ErrorCode::UnknownServerError),
         }
     }
+}
+
+fn marker_answer(span: &MarkerSpan) -> RoutedAnswer {
+    let mut body = Vec::new();
+    Writer::<BigEndian>(&mut body).put(span);
+    RoutedAnswer::Data(body.into())
 }

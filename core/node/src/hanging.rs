@@ -1,10 +1,12 @@
-//! Finds and aborts hanging transactions: those that are open in a partition, but that no coordinator will ever end.
+//! Finds and ends hanging transactions: those that are open in a partition, but that no coordinator will ever end.
 //!
 //! A forced recovery or a power loss can lose a marker that its coordinator has already counted as written. Consumers
 //! with `read_committed` would then stop at that transaction forever (transactions T15).
 //!
-//! A partition does not know the transactional id of a producer. So when a transaction has been open for longer than
-//! any may be, its leader asks every coordinator about it. One transaction is examined at a time.
+//! A partition does not know the transactional id of a producer. So its leader asks every coordinator about a
+//! transaction that began under an earlier leader, and restores the marker if one of them remembers the outcome. A
+//! transaction that none of them knows is aborted when it has been open for longer than any may be. One transaction is
+//! examined at a time.
 
 #[cfg(test)]
 mod tests;
@@ -16,12 +18,13 @@ use std::time::Duration;
 use millrace_cluster::Directory;
 use millrace_cluster::calls::{CALL_TIMEOUT, RoutedAnswer, RoutedCall};
 use millrace_coordinator::GroupRequest;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{CONSUMER_OFFSETS, TRANSACTION_STATE, Topic};
 use millrace_mutation::mutation;
 use millrace_replica::{Core, PartitionOp, PartitionView};
 use millrace_storage::OpenTransaction;
 use millrace_types::{
-    ErrorCode, Instant, Marker, Now, Offset, ProducerId, TopicPartition, TransactionFlow, TransactionOutcome,
+    ErrorCode, Instant, LogPlace, Marker, Now, Offset, ProducerId, TopicPartition, TransactionFlow, TransactionOutcome,
     VerificationToken,
 };
 
@@ -36,6 +39,8 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) enum HangingEvent {
     /// [`HangingTransactions::deadline`] has passed.
     Timer,
+    /// A write may be waiting for a lost marker.
+    Hurry,
     /// The answer to a call of the transaction that is being examined.
     Answer(RoutedAnswer),
 }
@@ -55,13 +60,23 @@ pub(crate) struct HangingTransactions {
     directory: Arc<Directory>,
     /// `transaction.max.timeout.ms`.
     max_timeout: Duration,
+    last_search: Instant,
     next_search: Instant,
     /// When each open transaction was first seen, by partition, producer id and first offset. Followers keep these
     /// times too, so that a change of leader does not restart the wait.
     first_seen: BTreeMap<(TopicPartition, ProducerId, Offset), Instant>,
-    /// The transactions of the latest search that were open for too long, and are not examined yet.
-    overdue: VecDeque<(TopicPartition, OpenTransaction)>,
+    /// The transactions that a search has found, and that are not examined yet.
+    suspects: VecDeque<Suspect>,
     inquiry: Option<TransactionCheck>,
+}
+
+/// An open transaction that began under an earlier leader, or is overdue.
+#[derive(Debug)]
+struct Suspect {
+    partition: TopicPartition,
+    transaction: OpenTransaction,
+    /// Whether it has been open for longer than any transaction may be.
+    is_overdue: bool,
 }
 
 /// The examination of one transaction.
@@ -72,21 +87,24 @@ struct TransactionCheck {
     transaction: OpenTransaction,
     /// The position of the log before the coordinators were asked.
     token: VerificationToken,
-    /// The number of coordinators that have not answered. At 0, the inquiry waits for its abort marker.
+    /// The number of coordinators that have not answered. At 0, the inquiry waits for its marker.
     unanswered: i32,
-    /// Whether every coordinator so far has said that it will not end the transaction.
+    /// Whether the transaction is overdue, and every coordinator so far has said that it will not end it.
     is_disowned: bool,
+    /// The outcome of the lost marker, if a coordinator remembers it.
+    outcome: Option<TransactionOutcome>,
 }
 
 impl HangingTransactions {
     pub(crate) fn new(now: Instant, directory: Arc<Directory>, max_timeout: Duration) -> Self {
-        let (first_seen, overdue) = (BTreeMap::new(), VecDeque::new());
+        let (first_seen, suspects) = (BTreeMap::new(), VecDeque::new());
         Self {
             directory,
             max_timeout,
+            last_search: now,
             next_search: now.after(interval(max_timeout)),
             first_seen,
-            overdue,
+            suspects,
             inquiry: None,
         }
     }
@@ -97,74 +115,85 @@ impl HangingTransactions {
     }
 
     fn search(&mut self, now: Instant) {
-        self.next_search = now.after(interval(self.max_timeout));
+        (self.last_search, self.next_search) = (now, now.after(interval(self.max_timeout)));
         let earlier = std::mem::take(&mut self.first_seen);
-        self.overdue.clear();
+        // Frequent searches must not keep the last suspects of an earlier one from their turn.
+        let is_idle = self.suspects.is_empty();
         for view in self.directory.partitions_where(|view| view.log.has_open_transactions()) {
             for transaction in view.log.open_transactions() {
                 let key = (view.partition, transaction.producer.id, transaction.first_offset);
                 let since = earlier.get(&key).copied().unwrap_or(now);
                 self.first_seen.insert(key, since);
-                if now.since(since) >= self.max_timeout {
-                    self.overdue.push_back((view.partition, transaction));
+                let is_overdue = now.since(since) >= self.max_timeout;
+                if is_idle && (is_overdue || view.inherited(transaction).is_some()) {
+                    self.suspects.push_back(Suspect { partition: view.partition, transaction, is_overdue });
                 }
             }
         }
     }
 
-    /// Asks all coordinators about `transaction`, if this broker leads its partition and it is still open.
-    fn ask(
-        &self,
-        at: TopicPartition,
-        transaction: OpenTransaction,
-        out: &mut Vec<HangingEffect>,
-    ) -> Option<TransactionCheck> {
+    /// Asks all coordinators about a transaction, if this broker leads its partition and it is still open.
+    fn ask(&self, suspect: Suspect, out: &mut Vec<HangingEffect>) -> Option<TransactionCheck> {
+        let Suspect { partition: at, transaction, is_overdue } = suspect;
         let image = self.directory.image();
         let view = self.directory.partition(&at).filter(|view| view.leader_epoch().is_some())?;
         let token = view.verification_token(TransactionFlow::V1);
         view.log.open_transaction(transaction.producer.id).filter(|open| *open == transaction)?;
+        let inherited = view.inherited(transaction).filter(|_| image.membership().supports(Feature::MarkerHistory));
+        if inherited.is_none() && !is_overdue {
+            return None;
+        }
         let topic = Arc::clone(&image.topic_by_id(at.topic).filter(|topic| !is_of_source(topic, &view))?.name);
         let coordinators = Some(image.topic(TRANSACTION_STATE)?.partition_count()).filter(|count| *count > 0)?;
         for coordinator in 0..coordinators {
             let (producer_id, topic, partition) = (transaction.producer.id, Arc::clone(&topic), at.partition);
-            let call = RoutedCall::FindTransaction { coordinator, producer_id, topic, partition };
+            let call = RoutedCall::FindTransaction { coordinator, producer_id, topic, partition, inherited };
             out.push(HangingEffect::Call(Call::Routed(call)));
         }
-        Some(TransactionCheck { view, topic, transaction, token, unanswered: coordinators, is_disowned: true })
+        Some(TransactionCheck {
+            view,
+            topic,
+            transaction,
+            token,
+            unanswered: coordinators,
+            is_disowned: is_overdue,
+            outcome: None,
+        })
     }
 
     fn answered(&mut self, now: Instant, answer: RoutedAnswer, out: &mut Vec<HangingEffect>) {
         let Some(mut inquiry) = self.inquiry.take() else { return };
         if inquiry.unanswered == 0 {
             // After a failure the next search finds the transaction again.
-            if answer == RoutedAnswer::Done {
+            if matches!(answer, RoutedAnswer::Done | RoutedAnswer::Data(_)) {
                 inquiry.report();
-                out.push(HangingEffect::Aborted);
+                out.extend(inquiry.outcome.is_none().then_some(HangingEffect::Aborted));
             }
             return;
         }
         inquiry.unanswered -= 1;
+        inquiry.outcome = inquiry.outcome.or_else(|| remembered(&answer));
         inquiry.is_disowned &= disowns(answer);
         if inquiry.unanswered > 0 {
             self.inquiry = Some(inquiry);
-        } else if inquiry.is_disowned {
-            out.push(HangingEffect::Call(inquiry.abort(now.after(CALL_TIMEOUT))));
+        } else if inquiry.is_disowned || inquiry.outcome.is_some() {
+            out.push(HangingEffect::Call(inquiry.end(now.after(CALL_TIMEOUT))));
             self.inquiry = Some(inquiry);
         }
     }
 }
 
 impl TransactionCheck {
-    /// Returns the call that writes the abort marker.
+    /// Returns the call that writes the marker.
     ///
     /// The partition refuses the marker if the producer has written to it since the coordinators were asked. Those
-    /// records could belong to a new transaction, which the marker would abort too.
-    fn abort(&self, deadline: Instant) -> Call {
+    /// records could belong to a new transaction, which the marker would end too.
+    fn end(&self, deadline: Instant) -> Call {
         let token = Some(self.token);
         // A marker without `decided_at` does not raise the coordinator epoch that the partition stores.
         let marker = Marker {
             producer: self.transaction.producer,
-            outcome: TransactionOutcome::Abort,
+            outcome: self.outcome.unwrap_or(TransactionOutcome::Abort),
             flow: self.token.flow,
             coordinator_epoch: i32::MAX,
             decided_at: None,
@@ -176,14 +205,39 @@ impl TransactionCheck {
     }
 
     fn report(&self) {
-        tracing::error!(
-            topic = &*self.topic,
-            partition = self.view.partition.partition,
-            producer_id = self.transaction.producer.id,
-            first_offset = self.transaction.first_offset,
-            "aborted a hanging transaction: its marker was lost, and no coordinator has it open. If its producer had \
-             committed it, its records in this partition are lost"
-        );
+        let (topic, partition) = (&*self.topic, self.view.partition.partition);
+        let (producer_id, first_offset) = (self.transaction.producer.id, self.transaction.first_offset);
+        if let Some(outcome) = self.outcome {
+            tracing::warn!(topic, partition, producer_id, first_offset, ?outcome, "restored a lost transaction marker");
+        } else {
+            tracing::error!(
+                topic,
+                partition,
+                producer_id,
+                first_offset,
+                "aborted a hanging transaction: its marker was lost, and no coordinator remembers its outcome. If its \
+                 producer had committed it, its records in this partition are lost"
+            );
+        }
+    }
+}
+
+/// Whether `producer` has an open transaction from before its `last` marker. The next marker would decide that
+/// transaction too, so it has to wait until the lost one is restored (transactions T15).
+#[mutation(TakeMarkerBehindLostOne => false)]
+pub(crate) fn lacks_marker(view: &PartitionView, producer: ProducerId, last: &LogPlace) -> bool {
+    let inherited = view.log.open_transaction(producer).and_then(|open| view.inherited(open));
+    inherited.is_some_and(|open| open.has_lost_marker(last))
+}
+
+/// The outcome that a coordinator's answer names.
+#[mutation(AbortLostCommit => matches!(answer, RoutedAnswer::Data(_)).then_some(TransactionOutcome::Abort))]
+fn remembered(answer: &RoutedAnswer) -> Option<TransactionOutcome> {
+    let RoutedAnswer::Data(body) = answer else { return None };
+    match body.first() {
+        Some(0) => Some(TransactionOutcome::Abort),
+        Some(1) => Some(TransactionOutcome::Commit),
+        _ => None,
     }
 }
 
@@ -211,12 +265,13 @@ impl Core for HangingTransactions {
     fn step(&mut self, now: Now, event: HangingEvent, out: &mut Vec<HangingEffect>) {
         match event {
             HangingEvent::Timer => self.search(now.instant),
+            HangingEvent::Hurry => self.next_search = self.next_search.min(self.last_search.after(MIN_INTERVAL)),
             HangingEvent::Answer(answer) => self.answered(now.instant, answer, out),
         }
         while self.inquiry.is_none()
-            && let Some((partition, transaction)) = self.overdue.pop_front()
+            && let Some(suspect) = self.suspects.pop_front()
         {
-            self.inquiry = self.ask(partition, transaction, out);
+            self.inquiry = self.ask(suspect, out);
         }
     }
 }

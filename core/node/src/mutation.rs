@@ -31,6 +31,12 @@ pub enum Mutation {
     FetchFromDeposedCoordinator,
     /// Transactions T15: a transaction is aborted as hanging although a coordinator has not answered.
     AbortWithoutAllCoordinators,
+    /// Transactions T15: a batch joins the transaction of an earlier leader without a question to its coordinator.
+    JoinInheritedTransaction,
+    /// Transactions T15: a marker also ends an earlier transaction, whose own marker is lost.
+    TakeMarkerBehindLostOne,
+    /// Transactions T15: a lost commit marker is replaced by an abort.
+    AbortLostCommit,
     /// A producer's later batch is appended although its earlier one was refused.
     OvertakeRefusedBatch,
     /// Security S2: requests are served although the client has not logged in.

@@ -5,7 +5,7 @@ use millrace_protocol::ValidBatches;
 use millrace_protocol::conditional::{Query, Refusal};
 use millrace_storage::{AppendError, ProducerSummary};
 use millrace_tier::point::{ManifestRequest, PointAnswer};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, Offset, Timestamp, VerificationToken};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, Marker, MarkerSpan, Offset, Timestamp, VerificationToken};
 
 /// Identifies a connection within the broker process. The broker's internal clients also get an id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -147,6 +147,8 @@ pub enum PartitionAnswer {
     MarkerCommitted {
         /// The marker's offset, or `None` if an earlier call had appended it.
         offset: Option<Offset>,
+        /// The extent of the transaction.
+        span: Box<MarkerSpan>,
     },
     /// The producers that the log knows, in the order of their ids.
     Producers(Vec<ProducerSummary>),

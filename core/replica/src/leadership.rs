@@ -31,6 +31,9 @@ pub(crate) fn publish(state: &State) -> Change {
     let me = raft.me().key;
     let leader = raft.leader().filter(|leader| leads || *leader != me).map(|leader| leader.broker);
     let (changes, led) = (view.changes(), state.leads());
+    if leads && view.led_epoch() != epoch {
+        view.set_nonces(raft);
+    }
     view.set_leadership(Leadership { epoch, leader, is_own: leads });
     if leads != led {
         tracing::debug!(partition = %state.partition(), epoch, end = state.log.stored().log_end(), leads, "leadership changed");

@@ -30,7 +30,7 @@ use millrace_mutation::mutation;
 use millrace_raft::Refusal;
 use millrace_storage::{AppendError, Appended};
 use millrace_tier::point::{Extent, PointAnswer};
-use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset};
+use millrace_types::{ErrorCode, Instant, LeaderEpoch, MarkerSpan, Now, Offset};
 
 use self::conditional::Conditional;
 use self::deletions::{Deletions, TO_HIGH_WATERMARK};
@@ -226,13 +226,13 @@ impl Requests {
                 return Next::Nothing;
             }
         };
-        let (bytes, records, is_marker) = match &entry {
+        let (bytes, records, ended) = match &entry {
             Entry::Batches(_, _, Some(at)) if *at != state.log.stored().log_end() => {
                 refuse(out, from, ErrorCode::OffsetOutOfRange);
                 return Next::Nothing;
             }
-            Entry::Batches(batches, ..) => (batches.size(), batches.records(), false),
-            Entry::Marker(..) => (0, 0, true),
+            Entry::Batches(batches, ..) => (batches.size(), batches.records(), None),
+            Entry::Marker(marker, _) => (0, 0, Some(state.view.log.open_transaction(marker.producer.id))),
         };
         let appended = match self.append(entry, epoch, now, state) {
             Ok(appended) => appended,
@@ -250,8 +250,9 @@ impl Requests {
             from,
             base_offset: appended.base_offset,
             end: acknowledged_at(&appended),
-            reply: if is_marker {
-                Reply::Marker { is_repeated: appended.duplicate }
+            reply: if let Some(open) = ended {
+                let first_offset = open.map_or(appended.base_offset, |open| open.first_offset);
+                Reply::Marker { is_repeated: appended.duplicate, first_offset }
             } else {
                 Reply::Records { log_append_time: appended.log_append_time }
             },
@@ -434,8 +435,9 @@ fn produced(request: &Waiting, state: &State, out: &mut Vec<ReplicaEffect>) {
         Reply::Records { log_append_time } => {
             PartitionAnswer::Produced { base_offset, log_append_time, log_start: state.log.stored().log_start() }
         }
-        Reply::Marker { is_repeated } => {
-            PartitionAnswer::MarkerCommitted { offset: (!is_repeated).then_some(base_offset) }
+        Reply::Marker { is_repeated, first_offset } => {
+            let span = MarkerSpan { first: state.view.place(first_offset), marker: state.view.place(base_offset) };
+            PartitionAnswer::MarkerCommitted { offset: (!is_repeated).then_some(base_offset), span: Box::new(span) }
         }
     };
     answer(out, request.from, produced);

@@ -1,5 +1,7 @@
 //! The published view of a replica: other threads of its broker read it without a message to the replica.
 
+mod places;
+
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -81,6 +83,8 @@ pub struct PartitionView {
     /// See [`Self::cut`]; -1 for none.
     cut: AtomicI64,
     has_cut: AtomicBool,
+    /// See [`Self::nonces`].
+    nonces: ArcSwapOption<Vec<(LeaderEpoch, u32)>>,
     tier_status: ArcSwapOption<TierStatus>,
     configuration: ArcSwapOption<Configuration>,
     violation: OnceLock<InvariantViolation>,
@@ -114,6 +118,7 @@ impl PartitionView {
             load_refused: AtomicBool::new(false),
             cut: AtomicI64::new(-1),
             has_cut: AtomicBool::new(false),
+            nonces: ArcSwapOption::empty(),
             tier_status: ArcSwapOption::empty(),
             configuration: ArcSwapOption::empty(),
             violation: OnceLock::new(),

@@ -32,4 +32,5 @@ pub use random::Random;
 pub use secret::Secret;
 pub use tiering::{FolderId, TierSettings, Tiered};
 pub use time::{Instant, Now, Timestamp};
+pub use transaction::{InheritedTransaction, LogPlace, MarkerSpan};
 pub use transaction::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};

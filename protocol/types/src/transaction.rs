@@ -1,6 +1,6 @@
 //! The terms that a transaction's coordinator and its partitions share.
 
-use crate::id::{LeaderEpoch, Offset, ProducerId};
+use crate::id::{LeaderEpoch, Offset, ProducerId, TopicId};
 
 /// A producer id with one of its epochs. A higher epoch fences all lower ones of the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,4 +58,57 @@ pub struct VerificationToken {
     pub log_end: Offset,
     /// The protocol version of the producer's request.
     pub flow: TransactionFlow,
+}
+
+/// The place of one batch among all the logs that a partition's name has had. A recovery that loses records uses their
+/// offsets again, but in a higher epoch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogPlace {
+    /// The id of the topic.
+    pub topic: TopicId,
+    /// The leader epoch of the batch.
+    pub epoch: LeaderEpoch,
+    /// The nonce of that epoch, or 0 if it is unknown (rule R24).
+    pub nonce: u32,
+    /// The base offset of the batch.
+    pub offset: Offset,
+}
+
+impl LogPlace {
+    /// Whether this batch was appended before `other`, provided that both belong to one history of a partition.
+    #[must_use]
+    pub fn is_before(&self, other: &Self) -> bool {
+        (self.epoch, self.offset) < (other.epoch, other.offset)
+    }
+}
+
+/// The extent of a transaction in one partition, which the leader reports when the marker is committed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MarkerSpan {
+    /// The first batch. It equals `marker` if the transaction has no batch, or if the marker is a repetition.
+    pub first: LogPlace,
+    /// The marker.
+    pub marker: LogPlace,
+}
+
+/// An open transaction that began under an earlier leader. Only such a transaction can have lost its marker
+/// (transactions T15).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct InheritedTransaction {
+    /// The first batch.
+    pub first: LogPlace,
+    /// The epoch of the present leader. It is `LeaderEpoch::MAX` while the replica does not lead.
+    pub leader_epoch: LeaderEpoch,
+}
+
+impl InheritedTransaction {
+    /// Whether the partition has lost this transaction's marker, given its producer's `last` marker there.
+    ///
+    /// A marker proves nothing if it belongs to an earlier topic of this name, or to a log that was wiped since.
+    #[must_use]
+    pub fn has_lost_marker(&self, last: &LogPlace) -> bool {
+        let first = &self.first;
+        let is_twin = first.epoch == last.epoch && first.nonce != last.nonce && first.nonce != 0 && last.nonce != 0;
+        first.topic == last.topic && !is_twin && last.epoch < self.leader_epoch && first.is_before(last)
+    }
 }

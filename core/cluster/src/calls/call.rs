@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_types::{ErrorCode, Marker, Producer, ProducerId, TopicPartition, TransactionFlow};
+use millrace_types::{
+    ErrorCode, InheritedTransaction, LogPlace, Marker, Producer, ProducerId, TopicPartition, TransactionFlow,
+};
 
 /// The time after which a routed call fails with `REQUEST_TIMED_OUT`.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -16,6 +18,9 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 pub enum RoutedCall {
     /// Ends a producer's transaction in one partition. The call succeeds when the marker is committed. In
     /// `__consumer_offsets`, the group coordinator must also have applied the marker.
+    ///
+    /// The answer is [`RoutedAnswer::Data`] with a `MarkerSpan`, or [`RoutedAnswer::Done`] from another broker before
+    /// the upgrade is finalized.
     WriteMarker {
         /// The topic of the partition.
         topic: Arc<str>,
@@ -23,6 +28,9 @@ pub enum RoutedCall {
         partition: i32,
         /// The producer and the outcome.
         marker: Marker,
+        /// The producer's previous marker in the partition. The leader refuses the call while it lacks that marker and
+        /// a transaction from before it is open (transactions T15).
+        after: Option<LogPlace>,
     },
     /// Asks the coordinator of a transactional id whether a producer may write to a partition. The call succeeds if the
     /// partition belongs to the producer's ongoing transaction.
@@ -37,6 +45,9 @@ pub enum RoutedCall {
         topic: Arc<str>,
         /// The partition that the producer wants to write to.
         partition: i32,
+        /// The producer's open transaction there. The call fails with `CONCURRENT_TRANSACTIONS` if that has lost its
+        /// marker.
+        inherited: Option<InheritedTransaction>,
     },
     /// Asks one transaction coordinator whether it will still end a producer's transaction in a partition. The call
     /// succeeds if it will, and fails with `TRANSACTIONAL_ID_NOT_FOUND` if it will not.
@@ -49,6 +60,9 @@ pub enum RoutedCall {
         topic: Arc<str>,
         /// The partition in which the transaction is open.
         partition: i32,
+        /// The transaction. If it has lost its marker, the answer is [`RoutedAnswer::Data`] with one byte: 1 if it was
+        /// committed, and 0 if it was aborted.
+        inherited: Option<InheritedTransaction>,
     },
     /// Asks the coordinator of a share group to acknowledge or acquire records. The answer is [`RoutedAnswer::Data`].
     Share {

@@ -39,19 +39,20 @@ impl Message {
             Self::Call { token, destination, call } => {
                 let head = &(*token, *destination);
                 match call {
-                    RoutedCall::WriteMarker { topic, marker, .. } => {
-                        out.put(&WRITE_MARKER).put(head).put(topic).put(marker)
+                    RoutedCall::WriteMarker { topic, marker, after, .. } => {
+                        out.put(&WRITE_MARKER).put(head).put(topic).put(marker).all(after)
                     }
-                    RoutedCall::Verify { transactional_id, producer, flow, topic, partition } => out
+                    RoutedCall::Verify { transactional_id, producer, flow, topic, partition, inherited } => out
                         .put(&VERIFY)
                         .put(head)
                         .put(transactional_id)
                         .put(producer)
                         .put(flow)
                         .put(topic)
-                        .put(partition),
-                    RoutedCall::FindTransaction { producer_id, topic, partition, .. } => {
-                        out.put(&FIND_TRANSACTION).put(head).put(producer_id).put(topic).put(partition)
+                        .put(partition)
+                        .all(inherited),
+                    RoutedCall::FindTransaction { producer_id, topic, partition, inherited, .. } => {
+                        out.put(&FIND_TRANSACTION).put(head).put(producer_id).put(topic).put(partition).all(inherited)
                     }
                     RoutedCall::Share { group, body } => out.put(&SHARE).put(head).put(group).put(body),
                     RoutedCall::Import { group, body } => out.put(&IMPORT).put(head).put(group).put(body),
@@ -83,7 +84,8 @@ impl Message {
     }
 }
 
-/// Reads the fields of a call. `destination` is the partition whose leader receives it.
+/// Reads the fields of a call. `destination` is the partition whose leader receives it. Earlier releases omit the
+/// last field of the three calls about transactions.
 fn read_call(
     kind: u8,
     destination: TopicPartition,
@@ -94,6 +96,7 @@ fn read_call(
             topic: from.get("topic")?,
             partition: destination.partition,
             marker: from.get("marker")?,
+            after: from.get("previous marker").ok(),
         },
         VERIFY => RoutedCall::Verify {
             transactional_id: from.get("transactional id")?,
@@ -101,12 +104,14 @@ fn read_call(
             flow: from.get("flow")?,
             topic: from.get("topic")?,
             partition: from.get("partition")?,
+            inherited: from.get("open transaction").ok(),
         },
         FIND_TRANSACTION => RoutedCall::FindTransaction {
             coordinator: destination.partition,
             producer_id: from.get::<u64>("producer id")?.cast_signed(),
             topic: from.get("topic")?,
             partition: from.get("partition")?,
+            inherited: from.get("open transaction").ok(),
         },
         SHARE => RoutedCall::Share { group: from.get("group id")?, body: from.get("request")? },
         IMPORT => RoutedCall::Import { group: from.get("group id")?, body: from.get("offsets")? },

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_metadata::membership::Feature;
 use millrace_mutation::mutation;
 use millrace_replica::{Core, ReplyTo};
 use millrace_types::{BrokerId, ErrorCode, Instant, Now};
@@ -42,8 +43,9 @@ enum Stage {
     Sent { from: ReplyTo, broker: BrokerId },
     /// A local caller's marker names an unknown partition, and waits for the latest metadata.
     Refreshing { from: ReplyTo, call: Box<RoutedCall> },
-    /// Another broker waits for a replica or a coordinator of this broker. `token` was chosen by that broker.
-    Serving { broker: BrokerId, token: u64 },
+    /// Another broker waits for a replica or a coordinator of this broker. `token` was chosen by that broker. With
+    /// `hides_data` it may run an earlier release, which would take a marker's result for a failure.
+    Serving { broker: BrokerId, token: u64, hides_data: bool },
 }
 
 impl Calls {
@@ -109,7 +111,9 @@ impl Calls {
     fn received(&mut self, now: Instant, from: BrokerId, body: Bytes, out: &mut Vec<CallsEffect>) {
         match Message::decode(body) {
             Ok(Message::Call { token, destination, call }) => {
-                let stage = Stage::Serving { broker: from, token };
+                let hides_data = matches!(call, RoutedCall::WriteMarker { .. })
+                    && !self.directory.image().membership().supports(Feature::MarkerHistory);
+                let stage = Stage::Serving { broker: from, token, hides_data };
                 if !leads(&self.directory, destination) {
                     return finish(stage, call.without_receiver(), out);
                 }
@@ -159,9 +163,10 @@ impl Calls {
 fn finish(stage: Stage, answer: RoutedAnswer, out: &mut Vec<CallsEffect>) {
     out.push(match stage {
         Stage::Sent { from, .. } | Stage::Refreshing { from, .. } => CallsEffect::Answer { to: from, answer },
-        Stage::Serving { broker, token } => {
+        Stage::Serving { broker, token, hides_data } => {
             let message = match answer {
                 RoutedAnswer::Done => Message::Answer { token, error: ErrorCode::None },
+                RoutedAnswer::Data(_) if hides_data => Message::Answer { token, error: ErrorCode::None },
                 RoutedAnswer::Data(body) => Message::Data { token, body },
                 // Only the caller's own broker decides that a topic is deleted.
                 RoutedAnswer::TopicDeleted => Message::Answer { token, error: ErrorCode::UnknownTopicOrPartition },

@@ -13,8 +13,8 @@ use millrace_replica::testing::at_ms;
 use millrace_replica::{Caller, Core, Leadership, PartitionView, ReplyTo};
 use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk};
 use millrace_types::{
-    BrokerId, DirectoryId, ErrorCode, Instant, Marker, Producer, Random, TopicId, TopicPartition, TransactionFlow,
-    TransactionOutcome,
+    BrokerId, DirectoryId, ErrorCode, InheritedTransaction, Instant, LogPlace, Marker, Producer, Random, TopicId,
+    TopicPartition, TransactionFlow, TransactionOutcome,
 };
 
 use super::codec::Message;
@@ -36,7 +36,7 @@ fn topic(name: &str, id: TopicId) -> Change {
 fn marker(topic: &str) -> RoutedCall {
     let (outcome, flow) = (TransactionOutcome::Commit, TransactionFlow::V2);
     let marker = Marker { producer: PRODUCER, outcome, flow, coordinator_epoch: 3, decided_at: Some(9) };
-    RoutedCall::WriteMarker { topic: topic.into(), partition: 0, marker }
+    RoutedCall::WriteMarker { topic: topic.into(), partition: 0, marker, after: None }
 }
 
 fn all_calls() -> [RoutedCall; 7] {
@@ -49,8 +49,9 @@ fn all_calls() -> [RoutedCall; 7] {
             flow,
             topic: topic.clone(),
             partition: 4,
+            inherited: None,
         },
-        RoutedCall::FindTransaction { coordinator: 0, producer_id: 5, topic, partition: 4 },
+        RoutedCall::FindTransaction { coordinator: 0, producer_id: 5, topic, partition: 4, inherited: None },
         RoutedCall::Share { group: "g".into(), body: Bytes::from_static(b"question") },
         RoutedCall::Import { group: "g".into(), body: Bytes::from_static(b"offsets") },
         RoutedCall::HighWatermark(DATA),
@@ -239,7 +240,13 @@ fn every_call_is_answered_once_and_with_its_own_answer() {
                     one.call(
                         ms,
                         calls,
-                        RoutedCall::FindTransaction { coordinator: 0, producer_id, topic, partition: 0 },
+                        RoutedCall::FindTransaction {
+                            coordinator: 0,
+                            producer_id,
+                            topic,
+                            partition: 0,
+                            inherited: None,
+                        },
                     );
                     calls += 1;
                 }
@@ -287,6 +294,36 @@ fn messages_are_read_back_and_truncated_ones_are_refused() {
         assert!((0..body.len()).all(|length| Message::decode(body.slice(..length)).is_err()), "{message:?}");
         assert_eq!(Message::decode(body).unwrap(), message);
     }
+}
+
+#[test]
+fn the_fields_about_lost_markers_follow_those_of_earlier_releases() {
+    let destination = Destination { partition: DATA, leader_epoch: 6 };
+    let first = LogPlace { topic: DATA.topic, epoch: 2, nonce: u32::MAX, offset: 9 };
+    for mut call in all_calls() {
+        let plain = Message::Call { token: 1, destination, call: call.clone() }.encode().body;
+        match &mut call {
+            RoutedCall::WriteMarker { after, .. } => *after = Some(first),
+            RoutedCall::Verify { inherited, .. } | RoutedCall::FindTransaction { inherited, .. } => {
+                *inherited = Some(InheritedTransaction { first, leader_epoch: 6 });
+            }
+            _ => continue,
+        }
+        let message = Message::Call { token: 1, destination, call };
+        assert!(message.encode().body.starts_with(&plain));
+        assert_eq!(Message::decode(message.encode().body).unwrap(), message);
+    }
+}
+
+#[test]
+fn a_marker_is_answered_without_its_span_until_the_upgrade_is_finalized() {
+    let (mut one, mut two) = (Side::new(1), Side::new(2));
+    one.call(0, 1, marker("t"));
+    two.receive(0, 1, &mut one);
+    let (token, _) = two.delivered.pop_front().unwrap();
+    two.step(0, CallsEvent::Answer { token, answer: RoutedAnswer::Data(Bytes::from_static(b"span")) });
+    one.receive(0, 2, &mut two);
+    assert_eq!(one.answers[&1], RoutedAnswer::Done);
 }
 
 /// Changes a few bytes of a valid message, so that the fuzzer reaches every field.

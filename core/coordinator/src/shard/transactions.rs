@@ -152,16 +152,20 @@ impl GroupShard {
                 self.forget_finished(producer);
                 GroupResponse::Failed(error)
             }
-            (PendingWrite::Offsets { group, producer, results }, WriteResult::Committed | WriteResult::Repeated) => {
+            (PendingWrite::Offsets { group, producer, results }, _) => {
                 self.apply(&group, false, |group| group.confirm_write(producer, write));
                 GroupResponse::Commit(results)
             }
             (PendingWrite::Marker(_), WriteResult::Refused(error)) => GroupResponse::Failed(error),
-            (PendingWrite::Marker(marker), WriteResult::Committed | WriteResult::Repeated) => {
+            (PendingWrite::Marker(marker), _) => {
                 if is_new_marker(written) {
                     self.end_transaction(marker.producer.id, write, marker.outcome);
                 }
-                GroupResponse::MarkerWritten
+                GroupResponse::MarkerWritten(if let WriteResult::Marked { span, .. } = written {
+                    Some(span)
+                } else {
+                    None
+                })
             }
         };
         out.reply(token, response);
@@ -212,7 +216,7 @@ impl GroupShard {
 /// staged offsets, and must not end that transaction.
 #[mutation(ApplyRepeatedMarker => true)]
 fn is_new_marker(written: WriteResult) -> bool {
-    written == WriteResult::Committed
+    !matches!(written, WriteResult::Marked { is_repeated: true, .. })
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ pub struct TransactionConfig {
     pub max_record_bytes: usize,
     /// The maximum memory, in bytes, of the transactional ids of one shard. Above it, new ids and partitions are refused.
     pub max_bytes: usize,
+    /// The maximum number of pairs of a producer and a partition whose markers one shard remembers.
+    pub max_histories: usize,
 }
 
 impl Default for TransactionConfig {
@@ -26,6 +28,7 @@ impl Default for TransactionConfig {
             id_expiration: Duration::from_secs(7 * 24 * 3_600),
             max_record_bytes: 1_000_000,
             max_bytes: 64 << 20,
+            max_histories: 32_768,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{Instant, Marker};
+use millrace_types::{Instant, LogPlace, Marker};
 
 use super::request::NamedPartition;
 
@@ -25,6 +25,8 @@ pub struct MarkerToSend {
     pub partition: NamedPartition,
     /// The producer and the outcome.
     pub marker: Marker,
+    /// The producer's previous marker in the partition, if the shard remembers one.
+    pub after: Option<LogPlace>,
 }
 
 /// One marker of one transaction.
@@ -32,7 +34,7 @@ pub struct MarkerToSend {
 pub(super) struct Delivery {
     pub(super) id: Arc<str>,
     pub(super) partition: NamedPartition,
-    marker: Marker,
+    pub(super) marker: Marker,
     /// The pause after the next failure.
     pause: Duration,
 }
@@ -70,8 +72,12 @@ impl Markers {
         }
         let delivery = self.ready.pop_front()?;
         self.last_token += 1;
-        let send =
-            MarkerToSend { token: self.last_token, partition: delivery.partition.clone(), marker: delivery.marker };
+        let send = MarkerToSend {
+            token: self.last_token,
+            partition: delivery.partition.clone(),
+            marker: delivery.marker,
+            after: None,
+        };
         self.in_flight.insert(send.token, delivery);
         Some(send)
     }

@@ -8,6 +8,7 @@
 //!    [`TransactionShard::on_marker`] exactly once. The shard repeats a marker that has failed.
 
 mod config;
+mod history;
 mod markers;
 mod record;
 mod request;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{Producer, ProducerId, TransactionFlow, TransactionOutcome};
+use millrace_types::{InheritedTransaction, Producer, ProducerId, TransactionFlow, TransactionOutcome};
 
 /// The name of a topic and the number of one of its partitions. Kafka's records of transactions have no topic ids.
 pub type NamedPartition = (Arc<str>, i32);
@@ -19,15 +19,21 @@ pub enum TransactionRequest {
     /// Checks that the open transaction has these partitions, and changes nothing. The answer is `Done`, or
     /// `TRANSACTION_ABORTABLE` if a partition is missing.
     Verify(AddPartitions),
+    /// As `Verify`, or in the new flow as `Add`, for a partition in which the producer has an open transaction. It
+    /// fails with `CONCURRENT_TRANSACTIONS` if that transaction has lost its marker.
+    Continue(AddPartitions, InheritedTransaction),
     /// Commits or aborts the open transaction. The answer is `Producer`.
     End(EndTransaction),
     /// Asks whether a transaction of this producer id still needs a marker in this partition. The answer is `Done`
-    /// if one does, and `TRANSACTIONAL_ID_NOT_FOUND` otherwise.
+    /// if one does, and `TRANSACTIONAL_ID_NOT_FOUND` otherwise. It is `Ended` if the transaction has lost its marker,
+    /// and its outcome is known.
     Find {
         /// The producer id.
         producer: ProducerId,
         /// The partition in which the producer has written.
         partition: NamedPartition,
+        /// The transaction, if it began under an earlier leader.
+        inherited: Option<InheritedTransaction>,
     },
     /// Describes one transactional id. The answer is `Described`.
     Describe(Arc<str>),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, LeaderEpoch, Producer, ProducerId, Timestamp};
+use millrace_types::{ErrorCode, LeaderEpoch, Producer, ProducerId, Timestamp, TransactionOutcome};
 
 use super::request::NamedPartition;
 use super::state::TransactionState;
@@ -14,6 +14,8 @@ pub enum TransactionResponse {
     Producer(Producer),
     /// The partitions are in the open transaction.
     Done,
+    /// The transaction has ended with this outcome, and the partition has lost its marker.
+    Ended(TransactionOutcome),
     /// The state of one transactional id.
     Described(Box<DescribedTransaction>),
     /// The transactional ids that passed the filter, in ascending order.

@@ -1,6 +1,7 @@
 //! Tests of the transaction coordinator, on a log in memory.
 
 mod format;
+mod lost_markers;
 mod stories;
 mod walk;
 
@@ -164,7 +165,7 @@ impl Host {
     }
 
     fn answer_marker(&mut self, token: u64, result: Result<(), ErrorCode>) {
-        self.act(|shard, now, out| shard.on_marker(now, token, result, out));
+        self.act(|shard, now, out| shard.on_marker(now, token, result.map(|()| None), out));
     }
 
     /// Commits all records, and writes the markers that are due.

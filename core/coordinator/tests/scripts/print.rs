@@ -98,7 +98,7 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
         GroupResponse::Superseded => "superseded".to_owned(),
         GroupResponse::Import(imported) => format!("{imported:?}"),
         GroupResponse::ListImports(held) => format!("{held:?}"),
-        GroupResponse::MarkerWritten => "marker written".to_owned(),
+        GroupResponse::MarkerWritten(_) => "marker written".to_owned(),
         GroupResponse::Share(_) | GroupResponse::ConsumerHeartbeat(_) | GroupResponse::DescribeConsumerGroups(_) => {
             format!("{response:?}")
         }

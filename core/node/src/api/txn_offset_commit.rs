@@ -143,7 +143,9 @@ impl PendingCommit {
         let flow = if cx.version >= ADDS_FROM { TransactionFlow::V2 } else { TransactionFlow::V1 };
         let verified = view.verification_token(flow);
         let (transactional_id, producer) = (Arc::clone(&self.transactional_id), self.producer);
-        let call = RoutedCall::Verify { transactional_id, producer, flow, topic: CONSUMER_OFFSETS.into(), partition };
+        let inherited = view.log.open_transaction(producer.id).and_then(|open| view.inherited(open));
+        let topic = CONSUMER_OFFSETS.into();
+        let call = RoutedCall::Verify { transactional_id, producer, flow, topic, partition, inherited };
         let token = cx.call(Call::Routed(call));
         self.stage = Stage::Verifying { token, partition, verified };
         Ok(())

@@ -91,5 +91,5 @@ fn routed(image: &Image, topic: &str, partition: i32, marker: Marker) -> Result<
     if marker.producer.id < 0 || marker.producer.epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }
-    Ok(RoutedCall::WriteMarker { topic: Arc::clone(&topic.name), partition, marker })
+    Ok(RoutedCall::WriteMarker { topic: Arc::clone(&topic.name), partition, marker, after: None })
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
-use millrace_types::{Instant, ProducerId, TopicPartition};
+use millrace_types::{InheritedTransaction, Instant, LeaderEpoch, ProducerId, TopicPartition};
 
 /// How long an unacknowledged batch is remembered. The time is limited because the client may repeat the batch on
 /// another connection.
@@ -64,5 +64,27 @@ impl FirstBatches {
             self.0.remove(&key);
         }
         follows
+    }
+}
+
+/// For each partition, the inherited transaction that its coordinator has last confirmed as ongoing (transactions T15).
+/// Its further batches need no question.
+#[derive(Debug, Default)]
+pub(crate) struct ConfirmedTransactions(BTreeMap<TopicPartition, InheritedTransaction>);
+
+impl ConfirmedTransactions {
+    /// Remembers a confirmation, if it is tied to a leader's epoch. The log can lose no marker within that epoch.
+    pub(crate) fn add(&mut self, partition: TopicPartition, open: InheritedTransaction) {
+        if self.0.len() >= MAX_BATCHES {
+            self.0.pop_first();
+        }
+        if open.leader_epoch < LeaderEpoch::MAX {
+            self.0.insert(partition, open);
+        }
+    }
+
+    #[mutation(JoinInheritedTransaction => true)]
+    pub(crate) fn contains(&self, partition: TopicPartition, open: &InheritedTransaction) -> bool {
+        self.0.get(&partition) == Some(open)
     }
 }

@@ -14,7 +14,7 @@ use millrace_types::{Principal, SecurityProtocol};
 use decisions::Decisions;
 pub(crate) use decisions::Viewer;
 pub(crate) use first_batches::BatchId;
-use first_batches::FirstBatches;
+use first_batches::{ConfirmedTransactions, FirstBatches};
 pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
 
@@ -68,6 +68,8 @@ pub struct ConnectionState {
     pub(crate) watches: Watches,
     /// The first batches of transactions that their partitions have not acknowledged yet.
     pub(crate) first_batches: FirstBatches,
+    /// The transactions of earlier leaders that the connection may continue.
+    pub(crate) confirmed: ConfirmedTransactions,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
 }
@@ -86,6 +88,7 @@ impl ConnectionState {
             throttle: Throttle::default(),
             watches: Watches::default(),
             first_batches: FirstBatches::default(),
+            confirmed: ConfirmedTransactions::default(),
             share_sessions: BTreeMap::new(),
         }
     }

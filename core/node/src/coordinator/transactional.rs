@@ -85,10 +85,10 @@ pub(super) fn operation(write: TransactionalWrite, now: Now, deadline: Instant) 
 pub(super) fn result(answer: &Answer) -> Option<WriteResult> {
     let Answer::Partition(answer) = answer else { return None };
     match answer {
-        PartitionAnswer::Produced { .. } | PartitionAnswer::MarkerCommitted { offset: Some(_) } => {
-            Some(WriteResult::Committed)
+        PartitionAnswer::Produced { .. } => Some(WriteResult::Committed),
+        PartitionAnswer::MarkerCommitted { offset, span } => {
+            Some(WriteResult::Marked { span: **span, is_repeated: offset.is_none() })
         }
-        PartitionAnswer::MarkerCommitted { offset: None } => Some(WriteResult::Repeated),
         PartitionAnswer::Refused { error, .. } => match error {
             AppendError::Unverified(_) | AppendError::TooManyTransactions(_) => {
                 Some(WriteResult::Refused(ErrorCode::ConcurrentTransactions))

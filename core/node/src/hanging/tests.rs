@@ -1,8 +1,10 @@
 //! Tests of the search for hanging transactions, on a real replica.
 
+use millrace_coordinator::transaction::TransactionResponse;
 use millrace_metadata::Command;
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
 use millrace_replica::Acks;
+use millrace_storage::CrashKind;
 
 use super::*;
 use crate::call::Answer;
@@ -33,6 +35,16 @@ impl Fixture {
         let mut fixture = Self { world, partition, core, asked: 0, aborted: 0 };
         fixture.produce(0);
         fixture
+    }
+
+    /// Returns the broker after a restart, so that the transaction began under an earlier leader.
+    fn restarted() -> Self {
+        let before = Self::new();
+        let mut world = before.world.reopen(CrashKind::Process, |_| {});
+        world.run();
+        let directory = Arc::clone(&world.shared.directory);
+        let core = HangingTransactions::new(world.now.instant, directory, Duration::from_millis(TIMEOUT_MS));
+        Self { world, core, ..before }
     }
 
     fn produce(&mut self, sequence: i32) {
@@ -111,6 +123,32 @@ fn a_transaction_whose_producer_writes_during_the_inquiry_is_not_aborted() {
 }
 
 #[test]
+fn a_lost_marker_is_restored_with_its_outcome_before_the_timeout() {
+    for (outcome, listed) in [(TransactionOutcome::Commit, 0), (TransactionOutcome::Abort, 1)] {
+        let mut fixture = Fixture::restarted();
+        fixture.step(HangingEvent::Hurry);
+        assert_eq!(fixture.core.deadline(), fixture.world.now.instant.after(MIN_INTERVAL));
+        fixture.await_questions();
+        fixture.answer(NOT_FOUND);
+        assert!(fixture.is_open(), "without an outcome, it waits for the timeout");
+        fixture.await_questions();
+        fixture.answer(Answer::Transaction(TransactionResponse::Ended(outcome)).routed());
+        assert!(!fixture.is_open() && fixture.aborted == 0);
+        assert_eq!(fixture.world.view(fixture.partition).log.aborted_transactions(0..1).len(), listed);
+    }
+}
+
+#[test]
+fn the_next_marker_waits_only_for_one_that_followed_the_open_transaction() {
+    let fixture = Fixture::restarted();
+    let view = fixture.world.view(fixture.partition);
+    let first = view.place(0);
+    assert!(lacks_marker(&view, 7, &LogPlace { offset: 1, ..first }));
+    assert!(!lacks_marker(&view, 7, &LogPlace { epoch: first.epoch - 1, offset: 1, ..first }));
+    assert!(!lacks_marker(&view, 8, &LogPlace { offset: 1, ..first }));
+}
+
+#[test]
 fn the_transaction_of_a_mirror_is_left_alone() {
     let mut fixture = Fixture::new();
     fixture.world.adopt(fixture.partition.topic);
@@ -127,6 +165,8 @@ fn a_broken_rule_of_hanging_transactions_is_noticed() {
         "a_broken_rule_of_hanging_transactions_is_noticed",
         &[
             (Mutation::AbortWithoutAllCoordinators, a_transaction_is_aborted_once_every_coordinator_has_disowned_it),
+            (Mutation::AbortLostCommit, a_lost_marker_is_restored_with_its_outcome_before_the_timeout),
+            (Mutation::TakeMarkerBehindLostOne, the_next_marker_waits_only_for_one_that_followed_the_open_transaction),
             (Mutation::AbortMirroredTransaction, the_transaction_of_a_mirror_is_left_alone),
         ],
     );

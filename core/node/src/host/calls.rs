@@ -15,14 +15,18 @@ use millrace_tier::point::PointCall;
 use millrace_types::{ErrorCode, Now, TransactionFlow};
 
 use super::message::reply;
-use super::{Address, Host, Message};
+use super::{Address, Host, Message, MetadataInput};
 use crate::call::{Answer, Call};
+use crate::hanging::lacks_marker;
 
 /// Sends `call` to the core that handles it. The answer will go to `from`.
 ///
 /// A routed call to a leader on this broker goes there directly, without a visit to the thread of the sessions.
 pub fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
     let Call::Routed(call) = call else { return host.send(Message::call(from, call)) };
+    if matches!(call, RoutedCall::Verify { inherited: Some(_), .. }) {
+        host.send(Message::Metadata(MetadataInput::SearchHanging));
+    }
     let context = host.context();
     let answer = match route(&context.front.directory, &call) {
         Route::To(broker, destination) if broker == context.me.key.broker => {
@@ -41,6 +45,13 @@ pub fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
 /// Passes a routed call to the replica or the coordinator on this broker.
 fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, host: &mut impl Host) {
     let number = destination.partition.partition;
+    if let RoutedCall::WriteMarker { marker, after: Some(after), .. } = &call {
+        let view = host.context().front.directory.partition(&destination.partition);
+        if view.is_some_and(|view| lacks_marker(&view, marker.producer.id, after)) {
+            host.send(Message::Metadata(MetadataInput::SearchHanging));
+            return reply(from, Answer::Routed(ErrorCode::ConcurrentTransactions.into()), host);
+        }
+    }
     let call = match call {
         // A group coordinator must see every marker of its partition, so it appends them itself.
         RoutedCall::WriteMarker { topic, marker, .. } if &*topic == CONSUMER_OFFSETS => {
@@ -50,11 +61,12 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             let deadline = now.instant.after(CALL_TIMEOUT);
             Call::Partition(destination.partition, PartitionOp::WriteMarker { marker, token: None, deadline })
         }
-        RoutedCall::Verify { transactional_id: id, producer, flow, topic, partition } => {
+        RoutedCall::Verify { transactional_id: id, producer, flow, topic, partition, inherited } => {
             let request = AddPartitions { id, producer, partitions: vec![(topic, partition)], flow, connection: None };
-            let request = match flow {
-                TransactionFlow::V1 => TransactionRequest::Verify(request),
-                TransactionFlow::V2 => TransactionRequest::Add(request),
+            let request = match (inherited, flow) {
+                (Some(open), _) => TransactionRequest::Continue(request, open),
+                (None, TransactionFlow::V1) => TransactionRequest::Verify(request),
+                (None, TransactionFlow::V2) => TransactionRequest::Add(request),
             };
             Call::Transaction(number, request)
         }
@@ -85,8 +97,8 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
         RoutedCall::DeadLetters(partition, body) => {
             return super::dead_letters::serve(now, from, partition, &body, host);
         }
-        RoutedCall::FindTransaction { producer_id: producer, topic, partition, .. } => {
-            Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition) })
+        RoutedCall::FindTransaction { producer_id: producer, topic, partition, inherited, .. } => {
+            Call::Transaction(number, TransactionRequest::Find { producer, partition: (topic, partition), inherited })
         }
     };
     host.send(Message::call(from, call));

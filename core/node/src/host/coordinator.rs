@@ -80,9 +80,13 @@ impl HostedCoordinator {
 
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
-        if let Kind::Group(core, _) = &mut self.kind {
-            core.set_image(host.context().front.directory.image());
-            core.set_delay_capacity(host.context().front.delays.room());
+        let image = host.context().front.directory.image();
+        match &mut self.kind {
+            Kind::Group(core, _) => {
+                core.set_image(image);
+                core.set_delay_capacity(host.context().front.delays.room());
+            }
+            Kind::Transaction(core, _) => core.set_image(&image),
         }
         let stopped = match &mut self.kind {
             Kind::Group(core, effects) => event

@@ -42,6 +42,8 @@ pub enum MetadataInput {
     Opened(Vec<OpenResult>),
     /// An answer for the search for hanging transactions, which runs beside the core.
     Hanging(RoutedAnswer),
+    /// A write has met a transaction that may have lost its marker, so the search is due.
+    SearchHanging,
     /// The outcome of a call by the keeper of the remote core.
     Keeper(CallPurpose, Outcome),
     /// The end of a step towards the first log of a restored replica.
@@ -125,6 +127,7 @@ impl HostedMetadata {
             MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.core.image(), host)),
             MetadataInput::Opened(logs) => return logs.into_iter().for_each(|log| self.opened(log, host)),
             MetadataInput::Hanging(answer) => self.hanging.step(now, HangingEvent::Answer(answer), host),
+            MetadataInput::SearchHanging => self.hanging.step(now, HangingEvent::Hurry, host),
         }
         self.seeding.advance(now, self.core.image(), host);
         let due = self.core_due.min(self.hanging.deadline()).min(self.keeper.deadline()).min(self.seeding.deadline());

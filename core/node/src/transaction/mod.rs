@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_coordinator::transaction::{TransactionCounts, TransactionResponse, TransactionShard};
+use millrace_metadata::Image;
+use millrace_metadata::membership::Feature;
 use millrace_replica::PartitionView;
 
 use crate::coordinator::{Backlog, Coordinator, CoordinatorEffect};
@@ -36,6 +38,13 @@ impl TransactionCoordinator {
     #[must_use]
     pub fn for_transactions(view: Arc<PartitionView>, front: &Arc<FrontState>) -> Self {
         Self::with_config(view, Arc::clone(front), COMMIT_TIMEOUT, 0)
+    }
+
+    /// Tells the shard which features the cluster has. The host calls this before each event.
+    pub(crate) fn set_image(&mut self, image: &Image) {
+        if let (_, Some(shard)) = self.config_and_shard() {
+            shard.set_keeps_histories(image.membership().supports(Feature::MarkerHistory));
+        }
     }
 
     /// Returns statistics for the metrics.

@@ -11,6 +11,7 @@ use millrace_coordinator::transaction::{
 };
 use millrace_metadata::TRANSACTION_STATE;
 use millrace_protocol::Record;
+use millrace_types::field::{BigEndian, Reader};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, ProducerId};
 
 use crate::call::{Answer, Call};
@@ -78,14 +79,14 @@ impl Shard for TransactionShard {
     }
 
     fn next_call(&mut self) -> Option<(u64, Call)> {
-        let MarkerToSend { token, partition: (topic, partition), marker } = self.next_marker()?;
-        Some((token, Call::Routed(RoutedCall::WriteMarker { topic, partition, marker })))
+        let MarkerToSend { token, partition: (topic, partition), marker, after } = self.next_marker()?;
+        Some((token, Call::Routed(RoutedCall::WriteMarker { topic, partition, marker, after })))
     }
 
     fn on_answer(&mut self, now: Now, token: u64, answer: Answer, out: &mut Out) {
         let result = match answer.routed() {
-            RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Ok(()),
-            RoutedAnswer::Data(_) => Err(ErrorCode::UnknownServerError),
+            RoutedAnswer::Done | RoutedAnswer::TopicDeleted => Ok(None),
+            RoutedAnswer::Data(body) => Ok(Reader::<BigEndian>::new(&body).get("span").ok()),
             RoutedAnswer::Failed(error) => Err(error),
         };
         self.on_marker(now, token, result, out);

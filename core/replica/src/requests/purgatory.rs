@@ -16,7 +16,7 @@ const MAX_BYTES: usize = 256 << 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reply {
     Records { log_append_time: Timestamp },
-    Marker { is_repeated: bool },
+    Marker { is_repeated: bool, first_offset: Offset },
 }
 
 /// A request that waits for an offset to reach `end`.

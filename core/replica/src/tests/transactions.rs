@@ -69,7 +69,7 @@ fn a_marker_that_an_election_truncates_never_counts() {
     assert!(calls.iter().all(|call| matches!(cluster.answers.get(call), Some(PartitionAnswer::Failed(_)))));
     assert_eq!((log.last_stable_offset(), log.aborted_transactions(0..9)), (0, Vec::new()));
 
-    assert!(matches!(answer(&mut cluster, second, abort(1)), PartitionAnswer::MarkerCommitted { offset: Some(1) }));
+    assert!(matches!(answer(&mut cluster, second, abort(1)), PartitionAnswer::MarkerCommitted { offset: Some(1), .. }));
     cluster.run_until("stable followers", |cluster| (0..3).all(|at| cluster.view(at).log.last_stable_offset() == 2));
     assert!((0..3).all(|at| cluster.view(at).log.aborted_transactions(0..1).len() == 1));
 }
@@ -78,7 +78,7 @@ fn a_marker_that_an_election_truncates_never_counts() {
 fn the_next_leader_knows_a_late_marker_and_refuses_an_old_token() {
     let (mut cluster, first) = cluster();
     begin(&mut cluster, first, 0);
-    assert!(matches!(answer(&mut cluster, first, abort(1)), PartitionAnswer::MarkerCommitted { offset: Some(1) }));
+    assert!(matches!(answer(&mut cluster, first, abort(1)), PartitionAnswer::MarkerCommitted { offset: Some(1), .. }));
     let old = cluster.view(first).verification_token(TransactionFlow::V1);
     cluster.isolate(first, false);
     let second = successor(&mut cluster, first);
@@ -87,8 +87,24 @@ fn the_next_leader_knows_a_late_marker_and_refuses_an_old_token() {
         matches!(refused, PartitionAnswer::Refused { error, .. } if error.error_code() == ErrorCode::NotEnoughReplicas)
     );
     begin(&mut cluster, second, 1);
-    assert!(matches!(answer(&mut cluster, second, abort(1)), PartitionAnswer::MarkerCommitted { offset: None }));
+    assert!(matches!(answer(&mut cluster, second, abort(1)), PartitionAnswer::MarkerCommitted { offset: None, .. }));
     assert_eq!(cluster.view(second).log.last_stable_offset(), 2);
+}
+
+#[test]
+fn a_marker_reports_the_extent_of_a_transaction_that_spans_an_election() {
+    let (mut cluster, first) = cluster();
+    begin(&mut cluster, first, 0);
+    let open = cluster.view(first).log.open_transaction(PRODUCER.id).expect("it is open");
+    let began = cluster.view(first).place(0);
+    assert_eq!(cluster.view(first).inherited(open), None);
+    cluster.isolate(first, false);
+    let second = successor(&mut cluster, first);
+    let inherited = cluster.view(second).inherited(open).expect("it began in an earlier epoch");
+    let PartitionAnswer::MarkerCommitted { span, .. } = answer(&mut cluster, second, abort(1)) else { panic!() };
+    assert_eq!((inherited.first, span.first), (began, began));
+    assert_eq!((span.marker.epoch, span.marker.offset), (inherited.leader_epoch, 1));
+    assert!(began.nonce != 0 && span.marker.nonce != 0);
 }
 
 fn write_plain(cluster: &mut Cluster, at: usize) {

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::coding::{Field, Reader, Writer};
 use super::format::{FieldError, Format, Numbers};
 use crate::id::{BrokerId, DirectoryId, TopicId, TopicPartition};
+use crate::transaction::{InheritedTransaction, LogPlace, MarkerSpan};
 
 macro_rules! numbers {
     ($($type:ty: $unsigned:ty),+) => {$(
@@ -53,6 +54,15 @@ shared!([] DirectoryId, |id, out| out.put(&id.0), |from, name| from.get(name).ma
 shared!([] TopicId, |id, out| out.put(&id.0), |from, name| from.get(name).map(Self));
 shared!([] TopicPartition, |id, out| out.put(&id.topic).put(&id.partition), |from, _| {
     Ok(Self { topic: from.get("topic id")?, partition: from.get("partition")? })
+});
+shared!([] LogPlace, |it, out| out.put(&it.topic).put(&it.epoch).put(&it.nonce).put(&it.offset), |from, name| {
+    Ok(Self { topic: from.get(name)?, epoch: from.get(name)?, nonce: from.get(name)?, offset: from.get(name)? })
+});
+shared!([] MarkerSpan, |span, out| out.put(&span.first).put(&span.marker), |from, name| {
+    Ok(Self { first: from.get(name)?, marker: from.get(name)? })
+});
+shared!([] InheritedTransaction, |open, out| out.put(&open.first).put(&open.leader_epoch), |from, name| {
+    Ok(Self { first: from.get(name)?, leader_epoch: from.get(name)? })
 });
 
 shared!([] Bytes, |bytes, out| out.bytes(bytes), |from, name| {

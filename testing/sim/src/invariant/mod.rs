@@ -57,6 +57,7 @@ pub mod remote;
 pub mod removed;
 pub mod replayed;
 pub mod reserve;
+pub mod restored;
 pub mod retained;
 pub mod routed;
 pub mod sequences;

@@ -25,7 +25,9 @@ pub struct States(BTreeMap<ProducerId, i8>);
 impl States {
     /// Applies the `records` of one committed batch of `__transaction_state`.
     pub fn apply(&mut self, records: &[Record]) {
-        self.0.extend(records.iter().filter_map(|record| decode(record.value.clone()?)));
+        // Other key versions belong to the histories of markers.
+        let states = records.iter().filter(|record| record.key.as_ref().is_none_or(|key| key.starts_with(&[0, 0])));
+        self.0.extend(states.filter_map(|record| decode(record.value.clone()?)));
     }
 
     /// Checks that the coordinator will end a transaction of `producer` that is open in a partition.

@@ -14,8 +14,10 @@ pub struct Entry {
     pub outcome: Option<TransactionOutcome>,
     /// The offset of the marker that has ended the batch's transaction.
     pub marker: Option<Offset>,
+    /// The outcome that the transaction had when the partition lost its marker.
+    pub lost_outcome: Option<TransactionOutcome>,
     /// The time at which a high watermark first passed the batch.
     pub since: Micros,
-    /// Set if the checkers must accept any outcome of the batch's records.
+    /// Set if the guarantees of transactions do not cover the batch's records.
     pub excuse: Option<Excuse>,
 }

@@ -7,7 +7,8 @@ use super::{Entry, Ledger, Record};
 /// The reason why the guarantees of transactions do not cover a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Excuse {
-    /// The partition has lost the marker of the batch's transaction. Any later marker of the producer ends it.
+    /// The partition has lost the marker of the batch's transaction, and perhaps some of its batches.
+    /// `invariant/restored.rs` checks its second outcome.
     Reopened,
     /// The batch repeats one that was deleted, at a replica that did not know the producer any more.
     Repeated,
@@ -22,7 +23,7 @@ impl Ledger {
         let Self { start, entries, forgotten, lost_keys, losses, .. } = std::mem::take(self);
         *self = Self { start: start.min(end), forgotten, lost_keys, losses: losses + 1, former, ..Self::default() };
         let mut records = Vec::new();
-        for (base, Entry { batch, marker, since, excuse, .. }) in entries {
+        for (base, Entry { batch, outcome, marker, lost_outcome, since, excuse }) in entries {
             let (is_kept, is_reopened) = (batch.offsets.end <= end, marker.is_some_and(|marker| marker >= end));
             if !is_kept || is_reopened {
                 records.extend(batch.records.iter().cloned());
@@ -30,6 +31,8 @@ impl Ledger {
             if is_kept {
                 self.append(batch, since);
                 self.excuse(base, if is_reopened { Some(Excuse::Reopened) } else { excuse });
+                let lost_outcome = if is_reopened { outcome } else { lost_outcome };
+                self.entries.entry(base).and_modify(|entry| entry.lost_outcome = lost_outcome);
             }
         }
         // A durable log start offset may lie inside a lost batch. The log then goes on from there.
@@ -48,14 +51,14 @@ impl Ledger {
         self.entries.entry(base).and_modify(|entry| entry.excuse = excuse);
     }
 
-    /// Whether the record at `offset` may read as committed and as aborted. Its transaction has lost its marker, whose
-    /// outcome a footer in the store still tells.
+    /// Whether the record at `offset` may read as committed and as aborted. Its transaction has lost its marker and
+    /// got another outcome, while a footer in the store still tells the first.
     #[must_use]
     pub fn has_two_outcomes(&self, offset: Offset) -> bool {
         self.was_tiered
-            && self
-                .record(offset)
-                .is_some_and(|(entry, _)| entry.excuse == Some(Excuse::Reopened) && entry.outcome.is_some())
+            && self.record(offset).is_some_and(|(entry, _)| {
+                entry.excuse == Some(Excuse::Reopened) && entry.outcome.is_some() && entry.outcome != entry.lost_outcome
+            })
     }
 
     /// The first batch of the open transaction of `producer`.

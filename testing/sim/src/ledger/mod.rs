@@ -69,7 +69,7 @@ impl Ledger {
         if excuse.is_some() {
             self.lost_keys.extend(batch.records.iter().filter_map(|record| record.key.clone()));
         }
-        self.entries.insert(base, Entry { batch, outcome: None, marker: None, since: now, excuse });
+        self.entries.insert(base, Entry { batch, outcome: None, marker: None, lost_outcome: None, since: now, excuse });
         if producer >= 0 {
             self.producers.insert(producer, base);
         }

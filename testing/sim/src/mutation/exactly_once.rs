@@ -42,6 +42,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::HandOutHighestEpoch, Simulator),
     (Coordinator::ServeOlderConnections, Simulator),
     (Coordinator::RestartTimeoutAtLoad, Simulator),
+    (Coordinator::OverlookLostMarker, COORDINATOR_TESTS),
 ];
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
@@ -49,6 +50,9 @@ pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::LoadUnverified, NODE_TESTS),
     (Node::FetchFromDeposedCoordinator, NODE_TESTS),
     (Node::AbortWithoutAllCoordinators, NODE_TESTS),
+    (Node::JoinInheritedTransaction, NODE_TESTS),
+    (Node::TakeMarkerBehindLostOne, NODE_TESTS),
+    (Node::AbortLostCommit, NODE_TESTS),
     (Node::OvertakeRefusedBatch, Simulator),
 ];
 

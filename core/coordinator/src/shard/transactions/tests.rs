@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use millrace_types::{Instant, Producer, Random, TransactionFlow};
+use millrace_types::{Instant, LogPlace, MarkerSpan, Producer, Random, TopicId, TransactionFlow};
 
 use super::*;
 use crate::config::GroupConfig;
@@ -162,7 +162,7 @@ fn offsets_are_unstable_until_their_marker_is_committed() {
     stage.end(8, Abort);
     assert_eq!((offsets(&mut stage.shard, false), stage.replies.len()), (vec![1, 1, -1], 0));
     assert_eq!(stage.settle(), [2, 1, -1]);
-    assert_eq!(stage.replies, [GroupResponse::MarkerWritten, GroupResponse::MarkerWritten]);
+    assert_eq!(stage.replies, [GroupResponse::MarkerWritten(None), GroupResponse::MarkerWritten(None)]);
 }
 
 #[test]
@@ -192,8 +192,10 @@ fn a_repeated_marker_does_not_end_the_next_transaction() {
     stage.stage(7, commit(&[(0, 1)]));
     stage.settle();
     stage.end(7, Commit);
-    stage.write(WriteResult::Repeated);
-    assert_eq!(stage.replies.last(), Some(&GroupResponse::MarkerWritten));
+    let place = LogPlace { topic: TopicId::from_u128(1), epoch: 1, nonce: 0, offset: 0 };
+    let span = MarkerSpan { first: place, marker: place };
+    stage.write(WriteResult::Marked { span, is_repeated: true });
+    assert_eq!(stage.replies.last(), Some(&GroupResponse::MarkerWritten(Some(span))));
     assert_eq!(stage.settle(), [UNSTABLE, -1, -1]);
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_types::TransactionOutcome::Commit;
-use millrace_types::{ErrorCode, Marker, Now, Offset};
+use millrace_types::{ErrorCode, Marker, MarkerSpan, Now, Offset};
 
 use super::TransactionShard;
 use super::due::Timer;
@@ -30,7 +30,9 @@ impl TransactionShard {
     /// Returns the next marker to send. The host reports its result to [`TransactionShard::on_marker`].
     pub fn next_marker(&mut self) -> Option<MarkerToSend> {
         self.begin_decided();
-        self.markers.next()
+        let send = self.markers.next()?;
+        let after = self.histories.last_marker(&(send.marker.producer.id, send.partition.clone()));
+        Some(MarkerToSend { after, ..send })
     }
 
     /// Begins or ends a pause, in which a restore point finds each transaction in all its partitions or in none
@@ -85,8 +87,12 @@ impl TransactionShard {
     }
 
     /// Handles the result of a marker. `Ok` means that the marker is committed, or that its topic is deleted.
-    pub fn on_marker(&mut self, now: Now, token: u64, result: Result<(), ErrorCode>, out: &mut Out) {
+    pub fn on_marker(&mut self, now: Now, token: u64, result: Result<Option<MarkerSpan>, ErrorCode>, out: &mut Out) {
         let Some(delivery) = self.markers.answered(token) else { return };
+        if let Ok(span) = result {
+            let key = (delivery.marker.producer.id, delivery.partition.clone());
+            self.note_marker(now, key, span, delivery.marker.outcome, out);
+        }
         if let Err(error) = result {
             let (id, (topic, partition)) = (&*delivery.id, (&*delivery.partition.0, delivery.partition.1));
             if must_retry(error) {
@@ -122,7 +128,10 @@ impl TransactionShard {
         let Some(stored) = self.entries.get(id).filter(|_| self.has_all_markers(id)) else { return };
         let TransactionState::Prepare(outcome) = stored.state else { return };
         let completed = stored.completed(outcome);
+        let keys = stored.partitions.iter().map(|partition| (stored.producer.id, partition.clone())).collect();
         self.completing.remove(id);
+        self.write_histories(keys, out);
+        self.expire_histories(now, out);
         self.write(now, id, completed, out);
         self.timers.cancel(&Timer::Parked(Arc::clone(id)));
         for waiting in self.parked.remove(id).unwrap_or_default() {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use millrace_types::{ErrorCode, Instant, Now, TransactionFlow, TransactionOutcome};
 
-use super::{ParkedRequest, TransactionShard};
+use super::TransactionShard;
 use crate::transaction::Out;
+use crate::transaction::request::TransactionRequest;
 use crate::transaction::response::TransactionResponse;
 use crate::transaction::state::TransactionState;
 use crate::transaction::stored::time_left;
@@ -23,6 +24,14 @@ pub(super) enum Timer {
     State(Arc<str>),
     /// The oldest parked request has waited long enough.
     Parked(Arc<str>),
+}
+
+/// A request that waits, with its token and the time at which it fails.
+#[derive(Debug)]
+pub(super) struct ParkedRequest {
+    pub(super) token: u64,
+    pub(super) until: Instant,
+    pub(super) request: TransactionRequest,
 }
 
 impl TransactionShard {
@@ -79,6 +88,7 @@ impl TransactionShard {
         if stored.state != TransactionState::Ongoing {
             self.push_record(id, None, out);
             self.connections.remove(id);
+            self.expire_histories(now, out);
             return self.apply(id, None);
         }
         tracing::info!(id = &**id, timeout_ms = stored.timeout_ms, "aborting a transaction that has timed out");

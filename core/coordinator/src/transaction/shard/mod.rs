@@ -2,6 +2,7 @@
 
 mod completion;
 mod due;
+mod histories;
 mod requests;
 mod views;
 
@@ -14,15 +15,15 @@ pub use views::TransactionCounts;
 
 use super::config::{ProducerIdSource, TransactionConfig};
 use super::markers::Markers;
-use super::request::{NamedPartition, TransactionRequest};
+use super::request::NamedPartition;
 use super::state::TransactionState;
 use super::stored::TransactionMetadata;
-use super::{Out, record};
+use super::{Out, history, record};
 use crate::connections::Connections;
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::timers::Timers;
-use due::Timer;
+use due::{ParkedRequest, Timer};
 
 /// The transactional ids of one partition of `__transaction_state`. The documentation of the module describes how a
 /// host must drive the shard.
@@ -41,6 +42,7 @@ pub struct TransactionShard {
     connections: Connections<Arc<str>>,
     timers: Timers<Timer>,
     markers: Markers,
+    histories: histories::Histories,
     /// The `Prepare` records that are not committed yet, each with its serial number.
     undecided: VecDeque<(u64, Arc<str>)>,
     /// The offsets of the `Prepare` records that the replay has found. Empty once the shard is loaded.
@@ -53,14 +55,6 @@ pub struct TransactionShard {
     paused_until: Option<Instant>,
     /// The time of the load, and the number of transactions whose markers have begun since.
     stamp: (u64, u64),
-}
-
-/// A request that waits, with its token and the time at which it fails.
-#[derive(Debug)]
-struct ParkedRequest {
-    token: u64,
-    until: Instant,
-    request: TransactionRequest,
 }
 
 impl TransactionShard {
@@ -78,6 +72,7 @@ impl TransactionShard {
             connections: BTreeMap::new(),
             timers: Timers::new(),
             markers: Markers::default(),
+            histories: histories::Histories::default(),
             undecided: VecDeque::new(),
             replayed_decisions: BTreeMap::new(),
             written: 0,
@@ -102,6 +97,9 @@ impl TransactionShard {
     /// # Errors
     /// When the record is not in Kafka's format. The shard does not change then.
     pub fn replay(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), FormatError> {
+        if let Some(key) = history::decode_key(key)? {
+            return self.histories.replay(key, value);
+        }
         let id = record::decode_key(key)?;
         let stored = value.map(record::decode_value).transpose()?;
         if stored.as_ref().is_some_and(|stored| matches!(stored.state, TransactionState::Prepare(_))) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{ErrorCode, Now, Producer, TransactionFlow, TransactionOutcome};
+use millrace_types::{ErrorCode, InheritedTransaction, Now, Producer, TransactionFlow, TransactionOutcome};
 
 use super::views::memory_of;
 use super::{ParkedRequest, TransactionShard};
@@ -36,8 +36,9 @@ impl TransactionShard {
             TransactionRequest::Add(add) => (&add.id, self.add(now, add, out)),
             TransactionRequest::End(end) => (&end.id, self.end(now, end, out)),
             TransactionRequest::Verify(add) => (&add.id, self.verify(add).map(Some)),
-            TransactionRequest::Find { producer, partition } => {
-                return out.reply(token, self.find(*producer, partition));
+            TransactionRequest::Continue(add, open) => (&add.id, self.continue_inherited(now, add, open, out)),
+            TransactionRequest::Find { producer, partition, inherited } => {
+                return out.reply(token, self.find(*producer, partition, inherited.as_ref()));
             }
             TransactionRequest::Pause(time) => return out.reply(token, self.pause(now, *time)),
             TransactionRequest::Describe(id) => return out.reply(token, self.describe(id)),
@@ -124,6 +125,25 @@ impl TransactionShard {
         let stored = self.current(&add.id, add.producer)?;
         let is_open = stored.state == Ongoing && add.partitions.iter().all(|one| stored.partitions.contains(one));
         if is_open { Ok(TransactionResponse::Done) } else { Err(ErrorCode::TransactionAbortable) }
+    }
+
+    /// Refuses a batch that would join an earlier transaction, whose marker the partition has lost. One marker would
+    /// then decide both (transactions T15).
+    fn continue_inherited(
+        &mut self,
+        now: Now,
+        add: &AddPartitions,
+        open: &InheritedTransaction,
+        out: &mut Out,
+    ) -> Served {
+        self.current(&add.id, add.producer)?;
+        if add.partitions.iter().any(|one| self.histories.of_lost(&(add.producer.id, one.clone()), open).is_some()) {
+            return Err(ErrorCode::ConcurrentTransactions);
+        }
+        match add.flow {
+            TransactionFlow::V1 => self.verify(add).map(Some),
+            TransactionFlow::V2 => self.add(now, add, out),
+        }
     }
 
     /// Ends a transaction by the flow of the request. The client resets its sequence numbers exactly if it uses the new

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_types::{ErrorCode, Now, ProducerId};
+use millrace_types::{ErrorCode, InheritedTransaction, Now, ProducerId};
 
 use super::TransactionShard;
 use crate::transaction::request::{NamedPartition, TransactionFilter};
@@ -55,11 +55,22 @@ impl TransactionShard {
         TransactionCounts { markers: self.markers.len(), ..self.counts }
     }
 
-    pub(super) fn find(&self, producer: ProducerId, partition: &NamedPartition) -> TransactionResponse {
+    pub(super) fn find(
+        &self,
+        producer: ProducerId,
+        partition: &NamedPartition,
+        inherited: Option<&InheritedTransaction>,
+    ) -> TransactionResponse {
+        let not_found = TransactionResponse::Failed(ErrorCode::TransactionalIdNotFound);
+        if let Some(open) = inherited
+            && let Some(history) = self.histories.of_lost(&(producer, partition.clone()), open)
+        {
+            return history.outcome(open).map_or(not_found, TransactionResponse::Ended);
+        }
         if self.entries.values().any(|stored| stored.producer.id == producer && stored.partitions.contains(partition)) {
             TransactionResponse::Done
         } else {
-            TransactionResponse::Failed(ErrorCode::TransactionalIdNotFound)
+            not_found
         }
     }
 

@@ -209,7 +209,7 @@ fn a_partition_is_verified_until_the_decision_and_found_until_the_completion() {
     let mut host = Host::new();
     let producer = host.begin(V1);
     let known = |host: &mut Host, number| {
-        let found = host.ask(Find { producer: producer.id, partition: ("t".into(), number) });
+        let found = host.ask(Find { producer: producer.id, partition: ("t".into(), number), inherited: None });
         (host.ask(Verify(partitions(producer, &[number], V1, 1))) == Done, found == Done)
     };
     assert_eq!((known(&mut host, 1), known(&mut host, 2)), ((true, true), (false, false)));

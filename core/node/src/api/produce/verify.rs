@@ -2,6 +2,9 @@
 //!
 //! Without this question, a delayed batch could be appended behind its transaction's marker. It would then begin a
 //! transaction that no coordinator ends, and `read_committed` consumers would stop there.
+//!
+//! A transaction that began under an earlier leader needs the question too. The partition may have lost its marker, and
+//! the batch may belong to the next one (transactions T15).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +12,7 @@ use std::sync::Arc;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_metadata::membership::Feature;
 use millrace_protocol::ValidBatches;
-use millrace_types::{ErrorCode, Producer, TopicPartition, TransactionFlow, VerificationToken};
+use millrace_types::{ErrorCode, InheritedTransaction, Producer, TopicPartition, TransactionFlow, VerificationToken};
 
 use super::append::{Append, ResponseIndex};
 use super::respond::PartitionResult;
@@ -37,19 +40,20 @@ pub(super) enum Admission {
     Refuse(Batch, PartitionResult),
 }
 
-struct PendingBatch {
-    batch: Batch,
+/// The state of the partition when the coordinator was asked.
+struct Question {
     token: VerificationToken,
     /// Whether the producer's previous transaction had no marker yet when the token was taken. That marker voids the
     /// token.
     follows_open: bool,
+    inherited: Option<InheritedTransaction>,
 }
 
 /// The batches of one Produce request that wait for the coordinator.
 pub(super) struct Verifier {
     transactional_id: Option<Arc<str>>,
     /// By the tokens of their calls.
-    asked: BTreeMap<u64, PendingBatch>,
+    asked: BTreeMap<u64, (Batch, Question)>,
 }
 
 impl Verifier {
@@ -74,22 +78,17 @@ impl Verifier {
         }
         match self.ask(cx, &batch) {
             Ok(None) => Admission::Send(batch, None),
-            Ok(Some((call, token, follows_open))) => {
-                self.asked.insert(call, PendingBatch { batch, token, follows_open });
+            Ok(Some((call, question))) => {
+                self.asked.insert(call, (batch, question));
                 Admission::Asked
             }
             Err(result) => Admission::Refuse(batch, result),
         }
     }
 
-    /// Calls the coordinator, unless the batch's transaction is open in the partition or an earlier batch has to open
-    /// it. Returns the token of the call, the verification token, and whether an earlier transaction of the producer is
-    /// open.
-    fn ask(
-        &self,
-        cx: &mut Context<'_>,
-        batch: &Batch,
-    ) -> Result<Option<(u64, VerificationToken, bool)>, PartitionResult> {
+    /// Calls the coordinator, unless the batch's transaction is known to be open in the partition or an earlier batch
+    /// has to open it. Returns the token of the call, and the question.
+    fn ask(&self, cx: &mut Context<'_>, batch: &Batch) -> Result<Option<(u64, Question)>, PartitionResult> {
         let (header, partition) = (batch.batches.header(), batch.append.partition);
         let Some(transactional_id) = &self.transactional_id else {
             let why = "a transactional batch needs a request with a transactional id";
@@ -99,7 +98,12 @@ impl Verifier {
         let view = view.ok_or_else(|| PartitionResult::refused(ErrorCode::NotLeaderOrFollower))?;
         let open = view.log.open_transaction(header.producer_id);
         let follows_first = cx.connection.first_batches.is_followed_by(cx.now.instant, partition, BatchId::of(header));
-        if follows_first || open.is_some_and(|open| open.producer.epoch >= header.producer_epoch) {
+        let inherited = open.and_then(|open| view.inherited(open)).filter(|open| {
+            !cx.connection.confirmed.contains(partition, open)
+                && cx.image().membership().supports(Feature::MarkerHistory)
+        });
+        let follows_open = open.is_some_and(|open| open.producer.epoch < header.producer_epoch);
+        if follows_first || (open.is_some() && !follows_open && inherited.is_none()) {
             return Ok(None);
         }
         let image = cx.image();
@@ -117,13 +121,14 @@ impl Verifier {
             flow,
             topic: Arc::clone(&topic.name),
             partition: partition.partition,
+            inherited,
         }));
-        Ok(Some((call, token, open.is_some())))
+        Ok(Some((call, Question { token, follows_open, inherited })))
     }
 
     /// Handles the coordinator's answer to `call`.
     pub(super) fn answered(&mut self, cx: &mut Context<'_>, call: u64, answer: RoutedAnswer) -> Admission {
-        let Some(PendingBatch { batch, token, follows_open }) = self.asked.remove(&call) else {
+        let Some((batch, Question { token, follows_open, inherited })) = self.asked.remove(&call) else {
             return Admission::Asked;
         };
         let error = match answer {
@@ -131,7 +136,14 @@ impl Verifier {
                 // The previous transaction's marker has voided the token, so a new token needs a new question.
                 return self.admit(cx, batch);
             }
-            RoutedAnswer::Done => return Admission::Send(batch, Some(token)),
+            RoutedAnswer::Done => {
+                inherited.into_iter().for_each(|open| cx.connection.confirmed.add(batch.append.partition, open));
+                return Admission::Send(batch, Some(token));
+            }
+            // A follower may merely be behind the marker, and the client has to look for the leader.
+            RoutedAnswer::Failed(_) if inherited.is_some() && !leads(cx, batch.append.partition) => {
+                return Admission::Refuse(batch, PartitionResult::refused(ErrorCode::NotLeaderOrFollower));
+            }
             RoutedAnswer::TopicDeleted | RoutedAnswer::Data(_) => ErrorCode::CoordinatorNotAvailable,
             RoutedAnswer::Failed(error) => error,
         };
@@ -144,6 +156,10 @@ impl Verifier {
             format!("the transaction coordinator has not confirmed that the partition is in the transaction: {error}");
         Admission::Refuse(batch, PartitionResult::explained(code, why))
     }
+}
+
+fn leads(cx: &Context<'_>, partition: TopicPartition) -> bool {
+    cx.directory.partition(&partition).is_some_and(|view| view.leader_epoch().is_some())
 }
 
 /// Whether the partition has an open transaction of the batch's producer from an earlier epoch.

@@ -188,6 +188,40 @@ fn a_producer_continues_after_it_has_aborted_behind_a_lost_marker() {
     }
 }
 
+/// Returns whether the only question to the coordinator names an inherited transaction, and answers it.
+fn names_inherited(fixture: &mut Fixture, error: ErrorCode) -> bool {
+    assert_eq!(fixture.world.routed.len(), 1);
+    matches!(fixture.world.answer_routed(error.into()), RoutedCall::Verify { inherited: Some(_), .. })
+}
+
+#[test]
+fn a_batch_joins_the_transaction_of_an_earlier_leader_only_if_that_is_ongoing() {
+    let mut fixture = Fixture::new(9);
+    fixture.begin(0, 0);
+    let mut world = fixture.world.reopen(CrashKind::Process, |_| {});
+    world.run();
+    let mut fixture = Fixture { connection: world.connect(), world, partition: fixture.partition, version: 9 };
+    fixture.send(0, 1);
+    assert!(names_inherited(&mut fixture, ErrorCode::ConcurrentTransactions));
+    assert_eq!(fixture.produced(), Some((ErrorCode::NotEnoughReplicas, -1)), "the marker is lost");
+    fixture.send(0, 1);
+    assert!(names_inherited(&mut fixture, ErrorCode::None));
+    assert_eq!(fixture.produced(), Some((ErrorCode::None, 1)));
+    fixture.send(0, 2);
+    assert_eq!(fixture.produced(), Some((ErrorCode::None, 2)), "one confirmation is enough");
+}
+
+#[test]
+fn a_batch_that_joins_without_a_question_is_noticed() {
+    assert_noticed(
+        "a_batch_that_joins_without_a_question_is_noticed",
+        &[(
+            Mutation::JoinInheritedTransaction,
+            a_batch_joins_the_transaction_of_an_earlier_leader_only_if_that_is_ongoing,
+        )],
+    );
+}
+
 #[test]
 fn aborted_transactions_count_against_the_size_of_a_response() {
     let mut fixture = Fixture::new(9);

@@ -31,16 +31,16 @@ fn marker(outcome: TransactionOutcome, decided_at: i64) -> GroupRequest {
 fn a_load_applies_the_markers_and_keeps_an_open_transaction() {
     let mut host = Host::new();
     stage(&mut host, &[(0, 1), (1, 1)]);
-    assert_eq!(host.answer(marker(Commit, 1)), GroupResponse::MarkerWritten);
+    assert!(matches!(host.answer(marker(Commit, 1)), GroupResponse::MarkerWritten(Some(_))));
     stage(&mut host, &[(0, 2)]);
-    assert_eq!(host.answer(marker(Abort, 2)), GroupResponse::MarkerWritten);
+    assert!(matches!(host.answer(marker(Abort, 2)), GroupResponse::MarkerWritten(Some(_))));
     stage(&mut host, &[(1, 3)]);
     stage(&mut host, &[(1, 4)]);
 
     let mut host = host.crash(CrashKind::Process);
     assert_eq!(host.offsets(), [(0, 1), (1, -1)].into(), "partition 1 is unstable");
-    assert_eq!(host.answer(marker(Abort, 2)), GroupResponse::MarkerWritten, "a late repetition");
-    assert_eq!(host.answer(marker(Commit, 3)), GroupResponse::MarkerWritten);
+    assert!(matches!(host.answer(marker(Abort, 2)), GroupResponse::MarkerWritten(Some(_))), "a late repetition");
+    assert!(matches!(host.answer(marker(Commit, 3)), GroupResponse::MarkerWritten(Some(_))));
     assert_eq!(host.offsets(), [(0, 1), (1, 4)].into());
 }
 

@@ -7,7 +7,7 @@ use millrace_types::{Offset, TopicPartition};
 
 use crate::history::History;
 use crate::invariant::sequences::{self, Order};
-use crate::invariant::{aborted, compacted, stable};
+use crate::invariant::{aborted, compacted, restored, stable};
 use crate::ledger::{self, Batch, Excuse, Kind, Unreadable};
 use crate::observed::{Part, Partition};
 use crate::options::{COPIERS, COPIES, PAYMENTS, TABLE};
@@ -203,6 +203,11 @@ impl World {
             let protocols = before.zip(history.owners.roster.is_classic());
             history.reached.conversions += u64::from(protocols.is_some_and(|(before, after)| before != after));
             result.unwrap_or_else(|text| history.violated("owners", format!("{part}: {text}")));
+        }
+        // Coordinators remember no markers until an upgrade is finalized.
+        if let Some(ledger) = history.ledgers.get(part).filter(|_| self.options.membership.is_none()) {
+            restored::check(ledger, &batch)
+                .unwrap_or_else(|text| history.violated("restored", format!("{part}: {text}")));
         }
         append(history, part, batch, now);
         if may_end {

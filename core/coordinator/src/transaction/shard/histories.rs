@@ -1,0 +1,108 @@
+//! Remembers the markers that partitions have committed, and tells a partition the outcome of a lost one
+//! (transactions T15).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_mutation::mutation;
+use millrace_types::{InheritedTransaction, LogPlace, MarkerSpan, Now, Timestamp, TransactionOutcome};
+
+use super::TransactionShard;
+use crate::outcome::Record;
+use crate::record::FormatError;
+use crate::transaction::Out;
+use crate::transaction::history::{History, HistoryKey, MAX_RECORD_BYTES, encode_key};
+use crate::transaction::stored::time_left;
+
+/// The histories of a shard. Invariant: `by_age` has exactly the keys of `all`.
+#[derive(Debug, Default)]
+pub(super) struct Histories {
+    /// Whether all brokers can read the records of histories.
+    is_enabled: bool,
+    all: BTreeMap<HistoryKey, History>,
+    by_age: BTreeSet<(Timestamp, HistoryKey)>,
+}
+
+impl Histories {
+    pub(super) fn replay(&mut self, key: HistoryKey, value: Option<&[u8]>) -> Result<(), FormatError> {
+        let history = value.map(History::decode).transpose()?;
+        self.remove(&key);
+        if let Some(history) = history {
+            self.insert(key, history);
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, key: &HistoryKey) -> Option<History> {
+        let history = self.all.remove(key)?;
+        self.by_age.remove(&(history.updated, key.clone()));
+        Some(history)
+    }
+
+    /// Adds a history under a key that has none.
+    fn insert(&mut self, key: HistoryKey, history: History) {
+        self.by_age.insert((history.updated, key.clone()));
+        self.all.insert(key, history);
+    }
+
+    pub(super) fn last_marker(&self, key: &HistoryKey) -> Option<LogPlace> {
+        self.all.get(key)?.last_marker()
+    }
+
+    /// Returns the history if it shows that `open` has lost its marker.
+    #[mutation(OverlookLostMarker => None)]
+    pub(super) fn of_lost(&self, key: &HistoryKey, open: &InheritedTransaction) -> Option<&History> {
+        self.all.get(key).filter(|history| history.has_ended(open))
+    }
+}
+
+impl TransactionShard {
+    /// Lets the shard keep histories of markers, once the cluster's upgrade is finalized. An earlier release would not
+    /// continue them, and a history with a gap gives wrong outcomes.
+    pub const fn set_keeps_histories(&mut self, is_enabled: bool) {
+        self.histories.is_enabled = is_enabled;
+    }
+
+    /// Adds a committed marker to its history. A marker without a `span` would leave a gap, so it ends the history.
+    pub(super) fn note_marker(
+        &mut self,
+        now: Now,
+        key: HistoryKey,
+        span: Option<MarkerSpan>,
+        outcome: TransactionOutcome,
+        out: &mut Out,
+    ) {
+        let earlier = self.histories.remove(&key);
+        match span.filter(|_| self.histories.is_enabled && MAX_RECORD_BYTES <= self.config.max_record_bytes) {
+            Some(span) => self.histories.insert(key, History::with_marker(earlier, span, outcome, now.wall)),
+            None if earlier.is_some() => self.push_history(&key, out),
+            None => {}
+        }
+    }
+
+    /// Returns the records of these histories in `out`. They precede the transaction's Complete record, so a
+    /// coordinator that lacks them sends the markers again.
+    pub(super) fn write_histories(&mut self, keys: Vec<HistoryKey>, out: &mut Out) {
+        for key in keys {
+            if self.histories.all.contains_key(&key) {
+                self.push_history(&key, out);
+            }
+        }
+    }
+
+    /// Deletes the histories that are as old as an expired id, and the oldest ones above the limit.
+    pub(super) fn expire_histories(&mut self, now: Now, out: &mut Out) {
+        while let Some((updated, key)) = self.histories.by_age.first()
+            && (self.histories.all.len() > self.config.max_histories
+                || time_left(self.config.id_expiration, *updated, now.wall).is_zero())
+        {
+            let key = key.clone();
+            self.histories.remove(&key);
+            self.push_history(&key, out);
+        }
+    }
+
+    fn push_history(&mut self, key: &HistoryKey, out: &mut Out) {
+        out.records.push(Record { key: encode_key(key), value: self.histories.all.get(key).map(History::encode) });
+        self.written += 1;
+    }
+}

@@ -1,0 +1,120 @@
+//! Histories of a partition that loses markers (transactions T15).
+
+use millrace_types::{InheritedTransaction, LogPlace, MarkerSpan, TopicId};
+
+use super::TransactionRequest::{Add, Continue, Find};
+use super::TransactionResponse::Ended;
+use super::*;
+use crate::mutation::{Mutation, assert_noticed};
+use crate::transaction::history::{MAX_RECORD_BYTES, MAX_RUNS};
+
+const NOT_FOUND: TransactionResponse = Failed(ErrorCode::TransactionalIdNotFound);
+
+fn place(offset: Offset) -> LogPlace {
+    LogPlace { topic: TopicId::from_u128(1), epoch: 1, nonce: 5, offset }
+}
+
+/// The transaction that began at `offset`, as the next leader has it.
+fn open(offset: Offset) -> InheritedTransaction {
+    InheritedTransaction { first: place(offset), leader_epoch: 2 }
+}
+
+/// Runs one transaction for each outcome in partition 0. Number n has its batch at offset 2n, and then its marker.
+fn run(host: &mut Host, flow: TransactionFlow, outcomes: &[TransactionOutcome]) -> Producer {
+    let mut producer = host.producer(init(None));
+    host.shard.set_keeps_histories(true);
+    for (offset, outcome) in (0..).step_by(2).zip(outcomes) {
+        assert_eq!(host.ask(Add(partitions(producer, &[0], flow, 1))), Done);
+        producer = host.producer(end(producer, *outcome, flow, 1));
+        let send = host.markers().remove(0);
+        assert_eq!(send.after, (offset > 0).then(|| place(offset - 1)));
+        let span = MarkerSpan { first: place(offset), marker: place(offset + 1) };
+        host.act(|shard, now, out| shard.on_marker(now, send.token, Ok(Some(span)), out));
+    }
+    host.commit(usize::MAX);
+    producer
+}
+
+fn find(host: &mut Host, producer: Producer, open: InheritedTransaction) -> TransactionResponse {
+    host.ask(Find { producer: producer.id, partition: ("t".into(), 0), inherited: Some(open) })
+}
+
+#[test]
+fn the_next_coordinator_knows_the_outcome_of_each_lost_marker() {
+    let outcomes = [Commit, Abort, Abort, Commit, Commit, Abort];
+    for flow in [V1, V2] {
+        let mut host = Host::new();
+        let producer = run(&mut host, flow, &outcomes);
+        assert_eq!(host.ask(Add(partitions(producer, &[0], flow, 1))), Done);
+        host.fail_over();
+        let write = |host: &mut Host, offset| host.ask(Continue(partitions(producer, &[0], flow, 1), open(offset)));
+        for (offset, outcome) in (0..).step_by(2).zip(outcomes) {
+            assert_eq!(find(&mut host, producer, open(offset)), Ended(outcome), "{flow:?} at {offset}");
+            assert_eq!(write(&mut host, offset), Failed(ErrorCode::ConcurrentTransactions));
+        }
+        assert_eq!((find(&mut host, producer, open(12)), write(&mut host, 12)), (Done, Done), "it is ongoing");
+    }
+}
+
+#[test]
+fn a_marker_of_another_log_ends_nothing() {
+    let mut host = Host::new();
+    let producer = run(&mut host, V1, &[Commit]);
+    assert_eq!(host.ask(Add(partitions(producer, &[0], V1, 1))), Done);
+    let recreated = LogPlace { topic: TopicId::from_u128(2), ..place(0) };
+    let (wiped, behind_the_loss) = (LogPlace { nonce: 6, ..place(0) }, LogPlace { epoch: 2, ..place(0) });
+    for first in [recreated, wiped, behind_the_loss] {
+        assert_eq!(find(&mut host, producer, InheritedTransaction { first, leader_epoch: 3 }), Done, "{first:?}");
+    }
+}
+
+#[test]
+fn a_transaction_from_before_the_history_gets_no_outcome() {
+    let mut host = Host::new();
+    let outcomes: Vec<_> = [Commit, Abort].into_iter().cycle().take(MAX_RUNS + 1).collect();
+    let producer = run(&mut host, V1, &outcomes);
+    assert_eq!(host.ask(Add(partitions(producer, &[0], V1, 1))), Done);
+    assert_eq!((find(&mut host, producer, open(0)), find(&mut host, producer, open(2))), (NOT_FOUND, Ended(Abort)));
+    let longest_name = 249;
+    assert!(host.log.iter().flatten().all(|record| record.size() + longest_name <= MAX_RECORD_BYTES + 1));
+}
+
+#[test]
+fn a_history_ends_at_a_gap_at_the_limit_and_with_its_id() {
+    let gap: fn(&mut Host, Producer) = |host, producer| {
+        host.ask(Add(partitions(producer, &[0], V1, 1)));
+        host.ask(end(producer, Abort, V1, 1));
+        host.write_markers();
+    };
+    let expiry: fn(&mut Host, Producer) = |host, _| host.advance(7 * 24 * 3_600_000);
+    let nothing: fn(&mut Host, Producer) = |_, _| {};
+    for (max_histories, then) in [(1, gap), (1, expiry), (0, nothing)] {
+        let mut host = Host::with_config(TransactionConfig { max_histories, ..Default::default() });
+        let producer = run(&mut host, V1, &[Commit]);
+        then(&mut host, producer);
+        host.commit(usize::MAX);
+        host.fail_over();
+        assert_eq!(find(&mut host, producer, open(0)), NOT_FOUND);
+    }
+}
+
+#[test]
+fn no_history_is_written_before_the_upgrade_is_finalized() {
+    let mut host = Host::new();
+    let producer = host.begin(V1);
+    host.ask(end(producer, Commit, V1, 1));
+    for send in host.markers() {
+        let span = MarkerSpan { first: place(0), marker: place(1) };
+        host.act(|shard, now, out| shard.on_marker(now, send.token, Ok(Some(span)), out));
+    }
+    assert_eq!(host.describe().state, TransactionState::Complete(Commit));
+    assert!(host.log.iter().flatten().all(|one| one.key == record::encode_key(ID)));
+}
+
+#[test]
+fn an_overlooked_loss_is_noticed() {
+    assert_noticed(
+        "an_overlooked_loss_is_noticed",
+        &[(Mutation::OverlookLostMarker, the_next_coordinator_knows_the_outcome_of_each_lost_marker)],
+    );
+}
