@@ -56,6 +56,8 @@ pub enum Mutation {
     DeliverSuspectsTogether,
     /// Share groups D8: a group keeps its position although the new leader's log has other records below it.
     KeepPositionAfterLoss,
+    /// Share groups D8: two epochs of one number count as the same, whatever their nonces.
+    TrustReusedEpoch,
     /// Share groups D9: a deposed leader acquires and acknowledges records.
     ServeDeposedLeader,
     /// Share groups D10: `share.auto.offset.reset` also applies to a partition that was added to the topic later.

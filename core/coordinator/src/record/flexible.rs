@@ -36,22 +36,22 @@ pub(crate) fn decode_tagged<'a, T>(
     schema: &'static str,
     read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
 ) -> Result<(T, Option<Reader<'a>>), FormatError> {
-    decode_tags(bytes, schema, read).map(|(value, [first, _])| (value, first))
+    decode_tags(bytes, schema, read).map(|(value, [first, ..])| (value, first))
 }
 
-/// Like [`decode`], but also returns the fields with the tags 0 and 1.
+/// Like [`decode`], but also returns the fields with the tags 0 to 2.
 pub(crate) fn decode_tags<'a, T>(
     bytes: &'a [u8],
     schema: &'static str,
     read: impl FnOnce(&mut Reader<'_>) -> Result<T, FormatError>,
-) -> Result<(T, [Option<Reader<'a>>; 2]), FormatError> {
+) -> Result<(T, [Option<Reader<'a>>; 3]), FormatError> {
     let mut reader = Reader::new(bytes);
     let version = reader.int16("version")?;
     if version != 0 {
         return Err(FormatError::UnknownVersion { schema, version });
     }
     reader.set_flexible();
-    let (value, mut tags) = (read(&mut reader)?, [None, None]);
+    let (value, mut tags) = (read(&mut reader)?, [None, None, None]);
     reader.tagged("tagged fields", |tag, field| {
         if let Some(slot) = tags.get_mut(tag as usize) {
             *slot = Some(field);

@@ -103,12 +103,15 @@ impl Writer {
         self.tagged(&[(0, &Self::field(write))]);
     }
 
-    /// Ends a struct with the tagged fields 0 and, if there is a `second`, 1.
-    pub(crate) fn two_tags(&mut self, first: impl FnOnce(&mut Self), second: Option<impl FnOnce(&mut Self)>) {
-        match second {
-            Some(second) => self.tagged(&[(0, &Self::field(first)), (1, &Self::field(second))]),
-            None => self.first_tag(first),
-        }
+    /// Ends a struct with the tagged field 0, and with 1 and 2 if there is a `second` and a `third`.
+    pub(crate) fn three_tags(
+        &mut self,
+        first: impl FnOnce(&mut Self),
+        second: Option<impl FnOnce(&mut Self)>,
+        third: Option<impl FnOnce(&mut Self)>,
+    ) {
+        let fields = [Some(Self::field(first)), second.map(Self::field), third.map(Self::field)];
+        self.tagged(&(0..).zip(&fields).filter_map(|(tag, field)| Some((tag, field.as_deref()?))).collect::<Vec<_>>());
     }
 
     fn field(write: impl FnOnce(&mut Self)) -> Vec<u8> {

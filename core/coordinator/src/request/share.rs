@@ -122,6 +122,8 @@ pub struct PartitionExchange {
     /// The last leader epochs of the caller's log with their first offsets, in ascending order. They come with
     /// `initial`, and after [`SharePosition::Unverified`]. They need an origin.
     pub epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The known nonces of those epochs (rule R24), in ascending order of the epochs.
+    pub nonces: Vec<(LeaderEpoch, u32)>,
 }
 
 /// A member's acknowledgement on consecutive offsets.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_types::{BrokerId, ErrorCode, Offset};
 
-use super::record::{read_epochs, write_epochs};
+use super::record::{read_epochs, read_nonces, write_epochs, write_nonces};
 use crate::record::flexible::{
     decode, decode_tagged, decode_tags, encode, encode_tagged, read_all, read_partition, write_partition,
 };
@@ -66,7 +66,9 @@ impl ShareCall {
                 };
                 let queues =
                     |writer: &mut Writer| partitions.iter().for_each(|partition| write_queue(writer, partition));
-                writer.two_tags(first, partitions.iter().any(has_queue_fields).then_some(queues));
+                let nonces = |writer: &mut Writer| partitions.iter().for_each(|one| write_nonces(writer, &one.nonces));
+                let nonces = partitions.iter().any(|one| !one.nonces.is_empty()).then_some(nonces);
+                writer.three_tags(first, partitions.iter().any(has_queue_fields).then_some(queues), nonces);
             }
             Self::CountJobs => {
                 writer.int8(COUNT_JOBS);
@@ -93,7 +95,7 @@ impl ShareCall {
     /// # Errors
     /// When the bytes are not a call, or its offsets are out of order.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (mut call, [mut tag, mut queues]) = decode_tags(bytes, "ShareCall", |reader| {
+        let (mut call, [mut tag, mut queues, mut nonces]) = decode_tags(bytes, "ShareCall", |reader| {
             let (kind, member) = (reader.int8("kind")?, reader.string("member")?);
             match kind {
                 _ if member.len() > MAX_SHARE_MEMBER_ID => Err(FormatError::Truncated { field: "member" }),
@@ -124,6 +126,7 @@ impl ShareCall {
             *is_exact = flags & EXACT != 0;
             for partition in partitions {
                 partition.epochs = read_epochs(reader)?;
+                partition.nonces = nonces.as_mut().map(read_nonces).transpose()?.unwrap_or_default();
                 queues.iter_mut().try_for_each(|reader| read_queue(reader, partition))?;
             }
         }
@@ -172,7 +175,8 @@ fn read_exchange(reader: &mut Reader<'_>) -> Result<PartitionExchange, FormatErr
         let batches = read_all(reader, 16, "batches", |reader| read_offsets(reader, &mut end))?;
         offer = Some(Offer { from, batches, to: reader.int64("to")?.max(end), planned: None });
     }
-    Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs: Vec::new() })
+    let (epochs, nonces) = (Vec::new(), Vec::new());
+    Ok(PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs, nonces })
 }
 
 fn has_queue_fields(exchange: &PartitionExchange) -> bool {

@@ -17,6 +17,10 @@ const MAX_EPOCHS: usize = 8;
 /// sooner. So a caller that persists has a log that began again, and the group must not wait for the old one for ever.
 const FENCE_PERIOD: Duration = Duration::from_secs(30);
 
+fn newest<T: Copy>(all: &[T]) -> Vec<T> {
+    all.iter().skip(all.len().saturating_sub(MAX_EPOCHS)).copied().collect()
+}
+
 impl RecordRun {
     /// Finishes records that the log no longer has, unless they await their dead letters or may still run (queues Q7).
     pub(super) fn removed(self, rules: &Rules) -> Option<Self> {
@@ -54,7 +58,7 @@ impl Delivery {
             if request.epochs.is_empty() {
                 return Err(SharePosition::Unverified);
             }
-            let end = known.common_end(epoch, &request.epochs).max(request.log_start).max(0);
+            let end = known.common_end(epoch, &request.epochs, &request.nonces).max(request.log_start).max(0);
             if end < self.next {
                 let (partition, from) = (request.partition, self.next);
                 tracing::warn!(?partition, from, to = end, "a share group goes back, because the log has lost records");
@@ -62,8 +66,8 @@ impl Delivery {
                 self.queue.delayed.truncate(end);
                 self.next = end;
             }
-            let epochs = request.epochs.iter().skip(request.epochs.len().saturating_sub(MAX_EPOCHS)).copied().collect();
-            self.replace_leader(Leader { epoch, process, epochs, ..Leader::default() }, rules);
+            let (epochs, nonces) = (newest(&request.epochs), newest(&request.nonces));
+            self.replace_leader(Leader { epoch, process, epochs, nonces, ..Leader::default() }, rules);
         }
         if request.log_start > self.start() {
             self.edit(&[0..=request.log_start - 1], |run, _| run.removed(rules));

@@ -3,7 +3,7 @@
 //! A new leader's log can lack records that the group has read: after a forced configuration, an unclean recovery, a
 //! power loss without flushes, or the loss of the only replica's disk. New records then get offsets that the group has
 //! finished with. The length of the log does not show this, because it may have grown again. The leader epochs do, as
-//! for other consumers (KIP-320).
+//! for other consumers (KIP-320). A wiped or restored log can use an epoch again, which the epoch's nonce shows.
 
 use millrace_mutation::mutation;
 use millrace_types::{Instant, LeaderEpoch, Offset};
@@ -17,6 +17,8 @@ pub(super) struct Leader {
     pub(super) process: Option<u64>,
     /// The last epochs of the leader's log, with their first offsets.
     pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+    /// The last known nonces of those epochs (rule R24).
+    pub(super) nonces: Vec<(LeaderEpoch, u32)>,
     /// The time of the first call with an older epoch since this leader's last call. It is not stored.
     pub(super) fences_since: Option<Instant>,
     /// The metadata epoch of the import that has set the start offset. It ends with the first fetch here (rule E10).
@@ -45,21 +47,39 @@ impl Leader {
         epoch < self.epoch || (epoch == self.epoch && self.process.is_some())
     }
 
+    /// The first epoch that another log has with another nonce. The logs differ from there on at the latest.
+    #[mutation(TrustReusedEpoch => None)]
+    fn first_twin(&self, theirs: &[(LeaderEpoch, u32)]) -> Option<LeaderEpoch> {
+        let differs =
+            |(epoch, nonce): &&(LeaderEpoch, u32)| self.nonces.iter().any(|own| own.0 == *epoch && own.1 != *nonce);
+        theirs.iter().find(differs).map(|(epoch, _)| *epoch)
+    }
+
     /// Returns the offset up to which the log of another leader has the same records (share groups D8). Two logs are
-    /// equal up to the earlier end of their last common epoch.
+    /// equal up to the earlier end of their last common epoch. If epochs were used twice, it must be a stored one.
     #[mutation(KeepPositionAfterLoss => Offset::MAX)]
-    pub(super) fn common_end(&self, epoch: LeaderEpoch, theirs: &[(LeaderEpoch, Offset)]) -> Offset {
+    pub(super) fn common_end(
+        &self,
+        epoch: LeaderEpoch,
+        theirs: &[(LeaderEpoch, Offset)],
+        nonces: &[(LeaderEpoch, u32)],
+    ) -> Offset {
         if self.epoch == 0 {
             return Offset::MAX;
         }
-        let is_forgotten = |other| self.epochs.first().is_none_or(|(oldest, _)| other < *oldest);
+        let twin = self.first_twin(nonces);
+        let is_reused = twin.is_some() || self.is_reused_by(epoch);
+        let is_forgotten = |other| !is_reused && self.epochs.first().is_none_or(|(oldest, _)| other < *oldest);
         let is_own = |other: &LeaderEpoch| {
-            *other <= self.epoch && (is_forgotten(*other) || self.epochs.iter().any(|(own, _)| own == other))
+            *other <= self.epoch
+                && twin.is_none_or(|twin| *other < twin)
+                && (is_forgotten(*other) || self.epochs.iter().any(|(own, _)| own == other))
         };
         let end = match theirs.iter().rev().map(|(other, _)| *other).find(is_own) {
             Some(common) => start_above(theirs, common).min(start_above(&self.epochs, common)),
+            None if is_reused => 0,
             None => start_above(theirs, self.epoch),
         };
-        if self.is_reused_by(epoch) { end.min(start_above(theirs, epoch.saturating_sub(1))) } else { end }
+        if is_reused { end.min(start_above(theirs, epoch.saturating_sub(1))) } else { end }
     }
 }

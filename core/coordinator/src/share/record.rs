@@ -13,6 +13,7 @@
 //!                                        tag 1: flags int8 (1 order by key, 2 dead letters),
 //!                                               [run's index int32, end of its back-off int64; or -1 if it is
 //!                                               rejected, -2 if it is exhausted, and awaits its dead letter]
+//!                                        tag 2: [leader epoch int32, its nonce int32]
 //! key 1001  as key 1000, page int64      value: [offset - 64 * page int8, due time int64, hash of the key int64]
 //! ```
 //!
@@ -107,6 +108,18 @@ pub(super) fn write_epochs(writer: &mut Writer, epochs: &[(LeaderEpoch, Offset)]
     }
 }
 
+pub(super) fn read_nonces(reader: &mut Reader<'_>) -> Result<Vec<(LeaderEpoch, u32)>, FormatError> {
+    read_all(reader, 8, "nonces", |reader| Ok((reader.int32("epoch")?, reader.int32("nonce")?.cast_unsigned())))
+}
+
+pub(super) fn write_nonces(writer: &mut Writer, nonces: &[(LeaderEpoch, u32)]) {
+    writer.count(nonces.len());
+    for (epoch, nonce) in nonces {
+        writer.int32(*epoch);
+        writer.int32(nonce.cast_signed());
+    }
+}
+
 pub(super) fn decode_page(number: i64, bytes: &[u8]) -> Result<Vec<Job>, FormatError> {
     let mut from = 0;
     let job = |reader: &mut Reader<'_>| {
@@ -165,7 +178,7 @@ impl MemberValue {
 impl Delivery {
     /// Decodes a state. Deadlines are not stored, so its locks never expire until they are given new ones.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (mut delivery, [mut tag, mut queue]) = decode_tags(bytes, "ShareDeliveryValue", |reader| {
+        let (mut delivery, [mut tag, mut queue, mut nonces]) = decode_tags(bytes, "ShareDeliveryValue", |reader| {
             let (next, leader_epoch) = (reader.int64("next")?, reader.int32("leaderEpoch")?);
             let known_at = reader.int64("metadataVersion")?;
             let owners: Vec<Arc<str>> = read_all(reader, 1, "owners", |reader| reader.string("owner").map(Arc::from))?;
@@ -194,6 +207,7 @@ impl Delivery {
             }
             delivery.leader.imported_in = reader.int64("importedIn").ok().map(i64::cast_unsigned);
         }
+        delivery.leader.nonces = nonces.as_mut().map(read_nonces).transpose()?.unwrap_or_default();
         queue.iter_mut().try_for_each(|reader| delivery.read_queue(reader))?;
         Ok(delivery)
     }
@@ -261,7 +275,8 @@ impl Delivery {
                 }
                 self.leader.imported_in.into_iter().for_each(|epoch| writer.int64(epoch.cast_signed()));
             };
-            writer.two_tags(first, self.queue_writer());
+            let nonces = |writer: &mut Writer| write_nonces(writer, &self.leader.nonces);
+            writer.three_tags(first, self.queue_writer(), (!self.leader.nonces.is_empty()).then_some(nonces));
         })
     }
 }

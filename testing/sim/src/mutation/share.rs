@@ -18,6 +18,7 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::ForgetUnknownShareTopic, COORDINATOR_TESTS),
     (Coordinator::DeliverSuspectsTogether, Simulator),
     (Coordinator::KeepPositionAfterLoss, Simulator),
+    (Coordinator::TrustReusedEpoch, COORDINATOR_TESTS),
     (Coordinator::ServeDeposedLeader, COORDINATOR_TESTS),
     (Coordinator::SkipAddedPartition, Simulator),
     (Coordinator::RefuseRepeatedRelease, COORDINATOR_TESTS),

@@ -43,6 +43,39 @@ pub(super) fn a_group_goes_back_to_where_the_logs_differ() {
 }
 
 #[test]
+pub(super) fn a_group_notices_a_log_that_has_passed_its_epochs_again() {
+    // Each epoch is given by its number, its first offset and its nonce.
+    type Log = &'static [(LeaderEpoch, Offset, u32)];
+    let cases: [(Log, Log, Offset); 5] = [
+        (&[(1, 0, 11)], &[(1, 0, 11), (2, 30, 12), (3, 35, 13)], 30),
+        // The only replica was wiped, and has started three times.
+        (&[(1, 0, 11)], &[(1, 0, 21), (2, 30, 22), (3, 35, 23)], 0),
+        // It was put back to a snapshot of the first epoch.
+        (&[(1, 0, 11), (2, 10, 12)], &[(1, 0, 11), (2, 10, 22), (3, 35, 23)], 10),
+        // The group has no epoch from before the first one that differs.
+        (&[(2, 10, 12)], &[(1, 0, 21), (2, 10, 22), (3, 35, 23)], 0),
+        // The log has not reached the group's epochs yet.
+        (&[(5, 10, 15)], &[(1, 0, 21), (2, 10, 22), (3, 35, 23)], 0),
+    ];
+    for (old, new, first) in cases {
+        let mut stage = Stage::new(|config| config.share.session_timeout *= 10);
+        let lead = |stage: &mut Stage, log: Log| {
+            (stage.epochs, stage.nonces) =
+                log.iter().map(|&(epoch, start, nonce)| ((epoch, start), (epoch, nonce))).unzip();
+            stage.origin.process += 1;
+        };
+        lead(&mut stage, old);
+        stage.fetch("a", 100, thirty());
+        assert_eq!(stage.acknowledge("a", &[(0, 29, ACCEPT)]), ErrorCode::None);
+        stage.restart();
+        lead(&mut stage, new);
+        stage.call("a", 0, false, plain());
+        stage.pass(30_000);
+        assert_eq!(stage.fetch("a", 100, forty()), [(first, 39, 1)], "{old:?} {new:?}");
+    }
+}
+
+#[test]
 pub(super) fn a_deposed_leader_changes_nothing() {
     let mut stage = after_thirty(&[(1, 0)]);
     stage.epochs = vec![(1, 0), (2, 20)];

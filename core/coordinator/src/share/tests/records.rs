@@ -201,6 +201,7 @@ fn the_stories_notice_broken_rules() {
             (Mutation::TwoGroupsWithOneId, super::groups::a_group_id_has_one_type),
             (Mutation::DeliverSuspectsTogether, super::suspects::a_poison_record_takes_no_other_record_along),
             (Mutation::KeepPositionAfterLoss, super::leaders::a_group_goes_back_to_where_the_logs_differ),
+            (Mutation::TrustReusedEpoch, super::leaders::a_group_notices_a_log_that_has_passed_its_epochs_again),
             (Mutation::ServeDeposedLeader, super::leaders::a_deposed_leader_changes_nothing),
             (Mutation::SkipAddedPartition, a_partition_that_is_added_later_is_read_from_its_start),
             (Mutation::RefuseRepeatedRelease, super::calls::acknowledgements_whose_answer_was_lost_succeed_again),

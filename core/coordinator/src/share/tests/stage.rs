@@ -52,6 +52,7 @@ pub(super) struct Stage {
     pub(super) replies: BTreeMap<u64, GroupResponse>,
     /// The epochs of the log of the leader that calls. It leads in the last one.
     pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+    pub(super) nonces: Vec<(LeaderEpoch, u32)>,
     /// The origin of the next call. Its response number rises with each call.
     pub(super) origin: ShareOrigin,
     pub(super) is_exact: bool,
@@ -61,7 +62,16 @@ pub(super) struct Stage {
 /// An entry for the partition without acknowledgements and without an offer. The group begins at offset 0.
 pub(super) fn plain() -> PartitionExchange {
     let (partition, acknowledgements, initial, epochs) = (PARTITION, Vec::new(), Some(0), vec![(1, 0)]);
-    PartitionExchange { partition, leader_epoch: 1, log_start: 0, acknowledgements, initial, offer: None, epochs }
+    PartitionExchange {
+        partition,
+        leader_epoch: 1,
+        log_start: 0,
+        acknowledgements,
+        initial,
+        offer: None,
+        epochs,
+        nonces: Vec::new(),
+    }
 }
 
 /// Offers the offsets `from..to`, of which `batches` have records.
@@ -84,7 +94,19 @@ impl Stage {
         let (metadata, log, replies) = (Metadata(5, 3), Vec::new(), BTreeMap::new());
         let (epochs, origin) =
             (vec![(1, 0)], ShareOrigin { process: 1, connection: 1, response: 1, is_repeat: false, is_cut: false });
-        let mut stage = Self { shard, config, metadata, now, log, replies, epochs, origin, is_exact: false, tokens: 0 };
+        let mut stage = Self {
+            shard,
+            config,
+            metadata,
+            now,
+            log,
+            replies,
+            epochs,
+            nonces: Vec::new(),
+            origin,
+            is_exact: false,
+            tokens: 0,
+        };
         stage.restart();
         ["a", "b"].into_iter().for_each(|member| assert!(stage.beat(member, 0).is_ok()));
         stage
@@ -161,7 +183,12 @@ impl Stage {
         one: PartitionExchange,
     ) -> PartitionExchanged {
         let (origin, is_exact, epochs) = (Some(self.origin), self.is_exact, self.epochs.clone());
-        let partitions = vec![PartitionExchange { leader_epoch: epochs[epochs.len() - 1].0, epochs, ..one }];
+        let partitions = vec![PartitionExchange {
+            leader_epoch: epochs[epochs.len() - 1].0,
+            epochs,
+            nonces: self.nonces.clone(),
+            ..one
+        }];
         (self.origin.response, self.origin.is_repeat) = (self.origin.response + 1, false);
         self.exchange(&ShareCall::Exchange { member: member.into(), origin, max_records, is_exact, closes, partitions })
             .remove(0)

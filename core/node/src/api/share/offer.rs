@@ -150,6 +150,9 @@ impl Offers {
             }
             Some(SharePosition::Blocked | SharePosition::Withheld) | None => None,
         };
+        if !exchange.epochs.is_empty() {
+            exchange.nonces = view.nonces().to_vec();
+        }
         let end = if committed_only { log.last_stable_offset() } else { log.high_watermark() };
         let Some(from) = from.map(|from| from.max(exchange.log_start)).filter(|from| *from < end) else {
             return Ok(());

@@ -123,8 +123,11 @@ impl Part {
         };
         self.seen = view.log.high_watermark();
         let (partition, log_start, acknowledgements) = (self.own, view.log.log_start(), self.pending.clone());
-        let (initial, offer, epochs) = (None, None, Vec::new());
-        Some((view, PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs }))
+        let (initial, offer, epochs, nonces) = (None, None, Vec::new(), Vec::new());
+        Some((
+            view,
+            PartitionExchange { partition, leader_epoch, log_start, acknowledgements, initial, offer, epochs, nonces },
+        ))
     }
 
     /// Ends the acknowledgements that have no answer yet with `error`.
@@ -142,6 +145,7 @@ impl Part {
             initial: None,
             offer: None,
             epochs: Vec::new(),
+            nonces: Vec::new(),
             ..*exchange
         });
     }
