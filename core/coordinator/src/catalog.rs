@@ -43,6 +43,16 @@ pub trait Catalog: Debug + Send + Sync {
         None
     }
 
+    /// Whether the metadata records the deletion of the topic `id`.
+    fn has_deleted(&self, _id: TopicId) -> bool {
+        false
+    }
+
+    /// Whether all brokers keep the topic ids of offsets up to date.
+    fn has_offset_topic_ids(&self) -> bool {
+        false
+    }
+
     /// Whether the timestamps of the topic `id` are due times.
     fn is_scheduled(&self, _id: TopicId) -> bool {
         false

@@ -16,6 +16,10 @@ pub enum Mutation {
     CommitByFormerOwner,
     /// Groups A7: a second process takes over the instance id of a static member that has not left.
     ReplaceLiveStaticMember,
+    /// A new topic gets the offsets of an earlier one of its name, whose deletion the coordinator has missed.
+    KeepOffsetsOfReplacedTopic,
+    /// A coordinator whose metadata still has a deleted topic deletes the offsets of its successor.
+    ReplaceTopicByOldMetadata,
     /// Transactions T13: an offset of a transaction overwrites a plain commit whose record comes later in the log.
     StagedOffsetWinsByMarker,
     /// Transactions T13: a marker also ends the offsets that were queued behind it.

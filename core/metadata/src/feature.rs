@@ -97,6 +97,8 @@ features! {
     LostBrokers = 4,
     /// Transaction coordinators remember their markers, so that a partition can restore a lost one.
     MarkerHistory = 4,
+    /// Group coordinators store the id of each topic for which they have offsets.
+    OffsetTopicIds = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

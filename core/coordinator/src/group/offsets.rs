@@ -59,9 +59,14 @@ impl Group {
         Ok(deleted)
     }
 
+    /// The topics of the committed and the staged offsets. A name may occur several times.
+    pub(crate) fn offset_topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.offsets.keys().chain(self.staged.keys().map(|(topic, _)| topic))
+    }
+
     /// Whether the group has a committed or staged offset for any of `topics`.
     pub(crate) fn has_offsets_of(&self, topics: &BTreeSet<Arc<str>>) -> bool {
-        self.offsets.keys().chain(self.staged.keys().map(|(topic, _)| topic)).any(|topic| topics.contains(topic))
+        self.offset_topics().any(|topic| topics.contains(topic))
     }
 
     /// Removes the group's offsets for the deleted `topics`, even if members still subscribe to those topics.

@@ -79,6 +79,7 @@ impl GroupShard {
             now.instant
         } else {
             self.with_shares(now, out, ShareGroups::forget_deleted_topics);
+            self.check_all_topic_ids(now, out);
             now.instant.after(self.config.offsets_retention_check_interval)
         };
         for id in groups {

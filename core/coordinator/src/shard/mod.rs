@@ -12,6 +12,7 @@ mod requests;
 mod share;
 #[cfg(test)]
 mod tests;
+mod topic_ids;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -50,6 +51,8 @@ pub struct GroupShard {
     /// The newest epoch for which the imports were listed. An older import may add no offset (rule E10).
     listed_in: u64,
     transactions: transactions::Transactions,
+    /// The topics to which the offsets belong, by name.
+    topic_ids: BTreeMap<Arc<str>, topic_ids::KnownTopic>,
 }
 
 impl GroupShard {
@@ -68,6 +71,7 @@ impl GroupShard {
             expiry_from: None,
             listed_in: 0,
             transactions: transactions::Transactions::default(),
+            topic_ids: BTreeMap::new(),
         }
     }
 

@@ -9,7 +9,7 @@ use crate::group::Group;
 use crate::record::{ConsumerKey, FormatError, GroupValue, Key, OffsetValue};
 use crate::share::ShareKey;
 
-use super::GroupShard;
+use super::{GroupShard, topic_ids};
 
 /// Why a record cannot be replayed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -37,10 +37,14 @@ impl GroupShard {
     pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ReplayError> {
         let consumer_key = ConsumerKey::decode(key).map_err(ReplayError::Key)?;
         let share_key = ShareKey::decode(key).map_err(ReplayError::Key)?;
+        let topic = topic_ids::decode_key(key).map_err(ReplayError::Key)?;
         let key = Key::decode(key).map_err(ReplayError::Key)?;
         let fail = |source| ReplayError::Value { key: key.clone(), source };
         match &key {
             Key::Other(_) => {
+                if let Some(topic) = topic {
+                    return self.replay_topic_id(topic, value).map_err(fail);
+                }
                 if let Some((group, part)) = share_key {
                     return self.shares.replay(&group, part, value).map_err(fail);
                 }

@@ -24,6 +24,7 @@ impl GroupShard {
             out.reply(token, GroupResponse::Failed(ErrorCode::InvalidRequest));
             return;
         }
+        self.follow_topic_ids(now, &request, out);
         let response = match request {
             GroupRequest::Join(request) => return self.join(now, token, &request, out),
             GroupRequest::Sync(request) => return self.sync(now, token, request, out),
@@ -214,12 +215,16 @@ impl GroupShard {
     /// Deletes the committed offsets of deleted topics. Otherwise consumers of a new topic with the same name would
     /// resume at the old topic's offsets.
     pub fn forget_topics(&mut self, now: Now, topics: &BTreeSet<Arc<str>>, out: &mut Outcome) {
+        self.delete_offsets_of(now, topics, out);
+        self.with_shares(now, out, ShareGroups::forget_deleted_topics);
+    }
+
+    pub(super) fn delete_offsets_of(&mut self, now: Now, topics: &BTreeSet<Arc<str>>, out: &mut Outcome) {
         let groups: Vec<_> =
             self.groups.iter().filter(|(_, group)| group.has_offsets_of(topics)).map(|(id, _)| id.clone()).collect();
         for id in groups {
             self.with_group(now, &id, out, |group, work| group.forget_topics(topics, work));
         }
-        self.with_shares(now, out, ShareGroups::forget_deleted_topics);
     }
 
     fn describe(&self, id: Arc<str>) -> crate::response::DescribedGroup {

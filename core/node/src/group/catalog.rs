@@ -11,6 +11,7 @@ use millrace_metadata::config::{
     SHARE_PARTITION_MAX_RECORD_LOCKS, SHARE_RECORD_LOCK_DURATION_MS, SHARE_RENEW_ACKNOWLEDGE_ENABLE,
     SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS,
 };
+use millrace_metadata::membership::Feature;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
 
@@ -52,6 +53,10 @@ impl Catalog for ImageCatalog {
     fn adopted(&self, name: &str) -> Option<AdoptedTopic> {
         let topic = self.image.topic(name).filter(|topic| topic.adopted.is_some())?;
         Some(AdoptedTopic { id: topic.id, is_mirror: topic.is_mirror() })
+    }
+
+    fn has_offset_topic_ids(&self) -> bool {
+        self.image.membership().supports(Feature::OffsetTopicIds)
     }
 
     fn is_scheduled(&self, id: TopicId) -> bool {

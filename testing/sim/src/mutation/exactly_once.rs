@@ -28,6 +28,8 @@ pub(super) const COORDINATOR: &[(Coordinator, Catcher)] = &[
     (Coordinator::AcceptLateHeartbeat, COORDINATOR_TESTS),
     (Coordinator::CommitByFormerOwner, Simulator),
     (Coordinator::ReplaceLiveStaticMember, Simulator),
+    (Coordinator::KeepOffsetsOfReplacedTopic, COORDINATOR_TESTS),
+    (Coordinator::ReplaceTopicByOldMetadata, COORDINATOR_TESTS),
     (Coordinator::AssignHiddenTopic, Simulator),
     (Coordinator::AssignBeforeHiding, COORDINATOR_TESTS),
     (Coordinator::TrustClassicSubscription, Simulator),
