@@ -52,10 +52,10 @@ pub use integrity::{
     SegmentRepair,
 };
 pub use integrity::{Rebuild, RebuildStep};
-pub use journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
+pub use journal::{JOURNAL_ENDS, Journal, JournalError, JournalFlush, JournalOptions, JournalRemains, JournalReport};
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
-pub use layout::{SET_ASIDE_DIR, SetAside, sync_removals};
+pub use layout::{PartitionFacts, SET_ASIDE_DIR, SetAside, list_logs, metadata_remains, sync_removals};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
 pub use log::{

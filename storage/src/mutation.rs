@@ -11,6 +11,10 @@ pub enum Mutation {
     NoDurableTruncation,
     /// The replicas of a restored data directory are not marked as recovering (rule R22).
     RestoredReplicasCount,
+    /// A journal that ends before its noted end counts as intact (rule W10).
+    IgnoreJournalEnd,
+    /// A salvaged write-ahead log keeps its outdated epochs, and ignores those of the batches (rule W10).
+    TrustStaleEpochs,
     /// A restarted replica does not know that any of its records is committed (rule R23).
     ForgetCommitted,
     /// The file with the records that are set aside may lose its name in a power loss (rule R23).

@@ -118,6 +118,20 @@ pub enum StartError {
         /// The address of the seed.
         seed: String,
     },
+    /// A journal has lost records, and no other broker has them.
+    #[error(
+        "data directory {dir}: {what}. No other broker has the lost records. Nothing was deleted: \
+         `millrace repair {dir}` says what is lost, and lets the broker go on with the rest", dir = path.display()
+    )]
+    DamagedJournal {
+        /// The directory.
+        path: PathBuf,
+        /// The files and their faults.
+        what: String,
+    },
+    /// The journals cannot be judged or salvaged.
+    #[error(transparent)]
+    Salvage(#[from] millrace_node::journals::SalvageError),
     /// The cluster does not admit the broker with its configuration.
     #[error("cannot join the cluster: {0}")]
     NotAdmitted(String),

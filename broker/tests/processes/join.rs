@@ -177,6 +177,8 @@ fn lose_the_chosen_entry(directory: &Path) {
     let entry = (cell..bytes.len()).find(|at| starts(at, r#"{"entry""#)).unwrap_or(bytes.len());
     bytes[entry..].fill(0);
     std::fs::write(file, bytes).expect("written");
+    // After such a kill, the entry is not noted as flushed either.
+    std::fs::remove_file(directory.join("journal-ends")).expect("removed");
 }
 
 #[test]

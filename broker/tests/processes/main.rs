@@ -22,6 +22,7 @@ mod command_line;
 mod container;
 mod corrupt_state;
 mod corruption;
+mod damaged_journals;
 mod deleted_while_opening;
 mod disk_full;
 mod emergencies;

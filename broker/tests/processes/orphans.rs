@@ -36,11 +36,19 @@ fn directories_and_state_of_deleted_topics_are_removed() {
     assert_eq!(client.create_topic("kept", 1, &[]), 0);
     client.await_leaders("kept");
     client.produce("kept", 0, &["a", "b"]).expect("acknowledged");
+    let deleted = ["one", "two"].map(|name| {
+        assert_eq!(client.create_topic(name, 1, &[]), 0);
+        let id = client.metadata(name).topic_id;
+        let arguments = ["topic", "delete", name, "--bootstrap", &broker.address.to_string()];
+        assert!(crate::common::program().args(arguments).status().expect("it runs").success());
+        id.as_u128()
+    });
     drop(client);
     assert!(broker.stop().success());
 
-    let (_, forgotten) = orphan(1, root.path());
-    let (remembered, in_store) = orphan(2, root.path());
+    let (_, forgotten) = orphan(deleted[0], root.path());
+    let (remembered, in_store) = orphan(deleted[1], root.path());
+    let (_, unknown) = orphan(1, root.path());
     let other = root.path().join("topics/lost+found");
     fs::create_dir_all(&other).expect("made");
     let mut wal = store(root.path());
@@ -57,7 +65,7 @@ fn directories_and_state_of_deleted_topics_are_removed() {
     drop(client);
     assert!(broker.stop().success());
     assert!(!forgotten.exists() && !in_store.exists(), "left behind");
-    assert!(other.exists(), "other directories are kept");
+    assert!(other.exists() && unknown.exists(), "directories without a recorded deletion are kept");
     assert!(kept.iter().all(|partition| root.path().join(partition_dir(*partition)).exists()));
     let wal = store(root.path());
     assert!(wal.partition(remembered).is_none());
@@ -72,7 +80,7 @@ fn nothing_is_removed_when_the_metadata_cannot_be_replayed() {
     let journals = fs::read_dir(root.path().join("metadata")).expect("listed");
     for journal in journals.map(|entry| entry.expect("an entry").path()) {
         let mut bytes = fs::read(&journal).expect("read");
-        bytes[20] ^= 1;
+        bytes[4_096..4_200].fill(0xff);
         fs::write(&journal, bytes).expect("written");
     }
     let mut child = crate::common::command(root.path(), &[]).spawn().expect("the binary runs");

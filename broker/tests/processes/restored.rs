@@ -214,7 +214,7 @@ fn an_operator_lets_restored_brokers_continue_without_one_that_is_lost() {
     assert_eq!(values(&one, "t"), ["early", "acknowledged", "late"]);
 }
 
-/// The copy is of the only acceptor, so the timer lets it register alone.
+/// The copy is of the only acceptor, so the timer lets it register alone, unless another broker refuses it.
 #[test]
 fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_one() {
     let store = tempfile::tempdir().expect("a directory");
@@ -230,8 +230,12 @@ fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_on
     joined.await_sessions();
     let impatient = ["--set", &url, "--set", "unclean.recovery.strategy=after:3000"];
     let copy = joined.begin(3, &[], &impatient);
-    copy.logged("not serving clients: the other broker takes this data directory for a copy");
-    copy.logged("not changing the remote store");
+    copy.logged("not registering: another broker refuses this data directory");
+    let Err(copy) = copy.within(std::time::Duration::from_secs(4)) else { panic!("the copy serves clients") };
+    let disk = millrace_storage::RealDisk::open_read_only(&joined.directory(3)).expect("opens");
+    let stored = millrace_server::life::entering::preview(&(std::sync::Arc::new(disk) as _)).expect("metadata");
+    let is_restored = |broker: &millrace_metadata::Broker| millrace_types::restoration_of(broker.incarnation) > 0;
+    assert!(!stored.brokers().values().any(is_restored), "the copy has registered in its own metadata log");
 
     drop(copy);
     [1, 2].into_iter().for_each(|place| joined.take(place).kill());

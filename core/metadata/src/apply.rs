@@ -267,6 +267,7 @@ fn target_done(image: &mut Image, reached: &TargetReached) -> Result<(), ApplyEr
 
 fn delete_topic(image: &mut Image, id: TopicId) -> Result<(), ApplyError> {
     let topic = image.remove(id).ok_or(ApplyError::NoTopic(id))?;
+    Arc::make_mut(&mut image.deleted).record(id);
     adoption::forget(image, &topic);
     membership::note_deleted_schemas(image, &topic);
     if let Some(folder) = &topic.tiering.folder {

@@ -6,12 +6,13 @@ mod switches;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use millrace_types::{BrokerId, DirectoryId, TopicId};
+use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use crate::adoption::Adoption;
 use crate::broker::Broker;
 use crate::chain::ChainHash;
 use crate::config::{BrokerConfig, BrokerKey, Defaults, DynamicConfigs, Layers, TopicSettings, policy};
+use crate::deleted::DeletedTopics;
 use crate::force::generation_of;
 use crate::identity::{Acceptor, Proposal};
 use crate::membership::{FEATURE_LEVEL, Feature, Membership, returned_directory};
@@ -72,6 +73,7 @@ pub struct Image {
     pub(crate) adoption: Arc<Adoption>,
     /// Our id of each topic whose public id is that of its source.
     pub(crate) by_source_id: Arc<BTreeMap<TopicId, TopicId>>,
+    pub(crate) deleted: Arc<DeletedTopics>,
     by_name: ShardedSet<ByName>,
     by_id: ShardedSet<ById>,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
@@ -108,6 +110,7 @@ impl Image {
             tiering: Arc::default(),
             adoption: Arc::default(),
             by_source_id: Arc::default(),
+            deleted: Arc::default(),
             by_name: ShardedSet::new(),
             by_id: ShardedSet::new(),
             collisions: ShardedSet::new(),
@@ -261,6 +264,18 @@ impl Image {
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.by_id.get(ById::hash(id), &id).map(|identified| &identified.0)
+    }
+
+    /// Whether the metadata have this partition.
+    #[must_use]
+    pub fn lists(&self, partition: TopicPartition) -> bool {
+        self.topic_by_id(partition.topic).is_some_and(|topic| topic.assignment(partition.partition).is_some())
+    }
+
+    /// Whether the deletion of this topic is recorded. A topic that is merely absent may be newer than the image.
+    #[must_use]
+    pub fn has_deleted(&self, id: TopicId) -> bool {
+        self.deleted.contains(id) && self.topic_by_id(id).is_none()
     }
 
     /// All topics, sorted by name. Each call sorts them again.

@@ -21,6 +21,7 @@ mod broker;
 mod chain;
 mod command;
 pub mod config;
+mod deleted;
 mod entry;
 mod feature;
 mod force;
@@ -67,7 +68,7 @@ pub use plan::{
     CommandPlan, CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link, kinds, outdated_brokers, plan,
 };
 pub use reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
-pub use record::{Replay, ReplayError, Restored, entry_record, snapshot_records};
+pub use record::{Replay, ReplayError, Restored, apply_remains, entry_record, snapshot_records};
 pub use redundancy::{ShortTopic, short_topics};
 pub use topic::{Assignment, Topic};
 pub use topic_ids::TopicIds;

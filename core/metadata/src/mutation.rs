@@ -8,6 +8,8 @@ pub enum Mutation {
     AcceptorsOfEarlierState,
     /// M15: an acceptor on a restored data directory counts for a majority.
     CountRestoredAcceptor,
+    /// M17: a broker whose metadata have lost the other brokers founds the cluster again, or registers alone.
+    DecideWithoutForgottenBrokers,
     /// M15: restored acceptors decide without hearing how far the other brokers are.
     RestoredHearsNobody,
     /// M3: a promise is sent before it is durable.

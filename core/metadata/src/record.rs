@@ -3,15 +3,18 @@
 //! | record | form |
 //! | --- | --- |
 //! | entry | `{"entry": {"epoch", "hash", "changes"}}` |
-//! | snapshot, which replaces all records before it | `{"snapshot": {"format", "epoch", "hash", "parts"}}`, then its parts |
+//! | snapshot, which replaces all records before it | `{"snapshot": {"format", "epoch", "hash", "parts", "deleted"}}`, then its parts |
 //! | part of a snapshot | `{"part": {"number", "changes"}}`; the changes of all parts build the image |
 //! | cell: the ballots that an acceptor has promised and accepted in the next slot | `{"cell": {"slot", "promised", "accepted"}}`; void after the entry of its slot |
 //!
 //! Replaying a journal applies its entries with [`crate::apply_encoded`], as the running log does.
 
+mod error;
+mod salvage;
+
 use std::collections::BTreeMap;
 
-use millrace_types::BrokerId;
+use millrace_types::TopicId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -25,83 +28,14 @@ use crate::image::{Image, LocalState};
 use crate::membership::{Membership, MembershipChange};
 use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
+pub use error::ReplayError;
+pub use salvage::apply_remains;
+
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;
 
 /// Approximate size of a snapshot's part in bytes.
 const PART_BYTES: usize = 256 * 1024;
-
-/// Why a journal cannot be replayed: it is corrupt, or a later release has written it. No error is repaired
-/// automatically, since the journal may be the only copy of its decisions.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ReplayError {
-    /// The bytes are not a record.
-    #[error("record {number} of the metadata journal is malformed: {source}")]
-    Malformed {
-        /// The position of the record, from 0.
-        number: usize,
-        /// The cause.
-        source: serde_json::Error,
-    },
-    /// A later release has written the snapshot.
-    #[error("the metadata snapshot has the format version {found}, but this release reads version {FORMAT}")]
-    Format {
-        /// The version found.
-        found: u16,
-    },
-    /// A record is missing or in the wrong place.
-    #[error("record {number} of the metadata journal is out of order: {reason}")]
-    Order {
-        /// The position of the record, from 0.
-        number: usize,
-        /// Why the record is out of order.
-        reason: String,
-    },
-    /// The hash chain does not match: the entries differ from those that were written.
-    #[error("the hash of metadata epoch {epoch} is {found}, but the journal has {expected}")]
-    Hash {
-        /// The epoch.
-        epoch: u64,
-        /// The hash in the journal.
-        expected: String,
-        /// The hash of the entries that were read.
-        found: ChainHash,
-    },
-    /// The journal belongs to another cluster than its data directory.
-    #[error("the metadata journal belongs to cluster {journal:?}, but its data directory belongs to {directory:?}")]
-    OtherCluster {
-        /// The cluster id in the journal.
-        journal: String,
-        /// The cluster id that the data directory belongs to.
-        directory: String,
-    },
-    /// The data directory is registered under a broker id other than the configured one. With the configured id, the
-    /// broker would not find the replicas stored in this directory.
-    #[error("the data directory belongs to broker {registered}, but node.id is {configured}")]
-    OtherBroker {
-        /// The broker that has registered with the directory.
-        registered: BrokerId,
-        /// The configured broker id.
-        configured: BrokerId,
-    },
-    /// An entry cannot be read.
-    #[error("record {number} of the metadata journal cannot be read: {source}")]
-    Entry {
-        /// The position of the record, from 0.
-        number: usize,
-        /// The cause.
-        source: EntryError,
-    },
-    /// An entry cannot be applied to the state before it.
-    #[error("record {number} of the metadata journal cannot be applied: {source}")]
-    Apply {
-        /// The position of the record, from 0.
-        number: usize,
-        /// The cause.
-        source: ApplyError,
-    },
-}
 
 /// The state restored by replaying a metadata journal.
 #[derive(Debug, Clone)]
@@ -174,6 +108,9 @@ struct SnapshotHead {
     epoch: u64,
     hash: String,
     parts: usize,
+    /// The recorded deletions, oldest first. Earlier releases ignore this field, but would refuse a new change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deleted: Vec<TopicId>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -227,7 +164,8 @@ pub fn snapshot_records(image: &Image) -> Result<Vec<Vec<u8>>, EntryError> {
     if !pending.changes.is_empty() {
         parts.push(pending.encode()?);
     }
-    let head = SnapshotHead { format: FORMAT, epoch: image.epoch, hash: image.hash.to_string(), parts: parts.len() };
+    let (hash, deleted) = (image.hash.to_string(), image.deleted.to_vec());
+    let head = SnapshotHead { format: FORMAT, epoch: image.epoch, hash, parts: parts.len(), deleted };
     let mut records = vec![serde_json::to_vec(&Record::Snapshot(head))?];
     for (number, part) in parts.iter().enumerate() {
         let changes: &RawValue = serde_json::from_slice(part)?;
@@ -459,6 +397,7 @@ impl Replay {
         let Some(hash) = ChainHash::parse(&head.hash) else {
             return Err(ReplayError::Hash { epoch: head.epoch, expected: head.hash, found: ChainHash::default() });
         };
+        head.deleted.iter().for_each(|id| std::sync::Arc::make_mut(&mut self.image.deleted).record(*id));
         self.snapshot = Some(Pending { epoch: head.epoch, hash, next: 0, parts: head.parts });
         self.complete();
         Ok(())

@@ -21,6 +21,7 @@ mod front_state;
 pub mod group;
 mod hanging;
 pub mod host;
+pub mod journals;
 pub mod loggers;
 pub mod login;
 pub mod metadata_core;

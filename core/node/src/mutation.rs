@@ -9,6 +9,10 @@ pub enum Mutation {
     TargetOfFirstDirectories,
     /// A restored broker votes as an intact one in a partition that it got after the copy was taken (rule R22).
     TrustForgottenPartition,
+    /// The logs of a topic are deleted because the metadata lack it (rule W11).
+    DeleteUnknownTopic,
+    /// A broker whose journal has lost records starts as an intact one (rule W10).
+    SalvageAsIntact,
     /// The only replica of a tiered partition begins empty after the loss of its disk (tiered storage B22).
     BeginEmptyAlone,
     /// Replicas are not notified when a broker registers a new data directory.

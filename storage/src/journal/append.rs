@@ -9,6 +9,7 @@ use bytes::Bytes;
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::poison::Poison;
 
+use super::ends::{End, EndNote, NotePlace};
 use super::error::{JournalError, JournalOptions, JournalReport};
 use super::file::{self, Writer};
 use super::frame;
@@ -27,6 +28,7 @@ pub struct Journal {
     /// failed attempt, to delay the retry.
     snapshot_at: u64,
     poison: Poison,
+    note: Option<EndNote>,
 }
 
 /// A flush of a journal that another thread can run while more records are appended.
@@ -36,6 +38,7 @@ pub struct JournalFlush {
     upto: u64,
     durable: Arc<AtomicU64>,
     poison: Poison,
+    note: Option<(EndNote, End)>,
 }
 
 impl JournalFlush {
@@ -47,6 +50,9 @@ impl JournalFlush {
         self.poison.check(self.file.path())?;
         self.file.flush().inspect_err(|error| self.poison.set(error))?;
         self.durable.fetch_max(self.upto, Ordering::AcqRel);
+        if let Some((note, end)) = self.note {
+            note.write(end);
+        }
         Ok(())
     }
 }
@@ -81,11 +87,24 @@ impl Journal {
             next_sequence: opened.next_sequence,
             writer: opened.writer,
             poison: Poison::default(),
+            note: None,
             options,
         };
         journal.snapshot_at = journal.snapshot_threshold();
         journal.flush()?;
         Ok((journal, opened.records, opened.report))
+    }
+
+    /// Notes the end of the journal at `place`, now and after each flush. All its records must be durable.
+    pub(crate) fn note_ends(&mut self, place: NotePlace) {
+        // A broker must start on a full disk.
+        let warn =
+            |error: &DiskError| tracing::warn!(%error, "the next start may not notice if a journal loses its end");
+        self.note = place.open(&*self.disk, self.end()).inspect_err(warn).ok();
+    }
+
+    const fn end(&self) -> End {
+        End { generation: self.writer.generation, sequence: self.next_sequence }
     }
 
     /// Returns the same records as [`Journal::open`], but does not modify any file.
@@ -130,6 +149,7 @@ impl Journal {
             upto: self.writer.end,
             durable: Arc::clone(&self.writer.durable),
             poison: self.poison.clone(),
+            note: self.note.clone().map(|note| (note, self.end())),
         }
     }
 
@@ -186,6 +206,9 @@ impl Journal {
         writer.file = published.inspect_err(|error| self.poison.set(error))?;
         let old = std::mem::replace(&mut self.writer, writer);
         self.snapshot_at = self.snapshot_threshold();
+        if let Some(note) = &self.note {
+            note.write(self.end());
+        }
         self.names.recycle(&*self.disk, old.generation);
         Ok(())
     }

@@ -138,17 +138,23 @@ impl<'a> Frame<'a> {
         if from.get("tag") != Ok(tag(generation)) {
             return None;
         }
-        let ((sum, len), [kind, ..]): ((u32, u32), [u8; 4]) = from.get("head").ok()?;
-        let (sequence, durable) = from.get("head").ok()?;
-        let payload = from.take(len as usize, "payload").ok()?;
+        let (sum, len): (u32, u32) = from.get("head").ok()?;
+        let (head, payload) = (bytes.first_chunk()?, bytes.get(FRAME_LEN..)?.get(..len as usize)?);
         let found = crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &bytes[8..FRAME_LEN], payload]);
+        Self::of_head(head, payload).filter(|_| found == sum)
+    }
+
+    /// Builds a frame from bytes whose checksum the caller verifies.
+    pub(super) fn of_head(head: &[u8; FRAME_LEN], payload: &'a [u8]) -> Option<Self> {
+        let fields = Reader::<LittleEndian>::new(&head[12..]).get("head");
+        let ([kind, ..], (sequence, durable)): ([u8; 4], (u64, u64)) = fields.ok()?;
         let kind = match kind {
             1 => Kind::Snapshot,
             2 => Kind::Record,
             3 => Kind::Mark,
             _ => return None,
         };
-        (found == sum).then_some(Self { kind, sequence, durable, payload })
+        Some(Self { kind, sequence, durable, payload })
     }
 }
 
@@ -156,6 +162,11 @@ impl<'a> Frame<'a> {
 ///
 /// Other corruption passes for that with a probability of 2 in a billion for each byte of the frame.
 pub(super) fn corrected(bytes: &[u8], generation: u64, position: u64) -> Option<Vec<u8>> {
+    corrected_frame(bytes, generation, position).map(|(_, payload)| payload)
+}
+
+/// Like [`corrected`], and also returns the head of the frame.
+pub(super) fn corrected_frame(bytes: &[u8], generation: u64, position: u64) -> Option<([u8; FRAME_LEN], Vec<u8>)> {
     let bytes = bytes.get(usize::try_from(position).ok()?..)?;
     let head: [u8; FRAME_LEN] = *bytes.first_chunk()?;
     let word = |head: &[u8; FRAME_LEN], at: usize| u32::from_le_bytes([0, 1, 2, 3].map(|byte| head[at + byte]));
@@ -165,7 +176,7 @@ pub(super) fn corrected(bytes: &[u8], generation: u64, position: u64) -> Option<
         Some(crc(&[&generation.to_le_bytes(), &position.to_le_bytes(), &head[8..], payload]) ^ word(head, 4))
     };
     if let Some(head) = with_one_bit_flipped(head).find(|head| syndrome(head) == Some(0)) {
-        return payload(&head).map(<[u8]>::to_vec);
+        return Some((head, payload(&head)?.to_vec()));
     }
     // A wrong bit changes the checksum by a value that depends only on its distance from the end.
     const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -173,7 +184,7 @@ pub(super) fn corrected(bytes: &[u8], generation: u64, position: u64) -> Option<
     let changes = std::iter::successors(Some(POLYNOMIAL), |change| Some(change >> 1 ^ ((change & 1) * POLYNOMIAL)));
     let (bit, _) = (0..8 * payload.len()).rev().zip(changes).find(|(_, change)| *change == syndrome)?;
     payload[bit / 8] ^= 1 << (bit % 8);
-    Some(payload)
+    Some((head, payload))
 }
 
 fn with_one_bit_flipped<const N: usize>(bytes: [u8; N]) -> impl Iterator<Item = [u8; N]> {

@@ -11,14 +11,19 @@
 //! mistaken for records.
 
 mod append;
+mod ends;
 mod error;
 mod file;
 mod frame;
 mod recover;
+mod remains;
 mod reused;
 #[cfg(test)]
 mod tests;
 
 pub use append::{Journal, JournalFlush};
+pub use ends::JOURNAL_ENDS;
+pub(crate) use ends::{NotePlace, flush_ends};
 pub use error::{JournalError, JournalOptions, JournalReport};
+pub use remains::JournalRemains;
 pub(crate) use reused::{ReusedFile, Soundness, read_reused};

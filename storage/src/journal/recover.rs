@@ -33,7 +33,7 @@ impl Names {
         self.dir.join(format!("{}-{generation:020}{SUFFIX}", self.name))
     }
 
-    fn spare_path(&self) -> PathBuf {
+    pub(super) fn spare_path(&self) -> PathBuf {
         self.dir.join(format!("{}.spare", self.name))
     }
 
@@ -228,7 +228,7 @@ pub(super) fn read(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Jo
 pub(super) struct Scan {
     pub(super) records: Vec<Bytes>,
     snapshot_records: u64,
-    next_sequence: u64,
+    pub(super) next_sequence: u64,
     end: u64,
     /// The highest durable position recorded in any of the good frames.
     durable: u64,

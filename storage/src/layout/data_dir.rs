@@ -14,7 +14,7 @@ use super::joining::JOINING;
 use super::names;
 use super::restored::{self, Evidence};
 use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk};
-use crate::journal::JournalOptions;
+use crate::journal::{JournalOptions, flush_ends};
 use crate::platform::{self, missing_durability, mount_instance};
 use crate::wal::{NewStart, Wal, WalError};
 
@@ -265,11 +265,12 @@ impl DataDir {
         let (directory, boot_id) = (self.identity.directory_id, self.boot_id.clone());
         let start = NewStart { directory, boot_id, nonce: nonce << u32::BITS };
         let mut wal = Wal::open_restored(&self.disk, Path::new(names::WAL_DIR), options, start, restoration)?;
+        wal.note_ends(super::journals::wal_note(directory));
         if let Some(evidence) = self.restored()? {
             if evidence == Evidence::CorruptJournal {
                 self.recall_flushes(&mut wal)?;
             }
-            wal.skip_forgotten_epochs(now)?;
+            wal.skip_forgotten_epochs(now, evidence == Evidence::DamagedJournal)?;
             restored::unmark(&*self.disk)?;
         }
         Ok(wal)
@@ -292,6 +293,7 @@ impl DataDir {
     /// # Errors
     /// [`DiskError`]; the next startup then recovers as after a crash.
     pub fn mark_clean(&self) -> Result<(), DiskError> {
+        flush_ends(&*self.disk);
         identity::write_clean_marker(&*self.disk, &self.identity)
     }
 }

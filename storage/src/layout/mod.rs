@@ -8,10 +8,11 @@
 //! origin.json      identifies the files, so that a copy of them is noticed
 //! restored.json    the directory is a copy; removed by the next start
 //! clean            exists after a clean stop only; removed by the next start
+//! journal-ends     how far the write-ahead log and the metadata journal were flushed
 //! qstate/          the write-ahead log
 //! journal/         the shared journal: small appends that their segments may lack; empty after a clean stop
 //! metadata/        the metadata journal
-//! set-aside/       committed records that a leader has told a replica to remove
+//! set-aside/       committed records that a leader has told a replica to remove, and damaged journals
 //! topics/<topic id>-<partition>/   the log of a partition
 //! ```
 
@@ -19,7 +20,9 @@ mod data_dir;
 mod identity;
 pub mod joining;
 mod journaled;
+mod journals;
 mod names;
+mod rebuilt;
 pub mod restored;
 mod set_aside;
 #[cfg(test)]
@@ -27,6 +30,8 @@ mod tests;
 
 pub use data_dir::{DataDir, DataDirError, LockedDir};
 pub use identity::{Identity, NewIdentity};
-pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR};
+pub use journals::metadata_remains;
+pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR, list_logs};
 pub use names::{parse_partition_dir, partition_dir, remove_partition_dir, sync_removals};
+pub use rebuilt::PartitionFacts;
 pub use set_aside::{SET_ASIDE_DIR, SetAside};

@@ -1,5 +1,6 @@
 //! The paths in a data directory.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -19,6 +20,18 @@ pub const TOPICS_DIR: &str = "topics";
 #[must_use]
 pub fn partition_dir(tp: TopicPartition) -> PathBuf {
     Path::new(TOPICS_DIR).join(tp.to_string())
+}
+
+/// Lists the partitions that have a directory.
+///
+/// # Errors
+/// The disk fails.
+pub fn list_logs(disk: &dyn Disk) -> Result<BTreeSet<TopicPartition>, DiskError> {
+    let entries = match disk.list(Path::new(TOPICS_DIR)) {
+        Err(error) if error.is_not_found() => Vec::new(),
+        entries => entries?,
+    };
+    Ok(entries.iter().filter(|entry| entry.is_dir).filter_map(|entry| parse_partition_dir(&entry.name)).collect())
 }
 
 /// Removes the directory of a partition's log, if there is one.

@@ -29,6 +29,8 @@ pub enum Evidence {
     Refused(Incarnation),
     /// A record of the shared journal is corrupt, so it may lack acknowledged records.
     CorruptJournal,
+    /// Its write-ahead log or its metadata journal has lost records, and other brokers have them.
+    DamagedJournal,
 }
 
 impl std::fmt::Display for Evidence {
@@ -38,6 +40,7 @@ impl std::fmt::Display for Evidence {
             Self::Declared => "an operator has declared it",
             Self::Refused(_) => "another broker knows a later state of it",
             Self::CorruptJournal => "a record of its shared journal is corrupt",
+            Self::DamagedJournal => "its write-ahead log or its metadata journal has lost records",
         })
     }
 }

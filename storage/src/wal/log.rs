@@ -1,6 +1,6 @@
 //! The open write-ahead log: starting, writing, flushing, snapshots.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::{
-    DirectoryId, Offset, SKIPPED_EPOCHS, START_BITS, Timestamp, TopicPartition, first_epoch, generation_above,
-    restoration_of,
+    BrokerId, DirectoryId, Offset, SKIPPED_EPOCHS, START_BITS, Timestamp, TopicPartition, first_epoch,
+    generation_above, restoration_of,
 };
 use thiserror::Error;
 
@@ -17,10 +17,10 @@ use super::codec::{self, DecodeError};
 use super::record::{ProcessStart, Record, ReportedStart, SeenStart, Voter, VoterRole, WalHeartbeat};
 use super::state::{HardState, ProcessStarts, STARTS_KEPT, State};
 use crate::disk::{Disk, DiskError};
-use crate::journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport};
+use crate::journal::{Journal, JournalError, JournalFlush, JournalOptions, JournalReport, NotePlace};
 
 /// Name of the journal in its directory.
-const NAME: &str = "qstate";
+pub(crate) const NAME: &str = "qstate";
 /// WAL records are packed into journal records of about this many bytes.
 const CHUNK: usize = 1 << 20;
 
@@ -42,8 +42,8 @@ pub struct NewStart {
 pub enum WalError {
     /// The WAL's journal is missing, corrupt or on a failing disk.
     ///
-    /// A lost WAL is never replaced by an empty one, because the broker would forget its votes. Such a data directory
-    /// has to be recreated, with another identity (rule W6).
+    /// A lost WAL is never replaced by an empty one, because the broker would forget its votes (rule W6). It has to be
+    /// salvaged first (rule W10).
     #[error(transparent)]
     Journal(#[from] JournalError),
     /// A record cannot be decoded.
@@ -88,7 +88,7 @@ pub struct WalContents {
 }
 
 /// Replays `records`, which were read from `path`, and returns the resulting state.
-fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> {
+pub(super) fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> {
     let mut state = State::default();
     for (number, bytes) in records.iter().enumerate() {
         let decoded =
@@ -96,6 +96,21 @@ fn replay(path: &Path, records: &[Bytes]) -> Result<State, WalError> {
         decoded.iter().for_each(|record| state.apply(record));
     }
     Ok(state)
+}
+
+/// Packs the WAL records into journal records of at most about [`CHUNK`] bytes each.
+pub(super) fn encode(path: &Path, records: &[Record]) -> Result<Vec<Vec<u8>>, DiskError> {
+    let mut chunks = Vec::new();
+    let mut chunk = Vec::new();
+    for record in records {
+        codec::encode(record, &mut chunk)
+            .map_err(|error| DiskError::io(path, "encode", io::Error::new(io::ErrorKind::InvalidInput, error)))?;
+        if chunk.len() >= CHUNK {
+            chunks.push(std::mem::take(&mut chunk));
+        }
+    }
+    chunks.extend((!chunk.is_empty()).then_some(chunk));
+    Ok(chunks)
 }
 
 /// The records that mark every partition of a restored directory as recovering.
@@ -161,16 +176,18 @@ impl Wal {
     /// of this directory was taken (rule R22). Clients would otherwise take new records for those that they have read.
     ///
     /// The step depends on the wall clock `now`, so that two restorations of one copy rarely get the same epoch.
+    /// A partition without a configuration counts as alone, unless the log `may_lack_voters`.
     #[mutation(RepeatRestoredEpoch => Ok(()))]
-    pub(crate) fn skip_forgotten_epochs(&mut self, now: Timestamp) -> Result<(), DiskError> {
+    pub(crate) fn skip_forgotten_epochs(&mut self, now: Timestamp, may_lack_voters: bool) -> Result<(), DiskError> {
         let step = i32::try_from(SKIPPED_EPOCHS + (now / 1_000).rem_euclid(SKIPPED_EPOCHS)).unwrap_or(0);
         let is_voter = |voter: &&Voter| voter.role != VoterRole::Learner;
         let skip = |(tp, state): (TopicPartition, &HardState)| {
             let voters = state.configuration.iter().flat_map(|known| &known.voters).filter(is_voter).count();
+            let is_alone = voters == 1 || (voters == 0 && !may_lack_voters);
             // The last epochs of a generation stay free for elections.
             let last = first_epoch(generation_above(state.epoch)) - 2 * step;
             let epoch = state.epoch.saturating_add(step);
-            (voters <= 1 && !state.epochs.is_empty() && epoch < last).then_some(Record::Vote {
+            (is_alone && !state.epochs.is_empty() && epoch < last).then_some(Record::Vote {
                 tp,
                 epoch,
                 voted_for: None,
@@ -178,6 +195,11 @@ impl Wal {
         };
         self.write(&self.partitions().filter_map(skip).collect::<Vec<_>>())?;
         self.flush()
+    }
+
+    /// Notes the end of the log at `place`, now and after each flush. All its records must be durable.
+    pub(crate) fn note_ends(&mut self, place: NotePlace) {
+        self.journal.note_ends(place);
     }
 
     /// Flushes the process start record: the incarnation number must be durable before it is used.
@@ -252,7 +274,7 @@ impl Wal {
     }
 
     fn append(&mut self, records: &[Record]) -> Result<(), DiskError> {
-        let chunks = self.encode(records)?;
+        let chunks = encode(self.journal.path(), records)?;
         let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
         self.journal.append(&chunks).map_err(|error| self.disk_error(error))?;
         records.iter().for_each(|record| self.state.apply(record));
@@ -300,25 +322,9 @@ impl Wal {
         self.journal.poison().is_set()
     }
 
-    /// Packs the WAL records into journal records of at most about [`CHUNK`] bytes each.
-    fn encode(&self, records: &[Record]) -> Result<Vec<Vec<u8>>, DiskError> {
-        let mut chunks = Vec::new();
-        let mut chunk = Vec::new();
-        for record in records {
-            codec::encode(record, &mut chunk).map_err(|error| {
-                DiskError::io(self.journal.path(), "encode", io::Error::new(io::ErrorKind::InvalidInput, error))
-            })?;
-            if chunk.len() >= CHUNK {
-                chunks.push(std::mem::take(&mut chunk));
-            }
-        }
-        chunks.extend((!chunk.is_empty()).then_some(chunk));
-        Ok(chunks)
-    }
-
     fn snapshot(&mut self) -> Result<(), DiskError> {
         let records: Vec<Record> = self.state.records().collect();
-        let chunks = self.encode(&records)?;
+        let chunks = encode(self.journal.path(), &records)?;
         let chunks: Vec<&[u8]> = chunks.iter().map(Vec::as_slice).collect();
         self.journal.snapshot(&chunks).map_err(|error| self.disk_error(error))
     }
@@ -349,6 +355,12 @@ impl Wal {
     /// The latest known process start of other brokers, per data directory.
     pub fn seen_starts(&self) -> impl Iterator<Item = SeenStart> {
         self.state.seen.values().copied()
+    }
+
+    /// The brokers with which this directory has had a session.
+    #[must_use]
+    pub fn peers(&self) -> BTreeSet<BrokerId> {
+        self.state.peers()
     }
 
     /// The last WAL heartbeat that this broker has heard of a peer's process; 0 for none.

@@ -7,14 +7,17 @@
 mod codec;
 mod log;
 mod record;
+mod salvage;
 mod state;
 #[cfg(test)]
 mod tests;
 
 pub use codec::DecodeError;
+pub(crate) use log::NAME;
 pub use log::{NewStart, Wal, WalContents, WalError};
 pub use record::{
     CompactionState, Configuration, ProcessStart, Record, ReportedStart, SeenStart, TierState, Voter, VoterRole,
     WalHeartbeat,
 };
+pub use salvage::SalvagedWal;
 pub use state::{HardState, ProcessStarts};

@@ -1,6 +1,6 @@
 //! The state that results from replaying the write-ahead log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition, restoration_of};
@@ -133,6 +133,10 @@ impl State {
             | Record::Tiered { tp, .. }
             | Record::LogStart { tp, .. } => self.partitions.entry(*tp).or_default().apply(record),
         }
+    }
+
+    pub(super) fn peers(&self) -> BTreeSet<BrokerId> {
+        self.seen.values().map(|seen| seen.broker).chain(self.reported.keys().copied()).collect()
     }
 
     /// The last WAL heartbeat of a process; 0 if none is known.

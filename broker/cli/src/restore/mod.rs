@@ -48,8 +48,8 @@ enum RestoreCommand {
         #[arg(long)]
         json: bool,
     },
-    /// Print the records of such a file. `millrace produce TOPIC --json-input` reads them, and appends them to their
-    /// partition.
+    /// Print the records of such a file, or of a segment of an unknown log. `millrace produce TOPIC --json-input` reads
+    /// them, and appends them to their partition.
     Print {
         /// The file.
         file: PathBuf,

@@ -1,4 +1,4 @@
-//! Prints the records of a file in `set-aside/` in the form of `millrace consume --json`.
+//! Prints the records of a file in `set-aside/`, or of a segment, in the form of `millrace consume --json`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_client::{ConsumerRecord, Header};
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, RecordIter};
-use millrace_storage::SetAside;
+use millrace_storage::{SetAside, parse_partition_dir};
 use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use crate::complain;
@@ -25,8 +25,10 @@ type Markers = BTreeMap<ProducerId, VecDeque<(Offset, TransactionOutcome)>>;
 /// The file cannot be read or is corrupt. The records before the corruption are printed.
 pub(super) fn print(path: &Path, undecided: bool) -> Result<(), CliError> {
     let failed = |why: String| CliError::new(format!("{}: {why}", path.display()));
-    let name = path.file_name().and_then(|name| SetAside::parse(name.to_str()?));
-    let name = name.ok_or_else(|| failed("is not named as the files that `millrace restore list` shows".to_owned()))?;
+    let name = path.file_name().and_then(|name| SetAside::parse(name.to_str()?)).or_else(|| as_segment(path));
+    let name = name.ok_or_else(|| {
+        failed("is neither a segment nor named as the files that `millrace restore list` shows".to_owned())
+    })?;
     let mut markers = Markers::new();
     // The second pass reports a corrupt batch.
     let _corrupt = each_batch(path, |header, batch| {
@@ -53,6 +55,13 @@ pub(super) fn print(path: &Path, undecided: bool) -> Result<(), CliError> {
     printed.map_err(failed)
 }
 
+/// Describes a segment in the folder of its partition as if all its records were set aside.
+fn as_segment(path: &Path) -> Option<SetAside> {
+    let from = path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()?;
+    let partition = parse_partition_dir(path.canonicalize().ok()?.parent()?.file_name()?.to_str()?)?;
+    Some(SetAside { partition, from, to: Offset::MAX, epoch: 0 })
+}
+
 /// The outcome of a batch; `None` if its transaction has no marker in the file. Call it in the order of the offsets.
 fn outcome(header: &BatchHeader, markers: &mut Markers) -> Option<TransactionOutcome> {
     if !header.is_transactional() {
@@ -72,6 +81,10 @@ fn each_batch(path: &Path, mut take: impl FnMut(&BatchHeader, &Bytes) -> Result<
         let corrupt = || format!("the batch at byte {position} is corrupt");
         let mut batch = Vec::new();
         file.by_ref().take(HEADER_LEN as u64).read_to_end(&mut batch).map_err(text)?;
+        // The space that a segment has allocated ahead holds zeros.
+        if batch.iter().all(|byte| *byte == 0) && file.by_ref().bytes().all(|byte| byte.is_ok_and(|byte| byte == 0)) {
+            break;
+        }
         let header = BatchHeader::parse(&batch).map_err(|_| corrupt())?;
         file.by_ref().take(header.size().saturating_sub(HEADER_LEN) as u64).read_to_end(&mut batch).map_err(text)?;
         if batch.len() != header.size() || !header.is_checksum_valid(&batch) {

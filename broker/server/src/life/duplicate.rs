@@ -1,4 +1,5 @@
-//! Keeps a copy of a data directory from changing the store, and a copy of the only acceptor's from serving clients.
+//! Keeps a copy of a data directory from changing the store, and a copy of the only acceptor's from registering and from
+//! serving clients.
 //!
 //! A copy of any other directory serves nothing, since it cannot register without the brokers that refuse it. The only
 //! acceptor needs no other broker to register, so its copy would acknowledge writes that the cluster never has.
@@ -7,11 +8,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_node::metadata_core::MetadataCore;
+use millrace_node::metadata_core::{MetadataCore, MetadataEvent};
 use millrace_raft::ReplicaKey;
 use millrace_types::Instant;
 
 use super::reminder::WarningTimer;
+use crate::inbox::message::ArbiterMessage;
 use crate::state::{PeerState, RemovalReason, ServerState};
 
 /// How long the only acceptor waits at startup for another broker to accept or refuse it. The others may be down.
@@ -51,6 +53,28 @@ pub(super) async fn until_accepted(shared: &Arc<ServerState>) {
         }
         tokio::time::sleep(INTERVAL).await;
     }
+}
+
+/// Lets the only acceptor register once it has a session, or from [`TIMEOUT`] after its `start` while no broker has
+/// refused it. The registration of a copy would split its metadata log from that of the cluster.
+pub(super) async fn release_registration(shared: Arc<ServerState>, start: Instant) {
+    let hold = |is_held| {
+        let inbox = shared.arbiters.inbox(shared.arbiters.placement.metadata());
+        inbox.send(ArbiterMessage::Message(MetadataEvent::HoldRegistration(is_held).into()));
+    };
+    let mut was_refused = None;
+    while !is_accepted(&shared.peers) {
+        let is_refused = shared.life.was_refused_as_duplicate() || shared.life.removal_reason().is_some();
+        let is_due = is_refused || shared.clock.instant() >= start.after(TIMEOUT);
+        if is_due && was_refused.replace(is_refused) != Some(is_refused) {
+            hold(is_refused);
+            if is_refused {
+                tracing::warn!("not registering: another broker refuses this data directory");
+            }
+        }
+        tokio::time::sleep(if is_due { SERVING_INTERVAL } else { INTERVAL }).await;
+    }
+    hold(false);
 }
 
 /// Lets the broker change the store once it has a session, or [`STORE_TIMEOUT`] after its `start` without a refusal

@@ -10,7 +10,6 @@
 //! | was removed by healing | joins again | joins again |
 //! | any other | starts | starts |
 
-use std::path::Path;
 use std::sync::Arc;
 
 use millrace_cluster::Contact;
@@ -19,14 +18,12 @@ use millrace_metadata::config::CLUSTER_ID;
 use millrace_metadata::membership::Founder;
 use millrace_metadata::{Broker, BrokerRole, Image, LocalState, Replay};
 use millrace_storage::joining::{self, Affiliation, CoFounder, Joined, Unformatted};
-use millrace_storage::{
-    DataDir, DataDirError, Disk, Identity, Journal, JournalOptions, LockedDir, METADATA_DIR, NewIdentity, OverlayDisk,
-    TOPICS_DIR,
-};
+use millrace_storage::restored::Evidence;
+use millrace_storage::{DataDir, DataDirError, Disk, Identity, LockedDir, NewIdentity, list_logs, metadata_remains};
 use millrace_types::DirectoryId;
 
 use super::peer_port::{self, PeerPort};
-use super::{banner, discovery_server, restored, returning};
+use super::{banner, discovery_server, journals, restored, returning};
 use crate::config::{Config, MemberRole, own_id};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
@@ -91,8 +88,11 @@ pub(super) async fn enter(
     settle_id(config, data_dir.identity(), registered)?;
     let is_founder = data_dir.identity().joined.is_none();
     let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1) || data_dir.is_fresh();
+    journals::heal(config, &data_dir)?;
     data_dir.examine_journal().map_err(StartError::SharedJournal)?;
-    let is_restored = data_dir.restored()?.is_some();
+    let evidence = data_dir.restored()?;
+    // Damaged metadata may have lost the other brokers.
+    let (is_restored, is_alone) = (evidence.is_some(), is_alone && evidence != Some(Evidence::DamagedJournal));
     restored::announce(config, &data_dir, is_alone)?;
     if let Some(port) = &port {
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
@@ -101,14 +101,11 @@ pub(super) async fn enter(
     Ok(JoinedDirectory { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
 }
 
-/// Replays the metadata journal without changing it. Returns `None` after an error, which startup reports later, when
-/// it opens the journal for writing.
+/// Replays what is left of the metadata journal, without changing it. Returns `None` after an error, which startup
+/// reports later.
 pub fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
-    let has_logs = !disk.list(Path::new(TOPICS_DIR)).map_or_else(|error| error.is_not_found(), |logs| logs.is_empty());
-    let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(disk)));
-    overlay.create_dir(Path::new(METADATA_DIR)).ok()?;
-    let options = JournalOptions { create: true, ..JournalOptions::default() };
-    let (_, records, _) = Journal::open(&overlay, Path::new(METADATA_DIR), "metadata", options).ok()?;
+    let has_logs = !list_logs(&**disk).is_ok_and(|logs| logs.is_empty());
+    let records = metadata_remains(&**disk, DirectoryId::from_u128(0)).ok()?.records;
     let mut replay = Replay::new(LocalState::default());
     records.iter().try_for_each(|record| replay.feed(record)).ok()?;
     // An empty metadata journal although partition logs exist means that the journal was lost. Return `None` in that
@@ -133,7 +130,10 @@ async fn give_up_false_start(
     port: &PeerPort,
 ) -> Result<Option<Unformatted>, StartError> {
     let Identity { directory_id, cluster_id, joined, .. } = identity;
-    let image = image.filter(|_| joined.is_none());
+    // Giving up removes all data, so the cluster must be known to be empty (rule W11).
+    let (logs, is_intact) = (list_logs(disk)?, metadata_remains(disk, *directory_id).is_ok_and(|left| left.is_whole));
+    let knows_logs = |image: &Image| image.topic_count() > 0 || logs.iter().all(|log| image.has_deleted(log.topic));
+    let image = image.filter(|image| joined.is_none() && is_intact && knows_logs(image));
     let Some(sole_broker) =
         image.and_then(|image| SoleBroker::of(image, cluster_id, *directory_id, port.address.clone()))
     else {

@@ -2,8 +2,6 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_metadata::config::{BROKER_RACK, CLUSTER_FINALIZE_DELAY_MS, INITIAL_USERS_FILE};
@@ -13,7 +11,7 @@ use millrace_metadata::{Broker, Image, PeerAddress};
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions};
 use millrace_storage::joining::CoFounder;
 use millrace_storage::wal::Wal;
-use millrace_storage::{Disk, Identity, Journal, JournalOptions, METADATA_DIR};
+use millrace_storage::{Identity, Journal, JournalOptions, METADATA_DIR, SET_ASIDE_DIR};
 use millrace_types::BrokerId;
 
 use super::entering::JoinedDirectory;
@@ -30,15 +28,12 @@ pub(super) fn open(
     bound: &[ListenerAddress],
 ) -> Result<(MetadataCore, Journal), StartError> {
     let data_dir = &entered.data_dir;
-    let disk: &Arc<dyn Disk> = data_dir.disk();
     // Create a missing journal in a fresh data directory, and also if the write-ahead log has no partitions yet. In the
     // second case, the very first start may have been interrupted before it created the journal.
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
     let options = JournalOptions { create, ..JournalOptions::default() };
-    disk.create_dir(Path::new(METADATA_DIR))?;
-    disk.sync_dir(Path::new(""))?;
+    let (journal, records, report) = data_dir.open_metadata(options)?;
     hide_credentials(config);
-    let (journal, records, report) = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options)?;
     tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
     let broker = Broker {
         id: own_id(&config.broker),
@@ -65,20 +60,22 @@ pub(super) fn open(
     Ok((core, journal))
 }
 
-/// Closes the folder of the journal to users outside its owner and group, if this broker uses logins. The journal holds
+/// Closes the folders of the journal to users outside its owner and group, if this broker uses logins. The journal holds
 /// salted credentials, with which a reader could guess passwords offline.
 fn hide_credentials(config: &Config) {
     let has_sasl = config.listeners.iter().any(|listener| config.protocol(&listener.name).has_sasl());
     if !has_sasl && config.broker.configured(INITIAL_USERS_FILE).is_none() {
         return;
     }
-    let path = config.data_dir.join(METADATA_DIR);
-    let closed = std::fs::metadata(&path).and_then(|folder| match folder.permissions().mode() {
-        mode if mode & 0o007 == 0 => Ok(()),
-        mode => std::fs::set_permissions(&path, Permissions::from_mode(mode & 0o7770)),
-    });
-    if let Err(error) = closed {
-        tracing::warn!(%error, path = %path.display(), "other users of this machine may read the salted credentials");
+    let folders = [config.data_dir.join(METADATA_DIR), config.data_dir.join(SET_ASIDE_DIR).join(METADATA_DIR)];
+    for path in folders.into_iter().filter(|path| path.exists()) {
+        let closed = std::fs::metadata(&path).and_then(|folder| match folder.permissions().mode() {
+            mode if mode & 0o007 == 0 => Ok(()),
+            mode => std::fs::set_permissions(&path, Permissions::from_mode(mode & 0o7770)),
+        });
+        if let Err(error) = closed {
+            tracing::warn!(%error, path = %path.display(), "other users of this machine may read the salted credentials");
+        }
     }
 }
 

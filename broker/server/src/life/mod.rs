@@ -6,6 +6,7 @@ mod duplicate;
 pub mod entering;
 mod initial_users;
 pub(crate) mod janitor;
+mod journals;
 pub(crate) mod majority;
 mod member;
 mod metadata;

@@ -2,7 +2,7 @@
 //! write-ahead log entries are dropped before the broker serves clients; directories of deleted topics are removed in
 //! the background.
 //!
-//! If the metadata cannot be replayed, the start fails before anything here runs.
+//! A log stays unless its deletion or its retirement is recorded (rule W11).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,9 +1,10 @@
-//! Keeps the alarm about committed records that were set aside, for as long as their files exist.
+//! Keeps the alarms about committed records that were set aside and about unknown logs, for as long as their files
+//! exist.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_storage::{SetAside, StorageJob};
+use millrace_storage::{Disk, SetAside, StorageJob, partition_dir};
 use tokio::sync::oneshot;
 
 use crate::metrics::{SET_ASIDE_FILES, gauge_value};
@@ -20,7 +21,7 @@ pub(super) fn start(shared: &Arc<ServerState>) {
 async fn watch(shared: Arc<ServerState>) {
     let mut is_first = true;
     loop {
-        if let Some(files) = list(&shared.storage).await {
+        if let Some(files) = on_disk(&shared.storage, |disk| SetAside::list(disk).ok()).await.flatten() {
             if std::mem::take(&mut is_first) && !files.is_empty() {
                 tracing::error!(
                     files = files.len(),
@@ -32,15 +33,29 @@ async fn watch(shared: Arc<ServerState>) {
             partitions.dedup();
             shared.node.directory.observed().note_set_aside(shared.node.settings.broker_id, partitions);
         }
+        drop_removed_logs(&shared).await;
         tokio::time::sleep(INTERVAL).await;
     }
 }
 
-async fn list(storage: &StorageState) -> Option<Vec<SetAside>> {
-    let (disk, (done, listed)) = (Arc::clone(&storage.disk), oneshot::channel());
-    storage
-        .threads
-        .run(StorageJob::new("list set-aside records", move || drop(done.send(SetAside::list(&*disk)))))
-        .ok()?;
-    listed.await.ok()?.ok()
+async fn drop_removed_logs(shared: &ServerState) {
+    let observed = shared.node.directory.observed();
+    let mut logs = observed.unknown_logs();
+    if logs.is_empty() {
+        return;
+    }
+    let removed = on_disk(&shared.storage, move |disk| {
+        logs.retain(|log| disk.list(&partition_dir(*log)).is_err_and(|error| error.is_not_found()));
+        logs
+    });
+    observed.drop_unknown_logs(&removed.await.unwrap_or_default());
+}
+
+async fn on_disk<T: Send + 'static>(
+    storage: &StorageState,
+    read: impl FnOnce(&dyn Disk) -> T + Send + 'static,
+) -> Option<T> {
+    let (disk, (done, result)) = (Arc::clone(&storage.disk), oneshot::channel());
+    storage.threads.run(StorageJob::new("list kept records", move || drop(done.send(read(&*disk))))).ok()?;
+    result.await.ok()
 }

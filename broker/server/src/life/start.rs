@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! lock the data directory -> bind listeners -> join a cluster (if `--join` is set and the directory has none)
-//! -> write-ahead log (this start's Boot record is durable) -> replay the shared journal and the metadata
-//! -> storage threads -> arbiters -> sessions with other brokers -> register, open the logs, elect -> accept connections
+//! -> salvage damaged journals -> write-ahead log (this start's Boot record is durable)
+//! -> replay the shared journal and the metadata -> storage threads -> arbiters -> sessions with other brokers
+//! -> register, open the logs, elect -> accept connections
 //! ```
 //!
 //! Clients that connect before the last step are not refused, since that would cost them a retry delay. The kernel
@@ -126,8 +127,8 @@ impl JoinedBroker {
         let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
         let found = orphans::find(&*disk, core.image(), &wal, me)?;
         orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
-        let core = core.with_left_behind(found.left_behind());
         let doubts = (core.is_restored(), duplicate::needs_acceptance(&core, me));
+        let core = core.with_found(&found, wal.peers()).with_held_registration(doubts.1);
         if core.started_with_others() {
             remote.hold_changes();
         }
@@ -238,6 +239,9 @@ async fn led(
     needs_acceptance: bool,
 ) {
     let start = shared.clock.instant();
+    if needs_acceptance {
+        actix_rt::spawn(duplicate::release_registration(Arc::clone(shared), start));
+    }
     if is_restored {
         restored::until_registered(shared).await;
     }

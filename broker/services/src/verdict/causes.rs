@@ -48,9 +48,10 @@ pub struct Cause {
     /// How bad it is.
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
-    /// `disk-hung`, `invariant-violated`, `no-leader`, `unwritable`, `records-set-aside`, `out-of-sync`,
-    /// `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`, `link-failing`, `stray-write`,
-    /// `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `not-ready`, `single-copy` or `settings-differ`.
+    /// `disk-hung`, `invariant-violated`, `no-leader`, `unwritable`, `records-set-aside`, `unknown-logs`,
+    /// `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`, `link-failing`,
+    /// `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `not-ready`, `single-copy` or
+    /// `settings-differ`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -148,6 +149,7 @@ fn words(problem: &Problem, count: u64) -> CauseText {
             format!("{} lost committed records, which broker {id} has set aside", they("has", "have")),
             format!("Run `millrace restore list` on broker {id}."),
         ),
+        Problem::UnknownLogs(id, logs, ref names) => unknown_logs(id, logs, names),
         Problem::Behind(id) => behind(id, count),
         Problem::Store(id, ref why) => {
             store("uploads-stalled", Some(id), &format!("Uploads of broker {id} are stalled, so its disk grows"), why)
@@ -196,6 +198,15 @@ fn down(id: BrokerId, count: u64) -> CauseText {
          broker join, and give it the replicas: millrace cluster replace {id} NEW."
     );
     ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
+}
+
+fn unknown_logs(id: BrokerId, count: u64, names: &str) -> CauseText {
+    let summary = format!("Broker {id} keeps logs of topics that the metadata lack, {count} in all: {names}");
+    let advice = format!(
+        "They are folders in topics/ on broker {id}. `millrace restore print` prints the records of their .log files. \
+         Remove or move a folder once you no longer need it."
+    );
+    ("unknown-logs", Some(id), summary, advice)
 }
 
 fn behind(id: BrokerId, count: u64) -> CauseText {

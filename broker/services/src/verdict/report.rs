@@ -28,6 +28,9 @@ const KIND: &str = "health";
 /// The verdict must not wait long for a slow broker.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The most unknown logs that a report names.
+const LOGS_MAX: usize = 10;
+
 /// A fault of a replica's disk, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Fault {
@@ -62,6 +65,8 @@ pub(super) struct Report {
     /// The invariant that has stopped each of its replicas and witnesses, by topic id and partition number. They also
     /// have [`Fault::Failed`], since an older release reads only the faults.
     pub(super) violations: BTreeMap<uuid::Uuid, BTreeMap<i32, String>>,
+    /// The number of its logs that the metadata neither list nor have deleted, and the first of their folders.
+    pub(super) unknown_logs: (u64, Vec<String>),
     /// Whether it cannot verify the remote store or upload to it, with the cause.
     #[serde(rename = "store_trouble")]
     pub(super) store_problem: Option<String>,
@@ -122,6 +127,7 @@ impl Report {
             faults.entry(at.topic.0).or_default().insert(at.partition, Fault::Failed);
             violations.entry(at.topic.0).or_default().insert(at.partition, violation.invariant.formula().to_owned());
         }
+        let unknown = directory.observed().unknown_logs();
         Self {
             unreachable: directory
                 .image()
@@ -135,6 +141,7 @@ impl Report {
             faults,
             corrupt,
             violations,
+            unknown_logs: (unknown.len() as u64, unknown.iter().take(LOGS_MAX).map(ToString::to_string).collect()),
             store_problem: tiers.problem,
             stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
             purge_failure: tiers.purge_failure,

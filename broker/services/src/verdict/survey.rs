@@ -46,6 +46,8 @@ pub(super) enum Problem {
     /// Fewer replicas are in sync than `min.insync.replicas`, or the leader's disk takes no records.
     Unwritable,
     SetAside(BrokerId),
+    /// A broker keeps so many logs that the metadata neither list nor have deleted. The text names the first.
+    UnknownLogs(BrokerId, u64, String),
     /// A running broker has replicas that are out of sync.
     Behind(BrokerId),
     /// A broker cannot verify the remote store or upload to it, for this reason.
@@ -241,6 +243,8 @@ impl Survey {
         self.point_age = reports.values().filter_map(|report| report.point_age).min();
         for (id, report) in reports {
             problems.extend(report.halt.clone().map(|why| Problem::Halted(*id, why)));
+            let (unknown, names) = &report.unknown_logs;
+            problems.extend((*unknown > 0).then(|| Problem::UnknownLogs(*id, *unknown, names.join(", "))));
             problems.extend(report.store_problem.clone().map(|why| Problem::Store(*id, why)));
             problems.extend(report.purge_failure.clone().map(|why| Problem::Purge(*id, why)));
             problems.extend(report.read_failure.clone().map(|why| Problem::RemoteRead(*id, why)));

@@ -61,6 +61,7 @@ pub struct Progress {
 #[derive(Debug, Default)]
 pub struct ObservedState {
     set_aside: RwLock<BTreeMap<BrokerId, Vec<TopicPartition>>>,
+    unknown_logs: RwLock<Vec<TopicPartition>>,
     gossip: RwLock<BTreeMap<BrokerId, GossipState>>,
     /// The last report about each operation, and the most bytes that any report has had left.
     progress: RwLock<BTreeMap<u64, (Progress, u64)>>,
@@ -79,6 +80,22 @@ impl ObservedState {
     /// Replaces the partitions of which `broker` has set committed records aside.
     pub fn note_set_aside(&self, broker: BrokerId, partitions: Vec<TopicPartition>) {
         self.set_aside.write().insert(broker, partitions);
+    }
+
+    /// The logs on this broker whose topic the metadata neither list nor have deleted.
+    #[must_use]
+    pub fn unknown_logs(&self) -> Vec<TopicPartition> {
+        self.unknown_logs.read().clone()
+    }
+
+    /// Replaces the unknown logs.
+    pub fn set_unknown_logs(&self, logs: Vec<TopicPartition>) {
+        *self.unknown_logs.write() = logs;
+    }
+
+    /// Drops the unknown logs that an operator has `removed`. The list must be sorted.
+    pub fn drop_unknown_logs(&self, removed: &[TopicPartition]) {
+        self.unknown_logs.write().retain(|log| removed.binary_search(log).is_err());
     }
 
     /// The last gossip about `broker`; `None` if gossip has never listed it.

@@ -76,6 +76,10 @@ pub struct Log {
     pub(super) registering: bool,
     /// The earliest time at which this broker may try to register again.
     pub(super) register_at: Instant,
+    /// Whether the host has asked this process not to register yet.
+    pub(super) is_held: bool,
+    /// The brokers with which this data directory has had a session, by its write-ahead log.
+    pub(super) met: Vec<BrokerId>,
     /// When this broker begins to found the cluster.
     pub(super) found_at: Option<Instant>,
     /// When this broker next reports its applied epoch to the other brokers.
@@ -128,6 +132,8 @@ impl Log {
             number: 0,
             registering: false,
             register_at: Instant::ZERO,
+            is_held: false,
+            met: Vec::new(),
             found_at: None,
             status_at: Instant::NEVER,
             full_until: Instant::ZERO,
@@ -284,7 +290,7 @@ impl Log {
         if self.is_writing_entries() || self.learn_own_cell() {
             return false;
         }
-        if !matches!(self.round.stage, Stage::Idle) {
+        if !matches!(self.round.stage, Stage::Idle) || self.may_not_decide() {
             return false;
         }
         if self.head.epoch() == 0 {

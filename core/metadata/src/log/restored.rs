@@ -68,13 +68,41 @@ impl Log {
         self.is_restored() && !self.needed().is_reached_by(self.voters().iter().filter(is_reachable))
     }
 
+    /// Names the brokers with which this data directory has had a session.
+    pub fn remember_peers(&mut self, peers: impl IntoIterator<Item = BrokerId>) {
+        self.met = peers.into_iter().collect();
+    }
+
+    /// Keeps this process from registering, or lets it register at its next step. A copy of the only acceptor needs no
+    /// other broker for that, and would begin a history of its own.
+    pub const fn hold_registration(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
+    /// Whether this broker must neither found the cluster nor register yet.
+    pub(super) fn may_not_decide(&self) -> bool {
+        (self.is_held && !self.is_registered()) || self.awaits_forgotten_brokers()
+    }
+
+    /// Whether the restored metadata list no other broker, but one that this directory has met may know more (M17).
+    #[mutation(DecideWithoutForgottenBrokers => false)]
+    fn awaits_forgotten_brokers(&self) -> bool {
+        let is_awaited = |broker: &BrokerId| !self.head.membership().has_removed_id(*broker) && !self.is_heard(*broker);
+        self.is_restored()
+            && self.head.brokers().keys().all(|broker| *broker == self.me.broker)
+            && self.met.iter().any(is_awaited)
+            && !self.has_stopped_waiting()
+    }
+
+    /// Whether `broker` has reported its epoch, and is not ahead.
+    fn is_heard(&self, broker: BrokerId) -> bool {
+        self.sessions.get(broker).and_then(|one| one.applied).is_some_and(|applied| applied <= self.head.epoch())
+    }
+
     /// Whether every registered broker has reported its epoch, and none is ahead.
     #[mutation(RestoredHearsNobody => true)]
     fn has_heard_all(&self) -> bool {
-        let is_behind = |applied: u64| applied <= self.head.epoch();
-        let is_heard =
-            |broker: &BrokerId| self.sessions.get(*broker).and_then(|one| one.applied).is_some_and(is_behind);
-        self.head.brokers().keys().filter(|broker| **broker != self.me.broker).all(is_heard)
+        self.head.brokers().keys().all(|broker| *broker == self.me.broker || self.is_heard(*broker))
     }
 
     /// Whether this broker is restored, and has waited for as long as `unclean.recovery.strategy=after:MS` asks.

@@ -169,3 +169,21 @@ fn the_hash_chain_covers_the_bytes_as_they_were_written() {
     let image = replay([&record.into_bytes()]).unwrap();
     assert_eq!((image.cluster_id(), image.epoch(), image.hash()), ("c", 1, hash));
 }
+
+#[test]
+fn a_deletion_outlasts_a_snapshot() {
+    let (mut image, _) = journal();
+    let [gone, kept] = ["a", "b.c"].map(|name| image.topic(name).unwrap().id);
+    apply(&mut image, &Entry::new(vec![Change::DeleteTopic { id: gone }])).unwrap();
+    let replayed = replay(&snapshot_records(&image).unwrap()).unwrap();
+    let never = TopicIds::new(4).draw();
+    assert_eq!([gone, kept, never].map(|id| replayed.has_deleted(id)), [true, false, false]);
+}
+
+#[test]
+fn the_entries_behind_a_lost_one_apply_and_keep_their_epochs() {
+    let (whole, records) = journal();
+    let mut image = replay(&records[..2]).unwrap();
+    assert_eq!(apply_remains(&mut image, [&records[1][..], b"garbage", &records[3][..]]), 1);
+    assert_eq!((image.epoch(), image.topic_count()), (whole.epoch(), whole.topic_count()));
+}

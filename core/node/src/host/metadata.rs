@@ -159,6 +159,9 @@ impl HostedMetadata {
         let mut effects = Vec::new();
         self.core.step(now, event, &mut effects);
         host.context().front.directory.observed().set_halt(self.core.halted());
+        if let Some(logs) = self.core.take_unknown_logs() {
+            host.context().front.directory.observed().set_unknown_logs(logs);
+        }
         for effect in effects {
             self.carry_out(now, effect, host);
         }
@@ -226,6 +229,10 @@ impl HostedMetadata {
             }
             MetadataEffect::ConfigureReplica { partition, config } => {
                 self.send_events(partition, configure(front, partition, Box::new(host.log_config(config))), host);
+            }
+            MetadataEffect::KeepReplica { partition } => {
+                tracing::error!(%partition, "the metadata have lost a topic without deleting it; its replica stops and keeps its log");
+                self.send_events(partition, [ReplicaEvent::Stop], host);
             }
             MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
             MetadataEffect::ForgetTopics(topics) => forget_offsets(&topics, host),

@@ -4,6 +4,8 @@
 //! limited time, until the other reachable brokers have the entry and any new partitions have leaders. The client can
 //! then use its change immediately, through any broker.
 
+mod found;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -24,6 +26,7 @@ use super::initial_users::PendingUsers;
 use super::leaders::AwaitingLeaders;
 use super::retiring::RetiringReplicas;
 use super::spread::AwaitingPropagation;
+use super::unknown::UnknownLogs;
 use super::{news, replicas};
 
 /// The maximum number of commands that wait to be decided; further ones are answered `REQUEST_TIMED_OUT`, which clients
@@ -72,6 +75,7 @@ pub struct MetadataCore {
     fresh: BTreeSet<TopicPartition>,
     /// Replicas and witnesses that the metadata no longer assign to this broker.
     retiring: RetiringReplicas,
+    unknown: UnknownLogs,
     /// The partition of each pending `FinishReassignment` command, by the command's ticket.
     finishing: BTreeMap<u64, TopicPartition>,
     initial_users: PendingUsers,
@@ -108,6 +112,7 @@ impl MetadataCore {
             awaited: AwaitingLeaders::default(),
             fresh: BTreeSet::new(),
             retiring: RetiringReplicas::default(),
+            unknown: UnknownLogs::default(),
             finishing: BTreeMap::new(),
             initial_users: PendingUsers::default(),
             timer: Instant::NEVER,
@@ -202,6 +207,7 @@ impl MetadataCore {
             news::log_imposed_switches(&self.image);
             let mut created = Vec::new();
             replicas::create_all(&self.image, self.broker, &mut created);
+            self.retiring.add(self.unknown.resolve(&self.image, out).into_iter());
             self.retiring.start(&self.image, self.broker, out);
             self.retiring.filter(&self.image, created, self.broker, out);
         }
@@ -254,6 +260,8 @@ impl MetadataCore {
             Some(entries) => replicas::follow(&before, &self.image, entries, self.broker, &mut changes),
             None => replicas::follow_snapshot(&before, &self.image, self.broker, &mut changes),
         }
+        let found = self.unknown.resolve(&self.image, out);
+        self.retiring.start_found(found, &self.image, self.broker, out);
         let mut allowed = Vec::new();
         self.retiring.filter(&before, changes, self.broker, &mut allowed);
         self.retiring.forget_deleted(&self.image, &mut allowed);
@@ -368,11 +376,12 @@ impl MetadataCore {
 
     fn persisted(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<MetadataEffect>) {
         let Err(error) = result else { return self.run(now, Event::Persisted { token }, out) };
-        // A full disk rejects the records before any is written, so the metadata log can continue. After any other
-        // failure, the entry may or may not be on the disk, although it was never published. Later entries must not be
-        // appended after it, so the log stops until the process restarts.
+        // A full disk or a lack of descriptors rejects the records before any is written, so the metadata log can
+        // continue. After any other failure, the entry may or may not be on the disk, although it was never published.
+        // Later entries must not be appended after it, so the log stops until the process restarts.
         tracing::error!(%error, full = error.is_full(), "metadata entries could not be made durable");
-        let event = if error.is_full() { Event::Refused { token } } else { Event::Poisoned };
+        let passes = error.is_full() || matches!(error, DiskError::NoDescriptor { .. });
+        let event = if passes { Event::Refused { token } } else { Event::Poisoned };
         self.run(now, event, out);
         if !self.serving && !self.image.cluster_id().is_empty() && !self.is_restored() {
             self.serve(out);
@@ -429,6 +438,7 @@ impl Core for MetadataCore {
     type Effect = MetadataEffect;
 
     fn step(&mut self, now: Now, event: MetadataEvent, out: &mut Vec<MetadataEffect>) {
+        let earlier = out.len();
         match event {
             MetadataEvent::Start => self.start(now, out),
             MetadataEvent::Command { from, command } => self.command(now, from, command, out),
@@ -445,8 +455,13 @@ impl Core for MetadataCore {
                 self.reached(now, FinishReassignment { topic, partition, epoch, voters }, out);
             }
             MetadataEvent::ReplicaRetired { partition, .. } => self.retired(partition, out),
+            MetadataEvent::HoldRegistration(is_held) => {
+                self.log.hold_registration(is_held);
+                self.run(now, Event::Timer, out);
+            }
             MetadataEvent::Timer => self.timer(now, out),
         }
+        self.unknown.guard(&self.image, &mut out[earlier..]);
         self.note_registration(out);
         self.propose_initial_users(now, out);
         for (to, result) in self.spread.release(now, self.log.applied_everywhere()) {

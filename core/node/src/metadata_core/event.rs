@@ -75,6 +75,8 @@ pub enum MetadataEvent {
         /// broker; the core does not read it.
         hard_state: Box<HardState>,
     },
+    /// Whether this process must wait with its registration, since it may run on a copy of a data directory.
+    HoldRegistration(bool),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
 }
@@ -157,7 +159,12 @@ pub enum MetadataEffect {
         /// True if the replica or witness should retire, false if it should stay after all.
         retire: bool,
     },
-    /// Stop a replica or a witness, and remove its data.
+    /// Stop a replica or a witness, and keep its data. The metadata lack its topic, but have not recorded a deletion.
+    KeepReplica {
+        /// The partition.
+        partition: TopicPartition,
+    },
+    /// Stop a replica or a witness, and remove its data. The deletion of its topic is recorded.
     DeleteReplica {
         /// The partition.
         partition: TopicPartition,

@@ -14,6 +14,7 @@ mod retiring;
 mod spread;
 #[cfg(test)]
 mod tests;
+mod unknown;
 
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Finds partition data at startup that does not match the replayed metadata. Such data is left when the process stops
 //! in the middle of a topic deletion or a reassignment.
 //!
-//! A deletion is recorded in the metadata first, then in the write-ahead log, and the directory is removed last. So if
-//! a topic is missing from the metadata, its state in the write-ahead log and its directories can safely be removed.
-//! Replicas that were reassigned to other brokers are removed too. The exception is a replica that may still be a Raft
-//! member, which keeps running until it has left the Raft group ([`Orphans::left_behind`]).
+//! A deletion is recorded in the metadata first, then in the write-ahead log, and the directory is removed last. The
+//! data of a topic are removed only if the metadata have that record (rule W11). Replicas that were reassigned to other
+//! brokers are removed if the write-ahead log has recorded that. One that may still be a Raft member keeps running until
+//! it has left the Raft group ([`Orphans::left_behind`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,6 +15,7 @@ use millrace_storage::wal;
 use millrace_types::TopicPartition;
 
 use super::replicas::part;
+use super::unknown::{UnknownLog, is_deleted};
 
 /// The data on the disk that does not match the metadata.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub struct Orphans {
     former: Vec<TopicPartition>,
     /// Partitions whose local replica or witness is no longer assigned to this broker, but may still be a Raft member.
     left: Vec<(TopicPartition, ReplicaKind)>,
+    /// Partitions that the metadata neither list nor have deleted.
+    pub(super) unknown: BTreeMap<TopicPartition, UnknownLog>,
 }
 
 impl Orphans {
@@ -45,11 +48,7 @@ impl Orphans {
         directories: &BTreeSet<TopicPartition>,
         me: ReplicaKey,
     ) -> Self {
-        if image.cluster_id().is_empty() {
-            // The metadata journal is empty, so a missing topic does not prove that the topic was deleted.
-            return Self::default();
-        }
-        let is_orphan = |partition: &TopicPartition| image.topic_by_id(partition.topic).is_none();
+        let is_orphan = |partition: &TopicPartition| is_deleted(image, partition.topic);
         let mut orphans = Self {
             remembered: remembered.keys().copied().filter(is_orphan).collect(),
             directories: directories.iter().copied().filter(is_orphan).collect(),
@@ -58,9 +57,24 @@ impl Orphans {
         let known: BTreeSet<TopicPartition> = remembered.keys().chain(directories).copied().collect();
         for partition in known.into_iter().filter(|partition| !is_orphan(partition)) {
             let hard_state = remembered.get(&partition).cloned().unwrap_or_default();
-            orphans.check_partition(partition, hard_state, directories.contains(&partition), image, me);
+            let has_directory = directories.contains(&partition);
+            if image.lists(partition) {
+                orphans.check_partition(partition, hard_state, has_directory, image, me);
+            } else {
+                orphans.keep_unknown(partition, &hard_state, has_directory, me);
+            }
         }
         orphans
+    }
+
+    /// Keeps a partition that the metadata lack. A replica may start on it later, so a log that the write-ahead log has
+    /// given up must go now.
+    fn keep_unknown(&mut self, partition: TopicPartition, hard_state: &HardState, has_directory: bool, me: ReplicaKey) {
+        let is_witness = hard_state.part(me, has_directory, None) == Some(ReplicaKind::Witness);
+        let is_former = has_directory && (is_witness || hard_state.is_retired(me));
+        self.former.extend(is_former.then_some(partition));
+        let has_directory = has_directory && !is_former;
+        self.unknown.insert(partition, UnknownLog { kind: hard_state.part(me, has_directory, None), has_directory });
     }
 
     /// Compares the data of one partition with the image.
@@ -80,7 +94,9 @@ impl Orphans {
             self.former.push(partition);
         }
         // A leader must check such a log before it is removed (rule R23). Retirement erases the epochs.
-        let has_log = is_here == Some(ReplicaKind::Replica) && has_directory && !hard_state.epochs.is_empty();
+        // Without a configuration, nothing has recorded that the replica was removed.
+        let is_unchecked = !hard_state.epochs.is_empty() || hard_state.configuration.is_none();
+        let has_log = is_here == Some(ReplicaKind::Replica) && has_directory && is_unchecked;
         match is_here {
             None => {}
             Some(is_here) if Some(is_here) == named => {}

@@ -11,6 +11,7 @@ use millrace_replica::{ReplicaKind, TargetVoters, log_config};
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use super::event::MetadataEffect;
+use super::unknown::is_deleted;
 
 /// Starts every replica and every witness of `broker`.
 pub(super) fn create_all(image: &Image, broker: BrokerId, out: &mut Vec<MetadataEffect>) {
@@ -107,7 +108,7 @@ pub(super) fn created(before: &Image, after: &Image, entries: &[Entry]) -> Vec<T
 pub(super) fn deleted(before: &Image, after: &Image, entries: Option<&[Entry]>) -> BTreeSet<Arc<str>> {
     let name = |topic: &Arc<Topic>| Arc::clone(&topic.name);
     let Some(entries) = entries else {
-        return before.topics().filter(|topic| after.topic_by_id(topic.id).is_none()).map(name).collect();
+        return before.topics().filter(|topic| is_deleted(after, topic.id)).map(name).collect();
     };
     let changes = entries.iter().flat_map(|entry| &entry.changes);
     let ids = changes.filter_map(|change| if let Change::DeleteTopic { id } = change { Some(*id) } else { None });

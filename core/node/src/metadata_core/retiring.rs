@@ -84,6 +84,23 @@ impl RetiringReplicas {
         }
     }
 
+    /// Starts those of the `found` replicas and witnesses that `image` does not assign to `broker`, so that they retire.
+    pub(super) fn start_found(
+        &mut self,
+        found: Vec<(TopicPartition, ReplicaKind)>,
+        image: &Image,
+        broker: BrokerId,
+        out: &mut Vec<MetadataEffect>,
+    ) {
+        for (partition, part) in found {
+            if replicas::part(image, partition, broker) != Some(part) {
+                self.parts.insert(partition, part);
+                replicas::create_one(image, partition, part, out);
+                out.push(MetadataEffect::RetireReplica { partition, retire: true });
+            }
+        }
+    }
+
     /// Copies `changes` to `out`, but leaves out the creation of a replica or witness while an old one of the same
     /// partition is still retiring on this broker.
     ///

@@ -131,6 +131,7 @@ impl Host {
                 assert!(self.replicas.remove(&partition), "deleted a replica that does not exist");
                 self.starting.remove(&partition);
             }
+            MetadataEffect::KeepReplica { .. } => panic!("every deletion is recorded"),
             MetadataEffect::ForgetTopics(_) => self.order.push("forget"),
             MetadataEffect::ConfigureReplica { partition, config } => {
                 assert!(self.replicas.contains(&partition), "configured a replica that does not exist");

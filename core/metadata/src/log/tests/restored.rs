@@ -4,8 +4,9 @@ use millrace_types::BrokerId;
 
 use super::create;
 use super::fleet::{Fleet, broker};
-use crate::log::{HaltReason, Members};
+use crate::log::{Event, HaltReason, Log, LogOptions, Members, Settings};
 use crate::mutation::{Mutation, with_broken};
+use crate::{Broker, LocalState, Replay};
 
 fn start(fleet: &mut Fleet, ids: &[i32]) {
     for id in ids {
@@ -75,4 +76,32 @@ fn a_restored_broker_with_entries_of_its_own_stops_alone_until_it_gets_the_journ
     start(&mut fleet, &[1]);
     fleet.pass(12);
     assert!(is_whole(&fleet));
+}
+
+/// Starts broker 1 on an empty journal, as a founder.
+fn founder(incarnation: u64, prepare: impl FnOnce(&mut Log)) -> Log {
+    let (broker, members) = (Broker { incarnation, ..broker(1) }, Members::alone(BrokerId(1)));
+    let options = LogOptions { cluster_id: "c".to_owned(), broker, members, settings: Settings::default(), seed: 7 };
+    let mut log = Log::new(options, Replay::new(LocalState::default()).restore().unwrap());
+    prepare(&mut log);
+    log.step(millrace_types::Instant::ZERO, Event::Start, &mut Vec::new());
+    log
+}
+
+#[test]
+fn a_founder_that_has_lost_its_journal_waits_for_the_brokers_that_it_has_met() {
+    let restored = 1 << millrace_types::START_BITS;
+    let waits = || founder(restored, |log| log.remember_peers([BrokerId(2)])).head.epoch() == 0;
+    assert!(waits() && founder(restored, |_| ()).head.epoch() == 1);
+    assert!(!with_broken(Some(Mutation::DecideWithoutForgottenBrokers), waits));
+    println!("noticed DecideWithoutForgottenBrokers: log/tests/restored.rs");
+}
+
+#[test]
+fn a_process_that_is_held_decides_nothing_until_it_is_released() {
+    let mut log = founder(1, |log| log.hold_registration(true));
+    assert_eq!(log.head.epoch(), 0);
+    log.hold_registration(false);
+    log.step(millrace_types::Instant::ZERO, Event::Timer, &mut Vec::new());
+    assert_eq!(log.head.epoch(), 1);
 }

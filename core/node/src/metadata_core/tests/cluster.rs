@@ -172,7 +172,7 @@ impl Cluster {
                 MetadataEffect::ForgetTopics(topics) => {
                     node.forgotten.extend(topics.iter().map(|name| name.to_string()));
                 }
-                MetadataEffect::ConfigureReplica { .. } => {}
+                MetadataEffect::ConfigureReplica { .. } | MetadataEffect::KeepReplica { .. } => {}
                 MetadataEffect::Answer { to, result } => node.answers.push((to.token, result)),
                 MetadataEffect::Timer(at) => node.timer = at,
             }

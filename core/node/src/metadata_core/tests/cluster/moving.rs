@@ -199,6 +199,7 @@ fn the_log_of_a_removed_replica_is_kept_at_the_start_until_it_has_retired() {
     let find = |state| Orphans::find(image, &[(partition, state)].into(), &[partition].into(), me);
     assert_eq!(find(removed.retired()).retired().len(), 1);
     assert_eq!(find(removed).left_behind(), [(partition, ReplicaKind::Replica)]);
+    assert_eq!(find(HardState::default()).left_behind(), [(partition, ReplicaKind::Replica)], "no removal is recorded");
 }
 
 #[test]
@@ -226,7 +227,7 @@ fn a_replica_found_at_the_start_runs_until_it_can_retire() {
     cluster.stored = vec![gone];
     cluster.start(1, 2, journal);
     cluster.pass(1_200);
-    assert_eq!(cluster.stored, [], "the data of a deleted topic go");
+    assert_eq!(cluster.stored, [gone], "no deletion of that topic is recorded");
     assert_eq!(cluster.nodes[&1].replicas.keys().collect::<Vec<_>>(), [&partition]);
     assert_eq!(cluster.nodes[&1].retiring, [(partition, true)]);
     remove_retired(&mut cluster, 1, partition);

@@ -1,0 +1,269 @@
+//! Compares the two journals with each other and with the logs, and decides what their damage costs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::{EntryError, Image, LocalState, Replay, ReplayError, apply_remains, snapshot_records};
+use millrace_mutation::mutation;
+use millrace_storage::restored::{self, Evidence};
+use millrace_storage::wal::{SalvagedWal, WalError};
+use millrace_storage::{
+    DataDir, DiskError, JournalError, JournalOptions, JournalRemains, PartitionFacts, list_logs, metadata_remains,
+};
+use millrace_types::{Incarnation, TopicPartition, generation_of};
+use thiserror::Error;
+
+/// Why the journals cannot be judged or salvaged: the disk fails or is full, or a later release has written them.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum SalvageError {
+    /// The write-ahead log cannot be read or replaced.
+    #[error("the write-ahead log: {0}")]
+    Wal(#[from] WalError),
+    /// The metadata journal cannot be read or replaced.
+    #[error("the metadata journal: {0}")]
+    Journal(#[from] JournalError),
+    /// Intact records of the metadata journal cannot be replayed.
+    #[error("the metadata journal: {0}")]
+    Replay(#[from] ReplayError),
+    /// The salvaged metadata cannot be encoded.
+    #[error("the metadata journal: {0}")]
+    Entry(#[from] EntryError),
+    /// Another file cannot be read or written.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
+}
+
+/// A journal that cannot be opened as it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JournalDamage {
+    /// Its file, relative to the data directory.
+    pub file: PathBuf,
+    /// What is wrong with it.
+    pub what: String,
+    /// Whether all its records can still be read, so that the salvage loses nothing.
+    pub is_lossless: bool,
+}
+
+impl fmt::Display for JournalDamage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.file.display(), self.what)
+    }
+}
+
+/// The state of the two journals of a stopped broker.
+#[derive(Debug)]
+pub struct Judgement {
+    wal: JournalRemains,
+    metadata: JournalRemains,
+    /// `None` if the notes of their ends have shown both journals to be intact.
+    left: Option<Left>,
+}
+
+/// The state that the intact records give.
+#[derive(Debug)]
+struct Left {
+    wal: SalvagedWal,
+    /// The metadata after the salvage.
+    image: Image,
+    /// Whether `image` has entries from behind a lost one.
+    is_merged: bool,
+    logs: BTreeSet<TopicPartition>,
+    has_others: bool,
+}
+
+/// Reads both journals of `dir`, and changes nothing. It must run before either is opened.
+///
+/// `config` gives the defaults of topics. `lists_others` tells whether a cluster file lists other brokers, and matters
+/// only if no metadata are left.
+///
+/// # Errors
+/// [`SalvageError`].
+pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result<Judgement, SalvageError> {
+    let mut wal = dir.wal_remains().map_err(WalError::from)?;
+    let mut metadata = metadata_remains(&**dir.disk(), dir.identity().directory_id)?;
+    if [&wal, &metadata].iter().all(|journal| journal.fault.is_none() && journal.is_noted) {
+        return Ok(Judgement { wal, metadata, left: None });
+    }
+    let mut replay = Replay::new(LocalState { config: config.clone(), ..LocalState::default() });
+    metadata.records.iter().try_for_each(|record| replay.feed(record))?;
+    let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
+    let mut left = Left { wal: SalvagedWal::of(&wal)?, image, is_merged: false, logs, has_others: false };
+    if !wal.is_noted
+        && let Some(why) = left.against_wal(dir, wal.exists)?
+    {
+        wal.condemn(why);
+    }
+    if !metadata.is_noted
+        && let Some(why) = left.against_metadata(metadata.exists)
+    {
+        metadata.condemn(why);
+    }
+    // An interrupted salvage may have replaced the metadata already.
+    let has_all_metadata = metadata.is_whole && dir.restored()? != Some(Evidence::DamagedJournal);
+    left.has_others = left.finds_others(dir, has_all_metadata, lists_others);
+    if !left.has_others {
+        left.is_merged = apply_remains(&mut left.image, metadata.later.iter().map(|record| &**record)) > 0;
+    }
+    Ok(Judgement { wal, metadata, left: Some(left) })
+}
+
+impl Left {
+    /// The incarnation with which the metadata have registered this directory; 0 for none.
+    fn registered(&self, dir: &DataDir) -> Incarnation {
+        let own = self.image.brokers().values().find(|broker| broker.directory == dir.identity().directory_id);
+        own.map_or(0, |own| own.incarnation)
+    }
+
+    /// Looks in the other files for a sign that a write-ahead log without a note is stale. Releases up to 0.1.3 keep
+    /// no notes.
+    fn against_wal(&self, dir: &DataDir, exists: bool) -> Result<Option<&'static str>, DiskError> {
+        if !exists {
+            return Ok((!dir.is_fresh()).then_some("the journal is missing"));
+        }
+        if self.registered(dir) > self.wal.incarnation() {
+            return Ok(Some("the metadata have registered a start that the journal lacks"));
+        }
+        for partition in &self.logs {
+            // The log of a restored topic is filled before it gets a state.
+            let topic = self.image.topic_by_id(partition.topic);
+            let (is_seeded, state) =
+                (topic.is_none_or(|topic| topic.first_generation > 0), self.wal.partition(*partition));
+            let known = state.map_or(0, |state| state.epoch);
+            // No checksum covers the epoch of a batch, so one of another generation is taken for corrupt.
+            let is_later = |epoch| epoch > known && generation_of(epoch) == generation_of(known);
+            if (known > 0 || !is_seeded) && dir.last_epoch(*partition)?.is_some_and(is_later) {
+                return Ok(Some("a log has records of a leader epoch that the journal lacks"));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Like [`Left::against_wal`], for the metadata journal.
+    fn against_metadata(&self, exists: bool) -> Option<&'static str> {
+        let has_run = self.wal.partitions().next().is_some() || !self.logs.is_empty() || !self.wal.peers().is_empty();
+        // A deletion drops the state before the files, so a log without one may be the rest of a deleted topic.
+        let is_live = |log: &TopicPartition| self.wal.partition(*log).is_some_and(|state| !state.epochs.is_empty());
+        if !exists {
+            return has_run.then_some("the journal is missing");
+        }
+        self.unknown().any(|log| is_live(&log)).then_some("there are logs of topics that the journal lacks")
+    }
+
+    fn unknown(&self) -> impl Iterator<Item = TopicPartition> {
+        self.logs.iter().copied().filter(|log| !self.image.lists(*log) && !self.image.has_deleted(log.topic))
+    }
+
+    /// Whether other brokers have what this one has lost.
+    fn finds_others(&self, dir: &DataDir, has_all_metadata: bool, lists_others: bool) -> bool {
+        let (image, identity) = (&self.image, dir.identity());
+        let registered = image.brokers().values().map(|broker| broker.directory);
+        let mut named = registered.chain(image.acceptors().iter().map(|acceptor| acceptor.directory));
+        let has_met = self.wal.peers().into_iter().any(|peer| !image.membership().has_removed_id(peer));
+        let has_joined = identity.joined.as_ref().is_some_and(|joined| joined.founders.is_empty());
+        named.any(|other| other != identity.directory_id)
+            || (!has_all_metadata && has_met)
+            || (image.epoch() == 0 && (lists_others || has_joined))
+    }
+
+    fn facts(&self, partition: TopicPartition) -> Option<PartitionFacts> {
+        let topic = self.image.topic_by_id(partition.topic)?;
+        Some(PartitionFacts {
+            is_compacted: topic.settings.compact,
+            folder: topic.tiering.folder.as_ref().map(|folder| folder.id),
+            is_alone: topic.assignment(partition.partition)?.involved().count() == 1,
+        })
+    }
+}
+
+impl Judgement {
+    /// The journals that need [`Judgement::salvage`] before they can be opened; none if both are intact.
+    #[must_use]
+    pub fn damages(&self) -> Vec<JournalDamage> {
+        let damage = |journal: &JournalRemains| {
+            let (file, what) = (journal.file.clone(), journal.fault.clone()?);
+            Some(JournalDamage { file, what, is_lossless: journal.is_whole })
+        };
+        [&self.wal, &self.metadata].into_iter().filter_map(damage).collect()
+    }
+
+    /// Whether a salvage would give up something that no other broker has. A start refuses that.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        !self.is_lossless() && !self.has_others()
+    }
+
+    const fn is_lossless(&self) -> bool {
+        self.wal.is_whole && self.metadata.is_whole
+    }
+
+    fn has_others(&self) -> bool {
+        self.left.as_ref().is_some_and(|left| left.has_others)
+    }
+
+    /// Describes what a salvage would lose, in sentences for an operator. There are none unless it
+    /// [needs one](Judgement::needs_operator).
+    #[must_use]
+    pub fn losses(&self) -> Vec<String> {
+        let Some(left) = self.left.as_ref().filter(|_| self.needs_operator()) else { return Vec::new() };
+        let mut losses = Vec::new();
+        if !self.wal.is_whole {
+            losses.push(
+                "The write-ahead log is rebuilt from the segments, which keep all their records. Records that were \
+                 deleted last may return, and a partition without a segment may begin at an earlier offset."
+                    .to_owned(),
+            );
+        }
+        if !self.metadata.is_whole {
+            losses.push(format!(
+                "The metadata keep {} topics, at epoch {}. The changes in the lost records are undone: topics, settings, \
+                 users and ACLs. An earlier retention or cleanup policy applies again, and may delete records.",
+                left.image.topic_count(),
+                left.image.epoch()
+            ));
+            let unknown = |log| format!("The log topics/{log} stays on the disk, but no topic has it any more.");
+            losses.extend(left.unknown().map(unknown));
+        }
+        losses
+    }
+
+    /// Replaces the damaged journals of `dir` by what is left of them, and returns the copies of the originals in
+    /// `set-aside/`. No segment is removed or truncated. After a loss, the next start counts as restored.
+    ///
+    /// # Errors
+    /// The disk fails or is full. After that or after a crash, [`judge`] finds what is still to do.
+    pub fn salvage(&self, dir: &DataDir, options: &JournalOptions) -> Result<Vec<PathBuf>, SalvageError> {
+        let Some(left) = &self.left else { return Ok(Vec::new()) };
+        if !self.is_lossless() {
+            mark(dir, if left.has_others { Evidence::DamagedJournal } else { Evidence::Declared })?;
+        }
+        let mut copies = Vec::new();
+        // The metadata go first, since a rebuilt write-ahead log would count as evidence against them.
+        if self.metadata.fault.is_some() {
+            let records = if left.is_merged {
+                snapshot_records(&left.image)?.into_iter().map(Bytes::from).collect()
+            } else {
+                self.metadata.records.clone()
+            };
+            copies.extend(dir.replace_journal(&self.metadata, &records, options)?);
+        }
+        if self.wal.fault.is_some() {
+            let records = if self.wal.is_whole {
+                self.wal.records.clone()
+            } else {
+                dir.rebuild_wal(&left.wal, left.registered(dir), &|partition| left.facts(partition))?
+            };
+            copies.extend(dir.replace_journal(&self.wal, &records, options).map_err(WalError::from)?);
+        }
+        Ok(copies)
+    }
+}
+
+/// Marks the directory as restored. That must be durable before a journal looks intact again.
+#[mutation(SalvageAsIntact => Ok(()))]
+fn mark(dir: &DataDir, evidence: Evidence) -> Result<(), DiskError> {
+    restored::mark(&**dir.disk(), evidence)
+}

@@ -1,0 +1,186 @@
+//! Damages each journal in each way, with and without the notes of their ends.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use millrace_metadata::config::BrokerConfig;
+use millrace_metadata::{
+    Assignment, Broker, BrokerRole, Change, Entry, Image, LocalState, Replay, TopicRecord, apply, entry_record,
+};
+use millrace_protocol::{BatchBuilder, Codec};
+use millrace_raft::ReplicaKey;
+use millrace_storage::wal::Record;
+use millrace_storage::{
+    DataDir, Disk, FaultPlan, JOURNAL_ENDS, JournalOptions, Log, LogConfig, NewIdentity, RecoveryInput, SimDisk,
+    partition_dir,
+};
+use millrace_types::{BrokerId, DirectoryId, Now, TopicId, TopicPartition, restoration_of};
+
+use super::{Judgement, judge};
+use crate::metadata_core::Orphans;
+use crate::mutation::{Mutation, assert_noticed};
+
+const BLOCK: u64 = 4_096;
+const TOPICS: u128 = 80;
+/// The only partition with a log. It belongs to the topic that was created last.
+const LOG: TopicPartition = TopicPartition::new(TopicId(uuid::Uuid::from_u128(TOPICS)), 0);
+const ME: ReplicaKey = ReplicaKey { broker: BrokerId(1), directory: DirectoryId::from_u128(1) };
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Damage {
+    Bit,
+    FirstBlock,
+    MiddleBlock,
+    LastBlock,
+    Truncation,
+    Removal,
+}
+
+fn options() -> JournalOptions {
+    JournalOptions { room: 128 << 10, reserve: 4 << 10, ..JournalOptions::default() }
+}
+
+fn open(disk: &SimDisk) -> DataDir {
+    let new = NewIdentity { directory_id: ME.directory, cluster_id: "c".to_owned() };
+    DataDir::open_on(Arc::new(disk.clone()), new, "boot".to_owned()).unwrap()
+}
+
+fn judged(dir: &DataDir) -> Judgement {
+    judge(dir, &BrokerConfig::default(), false).unwrap()
+}
+
+fn registration(id: i32) -> Change {
+    Change::RegisterBroker(Broker {
+        id: BrokerId(id),
+        rack: None,
+        endpoints: Vec::new(),
+        directory: DirectoryId::from_u128(id.unsigned_abs().into()),
+        incarnation: 1,
+        role: BrokerRole::Data,
+        peer: None,
+        feature_level: 0,
+        policy: [].into(),
+    })
+}
+
+fn creation(number: u128) -> Change {
+    let (id, partitions) = (TopicId(uuid::Uuid::from_u128(number)), vec![Assignment::new(vec![ME.broker])]);
+    Change::CreateTopic(TopicRecord { id, name: format!("t{number}"), partitions, overrides: BTreeMap::new() })
+}
+
+/// Returns the disk of a broker that was killed. Its log has one record in each of the epochs 1 and 2.
+fn stopped(brokers: i32) -> SimDisk {
+    let disk = SimDisk::new(1, FaultPlan::default());
+    let dir = open(&disk);
+    let (mut wal, (mut journal, ..)) = (dir.open_wal(options(), 1, 0).unwrap(), dir.open_metadata(options()).unwrap());
+    let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 0 };
+    let mut image = Image::new(LocalState::default());
+    for change in [genesis].into_iter().chain((1..=brokers).map(registration)).chain((1..=TOPICS).map(creation)) {
+        let entry = Entry::new(vec![change]);
+        apply(&mut image, &entry).unwrap();
+        journal.append(&[&entry_record(&entry, &image).unwrap()]).unwrap();
+        journal.flush().unwrap();
+    }
+    let mut segment = Vec::new();
+    for (epoch, start) in [(1, 0_i64), (2, 1)] {
+        let mut batch = BatchBuilder::new(5, Codec::None).push(None, Some(b"value")).build().unwrap().to_vec();
+        batch[..8].copy_from_slice(&start.to_be_bytes());
+        batch[12..16].copy_from_slice(&i32::to_be_bytes(epoch));
+        segment.extend(batch);
+        for _ in 0..100 {
+            wal.write(&[Record::Flushed { tp: LOG, upto: start }]).unwrap();
+            wal.flush().unwrap();
+        }
+        wal.write(&[Record::Vote { tp: LOG, epoch, voted_for: None }, Record::Epoch { tp: LOG, epoch, start }])
+            .unwrap();
+        wal.flush().unwrap();
+    }
+    disk.create_dir(&partition_dir(LOG)).unwrap();
+    let file = disk.create(&partition_dir(LOG).join("00000000000000000000.log"), BLOCK, BLOCK).unwrap();
+    file.write_at(0, &[&segment]).unwrap();
+    disk
+}
+
+fn damage(disk: &SimDisk, name: &str, how: Damage) {
+    let path = PathBuf::from(format!("{name}/{name}-00000000000000000001.journal"));
+    let file = disk.open(&path, 0).unwrap();
+    let used = file.copy(0..file.len()).unwrap().iter().rposition(|byte| *byte != 0).unwrap() as u64;
+    // The last frame is a mark, which may have a block of its own.
+    let block = |at: u64| at / BLOCK * BLOCK..(at / BLOCK + 1) * BLOCK;
+    match how {
+        Damage::Bit => disk.flip_bit(&path, BLOCK + 40, 2),
+        Damage::FirstBlock => file.zero(block(0)),
+        Damage::MiddleBlock => file.zero(block(used / 2)),
+        Damage::LastBlock => file.zero(block(used - 40).start..used + 1),
+        Damage::Truncation => file.truncate(used * 3 / 4),
+        Damage::Removal => disk.remove_dir_all(Path::new(name)),
+    }
+    .unwrap();
+}
+
+fn salvage_keeps_the_log(brokers: i32, name: &str, how: Damage, is_noted: bool) {
+    let (disk, case) = (stopped(brokers), format!("{brokers} brokers, {name}, {how:?}, noted: {is_noted}"));
+    if !is_noted {
+        disk.remove_file(Path::new(JOURNAL_ENDS)).unwrap();
+    }
+    assert_eq!(judged(&open(&disk)).damages(), [], "{case}");
+    damage(&disk, name, how);
+    let dir = open(&disk);
+    let (judgement, is_lossless) = (judged(&dir), matches!(how, Damage::Bit | Damage::FirstBlock));
+    let found: Vec<_> = judgement.damages().iter().map(|it| (it.file.starts_with(name), it.is_lossless)).collect();
+    assert_eq!(found, [(true, is_lossless)], "{case}");
+    // Nothing else in this directory names the other brokers.
+    let is_alone = brokers == 1 || (name, how) == ("metadata", Damage::Removal);
+    assert_eq!(judgement.needs_operator(), is_alone && !is_lossless, "{case}");
+    assert_eq!(judgement.losses().is_empty(), !judgement.needs_operator(), "{case}");
+    assert_eq!(judgement.salvage(&dir, &options()).unwrap().len(), usize::from(how != Damage::Removal), "{case}");
+    for _start in 0..2 {
+        assert_eq!(judged(&dir).damages(), [], "{case}");
+        let (wal, (_, records, _)) = (dir.open_wal(options(), 2, 9).unwrap(), dir.open_metadata(options()).unwrap());
+        assert_eq!(restoration_of(wal.starts().current.incarnation) == 0, is_lossless, "{case}");
+        let mut replay = Replay::new(LocalState::default());
+        records.iter().for_each(|record| replay.feed(record).unwrap());
+        let remembered = wal.partitions().map(|(partition, state)| (partition, state.into())).collect();
+        let orphans = Orphans::find(&replay.finish().unwrap(), &remembered, &[LOG].into(), ME);
+        assert!(orphans.deleted().is_empty() && orphans.records().is_empty(), "{case}");
+        let known = RecoveryInput::from_state(wal.partition(LOG).unwrap(), true);
+        let (log, recovery) =
+            Log::open(dir.disk(), &partition_dir(LOG), LOG, LogConfig::default(), &known, Now::default()).unwrap();
+        assert_eq!((log.log_end(), recovery.corruption.is_none()), (2, true), "{case}");
+    }
+}
+
+#[test]
+fn every_damage_is_noticed_and_costs_no_record() {
+    use Damage::{Bit, FirstBlock, LastBlock, MiddleBlock, Removal, Truncation};
+    for how in [Bit, FirstBlock, MiddleBlock, LastBlock, Truncation, Removal] {
+        for (brokers, is_noted) in [(1, true), (1, false), (3, true), (3, false)] {
+            ["qstate", "metadata"].into_iter().for_each(|name| salvage_keeps_the_log(brokers, name, how, is_noted));
+        }
+    }
+}
+
+#[test]
+fn a_broken_rule_of_damaged_journals_is_noticed() {
+    let lost_topics: fn() = || salvage_keeps_the_log(3, "metadata", Damage::LastBlock, true);
+    let broken = [(Mutation::SalvageAsIntact, lost_topics), (Mutation::DeleteUnknownTopic, lost_topics)];
+    assert_noticed("a_broken_rule_of_damaged_journals_is_noticed", &broken);
+}
+
+#[test]
+fn a_power_loss_during_a_salvage_never_leaves_a_journal_that_passes_for_intact() {
+    for changes in 0..80 {
+        let disk = stopped(3);
+        ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::LastBlock));
+        disk.write_back_all();
+        let dir = open(&disk);
+        disk.set_power_off_after(Some(changes));
+        let _interrupted = judged(&dir).salvage(&dir, &options());
+        let dir = open(&disk.crash(millrace_storage::CrashKind::Power));
+        judged(&dir).salvage(&dir, &options()).unwrap();
+        let wal = dir.open_wal(options(), 2, 9).unwrap();
+        assert!(restoration_of(wal.starts().current.incarnation) > 0, "after {changes} changes");
+        assert_eq!(wal.partition(LOG).unwrap().epochs, [(1, 0), (2, 1)], "after {changes} changes");
+    }
+}

@@ -1,0 +1,103 @@
+//! The write-ahead log and the metadata journal as files of a data directory: opens them with the notes of their ends,
+//! and replaces them if they are damaged (rule W10).
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use millrace_types::{DirectoryId, Incarnation, LeaderEpoch, TopicPartition};
+
+use super::DataDir;
+use super::names::{METADATA_DIR, WAL_DIR, list_logs};
+use super::rebuilt::{self, PartitionFacts};
+use super::set_aside::SET_ASIDE_DIR;
+use crate::disk::{Disk, DiskError};
+use crate::journal::{Journal, JournalError, JournalOptions, JournalRemains, JournalReport, NotePlace};
+use crate::shared_journal::{SharedJournal, SharedJournalOptions};
+use crate::wal::{self, SalvagedWal, WalError};
+
+const METADATA: &str = "metadata";
+
+/// Votes and truncations wait for the write-ahead log, so its note costs no flush.
+pub(super) const fn wal_note(directory: DirectoryId) -> NotePlace {
+    NotePlace { sector: 0, directory, flushes: false }
+}
+
+const fn metadata_note(directory: DirectoryId) -> NotePlace {
+    NotePlace { sector: 1, directory, flushes: true }
+}
+
+/// Reads what is left of the metadata journal of the data directory `directory` on `disk`. Changes nothing.
+///
+/// # Errors
+/// The disk fails, or a later version has written the journal.
+pub fn metadata_remains(disk: &dyn Disk, directory: DirectoryId) -> Result<JournalRemains, JournalError> {
+    JournalRemains::read(disk, Path::new(METADATA_DIR), METADATA, metadata_note(directory))
+}
+
+impl DataDir {
+    /// Opens the metadata journal, and returns it with its records.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_metadata(&self, options: JournalOptions) -> Result<(Journal, Vec<Bytes>, JournalReport), JournalError> {
+        let (disk, dir) = (self.disk(), Path::new(METADATA_DIR));
+        disk.create_dir(dir)?;
+        disk.sync_dir(Path::new(""))?;
+        let (mut journal, records, report) = Journal::open(disk, dir, METADATA, options)?;
+        journal.note_ends(metadata_note(self.identity().directory_id));
+        Ok((journal, records, report))
+    }
+
+    /// Reads what is left of the write-ahead log. Changes nothing.
+    ///
+    /// # Errors
+    /// The disk fails, or a later version has written the log.
+    pub fn wal_remains(&self) -> Result<JournalRemains, JournalError> {
+        JournalRemains::read(&**self.disk(), Path::new(WAL_DIR), wal::NAME, wal_note(self.identity().directory_id))
+    }
+
+    /// Returns the leader epoch of the last batch in the active segment of a log, if that has any.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn last_epoch(&self, tp: TopicPartition) -> Result<Option<LeaderEpoch>, DiskError> {
+        rebuilt::last_epoch(&**self.disk(), tp)
+    }
+
+    /// Returns the records of a write-ahead log that has what is left in `wal`, and agrees with the segments. Its next
+    /// start is above `incarnation`. This replays the shared journal, and flushes all segments.
+    ///
+    /// # Errors
+    /// The disk fails, or a file of the shared journal cannot be read.
+    pub fn rebuild_wal(
+        &self,
+        wal: &SalvagedWal,
+        incarnation: Incarnation,
+        facts: &dyn Fn(TopicPartition) -> Option<PartitionFacts>,
+    ) -> Result<Vec<Bytes>, WalError> {
+        let (disk, me) = (self.disk(), self.identity().directory_id);
+        SharedJournal::open(disk, SharedJournalOptions::default(), 0)?;
+        let all: BTreeSet<TopicPartition> = wal.partitions().chain(list_logs(&**disk)?).collect();
+        let mut records = Vec::new();
+        for tp in all {
+            records.extend(rebuilt::rebuild(disk, me, tp, wal, facts(tp))?);
+        }
+        super::names::sync_removals(&**disk)?;
+        wal.encode(me, incarnation, records)
+    }
+
+    /// Copies the files of a journal to `set-aside/`, and durably replaces it by `records`. Returns the copies.
+    ///
+    /// # Errors
+    /// The disk fails or is full. The journal is then the old or the new one.
+    pub fn replace_journal(
+        &self,
+        remains: &JournalRemains,
+        records: &[Bytes],
+        options: &JournalOptions,
+    ) -> Result<Vec<PathBuf>, JournalError> {
+        let aside = Path::new(SET_ASIDE_DIR).join(remains.file.parent().unwrap_or_else(|| Path::new("")));
+        remains.replace(&**self.disk(), &aside, records, options)
+    }
+}

@@ -1,0 +1,177 @@
+//! Rebuilds a partition's state from its segments, after the write-ahead log has lost records (rule W10).
+//!
+//! A recovery truncates the batches that contradict the write-ahead log, and finishes the truncations that it names.
+//! With an outdated state it would destroy intact records. So the new state describes exactly the files.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use millrace_mutation::mutation;
+use millrace_types::{DirectoryId, FolderId, LeaderEpoch, Offset, SKIPPED_EPOCHS, Tiered, TopicPartition};
+
+use super::names::partition_dir;
+use crate::disk::{Disk, DiskError, FileRef, ReadAhead, read_around_errors};
+use crate::recovery::{RecoveryInput, salvage};
+use crate::segment::{FileKind, FileWalk, Walk, file_name, index_file_head, parse_file_name};
+use crate::wal::{CompactionState, HardState, Record, SalvagedWal, TierState, Voter, VoterRole};
+
+/// What the metadata say about a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartitionFacts {
+    /// Whether its topic is compacted.
+    pub is_compacted: bool,
+    /// The folder of its topic in the store, if it is tiered.
+    pub folder: Option<FolderId>,
+    /// Whether it has no other voter.
+    pub is_alone: bool,
+}
+
+/// The contents of a log's segments.
+#[derive(Debug, Default)]
+struct Segments {
+    first: Offset,
+    /// The offset after the last intact batch. Bad bytes below it count as corruption, so that nothing is truncated.
+    end: Offset,
+    /// Compaction has relied on no record from this offset on.
+    untouched: Offset,
+    epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+fn bases(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, DiskError> {
+    let entries = match disk.list(dir) {
+        Err(error) if error.is_not_found() => Vec::new(),
+        entries => entries?,
+    };
+    let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
+    Ok(names.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect())
+}
+
+fn open(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<FileRef, DiskError> {
+    disk.open(&dir.join(file_name(base, FileKind::Log)), 0)
+}
+
+/// Returns the leader epoch of the last batch in the last segment of a log, if that has any.
+pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition) -> Result<Option<LeaderEpoch>, DiskError> {
+    let dir = partition_dir(tp);
+    let Some(mut next) = bases(disk, &dir)?.pop() else { return Ok(None) };
+    let file = open(disk, &dir, next)?;
+    let bytes = file.read(0, usize::try_from(file.len()).unwrap_or(usize::MAX))?;
+    let (mut walk, mut epoch) = (FileWalk::new(bytes, Some(ReadAhead::new(file))), None);
+    // The recovery of the log reports bytes that cannot be read.
+    while let Some(walked) = walk.next().ok().flatten().filter(|walked| walked.header.base_offset == next) {
+        next = next.saturating_add(walked.header.last_offset_delta.into()).saturating_add(1);
+        epoch = Some(walked.header.leader_epoch);
+    }
+    Ok(epoch)
+}
+
+impl Segments {
+    /// Reads the segments of a log, and flushes them. Returns `None` if it has none.
+    fn read(disk: &Arc<dyn Disk>, tp: TopicPartition) -> Result<Option<Self>, DiskError> {
+        let dir = partition_dir(tp);
+        let bases = bases(&**disk, &dir)?;
+        let Some((&first, &last)) = bases.first().zip(bases.last()) else { return Ok(None) };
+        let mut found = Self { first, end: first, untouched: last, epochs: Vec::new() };
+        let any_batch = RecoveryInput { flushed: Some(Offset::MAX), ..RecoveryInput::default() };
+        for (at, &base) in bases.iter().enumerate() {
+            let file = open(&**disk, &dir, base)?;
+            file.flush()?;
+            let summary = index_file_head(disk, &dir, base).map(|head| head.summary);
+            if let Some(sealed) = summary.filter(|it| it.base == base && Some(&it.next) == bases.get(at + 1)) {
+                sealed.epochs.iter().for_each(|(epoch, start)| found.begin(*epoch, *start));
+                found.end = found.end.max(sealed.next);
+                continue;
+            }
+            let bytes = read_around_errors(&file, 0..u64::MAX)?;
+            for run in salvage(&bytes, base, &any_batch) {
+                for walked in Walk::new(&bytes[run.positions.clone()]) {
+                    found.begin(walked.header.leader_epoch, walked.header.base_offset);
+                    // A restart makes the last file the active segment, even if it is compacted.
+                    if walked.header.records <= walked.header.last_offset_delta {
+                        found.untouched = found.untouched.max(run.offsets.end);
+                    }
+                }
+                found.end = found.end.max(run.offsets.end);
+            }
+        }
+        disk.sync_dir(&dir)?;
+        Ok(Some(found))
+    }
+
+    fn begin(&mut self, epoch: LeaderEpoch, start: Offset) {
+        if self.epochs.last().is_none_or(|last| last.0 < epoch && last.1 <= start) {
+            self.epochs.push((epoch, start));
+        }
+    }
+
+    /// The epochs of the batches, after those of earlier records if the `exact` state is known to have led to them.
+    #[mutation(TrustStaleEpochs => exact.epochs.clone())]
+    fn epochs_after(&self, exact: &HardState) -> Vec<(LeaderEpoch, Offset)> {
+        let own = self.epochs.first().map_or(LeaderEpoch::MAX, |first| first.0);
+        let is_same_log = exact.epochs.iter().any(|(epoch, start)| *epoch == own && *start <= self.first)
+            || RecoveryInput::from_state(exact, false).local_start() >= self.first;
+        let is_earlier = |(epoch, start): &(LeaderEpoch, Offset)| is_same_log && *epoch <= own && *start < self.first;
+        let mut all = Self { epochs: exact.epochs.iter().copied().filter(is_earlier).collect(), ..Self::default() };
+        self.epochs.iter().for_each(|(epoch, start)| all.begin(*epoch, *start));
+        all.epochs
+    }
+}
+
+/// Returns the records of a partition's new state. `facts` is `None` if the metadata lack the partition.
+pub(super) fn rebuild(
+    disk: &Arc<dyn Disk>,
+    me: DirectoryId,
+    tp: TopicPartition,
+    wal: &SalvagedWal,
+    facts: Option<PartitionFacts>,
+) -> Result<Vec<Record>, DiskError> {
+    let none = HardState::default();
+    let (known, exact) = (wal.partition(tp).unwrap_or(&none), wal.exact(tp).unwrap_or(&none));
+    let found = Segments::read(disk, tp)?;
+    // A start removes the log of a witness, so an outdated role must not stay.
+    let is_witness = |voter: &Voter| voter.directory == me && voter.role == VoterRole::Witness;
+    let configuration = known.configuration.clone().filter(|it| found.is_none() || !it.voters.iter().any(is_witness));
+    let led = found.as_ref().and_then(|found| found.epochs.last()).map_or(0, |last| last.0);
+    let mut epoch = known.epoch.max(led);
+    // An only voter skips the epochs that it may have led (rule R22). The start does that where a configuration tells.
+    if epoch > 0 && configuration.is_none() && facts.is_some_and(|facts| facts.is_alone) {
+        epoch = epoch.saturating_add(LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0));
+    }
+    let mut records = vec![Record::Vote { tp, epoch, voted_for: known.voted_for.filter(|_| epoch == known.epoch) }];
+    records.extend(configuration.map(|configuration| Record::Configuration { tp, configuration }));
+    if found.is_none() && known.witness_end.is_some() {
+        return Ok(records);
+    }
+    let start = RecoveryInput::from_state(known, false).local_start();
+    let found = found.unwrap_or_else(|| Segments { first: start, end: start, ..Segments::default() });
+    for (epoch, start) in found.epochs_after(exact) {
+        records.push(Record::Epoch { tp, epoch, start });
+        let nonce = exact.nonces.get(&epoch).filter(|_| exact.epochs.contains(&(epoch, start)));
+        records.extend(nonce.map(|nonce| Record::EpochNonce { tp, epoch, nonce: *nonce }));
+    }
+    records.extend(starts(tp, known, found.first, facts));
+    records.extend(compaction(known, &found, facts).map(|state| Record::Compacted { tp, state }));
+    records.extend((found.end > 0).then_some(Record::Flushed { tp, upto: found.end }));
+    Ok(records)
+}
+
+/// The records that begin the log at its `first` segment. A tiered log has its earlier records in the store.
+fn starts(tp: TopicPartition, known: &HardState, first: Offset, facts: Option<PartitionFacts>) -> Vec<Record> {
+    let folder = facts.map_or_else(|| Some(known.tier.tiered.folder).filter(|id| *id > 0), |facts| facts.folder);
+    let offset = known.log_start.unwrap_or(0).max(if folder.is_some() { 0 } else { first });
+    let tiers = folder.filter(|_| first > offset).map(|folder| Record::Tiered {
+        tp,
+        state: TierState { tiered: Tiered { folder, offset: first }, local_start: first },
+    });
+    (offset > 0).then_some(Record::LogStart { tp, offset }).into_iter().chain(tiers).collect()
+}
+
+/// Assumes that compaction has removed all that it could have. Followers then copy more than they need, and never
+/// miss a tombstone.
+fn compaction(known: &HardState, found: &Segments, facts: Option<PartitionFacts>) -> Option<CompactionState> {
+    let (old, none) = (known.compacted, CompactionState::default());
+    let may_be_compacted = facts.is_some_and(|facts| facts.is_compacted) || old != none;
+    let upto = if may_be_compacted && found.untouched > found.first { found.untouched.min(found.end) } else { 0 };
+    let (cleaned, compared, purged) = (old.cleaned.min(found.end), old.compared.max(upto), old.purged.max(upto));
+    Some(CompactionState { cleaned, compared, purged, horizon: old.horizon, copied: None }).filter(|new| *new != none)
+}
