@@ -31,6 +31,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--keys", in_gate: 30, help: Some("Use a key-value store and locks") },
     Kind { option: "--adoption", in_gate: 30, help: Some("Adopt a second cluster") },
     Kind { option: "--corruption", in_gate: 30, help: Some("Corrupt the segments and journals of all replicas") },
+    Kind { option: "--journals", in_gate: 20, help: Some("Damage write-ahead logs and metadata journals") },
     Kind { option: "--restore", in_gate: 20, help: Some("Lose the whole cluster, and restore it from its store") },
     Kind { option: "--everything", in_gate: 4, help: Some("Draw all features of one cluster together") },
 ];

@@ -62,6 +62,9 @@ struct Arguments {
     /// Simulate clusters in which all replicas have corrupt segments and journals.
     #[arg(long, group = "kind")]
     corruption: bool,
+    /// Simulate clusters in which write-ahead logs and metadata journals are damaged.
+    #[arg(long, group = "kind")]
+    journals: bool,
     /// Simulate clusters that are lost, and restored from their store.
     #[arg(long, group = "kind")]
     restore: bool,
@@ -137,6 +140,7 @@ impl Arguments {
             None if self.keys => Profile::Keys,
             None if self.adoption => Profile::Adoption,
             None if self.corruption => Profile::Corruption,
+            None if self.journals => Profile::Journals,
             None if self.restore => Profile::Restore,
             None if self.everything => Profile::Everything,
             None => Profile::Single,

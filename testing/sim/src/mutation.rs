@@ -7,6 +7,8 @@ mod corruption;
 #[cfg(feature = "mutations")]
 mod exactly_once;
 #[cfg(feature = "mutations")]
+mod journals;
+#[cfg(feature = "mutations")]
 mod keys;
 #[cfg(feature = "mutations")]
 mod membership;
@@ -106,8 +108,9 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
             return Err(format!("no rule {name}; --list shows them"));
         }
         let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).chain(tiered::STORAGE).copied());
-        let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().copied()));
+        let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().chain(journals::STORAGE).copied()));
         let node = named(name, table::node().chain(exactly_once::NODE.iter().chain(share::QUEUE_NODE).copied()));
+        let node = node.or_else(|| named(name, journals::NODE.iter().copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
@@ -152,7 +155,7 @@ mod table {
 
     use super::Catcher::{self, Simulator, Test};
     use super::{
-        Profile, Rule, adoption, corruption, exactly_once, keys, membership, restore, security, share, tiered,
+        Profile, Rule, adoption, corruption, exactly_once, journals, keys, membership, restore, security, share, tiered,
     };
 
     pub(super) fn all() -> Vec<Rule> {
@@ -195,6 +198,8 @@ mod table {
             .chain(only_in(Profile::Adoption, adoption::COORDINATOR))
             .chain(only_in(Profile::Corruption, corruption::STORAGE))
             .chain(only_in(Profile::Corruption, corruption::REPLICA))
+            .chain(only_in(Profile::Journals, journals::STORAGE))
+            .chain(only_in(Profile::Journals, journals::NODE))
             .chain(only_in(Profile::Restore, restore::BACKUP))
             .chain(only_in(Profile::Restore, restore::TIER))
             .chain(only_in(Profile::Restore, restore::REPLICA))
@@ -328,6 +333,7 @@ mod table {
             Metadata::BelieveLateTarget,
             Test("core/metadata/src/plan/tests/reassignments.rs: a_report_about_an_earlier_target_changes_nothing"),
         ),
+        (Metadata::DecideWithoutForgottenBrokers, Test("core/metadata/src/log/tests/restored.rs")),
         (Metadata::CountRestoredAcceptor, Test("core/metadata/src/log/tests/restored.rs")),
     ];
 

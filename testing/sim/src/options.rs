@@ -62,6 +62,8 @@ pub enum Profile {
     Adoption,
     /// A cluster in which all replicas have corrupt segments and journals.
     Corruption,
+    /// A cluster in which write-ahead logs and metadata journals are damaged.
+    Journals,
     /// A cluster that is lost, and restored from its store.
     Restore,
     /// A cluster with all features that need no second cluster.
@@ -86,6 +88,7 @@ impl Profile {
             Self::Keys => " --keys".to_owned(),
             Self::Adoption => " --adoption".to_owned(),
             Self::Corruption => " --corruption".to_owned(),
+            Self::Journals => " --journals".to_owned(),
             Self::Restore => " --restore".to_owned(),
             Self::Everything => " --everything".to_owned(),
         }
@@ -263,6 +266,7 @@ impl Options {
             Profile::Keys => options.draw_keys(rng, kinds),
             Profile::Adoption => options.draw_adoption(rng, kinds),
             Profile::Corruption => options.corrupt_everywhere(rng, kinds),
+            Profile::Journals => options.damage_journals(rng),
             Profile::Restore => options.draw_restore(rng, kinds),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
@@ -350,6 +354,7 @@ impl Options {
         self.safety_ms = rng.between(1_000, 6_000);
         self.faults.draw_cluster(rng);
         match rng.below(100) {
+            _ if self.cluster.replaced.is_some() => self.replace_a_disk(rng),
             0..12 if brokers >= 3 => self.replace_a_disk(rng),
             12..24 if brokers >= 3 => {
                 self.cluster.corrupt_machine = usize::try_from(rng.below(brokers as u64)).ok();

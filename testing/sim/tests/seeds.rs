@@ -29,7 +29,7 @@ const SHORT_SECURITY: [u64; 2] = [156, 142];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
-const NAMED: [Profile; 11] = [
+const NAMED: [Profile; 12] = [
     Profile::Membership,
     Profile::ExactlyOnce,
     Profile::Security,
@@ -39,6 +39,7 @@ const NAMED: [Profile; 11] = [
     Profile::Keys,
     Profile::Adoption,
     Profile::Corruption,
+    Profile::Journals,
     Profile::Restore,
     Profile::Everything,
 ];

@@ -2,7 +2,6 @@
 //! metadata journal.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use millrace_metadata::log::{Member, Members};
 use millrace_metadata::membership::{Feature, Founder};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, LocalState, PeerAddress};
 use millrace_node::host::{Context, HostedMetadata, HostedSessions, StoredHardState};
+use millrace_node::journals::judge;
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions, Orphans};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
@@ -21,8 +21,8 @@ use millrace_replica::SendBudget;
 use millrace_storage::joining::{CoFounder, Joined};
 use millrace_storage::wal::{ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
-    DataDir, Disk, DiskError, Journal, JournalOptions, METADATA_DIR, NewIdentity, SharedJournalOptions, SimDisk,
-    TOPICS_DIR, parse_partition_dir, remove_partition_dir, sync_removals,
+    DataDir, Disk, DiskError, Journal, JournalOptions, NewIdentity, SharedJournalOptions, SimDisk, list_logs,
+    remove_partition_dir, sync_removals,
 };
 use millrace_support::SeededRng;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
@@ -84,6 +84,8 @@ pub struct Start<'a> {
     pub contacts: Vec<Contact>,
     /// The disk.
     pub disk: &'a SimDisk,
+    /// Whether the simulator has damaged a journal on the disk.
+    pub is_damaged: bool,
     /// Identifies the current boot of the machine.
     pub boot_id: String,
     /// The broker's configuration.
@@ -161,8 +163,7 @@ fn registration(start: &Start<'_>, key: ReplicaKey, incarnation: Incarnation) ->
 /// A description of why the broker failed to start.
 pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let disk: Arc<dyn Disk> = Arc::new(start.disk.clone());
-    let rng = &mut start.rng;
-    let uuid = Uuid::from_u64_pair(rng.number(), rng.number());
+    let uuid = Uuid::from_u64_pair(start.rng.number(), start.rng.number());
     let new = NewIdentity { directory_id: DirectoryId(uuid), cluster_id: start.cluster.id.to_owned() };
     let data_dir = DataDir::open_on(disk, new, start.boot_id.clone()).map_err(|error| error.to_string())?;
     let options = JournalOptions {
@@ -171,9 +172,10 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
         create: data_dir.is_fresh(),
         ..JournalOptions::default()
     };
+    heal(&start, &data_dir, &options)?;
     data_dir.examine_journal().map_err(|error| error.to_string())?;
     // The number of the process grows as a wall clock does.
-    let wal = data_dir.open_wal(options.clone(), rng.number(), start.number.cast_signed());
+    let wal = data_dir.open_wal(options.clone(), start.rng.number(), start.number.cast_signed());
     let mut wal = wal.map_err(|error| error.to_string())?;
     let (shared, _) = data_dir.open_journal(start.shared_journal, &wal).map_err(|error| error.to_string())?;
     let mut remembered = remembered(&data_dir, &wal);
@@ -181,7 +183,7 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
     let orphans = orphans(data_dir.disk(), &core, &mut wal, &mut remembered, key);
     let orphans = orphans.map_err(|error| error.to_string())?;
-    let core = core.with_left_behind(orphans.left_behind());
+    let core = core.with_found(&orphans, wal.peers());
     let me = ReplicaInstance { key, incarnation: wal.starts().current.incarnation };
     let mut settings = Settings::new(start.config, me.incarnation, "/data".to_owned());
     settings.remote_cache_bytes = start.tiered.map_or(settings.remote_cache_bytes, |own| own.cache_bytes);
@@ -211,6 +213,17 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let tier_sizes = start.tiered.map(|own| own.sizes).unwrap_or_default();
     let services = Services::new(context, storage, start.segment_divisor, tier_sizes, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(core, remembered), sessions))
+}
+
+/// Salvages damaged journals. No run has a fault that would need an operator.
+fn heal(start: &Start<'_>, data_dir: &DataDir, options: &JournalOptions) -> Result<(), String> {
+    let lists_others = *start.entry == Entry::File && start.cluster.brokers.len() > 1;
+    let judgement = judge(data_dir, start.config, lists_others).map_err(|error| error.to_string())?;
+    match judgement.damages().first() {
+        Some(damage) if !start.is_damaged => Err(format!("nothing has damaged {damage}")),
+        Some(damage) if judgement.needs_operator() => Err(format!("no other broker is known to heal {damage}")),
+        _ => judgement.salvage(data_dir, options).map(drop).map_err(|error| error.to_string()),
+    }
 }
 
 fn reported_start(reported: ReportedStart) -> PeerStart {
@@ -259,11 +272,7 @@ fn orphans(
     remembered: &mut BTreeMap<TopicPartition, StoredHardState>,
     me: ReplicaKey,
 ) -> Result<Orphans, DiskError> {
-    let entries = match disk.list(Path::new(TOPICS_DIR)) {
-        Err(error) if error.is_not_found() => Vec::new(),
-        entries => entries?,
-    };
-    let directories = entries.iter().filter_map(|entry| parse_partition_dir(&entry.name)).collect();
+    let directories = list_logs(&**disk)?;
     let hard_state = remembered.iter().map(|(partition, known)| (*partition, known.hard_state.clone())).collect();
     let orphans = Orphans::find(core.image(), &hard_state, &directories, me);
     let records = orphans.records();
@@ -288,12 +297,8 @@ fn metadata(
     wal: &Wal,
     options: JournalOptions,
 ) -> Result<(MetadataCore, Journal), String> {
-    let disk = data_dir.disk();
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
-    disk.create_dir(Path::new(METADATA_DIR)).map_err(|error| error.to_string())?;
-    disk.sync_dir(Path::new("")).map_err(|error| error.to_string())?;
-    let options = JournalOptions { create, ..options };
-    let opened = Journal::open(disk, Path::new(METADATA_DIR), "metadata", options);
+    let opened = data_dir.open_metadata(JournalOptions { create, ..options });
     let (journal, records, _report) = opened.map_err(|error| error.to_string())?;
     let key = ReplicaKey { broker: start.broker, directory: data_dir.identity().directory_id };
     let broker = registration(start, key, wal.starts().current.incarnation);

@@ -132,8 +132,7 @@ impl Process {
         self.notify_sessions(port, SessionsEvent::Start);
     }
 
-    /// Tells the checkers about the reassigned replicas that were removed at startup, and queues the removal of deleted
-    /// partitions.
+    /// Tells the checkers about the replicas that the start removes, and queues the removal of deleted partitions.
     fn clear_orphans(&mut self, port: &mut Port<'_>) {
         // The disk does not show whether the removed member was a data replica or a witness (a voter without records).
         // Report it as a witness, because the `deleted` invariant is less strict for witnesses.
@@ -143,6 +142,7 @@ impl Process {
         }
         for &partition in self.orphans.deleted() {
             port.note(format_args!("{partition} was deleted"));
+            port.notices.push(Notice::Removed { partition, retired: None });
             let disk = Arc::clone(self.data_dir.disk());
             // Errors are ignored: if the removal fails, a later startup removes the directory.
             let remove = move || drop(remove_partition_dir(&*disk, partition));

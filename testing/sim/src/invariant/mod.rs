@@ -63,6 +63,7 @@ pub mod routed;
 pub mod sequences;
 pub mod served;
 pub mod session;
+pub mod spared;
 pub mod stable;
 pub mod stored;
 pub mod suffix;

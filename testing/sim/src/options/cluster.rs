@@ -90,6 +90,8 @@ pub enum Replaced {
     MarkedSnapshot,
     /// By such a snapshot without a mark. The peers notice it by its WAL heartbeats.
     Snapshot,
+    /// It stays, but loses parts of its write-ahead log and its metadata journal.
+    Journals,
 }
 
 impl Default for ClusterOptions {
@@ -133,7 +135,7 @@ impl ClusterOptions {
             }
             Profile::Adoption | Profile::Restore => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
             Profile::Everything => rng.pick(&[3, 3, 3, 3, 4]),
-            Profile::Corruption => rng.pick(&[3, 3, 3, 3, 3, 4, 5]),
+            Profile::Corruption | Profile::Journals => rng.pick(&[3, 3, 3, 3, 3, 4, 5]),
             Profile::Tiered | Profile::Queue => rng.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
             Profile::Membership => {
                 usize::try_from(rng.pick(&[1, 1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4, 4, 5, 6])).unwrap_or(3)
@@ -171,7 +173,7 @@ impl ClusterOptions {
             room: size(rng, &[10_000, 1 << 20, 64 << 20]).min(sessions.queue_bytes / 4),
             sessions,
             timing: timing(rng),
-            replaced: None,
+            replaced: (profile == Profile::Journals).then_some(Replaced::Journals),
             corrupt_machine: None,
             corrupts_all: false,
             scrub: 0,
@@ -217,7 +219,8 @@ impl Options {
     /// changes. To prevent such losses, topics flush every record, and flush failures are disabled.
     pub(super) fn replace_a_disk(&mut self, rng: &mut SeededRng) {
         use Replaced::{Backup, MarkedSnapshot, Snapshot, Wiped};
-        let replaced = rng.pick(&[Wiped, Wiped, Backup, MarkedSnapshot, MarkedSnapshot, Snapshot]);
+        let drawn = rng.pick(&[Wiped, Wiped, Backup, MarkedSnapshot, MarkedSnapshot, Snapshot]);
+        let replaced = self.cluster.replaced.unwrap_or(drawn);
         self.cluster.replaced = Some(replaced);
         self.cluster.sessions.wal_heartbeat = (replaced != Wiped).then_some(Duration::from_millis(100));
         self.faults.replace_ms = rng.pick(&[300, 1_000]);

@@ -1,4 +1,4 @@
-//! The options of `--corruption`: any machine gets corrupt segments and journals while it is down.
+//! The options of `--corruption` and `--journals`, in which files become corrupt while their machine is down.
 
 use millrace_support::SeededRng;
 
@@ -21,6 +21,13 @@ impl Options {
         // A group member notices a coordinator that has loaded a wrong offset.
         self.clients[3] = self.clients[3].max(1);
         // Producers write until the faults end, so that each start finds new records.
+        self.safety_ms = rng.between(2_000, 5_000);
+        self.send_gap = 2_000 * self.safety_ms / self.records;
+    }
+
+    /// Lets producers write until the faults end. On a full disk, a start could not note the ends of its journals.
+    pub(super) fn damage_journals(&mut self, rng: &mut SeededRng) {
+        (self.faults.full_ms, self.faults.replace_ms) = (0, self.faults.replace_ms.min(rng.pick(&[200, 500])));
         self.safety_ms = rng.between(2_000, 5_000);
         self.send_gap = 2_000 * self.safety_ms / self.records;
     }

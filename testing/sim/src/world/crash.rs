@@ -20,7 +20,7 @@ impl World {
         let machine = &mut self.brokers[at];
         let number = machine.number();
         machine.notices.clear();
-        machine.process = None;
+        let has_run = machine.process.take().is_some();
         machine.unformatted = None;
         machine.discovery_state.close();
         machine.asked = Asked::default();
@@ -54,6 +54,9 @@ impl World {
             }
         }
         self.maybe_corrupt(at);
+        if has_run {
+            self.maybe_damage_journals(at);
+        }
         let pause = self.fault_rng.pick(&[1_000, 50_000, 200_000]);
         let pause = self.fault_rng.between(1, pause);
         self.after(pause, Happening::Start(at));
@@ -104,6 +107,7 @@ impl World {
             release_level: machine.release_level(&self.options),
             contacts,
             disk: &machine.disk,
+            is_damaged: machine.is_damaged,
             boot_id: format!("boot-{}", machine.boot),
             config: &config,
             journal_room: self.options.journal_room,
@@ -141,7 +145,7 @@ impl World {
         let (number, key, incarnation) = (process.number(), process.key(), process.incarnation());
         self.trace.line(self.micros(), format_args!("start {number} incarnation {incarnation}"));
         let machine = &mut self.brokers[at];
-        machine.watermarks = Watermarks::default();
+        (machine.watermarks, machine.is_damaged) = (Watermarks::default(), false);
         if machine.duty == Duty::Member {
             (machine.key, machine.cluster_id) = (Some(key), Some(process.cluster_id().to_owned()));
             self.history.check(self.epochs.started(key.broker, incarnation));

@@ -74,6 +74,8 @@ pub(super) struct Machine {
     pub(super) earlier_disk_fault: bool,
     /// Whether the power will fail during one of the next operations that modify the disk.
     pub(super) power_armed: bool,
+    /// Whether a journal was damaged since the last start that succeeded.
+    pub(super) is_damaged: bool,
     /// The replicated partitions whose log was corrupted on this machine.
     pub(super) corrupted: BTreeSet<TopicPartition>,
     /// The batches that corruption has ever hit on this machine, by their checksums.
@@ -127,6 +129,7 @@ impl Machine {
             disk_fault: false,
             earlier_disk_fault: false,
             power_armed: false,
+            is_damaged: false,
             corrupted: BTreeSet::new(),
             corrupted_batches: BTreeSet::new(),
             segment_copies: BTreeMap::new(),

@@ -13,7 +13,7 @@ use super::World;
 use super::machine::Machine;
 use crate::broker::Process;
 use crate::invariant::reassigned::{self, Held};
-use crate::invariant::{configurations, deleted, target, witness};
+use crate::invariant::{configurations, deleted, spared, target, witness};
 
 impl World {
     /// Checks the configuration of a replica or witness.
@@ -67,6 +67,11 @@ impl World {
     /// if the topic was deleted. The checkers forget the replica's log and acknowledgements, so that it starts afresh
     /// if it is added again.
     pub(super) fn removed(&mut self, at: usize, partition: TopicPartition, retired: Option<ReplicaKind>) {
+        let own = self.brokers[at].process.as_deref().map(Process::durable_image).filter(|_| retired.is_none());
+        if let Some((newest, own)) = self.newest.as_deref().zip(own) {
+            let result = spared::check(newest, own, partition.topic);
+            self.judge("spared", partition, result);
+        }
         let machine = &mut self.brokers[at];
         machine.forget(partition);
         let image = machine.process.as_deref().map(Process::image);

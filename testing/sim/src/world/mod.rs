@@ -9,6 +9,7 @@ mod exactly_once;
 mod faults;
 mod host;
 mod images;
+mod journals;
 mod keys;
 mod line;
 mod machine;

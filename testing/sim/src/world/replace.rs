@@ -34,6 +34,8 @@ pub(super) enum Replacement {
     Copied(BrokerId, SimDisk),
     /// The broker runs on a backup, and is wiped later.
     Restored(BrokerId),
+    /// The machine with this index loses parts of its journals.
+    Damaged(usize),
     /// The broker runs on its last disk.
     Done,
 }
@@ -52,9 +54,13 @@ impl World {
     /// Begins the disk replacement, or advances it to its next step.
     pub(super) fn replace_disk(&mut self, at: usize) {
         let Some(replaced) = self.options.cluster.replaced else { return };
+        if let Replacement::Damaged(victim) = self.replacement {
+            return self.stop_for_damage(victim);
+        }
         let replacement = std::mem::take(&mut self.replacement);
         self.replacement = match replacement {
             Replacement::None if replaced == Replaced::Wiped && self.brokers[at].may_restart() => self.wipe(at),
+            Replacement::None if replaced == Replaced::Journals => Replacement::Damaged(at),
             Replacement::None if matches!(replaced, Replaced::Snapshot | Replaced::MarkedSnapshot) => {
                 self.take_snapshot(at, replaced)
             }

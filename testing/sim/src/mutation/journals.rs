@@ -1,0 +1,14 @@
+//! The mutations of damaged journals. They take effect only in runs with `--journals`.
+
+use millrace_node::mutation::Mutation as Node;
+use millrace_storage::mutation::Mutation as Storage;
+
+use super::Catcher::{self, Simulator, Test};
+
+pub(super) const STORAGE: &[(Storage, Catcher)] =
+    &[(Storage::IgnoreJournalEnd, Simulator), (Storage::TrustStaleEpochs, Simulator)];
+
+pub(super) const NODE: &[(Node, Catcher)] = &[
+    (Node::DeleteUnknownTopic, Simulator),
+    (Node::SalvageAsIntact, Test("core/node/src/journals/tests.rs: a_broken_rule_of_damaged_journals_is_noticed")),
+];

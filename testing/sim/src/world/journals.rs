@@ -1,0 +1,100 @@
+//! Damages the write-ahead log, the metadata journal and the small files of a machine while it is down (rule W10).
+//!
+//! One machine may lose any part of them, again and again. The others get only single wrong bits, which cost nothing.
+//! So a majority keeps all promises, and the usual checkers demand that nothing acknowledged is lost.
+
+use std::path::{Path, PathBuf};
+
+use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, SimDisk, WAL_DIR};
+
+use super::replace::Replacement;
+use super::{Phase, World};
+use crate::options::Replaced;
+
+const BLOCK: u64 = 4_096;
+
+/// How long a broker is away to fall behind, in microseconds.
+const AWAY: u64 = 1_000_000;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Damage {
+    Bit,
+    FirstBlock,
+    MiddleBlock,
+    LastBlock,
+    Truncation,
+    Removal,
+    /// All files of the folder are removed.
+    LostFolder,
+}
+
+impl World {
+    /// Ends the process of the machine that loses its journals, and sometimes lets another fall behind.
+    pub(super) fn stop_for_damage(&mut self, victim: usize) {
+        let other = self.any_machine();
+        if other != victim && self.fault_rng.chance(30) {
+            self.pause(other, AWAY);
+        }
+        match self.brokers[victim].may_restart() && self.brokers[victim].number() > 0 {
+            true if self.fault_rng.chance(50) => self.stop(victim),
+            true => self.crash(victim, false),
+            false => {}
+        }
+    }
+
+    /// Sometimes damages a file of machine `at`, whose process has just ended.
+    pub(super) fn maybe_damage_journals(&mut self, at: usize) {
+        use Damage::{Bit, FirstBlock, LastBlock, LostFolder, MiddleBlock, Removal, Truncation};
+        if self.options.cluster.replaced != Some(Replaced::Journals) || self.phase != Phase::Safety {
+            return;
+        }
+        let is_victim = matches!(self.replacement, Replacement::Damaged(victim) if victim == at);
+        if !self.fault_rng.chance(if is_victim { 80 } else { 30 }) {
+            return;
+        }
+        let all = [Bit, FirstBlock, MiddleBlock, LastBlock, LastBlock, Truncation, Removal, LostFolder];
+        let damage = if is_victim { self.fault_rng.pick(&all) } else { Bit };
+        let place = match self.fault_rng.below(10) {
+            0 if is_victim => self.fault_rng.pick(&[JOURNAL_ENDS, JOURNAL_ENDS, "clean"]),
+            // A power loss may take the note of the write-ahead log's end, which is not flushed.
+            0..5 if !self.brokers[at].off => WAL_DIR,
+            _ => METADATA_DIR,
+        };
+        let (disk, draw) = (self.brokers[at].disk.clone(), self.fault_rng.number());
+        // A power loss during the next start must not undo the damage, nor lower a note.
+        disk.write_back_all();
+        let injected = inject(&disk, Path::new(place), damage, draw);
+        disk.write_back_all();
+        let broker = self.brokers[at].broker;
+        self.trace.line(self.micros(), format_args!("damage {damage:?} of {place} on {broker}: {injected:?}"));
+        let machine = &mut self.brokers[at];
+        machine.is_damaged = true;
+        if let Some(key) = machine.key.filter(|_| is_victim) {
+            machine.image = None;
+            self.gone.insert(key);
+            self.ghosts.values_mut().for_each(|ghost| drop(ghost.held.remove(&key)));
+        }
+    }
+}
+
+/// Damages the file `place`, or the newest journal in that folder. Returns the first byte that it has hit.
+fn inject(disk: &SimDisk, place: &Path, damage: Damage, draw: u64) -> Result<u64, DiskError> {
+    let files = disk.list(place).unwrap_or_default();
+    let newest = files.iter().rfind(|file| file.name.ends_with(".journal"));
+    let path: PathBuf = newest.map_or_else(|| place.to_owned(), |file| place.join(&file.name));
+    let file = disk.open(&path, 0)?;
+    let used = file.copy(0..file.len())?.iter().rposition(|byte| *byte != 0).map_or(1, |last| last as u64 + 1);
+    let zero = |at: u64| {
+        let from = at / BLOCK * BLOCK;
+        file.zero(from..file.len().min(from + BLOCK)).map(|()| from)
+    };
+    match damage {
+        Damage::Bit => disk.flip_bit(&path, draw % used, (draw >> 61) as u8).map(|()| draw % used),
+        Damage::FirstBlock => zero(0),
+        Damage::MiddleBlock => zero(draw % used),
+        Damage::LastBlock => zero(used - 1),
+        Damage::Truncation => file.truncate(draw % used).map(|()| draw % used),
+        Damage::LostFolder if newest.is_some() => disk.remove_dir_all(place).map(|()| 0),
+        Damage::Removal | Damage::LostFolder => disk.remove_file(&path).map(|()| 0),
+    }
+}
