@@ -5,6 +5,7 @@ mod blob;
 mod changelog;
 mod clippy_config;
 mod cycles;
+mod deletions;
 mod dependencies;
 mod doc_paths;
 mod function_length;
@@ -102,6 +103,7 @@ fn violations(project: &Project) -> Vec<Violation> {
     found.extend(dependencies::check(project));
     found.extend(clippy_config::check(project));
     found.extend(cycles::check(project));
+    found.extend(deletions::check(project));
     found.extend(doc_paths::check(project));
     found.extend(mutation_table::check(project));
     found.extend(rule_numbers::check(project));
