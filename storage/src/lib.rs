@@ -41,7 +41,7 @@ pub use compaction::{Pass, PassEnd, PassResult};
 pub use config::{CompactionConfig, ConditionalConfig, LogConfig, TierSizes};
 pub use corruption::{CORRUPTION_ADVICE, Corruption, name_corruption};
 pub use disk::{CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, mapped_count};
-pub use disk::{DirEntry, Disk, DiskError, File, FileRef, Space};
+pub use disk::{DirEntry, Disk, DiskError, File, FileRef, RESERVE_DIR, Reserve, STAGED_RECORDS, Space};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};
 pub use flush_work::{FlushWork, JournalEntry};

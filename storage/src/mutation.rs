@@ -118,6 +118,20 @@ pub enum Mutation {
     NoReplay,
     /// A start accepts a file of the shared journal that is left over from other data (rule F6).
     ReplayForeignFile,
+    /// The work that makes room or starts the broker gets nothing from the reserve (rule H1).
+    ReserveServesNobody,
+    /// The reserve does not survive a power loss (rule H2).
+    ReserveNotFlushed,
+    /// Records may take the space that the reserve has released (rule H3).
+    RecordsTakeReserve,
+    /// The space for a new file is freed first, so that another program can take it (rule H4).
+    FreeBeforeUse,
+    /// The files of deleted segments are removed before their producers are saved (rule H6).
+    RemoveBeforeSnapshot,
+    /// A segment that has lost its deleted front lists no aborted transactions (rule H6).
+    ShrinkForgetsAborted,
+    /// A log is opened although the replay of its entries waits for space (rule H7).
+    OpenBeforeReplay,
     /// A filler spans removed records of several leader epochs (compaction K2).
     FillerOverEpochs,
     /// New segments replace old ones before they are durable (compaction K11).

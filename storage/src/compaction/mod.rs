@@ -11,6 +11,7 @@
 //! | `group.rs` | the second phase for one group of segments |
 //! | `filter.rs`, `transactions.rs` | the decision about each batch and record |
 //! | `reader.rs` | reads and verifies batches |
+//! | `shrink.rs` | writes a segment of any log again without its deleted front |
 
 mod filter;
 mod group;
@@ -19,9 +20,11 @@ mod mapping;
 mod pass;
 mod plan;
 mod reader;
+mod shrink;
 #[cfg(test)]
 mod tests;
 mod transactions;
 
 pub use pass::{Pass, PassEnd, PassResult};
 pub(crate) use plan::{Backlog, Plan};
+pub(crate) use shrink::{Shrink, is_worth};

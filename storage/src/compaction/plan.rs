@@ -18,6 +18,8 @@ use crate::wal::CompactionState;
 
 /// Maximum number of segments that are merged into one. All of them are mapped at once during the swap.
 const MAX_GROUP: usize = 128;
+/// The share of dirty bytes at which a pass is due on a full disk.
+const FULL_DISK_RATIO: f64 = 0.05;
 
 /// The work that a pass has left for a later one. It tells when that pass can achieve something.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,6 +34,8 @@ pub(crate) struct Backlog {
     last: Option<(Timestamp, Offset)>,
     /// Whether the key map was full before the last dirty record.
     pub(crate) has_more: bool,
+    /// Whether the latest pass has not got through all its segments.
+    pub(crate) has_failed: bool,
 }
 
 impl Backlog {
@@ -117,7 +121,7 @@ impl Plan {
         };
         let in_log = view.segments().into_iter().filter(|segment| segment.next() > start);
         let segments: Vec<_> = in_log.take_while(is_taken).collect();
-        let end = segments.last()?.next();
+        let (end, segment_bytes) = (segments.last()?.next(), permit.home().cap(log_config.segment_limit()));
         (cleaned <= end).then(|| Self {
             partition,
             permit,
@@ -130,7 +134,7 @@ impl Plan {
             dirty: cleaned.max(start)..end,
             stable,
             removal_limit: 0,
-            segment_bytes: log_config.segment_limit(),
+            segment_bytes,
             period_ms: (log_config.retention_ms >= 0).then_some(log_config.segment_ms.max(1)),
             max_decompressed: RecordIter::MAX_DECOMPRESSED.max(log_config.max_message_bytes),
             max_producers: log_config.max_producers,
@@ -142,8 +146,9 @@ impl Plan {
     pub(crate) fn is_due(&self, state: &CompactionState, backlog: &Backlog, now: Timestamp) -> bool {
         let dirty = || self.segments.iter().filter(|segment| segment.next() > self.dirty.start);
         let (dirty_bytes, all_bytes) = (size(dirty()), size(self.segments.iter()));
+        let ratio = if self.permit.home().is_disk_full() { FULL_DISK_RATIO } else { 1.0 };
         #[allow(clippy::cast_precision_loss, reason = "the ratio need not be exact")]
-        let is_dirty = dirty_bytes as f64 >= self.config.min_dirty_ratio * all_bytes as f64;
+        let is_dirty = dirty_bytes as f64 >= self.config.min_dirty_ratio.min(ratio) * all_bytes as f64;
         // The first timestamp of a segment is unknown after a restart. Such a segment counts as overdue.
         let oldest = dirty().map(|segment| segment.content().read().first_timestamp().unwrap_or(0).max(0)).min();
         let is_overdue = oldest.is_some_and(|oldest| now.saturating_sub(oldest) > self.config.max_lag_ms);

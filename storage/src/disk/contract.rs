@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::DiskError;
+use super::{DiskError, Reserve};
 
 /// A shared handle of an open file. The file is closed and its mapping removed when the last handle and the last
 /// [`Bytes`] read from it are dropped.
@@ -105,6 +105,11 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// [`DiskError::Io`].
     fn space(&self) -> Result<Space, DiskError>;
+
+    /// The emergency reserve, if the disk keeps one.
+    fn reserve(&self) -> Option<&Reserve> {
+        None
+    }
 }
 
 /// An open file. Writes are vectored and must stay within the allocated length. Reads use a shared memory mapping.
@@ -118,6 +123,11 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// Whether nothing is allocated.
     fn is_empty(&self) -> bool {
         self.len() == 0
+    }
+
+    /// Whether the file lacks blocks for a part of its length, as a copy by another program may.
+    fn is_sparse(&self) -> bool {
+        false
     }
 
     /// Grows the file to `len` bytes, filled with zeros. No effect if it is that long already.

@@ -26,6 +26,7 @@ mod overlay;
 mod read_ahead;
 mod real;
 mod real_file;
+pub(crate) mod reserve;
 mod sim;
 mod whole;
 
@@ -35,5 +36,6 @@ pub use mmap::mapped_count;
 pub use overlay::OverlayDisk;
 pub(crate) use read_ahead::{ReadAhead, read_around_errors, unreadable_pages};
 pub use real::RealDisk;
+pub use reserve::{RESERVE_DIR, Reserve, STAGED_RECORDS};
 pub use sim::{CrashKind, Fault, FaultPlan, Operation, SimDisk};
 pub(crate) use whole::write_durably;

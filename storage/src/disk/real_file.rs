@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::io::IoSlice;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -124,6 +124,11 @@ impl File for RealFile {
 
     fn len(&self) -> u64 {
         self.len.load(Ordering::Acquire)
+    }
+
+    fn is_sparse(&self) -> bool {
+        let metadata = self.descriptor.file().and_then(|file| file.metadata());
+        metadata.is_ok_and(|metadata| metadata.blocks().saturating_mul(512) < metadata.len())
     }
 
     fn allocate(&self, len: u64) -> Result<(), DiskError> {

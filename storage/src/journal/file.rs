@@ -59,6 +59,7 @@ impl Writer {
         }
         match self.file.allocate(needed.saturating_add(options.reserve).saturating_add(options.room)) {
             Err(error) if error.is_full() && needed <= self.file.len() => Ok(()),
+            Err(error) if error.is_full() => self.file.allocate(needed),
             result => result,
         }
     }

@@ -13,12 +13,14 @@ use super::identity::{self, Identity, NewIdentity};
 use super::joining::JOINING;
 use super::names;
 use super::restored::{self, Evidence};
-use crate::disk::{Disk, DiskError, OverlayDisk, RealDisk};
+use crate::disk::{Disk, DiskError, OverlayDisk, RESERVE_DIR, RealDisk, Reserve};
 use crate::journal::{JournalOptions, flush_ends};
 use crate::platform::{self, missing_durability, mount_instance};
 use crate::wal::{NewStart, Wal, WalError};
 
 const LOCK: &str = "LOCK";
+/// The largest reserve on a filesystem in memory.
+const RESERVE_IN_MEMORY: u64 = 8 << 20;
 
 /// Why a data directory cannot be used.
 #[derive(Debug, Error)]
@@ -128,7 +130,9 @@ impl LockedDir {
                 "flushes do not reach a disk, so a power failure can lose acknowledged records"
             );
         }
-        Ok(Self { root: root.to_owned(), disk: Arc::new(RealDisk::open(root)?), boot_id, lock })
+        let most = if platform::is_in_memory(root) { RESERVE_IN_MEMORY } else { u64::MAX };
+        let disk = Reserve::guard(Arc::new(RealDisk::open(root)?), most);
+        Ok(Self { root: root.to_owned(), disk, boot_id, lock })
     }
 
     /// The directory as a disk.
@@ -308,7 +312,7 @@ fn foreign(root: &Path) -> io::Result<Option<String>> {
     for entry in fs::read_dir(root)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let is_temporary = [identity::IDENTITY, JOINING].iter().any(|file| name.starts_with(file));
-        if ![LOCK, "lost+found"].contains(&name.as_str()) && !is_temporary {
+        if ![LOCK, RESERVE_DIR, "lost+found"].contains(&name.as_str()) && !is_temporary {
             return Ok(Some(name));
         }
     }

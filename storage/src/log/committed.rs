@@ -2,7 +2,7 @@
 //!
 //! The file `committed` has the offset (8 bytes), the leader epoch of the record before it (4), and their CRC-32C (4).
 //! It is overwritten in the page cache and never flushed. So it is exact after a crash of the process, and at most as
-//! old as the kernel's write-back after a power loss. Consensus never relies on it.
+//! old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
 
 use millrace_mutation::mutation;
 use millrace_protocol::crc32c;
@@ -13,11 +13,15 @@ use crate::disk::{DiskError, FileRef};
 use crate::segment::{COMMITTED, read_whole};
 
 const LEN: u64 = 16;
+/// A disk is nearly full if less than one part in so many is free.
+const NEARLY_FULL: u64 = 10;
 
 /// The offset below which the records are known to be committed, and its file once that is open.
 #[derive(Debug, Default)]
 pub(super) struct Committed {
     pub(super) upto: Offset,
+    /// The high watermark with which the log was opened, if it was taken from the file.
+    restored: Offset,
     file: Option<FileRef>,
 }
 
@@ -26,6 +30,23 @@ impl Log {
     #[must_use]
     pub const fn known_committed(&self) -> Offset {
         self.committed.upto
+    }
+
+    /// The high watermark with which a replica starts on this log.
+    #[must_use]
+    pub fn first_high_watermark(&self) -> Offset {
+        self.committed.restored.min(self.committed.upto).max(self.local_start())
+    }
+
+    /// Begins at the noted offset if the disk is nearly full. Followers without room may never reach the epoch of a new
+    /// leader, which then commits nothing. Only committed records can be deleted to make that room (rule H8).
+    pub(super) fn restore_high_watermark(&mut self) {
+        let upto = self.committed.upto.min(self.flushed_offset());
+        let is_nearly_full = || self.home.disk.space().is_ok_and(|space| space.free < space.total / NEARLY_FULL);
+        if upto > self.local_start() && self.is_readable() && is_nearly_full() {
+            self.committed.restored = upto;
+            self.published.set_high_watermark(upto);
+        }
     }
 
     /// Notes that the records below `upto` are committed. After a failed write, the next start only knows less.

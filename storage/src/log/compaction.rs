@@ -26,7 +26,8 @@ impl Log {
         // A restart makes the last file the active segment, even if it is compacted already.
         let is_due = self.active.base() < self.compacted.cleaned
             || now.wall.saturating_sub(first) > config.max_lag_ms
-            || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms;
+            || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms
+            || self.rolls_to_make_room(&config, now.wall);
         if is_due {
             self.seal(now);
         }
@@ -78,6 +79,7 @@ impl Log {
         let state = CompactionState { cleaned: known.cleaned.max(end.cleaned), horizon, ..known };
         let record = (state != known).then(|| self.set_compaction_state(state));
         self.backlog = end.backlog.unwrap_or(self.backlog);
+        self.backlog.has_failed = end.backlog.is_none();
         record
     }
 
@@ -85,6 +87,12 @@ impl Log {
     #[must_use]
     pub const fn has_more_to_compact(&self) -> bool {
         self.backlog.has_more
+    }
+
+    /// Whether the latest pass has not got through all its segments.
+    #[must_use]
+    pub const fn has_compaction_failed(&self) -> bool {
+        self.backlog.has_failed
     }
 
     fn plan(&self, now: Now, removal_limit: Offset) -> Option<Plan> {

@@ -12,6 +12,7 @@ mod deleted_batches;
 mod epochs;
 mod export;
 mod flush;
+mod full_disk;
 mod integrity;
 mod open;
 mod prepare;
@@ -79,6 +80,7 @@ pub struct Log {
     /// How far the scrub, the background check for corruption, has read this log.
     scrub_at: integrity::ScrubAt,
     removal: Removal,
+    shrinking: full_disk::Shrinking,
     segment_lock: SegmentLock,
     compacted: CompactionState,
     backlog: Backlog,

@@ -113,6 +113,7 @@ impl Log {
             grown_from: opened.end,
             scrub_at: None,
             removal,
+            shrinking: None,
             segment_lock: SegmentLock::default(),
             compacted,
             backlog: Backlog::of(&compacted),
@@ -122,6 +123,7 @@ impl Log {
         };
         log.restore_transactions();
         log.restore_committed();
+        log.restore_high_watermark();
         Ok((log, recovery))
     }
 }

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
+use millrace_mutation::mutation;
 use millrace_types::{Instant, Offset};
 use parking_lot::Mutex;
 
@@ -30,6 +31,8 @@ struct Seal {
 #[derive(Debug, Default)]
 struct Backlog {
     seals: Mutex<Vec<Seal>>,
+    /// The newest producer snapshot for which the disk had no space, with its generation and offset.
+    postponed: Mutex<Option<(u64, Offset, Vec<u8>)>>,
     /// Counts truncations. A job holds this lock while it writes files, and skips work that was queued under an older
     /// count. It therefore writes no index file or producer snapshot for truncated records.
     generation: Mutex<u64>,
@@ -73,6 +76,12 @@ impl SnapshotTurn {
     pub(super) fn write(&self, home: &SegmentDirectory, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
         let generation = self.0.generation.lock();
         if *generation == self.1 { write_snapshot(home, offset, bytes) } else { Ok(()) }
+    }
+
+    /// Finishes the segments that are sealed by now. Their producers are then saved, and their files may go (rule H6).
+    #[mutation(RemoveBeforeSnapshot)]
+    pub(super) fn finish_seals(&self, home: &SegmentDirectory) {
+        finish_all(home, &self.0);
     }
 }
 
@@ -197,24 +206,47 @@ impl PrepareJob {
     }
 }
 
+/// When this returns, no other thread is still at work on a segment that was sealed before the call.
 fn finish_all(home: &SegmentDirectory, backlog: &Backlog) {
     loop {
-        let Some(seal) = backlog.seals.lock().pop() else { return };
         let generation = backlog.generation.lock();
+        let Some(seal) = backlog.seals.lock().pop() else {
+            let postponed = backlog.postponed.lock().take();
+            if let Some((_, offset, bytes)) = postponed.filter(|(made, ..)| *made == *generation) {
+                let _logged_before = save_producers(home, backlog, *generation, offset, bytes);
+            }
+            return;
+        };
         if *generation == seal.generation
-            && let Err(error) = finish(home, &seal)
+            && let Err(error) = finish(home, backlog, seal)
         {
             tracing::warn!(%error, "cannot write the index file or the producer snapshot of a sealed segment; will retry at startup");
         }
     }
 }
 
-fn finish(home: &SegmentDirectory, seal: &Seal) -> Result<(), DiskError> {
-    unless_deleted(home, seal.segment.finish_seal())?;
-    match &seal.snapshot {
-        Some((offset, bytes)) => write_snapshot(home, *offset, bytes),
-        None => Ok(()),
+fn finish(home: &SegmentDirectory, backlog: &Backlog, seal: Seal) -> Result<(), DiskError> {
+    let indexed = unless_deleted(home, seal.segment.finish_seal());
+    let save = |(offset, bytes)| save_producers(home, backlog, seal.generation, offset, bytes);
+    let saved = seal.snapshot.map_or(Ok(()), save);
+    indexed.and(saved)
+}
+
+/// Writes a producer snapshot. On a full disk it is kept for another attempt, since the segments before it may be
+/// removed to make room.
+fn save_producers(
+    home: &SegmentDirectory,
+    backlog: &Backlog,
+    generation: u64,
+    offset: Offset,
+    bytes: Vec<u8>,
+) -> Result<(), DiskError> {
+    let written = write_snapshot(home, offset, &bytes);
+    let mut postponed = backlog.postponed.lock();
+    if postponed.as_ref().is_none_or(|(made, at, _)| (*made, *at) <= (generation, offset)) {
+        *postponed = written.as_ref().is_err_and(DiskError::is_full).then_some((generation, offset, bytes));
     }
+    written
 }
 
 /// Writes a producer snapshot. It must be durable, because the earlier segments and their snapshots may be deleted
@@ -327,7 +359,7 @@ impl Log {
     fn spare(&self) -> Option<(u64, u64)> {
         let now = self.ahead.pace.last().filter(|_| self.active.is_created())?;
         let wants_one = self.ahead.spare.is_none() && self.ahead.has_capacity() && self.grows_fast(now);
-        let limit = self.config.segment_limit();
+        let limit = self.home.cap(self.config.segment_limit());
         wants_one.then(|| (self.config.initial_segment_bytes.min(limit), limit))
     }
 
@@ -365,7 +397,7 @@ impl Log {
             return None;
         }
         let file = self.active.file().ok()?;
-        let (len, limit) = (file.len(), self.active.limit());
+        let (len, limit) = (file.len(), self.home.cap(self.active.limit()));
         let is_next_at_hand = self.ahead.spare.is_some() || self.ahead.making.strong_count() > 0;
         if len >= GROWTH_MAX && is_next_at_hand {
             return None;

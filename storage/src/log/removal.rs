@@ -1,4 +1,5 @@
 //! Removing the files of deleted segments: they stay for `file.delete.delay.ms`, then one job removes all that are due.
+//! On a full disk they go at once. A reader that has a file open keeps its bytes.
 //!
 //! The job removes files by name without listing the directory, so its cost does not depend on the directory's size.
 
@@ -10,6 +11,7 @@ use millrace_types::{Instant, Offset};
 use parking_lot::Mutex;
 
 use super::Log;
+use super::prepare::SnapshotTurn;
 use crate::flusher::StorageJob;
 use crate::segment::{FileKind, Segment, SegmentDirectory, file_name};
 use crate::segment_lock::SegmentLock;
@@ -52,7 +54,7 @@ impl Removal {
     }
 
     /// The job that removes the files that are due at `now`.
-    fn job(&mut self, home: &SegmentDirectory, now: Instant) -> Option<StorageJob> {
+    fn job(&mut self, home: &SegmentDirectory, turn: SnapshotTurn, now: Instant) -> Option<StorageJob> {
         let due = self.waiting.partition_point(|(due, _)| *due <= now);
         if due == 0 {
             return None;
@@ -64,7 +66,11 @@ impl Removal {
             let Some(due) = due.upgrade() else { return false };
             // The shared journal keeps files open, and with them their space. A replay skips a missing file.
             let _space_stays_used = home.release(below);
-            due.lock().remove_next(&home)
+            turn.finish_seals(&home);
+            let has_more = due.lock().remove_next(&home);
+            // A snapshot that has found no space may fit now.
+            turn.finish_seals(&home);
+            has_more
         }))
     }
 }
@@ -99,7 +105,9 @@ impl Log {
 
     /// Returns jobs that remove the files whose deletion delay has passed, and that free unused preallocated space.
     pub(super) fn due_removals(&mut self, now: Instant) -> Vec<StorageJob> {
-        self.removal.job(&self.home, now).into_iter().chain(self.give_back(now)).collect()
+        let due = if self.is_disk_full() { Instant::NEVER } else { now };
+        let removal = self.removal.job(&self.home, self.ahead.snapshot_turn(), due);
+        removal.into_iter().chain(self.give_back(now)).collect()
     }
 }
 

@@ -51,17 +51,23 @@ impl Log {
         }
         // Count and look up in one copy of the list, since a swap may merge segments in between.
         let segments = self.segments();
-        let deleted = self.count_deleted(&segments, now.wall, high_watermark);
-        if deleted > 0 {
-            if deleted == segments.len() {
-                self.seal(now);
-            }
-            let start = segments.get(deleted).map_or_else(|| self.log_end(), |segment| segment.base());
+        let (deleted, surplus) = self.count_deleted(&segments, now.wall, high_watermark);
+        if deleted == segments.len() {
+            self.seal(now);
+        }
+        let first = segments.get(deleted);
+        let whole = (deleted > 0).then(|| first.map_or_else(|| self.log_end(), |segment| segment.base()));
+        let inside = first.filter(|_| self.is_disk_full() && high_watermark > self.log_start());
+        let inside = inside.and_then(|first| self.start_inside(first, surplus, now.wall, &mut maintenance.jobs));
+        if let Some(start) = whole.max(inside.map(|start| start.min(high_watermark))) {
             if start > self.log_start() {
                 maintenance.start = Some((start, wal::Record::LogStart { tp: self.partition, offset: start }));
             } else {
                 self.drop_below_start(now.instant);
             }
+        }
+        if deleted == 0 && self.is_disk_full() {
+            maintenance.jobs.extend(self.shrink(now));
         }
         for segment in self.segments() {
             segment.forget_idle_index();
@@ -102,8 +108,9 @@ impl Log {
         self.drop_below_start(now);
     }
 
-    /// Counts the oldest segments that retention should delete now.
-    fn count_deleted(&self, segments: &[Arc<Segment>], now: Timestamp, high_watermark: Offset) -> usize {
+    /// Counts the oldest segments that are deleted already, or that retention should delete now. Also returns the bytes
+    /// by which the others exceed `retention.bytes`.
+    fn count_deleted(&self, segments: &[Arc<Segment>], now: Timestamp, high_watermark: Offset) -> (usize, u64) {
         let mut surplus = match u64::try_from(self.config.retention_bytes) {
             Ok(bytes) => segments.iter().map(|segment| segment.used()).sum::<u64>().saturating_sub(bytes),
             Err(_) => 0,
@@ -111,14 +118,14 @@ impl Log {
         let mut count = 0;
         for segment in segments {
             let (used, next) = (segment.used(), segment.next());
-            let by_size = used > 0 && used <= surplus;
-            if used == 0 || next > high_watermark || !(by_size || self.is_expired(segment, now)) {
+            let is_due = next <= self.log_start() || used <= surplus || self.is_expired(segment, now);
+            if used == 0 || next > high_watermark || !is_due {
                 break;
             }
             surplus = surplus.saturating_sub(used);
             count += 1;
         }
-        count
+        (count, surplus)
     }
 
     fn is_expired(&self, segment: &Arc<Segment>, now: Timestamp) -> bool {

@@ -69,7 +69,7 @@ impl Log {
             Some(first) if first >= 0 && header.max_timestamp >= 0 => header.max_timestamp - first,
             _ => now - self.active.opened_at(),
         };
-        content.used() + size > self.config.segment_limit()
+        content.used() + size > self.home.cap(self.config.segment_limit())
             || behind > i64::from(i32::MAX)
             || content.entries_after_next() > self.config.index_limit()
             // Aborted transactions are part of the index file, and stay in memory until that file is written.

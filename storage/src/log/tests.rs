@@ -3,6 +3,7 @@
 mod corrupt_end;
 mod corrupt_range;
 mod deletion;
+mod full_disk;
 mod rewrite;
 mod set_aside;
 mod transactions;

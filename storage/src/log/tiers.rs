@@ -73,7 +73,9 @@ impl Log {
         for [segment, next] in segments.array_windows().take_while(|[_, next]| next.base() <= limit) {
             // The age counts from the seal at the latest, or a timestamp in the future would fill the disk.
             let age = now.saturating_sub(newest(segment).min(next.opened_at()));
-            let is_due = (0..age).contains(&settings.local_retention_ms) || segment.used() <= surplus;
+            // A full disk keeps less than the limit instead of more.
+            let is_surplus = segment.used() <= surplus || (surplus > 0 && self.is_disk_full());
+            let is_due = (0..age).contains(&settings.local_retention_ms) || is_surplus;
             let is_corrupt = corrupt.iter().any(|range| range.start < next.base() && range.end > segment.base());
             if is_corrupt || (is_due && segment.base() <= start) {
                 start = start.max(next.base());

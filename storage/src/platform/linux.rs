@@ -67,6 +67,11 @@ pub(super) fn missing_durability(root: &Path) -> Option<&'static str> {
     String::from_utf8_lossy(&mounts).lines().find(|line| line.split(' ').next() == Some(&mount)).and_then(cause)
 }
 
+pub(super) fn is_in_memory(root: &Path) -> bool {
+    const TMPFS: rustix::fs::FsWord = 0x0102_1994;
+    rustix::fs::statfs(root).is_ok_and(|filesystem| filesystem.f_type == TMPFS)
+}
+
 /// Judges one line of `mountinfo`. It ends with ` - `, the type of the filesystem, its source and its options.
 fn cause(line: &str) -> Option<&'static str> {
     let mut fields = line.split_once(" - ")?.1.split(' ');

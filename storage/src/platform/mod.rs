@@ -47,6 +47,8 @@ calls! {
     pub(crate) fn mount_instance(root: &Path) -> String;
     /// Returns why flushes below `root` make nothing durable, if its mount shows a reason.
     pub(crate) fn missing_durability(root: &Path) -> Option<&'static str>;
+    /// Returns whether the files below `root` take memory instead of a disk.
+    pub(crate) fn is_in_memory(root: &Path) -> bool;
     /// Opens a file below `/proc`.
     pub fn open_proc(path: &str) -> io::Result<File>;
     /// Returns for each socket whether the other end has closed it. The portable form may miss a close behind unread bytes.

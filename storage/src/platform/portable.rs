@@ -38,6 +38,10 @@ pub(super) fn missing_durability(_: &Path) -> Option<&'static str> {
     None
 }
 
+pub(super) fn is_in_memory(_: &Path) -> bool {
+    false
+}
+
 pub(super) fn open_proc(_: &str) -> io::Result<File> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "only Linux has /proc"))
 }

@@ -61,6 +61,7 @@ impl SharedJournal {
     /// Entries remain, so the files must stay as they are.
     pub fn release(&self, partition: TopicPartition, below: Offset) -> Result<(), DiskError> {
         let Some(inner) = &self.0 else { return Ok(()) };
+        inner.resume_replay(|file| file.logs.contains(&partition))?;
         let has_entries = || inner.held.lock().has(partition, below);
         if has_entries() {
             let mut spare = inner.spare.lock();
@@ -78,10 +79,11 @@ impl SharedJournal {
     /// Entries remain. The next start replays them.
     pub fn close(&self) -> Result<(), DiskError> {
         let Some(inner) = &self.0 else { return Ok(()) };
+        let replayed = inner.resume_replay(|_| true);
         let mut spare = inner.spare.lock();
         inner.checkpoint(&mut spare, false)?;
         spare.ready.take().map_or(Ok(()), |empty| inner.remove(empty.file().path()))?;
-        inner.held.lock().failed.values().next().map_or(Ok(()), |error| Err(error.clone()))
+        inner.held.lock().failed.values().next().map_or(replayed, |error| Err(error.clone()))
     }
 }
 

@@ -10,6 +10,7 @@
 //! | `commit.rs` | makes a group of flushes durable |
 //! | `checkpoint.rs` | switches between the two files, and empties the full one |
 //! | `replay.rs` | the start |
+//! | `unfinished.rs` | a replay that waits for space |
 //!
 //! Entries name positions in files, so they are right only while those files merely grow. A log calls
 //! [`SharedJournal::release`] before it changes a file in any other way (rule F3).
@@ -21,6 +22,7 @@ pub(crate) mod examine;
 mod replay;
 #[cfg(test)]
 mod tests;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -73,12 +75,13 @@ pub(crate) struct JournalContext {
 #[derive(Debug, Clone, Default)]
 pub struct SharedJournal(Option<Arc<Inner>>);
 
-/// Lock order: `spare`, `current`, `held`. Only `held` is never locked during disk work.
+/// Lock order: `unfinished`, `spare`, `current`, `held`. Only `held` is never locked during disk work.
 #[derive(Debug)]
 struct Inner {
     disk: Arc<dyn Disk>,
     options: SharedJournalOptions,
     around: JournalContext,
+    unfinished: Mutex<Vec<unfinished::Unfinished>>,
     spare: Mutex<checkpoint::SpareFile>,
     current: Mutex<commit::ActiveFile>,
     held: Mutex<JournaledSegments>,
@@ -126,9 +129,13 @@ impl SharedJournal {
         self.0.as_ref().map_or((0, 0), count)
     }
 
-    /// The logs whose files could not be written back. They take no more writes until the next start.
+    /// The logs whose files could not be written back. They take no more writes until the next start, or until their
+    /// replay has found space.
     #[must_use]
     pub fn failed(&self) -> Vec<TopicPartition> {
-        self.0.iter().flat_map(|inner| inner.held.lock().failed.keys().copied().collect::<Vec<_>>()).collect()
+        let Some(inner) = &self.0 else { return Vec::new() };
+        let mut logs: BTreeSet<_> = inner.unfinished.lock().iter().flat_map(|file| file.logs.clone()).collect();
+        logs.extend(inner.held.lock().failed.keys());
+        logs.into_iter().collect()
     }
 }

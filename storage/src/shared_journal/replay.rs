@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 
 use super::checkpoint::{SpareFile, flush_segments};
 use super::entry::Entry;
+use super::unfinished::Unfinished;
 use super::{Inner, JOURNAL_DIR, JournalContext, SharedJournal, SharedJournalOptions};
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::journal::{JournalError, Soundness, read_reused};
@@ -33,7 +34,7 @@ pub struct Replayed {
 type IsInLog<'a> = &'a dyn Fn(TopicPartition, &[u8], &BatchHeader, bool) -> bool;
 
 /// The files of the segments that have entries; `None` for a segment that was deleted.
-type Opened = BTreeMap<(TopicPartition, Offset), Option<FileRef>>;
+pub(super) type Opened = BTreeMap<(TopicPartition, Offset), Option<FileRef>>;
 
 impl SharedJournal {
     pub(crate) fn replay(
@@ -47,6 +48,7 @@ impl SharedJournal {
             disk: Arc::clone(disk),
             options,
             around,
+            unfinished: Mutex::default(),
             spare: Mutex::new(SpareFile::new(random)),
             current: Mutex::default(),
             held: Mutex::default(),
@@ -72,6 +74,7 @@ impl SharedJournal {
 impl Inner {
     fn replay(&self, path: &Path, is_in_log: IsInLog<'_>, replayed: &mut Replayed) -> Result<(), JournalError> {
         let (file, mut opened, mut failed) = (self.disk.open(path, 0)?, Opened::new(), BTreeMap::new());
+        let mut rest = Unfinished::new(Arc::clone(&file));
         read_reused(&file, |position, record, soundness| {
             if soundness == Soundness::Corrupt {
                 tracing::error!(file = %path.display(), position, "a record of the shared journal is corrupt; its intact batches are replayed");
@@ -82,25 +85,30 @@ impl Inner {
             }
             let is_intact = soundness == Soundness::Intact;
             for entry in if is_intact { Entry::all(record).collect() } else { salvaged(record, soundness, is_in_log) } {
+                rest.logs.insert(entry.partition);
                 match self.write(entry, is_intact, &mut opened) {
                     Ok(bytes) => replayed.bytes += bytes,
+                    Err(error) if error.is_full() => rest.postpone(entry, is_intact),
                     Err(error) => drop(failed.entry(entry.partition).or_insert(error)),
                 }
             }
         })?;
-        let files: Vec<_> = opened.into_iter().filter_map(|((partition, _), file)| Some((partition, file?))).collect();
-        failed.extend(flush_segments(&files));
         self.held.lock().failed.extend(failed);
-        if !self.held.lock().failed.is_empty() {
-            self.keep_failed(&file, &mut self.spare.lock())?;
-        }
-        Ok(self.disk.remove_file(path)?)
+        self.flush_replayed(opened);
+        Ok(self.finish_or_wait(rest)?)
+    }
+
+    /// Flushes the segments that a replay has written, and notes the logs for which that fails.
+    pub(super) fn flush_replayed(&self, opened: Opened) {
+        let files: Vec<_> = opened.into_iter().filter_map(|((partition, _), file)| Some((partition, file?))).collect();
+        let failed = flush_segments(&files);
+        self.held.lock().failed.extend(failed);
     }
 
     /// Writes `entry` to its segment, and returns the number of bytes. A salvaged entry may name a wrong place, so it
     /// only fills zeros.
     #[mutation(NoReplay => Ok(0))]
-    fn write(&self, entry: Entry<'_>, is_intact: bool, opened: &mut Opened) -> Result<u64, DiskError> {
+    pub(super) fn write(&self, entry: Entry<'_>, is_intact: bool, opened: &mut Opened) -> Result<u64, DiskError> {
         let key = (entry.partition, entry.base);
         if let btree_map::Entry::Vacant(place) = opened.entry(key) {
             // A segment's name is durable before its first entry, so a missing file was removed.

@@ -1,5 +1,7 @@
 //! Tests of single rules. `storage/tests/storage/crash/` mixes the journal with all other work on a log.
 
+mod full_disk;
+
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 

@@ -32,6 +32,8 @@ pub struct Swap {
     /// Distinguishes the temporary files of this swap from those of others.
     id: u64,
     replaced: Vec<Arc<Segment>>,
+    /// The base offset of the first new segment.
+    base: Offset,
     /// The new segments whose files are complete and flushed.
     staged: Vec<Content>,
     writer: Option<Writer>,
@@ -45,7 +47,14 @@ impl Swap {
     /// Begins to replace `replaced`. A new segment may be as large as `segment_bytes` or the largest replaced one.
     pub(crate) fn new(permit: Permit, replaced: Vec<Arc<Segment>>, segment_bytes: u64) -> Self {
         let segment_bytes = replaced.iter().map(|segment| segment.used()).fold(segment_bytes, u64::max);
-        Self { id: permit.next_id(), permit, replaced, staged: Vec::new(), writer: None, gap: None, segment_bytes }
+        let (id, base) = (permit.next_id(), replaced.first().map_or(0, |segment| segment.base()));
+        Self { id, permit, replaced, base, staged: Vec::new(), writer: None, gap: None, segment_bytes }
+    }
+
+    /// Lets the new segments begin at `base`. The first replaced segment must be the first of the log, and its records
+    /// below `base` must be deleted durably. Nothing may be pushed yet.
+    pub(crate) const fn begin_at(&mut self, base: Offset) {
+        self.base = base;
     }
 
     /// The offsets of the replaced segments. The new batches must cover them without a gap.
@@ -129,7 +138,7 @@ impl Swap {
     /// The offset after the last batch that was written.
     fn written_end(&self) -> Offset {
         let last = self.writer.as_ref().map(Writer::content).or_else(|| self.staged.last());
-        last.map_or_else(|| self.offsets().start, Content::next)
+        last.map_or(self.base, Content::next)
     }
 
     fn invalid(&self, why: impl ToString) -> DiskError {

@@ -59,7 +59,8 @@ impl Writer {
             let end = self.content.used();
             let start = end - self.buffer.len() as u64;
             // Start the write-back now. A flush of a whole segment would delay the flushes that producers wait for.
-            self.write_buffer(end.min(GROWTH_MAX))?.write_back(start..end);
+            let ahead = if self.home.is_disk_full() { 0 } else { end.min(GROWTH_MAX) };
+            self.write_buffer(ahead)?.write_back(start..end);
         }
         Ok(())
     }
@@ -95,10 +96,12 @@ impl Writer {
         Ok(file)
     }
 
-    /// Whether appends still find space after the file has grown by `growth` to `len` bytes (compaction K12).
+    /// Whether appends still find space after the file has grown by `growth` to `len` bytes (compaction K12). On a full
+    /// disk they find none anyway, and the file comes from the reserve.
     #[mutation(SwapTakesAllSpace => true)]
     fn leaves_room(&self, growth: u64, len: u64) -> bool {
-        self.home.disk.space().map_or(true, |space| space.free >= growth + len.min(RESERVE_MAX))
+        self.home.is_disk_full()
+            || self.home.disk.space().map_or(true, |space| space.free >= growth + len.min(RESERVE_MAX))
     }
 
     fn create(&self, kind: FileKind, len: u64) -> Result<FileRef, DiskError> {

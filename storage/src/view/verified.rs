@@ -113,7 +113,7 @@ impl LogView {
     }
 
     /// Reports the corrupt batch at `offset` unless it is known, and returns the error for its reader.
-    pub(super) fn corrupt_at(&self, offset: Offset) -> ReadError {
+    pub(crate) fn corrupt_at(&self, offset: Offset) -> ReadError {
         if let Err(known) = self.published.readable(offset, offset + 1) {
             return ReadError::Quarantined { from: known.start, to: known.end };
         }

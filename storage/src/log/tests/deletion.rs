@@ -31,15 +31,16 @@ fn retention_by_size_and_time_deletes_whole_segments_below_the_high_watermark() 
         let due = log.maintain(now(70), log.log_end());
         assert_eq!(due.jobs.len(), 1, "one for all segments");
         due.jobs.into_iter().for_each(crate::flusher::StorageJob::run);
-        assert_eq!(names(&disk).len(), usize::from(!by_time), "{:?}", names(&disk));
+        let kept = [format!("{start:020}.log"), format!("{start:020}.snapshot")];
+        assert_eq!(names(&disk), kept[usize::from(by_time)..]);
         assert_eq!(log.append(valid(10, WALL), 1, now(70)).expect("appends").base_offset, 9);
     }
 }
 
 #[test]
-fn an_active_segment_whose_records_were_deleted_is_removed_by_age() {
+fn an_active_segment_whose_records_were_deleted_is_removed() {
     let disk = sim();
-    let mut log = open_log(&disk, LogConfig { retention_ms: 5000, ..config() });
+    let mut log = open_log(&disk, config());
     log.append(valid(3000, WALL), 1, now(0)).expect("appends");
     log.view().set_high_watermark(1);
     assert_eq!(log.delete_records(-1).expect("moves").0, 1);
@@ -49,7 +50,7 @@ fn an_active_segment_whose_records_were_deleted_is_removed_by_age() {
     let due = log.maintain(now(70), 1);
     assert_eq!(due.jobs.len(), 1);
     due.jobs.into_iter().for_each(crate::flusher::StorageJob::run);
-    assert!(names(&disk).is_empty(), "{:?}", names(&disk));
+    assert_eq!(names(&disk), ["00000000000000000001.snapshot"]);
     assert_eq!(log.append(valid(10, WALL), 1, now(70)).expect("appends").base_offset, 1);
 }
 
