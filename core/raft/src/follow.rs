@@ -8,7 +8,7 @@ use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::message::{FetchBody, FetchResponse};
 use crate::position::{EpochStart, Position};
 use crate::raft::Raft;
-use crate::role::Role;
+use crate::role::{Role, learn_offsets};
 use crate::state::{Continuation, State};
 use crate::violation::Invariant;
 
@@ -111,11 +111,17 @@ impl Raft {
     }
 
     /// Handles an append that failed on a full disk. The follower stops fetching until the host asks it to resume.
-    pub(crate) fn append_refused(&mut self) {
-        if self.state.log.refused()
+    ///
+    /// The offsets of the response still apply to the records that it has. It needs them to make room (rule H8).
+    pub(crate) fn append_refused(&mut self, out: &mut Vec<Effect>) {
+        let response = self.state.log.end_append();
+        if (response.is_some() || self.state.log.refused())
             && let Role::Follower(follower) = &mut self.role
         {
             follower.append_refused();
+            if let Some(response) = response.filter(|response| response.epoch == self.state.epoch()) {
+                learn_offsets(&response, &mut self.state.log, out);
+            }
         }
     }
 

@@ -70,7 +70,7 @@ impl Raft {
             Event::WriteDone { token } => self.writes_durable(now, token, out),
             Event::Appended { end } => self.appended(end, out),
             Event::AppendedLittle { end } => self.appended_little(end, out),
-            Event::AppendRefused => self.append_refused(),
+            Event::AppendRefused => self.append_refused(out),
             // Nothing but the stream depends on it, and it follows each append.
             Event::Served { to, offsets, bytes } => return self.served(to, offsets, bytes, out),
             Event::Flushed { upto } => self.state.log.flushed(upto),

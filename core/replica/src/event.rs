@@ -128,6 +128,8 @@ pub enum ReplicaEvent {
     /// Sets whether a part of this broker's process hangs and keeps other brokers from reaching it. While this is set,
     /// the replica leaves leadership to other replicas.
     ProcessHangs(bool),
+    /// The disk has become full. This wakes an idle replica, so that it frees the space that its settings allow.
+    DiskFull,
     /// The broker is about to stop, so the replica hands leadership over and continues as a follower.
     /// [`super::Replica::has_handed_over`] returns true once the handover is finished.
     Leave,

@@ -154,7 +154,7 @@ impl HardState {
             log_end: log.log_end(),
             flushed: log.flushed_offset(),
             epochs: known.map(|known| self.epoch_marker(*known)).collect(),
-            high_watermark: log.local_start(),
+            high_watermark: log.first_high_watermark(),
             volatile: self.volatile,
             recovering: self.recovering || recovery.suffix_lost || recovery.corruption.is_some(),
             truncated: !recovery.records.is_empty() || recovery.corruption.is_some(),

@@ -41,6 +41,10 @@ pub enum Mutation {
     LeadFull,
     /// A follower with a full disk always refetches after the initial backoff, instead of doubling it.
     NoPause,
+    /// Retention and compaction keep their usual intervals on a full disk (rule H6).
+    WaitOnFullDisk,
+    /// A leader refuses DeleteRecords until full followers have reached its epoch (rule H8).
+    DeleteOnlyInCommittedEpoch,
     /// A leader keeps leading although followers cannot fetch past its corrupt records, so nothing can be committed.
     LeadUncommittable,
     /// A truncation cancels the repair of a segment even if corrupt records remain below the truncation point.

@@ -255,6 +255,7 @@ impl Replica {
                 }
             }
             ReplicaEvent::ProcessHangs(hangs) => self.eligibility.process_hangs(hangs),
+            ReplicaEvent::DiskFull => {}
             ReplicaEvent::Leave => self.eligibility.leave(),
             ReplicaEvent::Stop => self.stop(now, out),
         }

@@ -196,6 +196,13 @@ impl Requests {
         let is_valid = before <= state.high_watermark() && before > 0;
         if is_valid && self.below_locks(before, now, state) < before {
             refuse(out, from, ErrorCode::PolicyViolation);
+        } else if let Some(committed) = deletions::first_part(before, state) {
+            let unlocked = self.below_locks(committed, now, state);
+            let start = self.deletable(unlocked, state);
+            if start > state.log.stored().log_start() && !state.log.is_writing_log_start() {
+                state.log.write_log_start(start, out);
+            }
+            self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
         } else if is_valid && self.deletable(before, state) < before {
             self.keep_early(now, from, PartitionOp::DeleteRecords { before, deadline }, out);
         } else {

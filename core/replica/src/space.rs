@@ -41,6 +41,8 @@ struct SpaceUsage {
     claimed: u64,
     /// The copies that do not fit, with the bytes that each lacks.
     waiting: BTreeMap<TopicPartition, u64>,
+    /// The bytes that the emergency reserve lacks.
+    emergency_missing: u64,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -103,6 +105,17 @@ impl DiskSpace {
     pub fn refresh(&self, total: u64, free: u64) {
         let mut stats = self.lock();
         (stats.total, stats.free) = (total, free);
+    }
+
+    /// Publishes the bytes that the emergency reserve lacks.
+    pub fn set_emergency_missing(&self, bytes: u64) {
+        self.lock().emergency_missing = bytes;
+    }
+
+    /// The bytes that the emergency reserve lacks.
+    #[must_use]
+    pub fn emergency_missing(&self) -> u64 {
+        self.lock().emergency_missing
     }
 
     /// Sets the bytes that copies leave free. `None` selects them by the size of the disk.

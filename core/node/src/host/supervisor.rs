@@ -67,6 +67,7 @@ struct Coordinator {
 pub struct Supervisor {
     stage: Stage,
     process_hangs: bool,
+    is_disk_full: bool,
     running: BTreeSet<TopicPartition>,
     /// Running partitions whose data is removed when they have stopped.
     deleted: BTreeSet<TopicPartition>,
@@ -148,6 +149,13 @@ impl Supervisor {
     pub fn set_process_hangs(&mut self, hangs: bool, host: &mut impl Host) {
         if std::mem::replace(&mut self.process_hangs, hangs) != hangs {
             self.send_to_all(|| ReplicaEvent::ProcessHangs(hangs), host);
+        }
+    }
+
+    /// Wakes the replicas when the disk becomes full. One that starts later finds that out by itself.
+    pub fn set_disk_full(&mut self, is_full: bool, host: &mut impl Host) {
+        if !std::mem::replace(&mut self.is_disk_full, is_full) && is_full {
+            self.send_to_all(|| ReplicaEvent::DiskFull, host);
         }
     }
 

@@ -133,12 +133,8 @@ impl Follower {
     pub(crate) fn apply_response(&mut self, response: &FetchResponse, log: &mut Log, out: &mut Vec<Effect>) {
         self.is_elector |= response.unanimous;
         self.recover_to = self.recover_to.or_else(|| recovery_target(response));
-        log.learn_tiered(response);
-        log.raise_high_watermark(response.high_watermark);
         self.committed = self.committed.max(response.high_watermark.min(log.end()));
-        if log.raise_start(response.log_start) {
-            out.push(Effect::RaiseLogStart { start: log.start() });
-        }
+        learn_offsets(response, log, out);
     }
 
     /// Checks the truncation to `to` that `response` orders (rule R27).
@@ -200,6 +196,15 @@ impl Follower {
     #[mutation(UnanimousRecoversNone => false)]
     fn has_recovered_by_election(&self, held: Acknowledged, epoch: LeaderEpoch) -> bool {
         self.is_elector && held.epoch == epoch
+    }
+}
+
+/// Takes the tiered offset, the high watermark and the log start offset of a response that continues `log`.
+pub(crate) fn learn_offsets(response: &FetchResponse, log: &mut Log, out: &mut Vec<Effect>) {
+    log.learn_tiered(response);
+    log.raise_high_watermark(response.high_watermark);
+    if log.raise_start(response.log_start) {
+        out.push(Effect::RaiseLogStart { start: log.start() });
     }
 }
 

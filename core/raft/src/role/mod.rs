@@ -28,6 +28,7 @@ mod votes;
 use millrace_mutation::mutation;
 
 pub(crate) use candidate::Candidate;
+pub(crate) use follower::learn_offsets;
 pub(crate) use follower::{Follower, fetch_request};
 pub use leader::ChangeBlocked;
 pub(crate) use leader::{Leader, Resignation};

@@ -57,6 +57,15 @@ impl LogWriter {
         }
     }
 
+    /// Checks by `at` whether a pass is due. After a pass that has failed, the usual pause stays.
+    pub(super) fn check_compaction_by(&mut self, at: Instant) {
+        if let CompactionState::Idle(due) = &mut self.compacting
+            && !self.log.has_compaction_failed()
+        {
+            *due = at.min(*due);
+        }
+    }
+
     /// Does the part of compaction that is due. Tombstones and transaction markers at or above `removal_limit` stay.
     pub(crate) fn compact(&mut self, now: Now, removal_limit: Offset, out: &mut Vec<ReplicaEffect>) {
         self.compacting = match std::mem::take(&mut self.compacting) {

@@ -151,6 +151,12 @@ impl LogWriter {
         self.view.set_disk(hangs, self.health.is_full());
     }
 
+    /// Returns the backoff of a follower that has just deleted records, and lets the later ones grow from it.
+    pub(crate) fn first_pause(&mut self) -> Duration {
+        self.health.pause = Duration::ZERO;
+        self.health.pause()
+    }
+
     pub(super) fn refused_for_space(&mut self, now: Now, error: &AppendError) {
         if self.health.refused(now.instant) {
             tracing::warn!(partition = %self.log.partition(), %error, "the disk is full: records are refused");

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use millrace_mutation::mutation;
 use millrace_storage::{BatchSearch, FirstBatches, LogError, wal};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
@@ -11,6 +12,8 @@ use crate::event::ReplicaEffect;
 
 /// The shortest time between two checks for old files and idle producers.
 const MIN_CHECK: Duration = Duration::from_millis(100);
+/// The longest time between two checks of retention and compaction on a full disk.
+const FULL_DISK_CHECK: Duration = Duration::from_secs(1);
 
 /// The schedule of the checks for expired records, files and producers.
 #[derive(Debug)]
@@ -58,7 +61,19 @@ impl Retention {
 impl LogWriter {
     /// The time between two checks of retention.
     pub(crate) fn check_interval(&self) -> Duration {
-        self.retention.interval.max(MIN_CHECK)
+        let most = if self.log.is_disk_full() { FULL_DISK_CHECK } else { Duration::MAX };
+        self.retention.interval.clamp(MIN_CHECK, most)
+    }
+
+    /// Brings the next checks forward while the disk is full (rule H6).
+    #[mutation(WaitOnFullDisk)]
+    pub(crate) fn hurry(&mut self, now: Now) {
+        if self.log.may_make_room() {
+            let (soon, retention) = (now.instant.after(FULL_DISK_CHECK), &mut self.retention);
+            retention.next_retention = retention.next_retention.min(soon);
+            retention.next_check = retention.next_check.min(soon);
+            self.check_compaction_by(soon);
+        }
     }
 
     /// Applies retention once per check interval, and removes old files and idle producers whenever they are due.
@@ -71,7 +86,7 @@ impl LogWriter {
         deletable: Option<Offset>,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<Offset> {
-        let retention = &mut self.retention;
+        let (retention, sealed_end) = (&mut self.retention, self.log.sealed_end());
         if retention.next_check > now.instant {
             return None;
         }
@@ -83,6 +98,10 @@ impl LogWriter {
         };
         let next = due.next.map_or(retention.next_retention, |next| next.min(retention.next_retention));
         retention.next_check = next.max(now.instant.after(MIN_CHECK));
+        if self.log.sealed_end() != sealed_end {
+            // No append may follow, and the queue of sealed segments keeps their files open.
+            self.allocate_ahead(out);
+        }
         out.extend(due.jobs.into_iter().map(ReplicaEffect::DetachedJob));
         due.start.map(|(start, _)| start)
     }

@@ -186,6 +186,11 @@ impl LogWriter {
         self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::Swap))
     }
 
+    /// Whether a new log start offset is being written.
+    pub(crate) fn is_writing_log_start(&self) -> bool {
+        self.writes.pending.values().any(|purpose| matches!(purpose, Purpose::LogStart { .. }))
+    }
+
     /// Sends the WAL writes that were held back until the last flush ended, unless records are being set aside.
     pub(crate) fn release_writes(&mut self, out: &mut Vec<ReplicaEffect>) {
         if !self.is_setting_aside() && !self.flushing.is_running() {

@@ -230,6 +230,10 @@ impl Replica {
             self.deliver_running(now, Event::LogStart { start }, out);
             // A fetch session reads an idle partition only when its watch fires, and a mirror follows this offset.
             self.requests.wake_watchers(out);
+            // The leader's DeleteRecords waits for the next fetch, and the refused records may fit now.
+            if self.state.log.stored().is_disk_full() && self.fetching.deadline() != Instant::NEVER {
+                self.fetching.pause_until(now.instant.after(self.state.log.first_pause()));
+            }
         }
     }
 

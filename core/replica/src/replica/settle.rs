@@ -55,12 +55,14 @@ impl Replica {
             // Only a leader applies retention. On a follower `deletable` is `None`: a follower deletes records only
             // when its leader reports a higher log start offset.
             let is_local = self.tiering.as_ref().is_none_or(|tiering| tiering.retains_locally(self.state.log.stored()));
-            let deletable = self.state.raft.latest().filter(|_| is_local && self.state.leads());
+            // A leader does not wait for its epoch to be committed, since full followers may need the room for that.
+            let deletable = (is_local && self.state.leads()).then(|| self.state.raft.high_watermark());
             if let Some(wanted) = self.state.log.delete_old(now, deletable, out) {
                 let wanted = self.requests.below_locks(wanted, now, &self.state);
                 let allowed = self.requests.deletable(wanted, &self.state);
                 self.state.log.retain_from(now, wanted, allowed, out);
             }
+            self.state.log.hurry(now);
         }
         if self.state.lifecycle.is_running() {
             self.state.log.flush_if_due(now, out);

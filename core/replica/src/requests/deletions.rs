@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Instant, Offset};
 
 use super::{Purgatory, Waiting, answer, refuse};
@@ -12,6 +13,16 @@ use crate::state::State;
 
 /// The special `before` offset with which `DeleteRecords` asks to delete up to the high watermark.
 pub(super) const TO_HIGH_WATERMARK: Offset = -1;
+
+/// Returns the offset up to which a deletion below `before` goes ahead, if it must wait for the rest. A new leader on a
+/// full disk may commit its epoch only after its followers have made room (rule H8).
+#[mutation(DeleteOnlyInCommittedEpoch => None)]
+pub(super) fn first_part(before: Offset, state: &State) -> Option<Offset> {
+    let log = state.log.stored();
+    let before = if before == TO_HIGH_WATERMARK { log.log_end() } else { before };
+    let waits = state.raft.latest().is_none() && log.is_disk_full() && (0..=log.log_end()).contains(&before);
+    waits.then(|| before.min(state.raft.high_watermark()))
+}
 
 /// The pending DeleteRecords requests.
 #[derive(Debug, Default)]

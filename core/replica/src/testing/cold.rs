@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use millrace_storage::{DirEntry, Disk, DiskError, File, FileRef, Space};
+use millrace_storage::{DirEntry, Disk, DiskError, File, FileRef, Reserve, Space};
 
 /// Whether the files of a disk are in memory.
 #[derive(Debug, Default)]
@@ -73,6 +73,10 @@ impl Disk for ColdDisk {
 
     fn space(&self) -> Result<Space, DiskError> {
         self.inner.space()
+    }
+
+    fn reserve(&self) -> Option<&Reserve> {
+        self.inner.reserve()
     }
 }
 

@@ -48,6 +48,8 @@ pub enum Done {
 pub struct Storage {
     /// The disk.
     pub disk: SimDisk,
+    /// The disk with a reserve, if the logs are to be opened on that.
+    pub guarded: Option<Arc<dyn Disk>>,
     /// The write-ahead log.
     pub wal: Wal,
     /// Pending storage work, in request order.
@@ -113,6 +115,7 @@ impl Storage {
         let send_budget = Arc::new(SendBudget::new(1 << 20));
         Self {
             disk,
+            guarded: None,
             wal,
             work: VecDeque::new(),
             memory: Arc::default(),
@@ -150,7 +153,7 @@ impl Storage {
     pub fn member(&self, partition: TopicPartition, config: LogConfig, membership: Membership, now: Now) -> Replica {
         let state = self.wal.partition(partition).cloned().unwrap_or_default();
         let known = RecoveryInput::from_state(&state, self.wal.starts().same_boot());
-        let inner = Arc::new(self.disk.clone());
+        let inner = self.guarded.clone().unwrap_or_else(|| Arc::new(self.disk.clone()));
         let disk: Arc<dyn Disk> = Arc::new(ColdDisk { inner, memory: Arc::clone(&self.memory) });
         let dir = partition_dir(partition);
         let (log, recovery) = Log::open(&disk, &dir, partition, config, &known, now).expect("the log opens");

@@ -12,6 +12,7 @@ mod deleting;
 mod failure;
 mod faults;
 mod forcing;
+mod full_disk;
 mod leaving;
 mod lifecycle;
 mod moving;

@@ -243,6 +243,7 @@ impl Core for Witness {
             | ReplicaEvent::Change(_)
             | ReplicaEvent::HoldCampaign(_)
             | ReplicaEvent::ProcessHangs(_)
+            | ReplicaEvent::DiskFull
             | ReplicaEvent::Leave
             | ReplicaEvent::Stop => {}
         }

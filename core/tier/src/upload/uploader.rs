@@ -146,6 +146,9 @@ impl Uploader {
 
     /// Does all that is due. Returns when to call this again at the latest; any change of the context is a reason too.
     pub fn advance(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Instant {
+        if context.log.is_disk_full() {
+            self.next_retention = self.next_retention.min(context.now.instant.after(context.check_interval));
+        }
         while self.line.is_ready(context.now.instant) && self.step(context, out).is_some() {}
         out.extend(self.line.take_unsent());
         let retention = Some(self.next_retention).filter(|at| *at > context.now.instant);
@@ -158,7 +161,7 @@ impl Uploader {
 
     /// Takes one step. Returns `None` if it has to wait.
     fn step(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<()> {
-        let (line, own) = (&mut self.line, self.name);
+        let (line, own, now) = (&mut self.line, self.name, context.now.instant);
         self.step = match &mut self.step {
             Step::Claim => line.put(Lane::Control, line.partition_path.manifest(own), Vec::new).map(|()| FIND)?,
             Step::Find { after, greatest, has_own } => {
@@ -183,10 +186,17 @@ impl Uploader {
             Step::Idle => self.begin_round(context, out)?,
             Step::Pack(packed) => {
                 let Packed(objects) = packed.take()?;
+                if is_stuck(line, context) {
+                    // The upload gets one more attempt, however long the packing has taken.
+                    self.next_retention = now.after(context.check_interval);
+                }
                 self.name_objects(objects, context)
             }
             // The round keeps its files mapped. During an outage, deleting records must still free their space.
             Step::Put(_) if line.is_failing() && self.next.log_start < context.log.log_start() => Step::Idle,
+            Step::Put(objects) if !objects.is_empty() && is_stuck(line, context) && self.next_retention <= now => {
+                Step::Idle
+            }
             Step::Put(objects) => match objects.front() {
                 Some((name, parts)) => {
                     line.put(Lane::Upload, line.partition_path.data(*name), || parts.clone())?;
@@ -280,7 +290,8 @@ impl Uploader {
         let is_served = self.is_served();
         let needs_records = (is_current && is_served) || (context.settings.keeps_all_local && start < self.outdated);
         // Deletions do not wait for records that cannot be read.
-        let skips_upload = !needs_records && matches!(self.line.problem, Some(TieringProblem::Local(_)));
+        let is_unreadable = matches!(self.line.problem, Some(TieringProblem::Local(_)));
+        let skips_upload = !needs_records && (is_unreadable || is_stuck(&self.line, context));
         let wanted = self.want.as_deref().map_or(0, |want| want.extent.end);
         let round = plan::round(&self.manifest, self.bytes, wanted, context).filter(|_| !skips_upload);
         if needs_records && round.is_none() {
@@ -385,6 +396,11 @@ impl Uploader {
         self.line.succeed();
         Step::Idle
     }
+}
+
+/// Whether an upload has failed on a full disk. The store may be on that disk, so retention and deletions go first.
+fn is_stuck(line: &CallSequence, context: &UploadContext<'_>) -> bool {
+    line.is_failing() && context.log.is_disk_full() && !context.settings.keeps_all_local
 }
 
 /// Of two leaders, each writes before it lists. So at least one of them sees the other.
