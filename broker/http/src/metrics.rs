@@ -115,6 +115,11 @@ fn sample(shared: &ServerState) {
         gauge!(names::DISK_TOTAL).set(gauge_value(usize::try_from(total).unwrap_or(usize::MAX)));
         gauge!(names::DISK_FREE).set(gauge_value(usize::try_from(free).unwrap_or(usize::MAX)));
     }
+    if let Some(reserve) = shared.storage.disk.reserve() {
+        let bytes = |bytes: u64| gauge_value(usize::try_from(bytes).unwrap_or(usize::MAX));
+        gauge!(names::DISK_EMERGENCY).set(bytes(reserve.held_bytes()));
+        gauge!(names::DISK_EMERGENCY_MISSING).set(bytes(reserve.missing_bytes()));
+    }
     let space = directory.space().report().unwrap_or_default();
     gauge!(names::DISK_RESERVE).set(gauge_value(usize::try_from(space.reserve).unwrap_or(usize::MAX)));
     let operations = image.membership().operations.keys().filter_map(|number| directory.observed().progress(*number));

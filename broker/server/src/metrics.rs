@@ -111,6 +111,10 @@ rows! {
         "Connections closed because they were idle for connections.max.idle.ms.";
     CONNECTIONS_REFUSED = "millrace_connections_refused_total", Counter, Count, "limit",
         "Connections closed at once because of max.connections or max.connections.per.ip.";
+    DISK_EMERGENCY = "millrace_disk_emergency_reserve_bytes", Gauge, Bytes, "",
+        "Bytes in the emergency reserve, which serves the work that makes room or starts the broker.";
+    DISK_EMERGENCY_MISSING = "millrace_disk_emergency_reserve_missing_bytes", Gauge, Bytes, "",
+        "Bytes that the emergency reserve lacks. On a full disk, records are refused until it has them again.";
     DISK_FREE = "millrace_disk_free_bytes", Gauge, Bytes, "",
         "Free bytes of the filesystem with the data directory.";
     DISK_RESERVE = "millrace_disk_reserve_bytes", Gauge, Bytes, "",

@@ -17,6 +17,8 @@ use crate::offsets::{Partitions, offsets};
 
 /// How long a leader waits for its followers to delete.
 const TIMEOUT_MS: i32 = 10_000;
+/// The offset by which DeleteRecords names the end.
+const HIGH_WATERMARK: Offset = -1;
 
 /// The records to delete.
 #[derive(Debug, Deserialize, IntoParams)]
@@ -37,7 +39,7 @@ pub struct Trimmed {
     pub log_start_offset: i64,
 }
 
-/// Deletes records. Nothing is deleted unless the leaders of all partitions have told their offsets.
+/// Deletes records. Nothing is deleted unless all partitions have a leader, and a time is found in all of them.
 pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static, Vec<Trimmed>> {
     Box::pin(async move {
         let mut done = Vec::new();
@@ -95,14 +97,21 @@ async fn plan(
     for number in numbers {
         let (key, leader) =
             ((name.to_owned(), number), caller.node.directory.leader(&TopicPartition::new(topic.id, number)));
-        let (Some(&end), Some(&found), Some(leader)) = (ends.get(&key), found.get(&key), leader) else {
+        let offset: Option<Offset> = match (target, ends.get(&key).zip(found.get(&key))) {
+            (Target::Offset(offset), Some((end, _))) if offset > *end => {
+                let text = format!("{name}-{number} ends at offset {end}, so nothing was deleted");
+                return Err(ServiceError::bad(&text));
+            }
+            (_, Some((end, found))) => Some(target.offset(0..=*end, None, *found)),
+            // A new leader tells no end while its followers lack the room to catch up, but it deletes (rule H8).
+            (Target::Offset(offset), None) => Some(offset.max(0)),
+            (Target::Latest, None) => Some(HIGH_WATERMARK),
+            (_, None) => None,
+        };
+        let Some((offset, leader)) = offset.zip(leader) else {
             let text = format!("{name}-{number} has no leader that answers, so nothing was deleted");
             return Err(ServiceError::new(StatusCode::SERVICE_UNAVAILABLE, "LEADER_NOT_AVAILABLE", text));
         };
-        if matches!(target, Target::Offset(offset) if offset > end) {
-            return Err(ServiceError::bad(&format!("{name}-{number} ends at offset {end}, so nothing was deleted")));
-        }
-        let offset: Offset = target.offset(0..=end, None, found);
         plan.entry(leader.broker)
             .or_default()
             .push(DeleteRecordsPartition::default().with_partition_index(number).with_offset(offset));

@@ -19,10 +19,11 @@ mod store;
 mod tree;
 mod web;
 
-pub use open::open;
+pub use open::{open, open_beside};
 pub use options::{Credentials, OpenError, S3Options, StoreOptions};
 pub use progress::Progress;
 pub use store::{RemoteStore, timed_out};
+pub use tree::DataDisk;
 
 #[cfg(test)]
 mod tests;

@@ -11,7 +11,7 @@ use crate::http_client::Protection;
 use crate::options::{Credentials, Environment, OpenError, StoreOptions};
 use crate::policy::{RetryingStore, is_path};
 use crate::store::RemoteStore;
-use crate::tree::{Directory, Hdfs};
+use crate::tree::{DataDisk, Directory, Hdfs};
 use crate::web::StoreHttpClient;
 
 /// Returns the store of `options`. This makes no request and creates nothing.
@@ -19,10 +19,24 @@ use crate::web::StoreHttpClient;
 /// # Errors
 /// The options are invalid, or a file that they name is unusable.
 pub fn open(options: &StoreOptions) -> Result<Arc<dyn RemoteStore>, OpenError> {
-    open_in(options, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+    open_beside(options, None)
 }
 
+/// Like [`open`], for a broker with the data directory `data`.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_beside(options: &StoreOptions, data: Option<&DataDisk>) -> Result<Arc<dyn RemoteStore>, OpenError> {
+    choose(options, data, &|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
+}
+
+#[cfg(test)]
 pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> OpenResult {
+    choose(options, None, environment)
+}
+
+fn choose(options: &StoreOptions, data: Option<&DataDisk>, environment: Environment<'_>) -> OpenResult {
+    let directory = |root| Arc::new(Directory::new(root, options, data));
     let (first, others) = namenodes(&options.url);
     if options.s3.encryption.is_some() && !first.to_lowercase().starts_with("s3://") {
         return Err(OpenError::Conflict(
@@ -35,14 +49,14 @@ pub(crate) fn open_in(options: &StoreOptions, environment: Environment<'_>) -> O
     let store: Arc<dyn RemoteStore> = if first.contains("://") || first.starts_with("file:") {
         let url = plain_url(&first).ok_or(OpenError::Url)?;
         match url.scheme() {
-            "file" => Arc::new(Directory::new(url.to_file_path().map_err(|()| OpenError::Url)?, options)),
+            "file" => directory(url.to_file_path().map_err(|()| OpenError::Url)?),
             _ => on_network(url, others, options, environment)?,
         }
     } else if first.split('/').next().is_some_and(|first| first.contains(':')) {
         // A mistyped URL such as `s3:/bucket` must not become a local directory.
         return Err(OpenError::Url);
     } else {
-        Arc::new(Directory::new(std::path::absolute(PathBuf::from(first)).map_err(|_| OpenError::Url)?, options))
+        directory(std::path::absolute(PathBuf::from(first)).map_err(|_| OpenError::Url)?)
     };
     Ok(Arc::new(RetryingStore::new(store, options)))
 }

@@ -40,6 +40,8 @@ const SETTINGS: &[&str] = &[
     "offsets.topic.num.partitions=1",
     "log.segment.bytes=4194304",
     "log.segment.delete.delay.ms=0",
+    // The broker would otherwise make room by itself, in the topic of the offsets.
+    "log.cleaner.min.compaction.lag.ms=3600000",
     "group.initial.rebalance.delay.ms=0",
 ];
 

@@ -25,6 +25,7 @@ mod corruption;
 mod damaged_journals;
 mod deleted_while_opening;
 mod disk_full;
+mod disk_full_remedies;
 mod emergencies;
 mod force;
 mod force_metadata;

@@ -7,6 +7,7 @@ use actix::{Actor, Context, StreamHandler};
 use futures_util::FutureExt;
 use millrace_node::host::Message;
 use millrace_replica::ReplicaEvent;
+use millrace_storage::Reserve;
 use tokio::task::yield_now;
 
 use super::arbiter::{ArbiterHost, ArbiterState};
@@ -116,12 +117,16 @@ async fn sweep(local: Rc<ArbiterState>) {
 }
 
 /// Periodically reports this arbiter's progress to the thread that detects hung arbiters. Also tells this arbiter's
-/// replicas when another arbiter hangs. Never returns.
+/// replicas when another arbiter hangs, or the disk is full. Never returns.
 async fn beat(local: Rc<ArbiterState>) {
     loop {
         let watchdog = &local.shared.arbiters.watchdog;
         watchdog.beat(local.number);
-        local.supervise(|supervisor, host| supervisor.set_process_hangs(watchdog.is_silent(), host));
+        let is_disk_full = local.shared.storage.disk.reserve().is_some_and(Reserve::is_disk_full);
+        local.supervise(|supervisor, host| {
+            supervisor.set_process_hangs(watchdog.is_silent(), host);
+            supervisor.set_disk_full(is_disk_full, host);
+        });
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

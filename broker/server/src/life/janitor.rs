@@ -16,7 +16,7 @@ use crate::repeated_log;
 use crate::state::ServerState;
 
 /// How often the free disk space is read. Copies rely on the figure to keep the reserve of the disk.
-const SPACE_INTERVAL: Duration = Duration::from_millis(250);
+pub(super) const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the file descriptors are divided anew.
 const DESCRIPTORS_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,6 +28,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     majority::start(shared);
     actix_rt::spawn(watch_disk_space(Arc::clone(shared)));
+    actix_rt::spawn(super::reserve::keep(Arc::clone(shared)));
     let room = Arc::clone(shared);
     actix_rt::spawn(async move {
         loop {
@@ -72,6 +73,10 @@ async fn watch_disk_space(shared: Arc<ServerState>) {
 
 /// Publishes the free space of `disk`. It blocks on the disk.
 pub(super) fn read_disk_space(disk: &dyn Disk, published: &DiskSpace) {
+    if let Some(reserve) = disk.reserve() {
+        reserve.watch();
+        published.set_emergency_missing(reserve.missing_bytes());
+    }
     match disk.space() {
         Ok(space) => published.refresh(space.total, space.free),
         Err(error) => tracing::warn!(%error, "the free disk space cannot be read"),

@@ -16,6 +16,7 @@ mod peers;
 pub mod preflight;
 mod redundancy;
 mod reminder;
+mod reserve;
 mod restored;
 mod returning;
 pub(crate) mod set_aside;

@@ -23,8 +23,10 @@ use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::Wal;
 use millrace_storage::{
-    DataDir, JournalOptions, LockedDir, OpenSegments, Scrubber, SharedJournalOptions, StorageOptions, StorageThreads,
+    DataDir, JournalOptions, LockedDir, OpenSegments, Reserve, Scrubber, SharedJournalOptions, StorageOptions,
+    StorageThreads,
 };
+use millrace_stores::DataDisk;
 use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, JoinedDirectory};
@@ -117,7 +119,8 @@ impl JoinedBroker {
     ) -> Result<OpenedBroker, StartError> {
         let Self { clock, tokens, entered, listeners } = self;
         let listening = addresses(&listeners);
-        let remote = StoreThreads::open(remote::options(config).as_ref(), clock)?;
+        let data = DataDisk { root: config.absolute_data_dir(), disk: Arc::clone(entered.data_dir.disk()) };
+        let remote = StoreThreads::open(remote::options(config).as_ref(), Some(&data), clock)?;
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
@@ -135,6 +138,7 @@ impl JoinedBroker {
         let audit = AuditLog::start(&config.broker, me.broker, clock)?;
         let mut node = front(config, wal.starts().current.incarnation, core.image(), contacts);
         node.tokens = Some(tokens);
+        disk.reserve().into_iter().for_each(Reserve::end_start);
         janitor::read_disk_space(&*disk, node.directory.space());
         filter.into_iter().for_each(|filter| filter.serve(&node.loggers));
 

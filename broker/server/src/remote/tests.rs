@@ -89,7 +89,7 @@ fn a_backlog_does_not_expire_while_the_store_answers() {
 
 #[test]
 fn a_broker_without_a_store_refuses_calls() {
-    let (threads, (sender, outcomes)) = (StoreThreads::open(None, Clock::start()).unwrap(), bounded(1));
+    let (threads, (sender, outcomes)) = (StoreThreads::open(None, None, Clock::start()).unwrap(), bounded(1));
     threads.call(call(Lane::Control, &sender, vec![]));
     assert_eq!(outcomes.recv_timeout(TIMEOUT).unwrap().unwrap_err().failure, Failure::Refused);
 }

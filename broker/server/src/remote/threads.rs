@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use millrace_stores::{OpenError, RemoteStore, StoreOptions};
+use millrace_stores::{DataDisk, OpenError, RemoteStore, StoreOptions};
 use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
@@ -50,8 +50,12 @@ struct State {
 
 impl StoreThreads {
     /// Opens the store of `options`. Without one, every call is refused.
-    pub(crate) fn open(options: Option<&StoreOptions>, clock: Clock) -> Result<Self, OpenError> {
-        let store = options.map(millrace_stores::open).transpose()?;
+    pub(crate) fn open(
+        options: Option<&StoreOptions>,
+        data: Option<&DataDisk>,
+        clock: Clock,
+    ) -> Result<Self, OpenError> {
+        let store = options.map(|options| millrace_stores::open_beside(options, data)).transpose()?;
         Ok(Self::new(store, options.map_or(IDLE_TIMEOUT, |options| options.timeout), clock))
     }
 

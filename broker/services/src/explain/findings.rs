@@ -176,7 +176,7 @@ impl<'a> Findings<'a> {
                 self.say(format!("The disk of broker {id} is full."));
                 self.advise(format!(
                     "Make room on broker {id}, for example with `millrace topic alter {name} --config \
-                     retention.bytes=SIZE`, which deletes old records."
+                     retention.bytes=SIZE`, which deletes old records if the topic's cleanup.policy has `delete`."
                 ));
                 format!("room on the disk of broker {id}")
             }

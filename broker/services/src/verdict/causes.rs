@@ -50,8 +50,8 @@ pub struct Cause {
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
     /// `disk-hung`, `invariant-violated`, `no-leader`, `unwritable`, `records-set-aside`, `unknown-logs`,
     /// `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`, `link-failing`,
-    /// `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `not-ready`, `single-copy` or
-    /// `settings-differ`.
+    /// `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`, `not-ready`,
+    /// `single-copy` or `settings-differ`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -161,10 +161,8 @@ fn words(problem: &Problem, count: u64) -> CauseText {
         Problem::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
         Problem::Link => link(),
         Problem::Mirror(alarm) => mirror(alarm, count),
-        Problem::NearlyFull(id, free) => {
-            let summary = format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free));
-            ("disk-nearly-full", Some(id), summary, MAKE_ROOM.to_owned())
-        }
+        Problem::NearlyFull(id, free) => nearly_full(id, free),
+        Problem::ReserveMissing(id, bytes) => reserve_missing(id, bytes),
         Problem::NotReady(id, ref why) => {
             let advice = format!("After a start this passes by itself. Otherwise read the log of broker {id}.");
             ("not-ready", Some(id), format!("Broker {id} is not ready: {why}"), advice)
@@ -247,7 +245,19 @@ fn mirror(alarm: Alarm, count: u64) -> CauseText {
 }
 
 const MAKE_ROOM: &str = "Enlarge the disk. Or find the largest topics with `millrace topic sizes`, and lower their \
-    retention.bytes or retention.ms.";
+    retention.bytes or retention.ms. A tiered topic has local.retention.bytes too. Retention leaves a topic alone whose \
+    cleanup.policy is only compact: the broker compacts it by itself, once min.compaction.lag.ms allows that.";
+
+fn nearly_full(id: BrokerId, free: u64) -> CauseText {
+    let summary = format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free));
+    ("disk-nearly-full", Some(id), summary, MAKE_ROOM.to_owned())
+}
+
+fn reserve_missing(id: BrokerId, bytes: u64) -> CauseText {
+    let summary = format!("The emergency reserve of broker {id} lacks {}", DecimalBytes(bytes));
+    let advice = "The broker refills it as soon as the disk has room. If it has, read the errors in the broker's log.";
+    ("reserve-missing", Some(id), summary, advice.to_owned())
+}
 
 fn disk(id: BrokerId, fault: Fault, count: u64) -> CauseText {
     let repair = || format!("Read the errors in the log of broker {id}, and check its disk.");

@@ -58,6 +58,8 @@ pub(super) struct Report {
     pub(super) halt: Option<String>,
     /// The free bytes and the size of its disk.
     pub(super) disk: Option<(u64, u64)>,
+    /// The bytes that its emergency reserve lacks.
+    pub(super) reserve_missing: u64,
     /// The worst fault of each of its replicas that has one, by topic id and partition number.
     pub(super) faults: BTreeMap<uuid::Uuid, BTreeMap<i32, Fault>>,
     /// Its replicas with corrupt records, by topic id and partition number. An older release names none.
@@ -138,6 +140,7 @@ impl Report {
                 .collect(),
             halt: directory.observed().halt().map(|why| why.to_string()),
             disk: directory.space().free().zip(directory.space().total()),
+            reserve_missing: directory.space().emergency_missing(),
             faults,
             corrupt,
             violations,

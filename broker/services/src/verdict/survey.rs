@@ -61,6 +61,8 @@ pub(super) enum Problem {
     Mirror(Alarm),
     /// The disk of a broker has only so many free bytes.
     NearlyFull(BrokerId, u64),
+    /// The emergency reserve of a broker lacks so many bytes.
+    ReserveMissing(BrokerId, u64),
     /// The readiness probe of a broker fails, for a reason that no other problem shows.
     NotReady(BrokerId, String),
     /// Partitions have one replica, although so many brokers could hold one.
@@ -252,6 +254,8 @@ impl Survey {
             problems.extend(report.adoption.is_link_failing.then_some(Problem::Link));
             let cut = report.unreachable.iter().filter(|other| !down.contains(other));
             problems.extend(cut.map(|other| Problem::Cut(*id.min(other), *id.max(other))));
+            let missing = report.reserve_missing;
+            problems.extend((missing > 0).then_some(Problem::ReserveMissing(*id, missing)));
             problems.extend(match report.disk {
                 Some((free, _)) if free < MIN_FREE_BYTES => Some(Problem::Disk(*id, Fault::Full)),
                 Some((free, total)) if free < total / NEARLY_FULL_DIVISOR && report.faults.is_empty() => {

@@ -3,7 +3,9 @@
 use std::fs;
 use std::io;
 use std::ops::Range;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -21,8 +23,19 @@ use crate::store::{MAX_GET, RemoteStore, not_found, or_missing, refused, too_lar
 const STEP_BYTES: usize = 1 << 20;
 const MAX_UNFLUSHED_BYTES: u64 = 8 << 20;
 
+/// The data directory of a broker. A store inside it creates its files there, so that uploads leave the emergency
+/// reserve alone, and deletions can use it.
+#[derive(Debug, Clone)]
+pub struct DataDisk {
+    /// The absolute path.
+    pub root: PathBuf,
+    /// The directory as a disk.
+    pub disk: Arc<dyn Disk>,
+}
+
 pub(crate) struct Directory {
     root: PathBuf,
+    data: Option<DataDisk>,
     timeout: Duration,
     upload: RateLimiter,
     download: RateLimiter,
@@ -33,10 +46,11 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(root: PathBuf, options: &StoreOptions) -> Self {
+    pub(crate) fn new(root: PathBuf, options: &StoreOptions, data: Option<&DataDisk>) -> Self {
         let (upload, download) = (RateLimiter::new(options.upload_rate), RateLimiter::new(options.download_rate));
         Self {
             root,
+            data: data.cloned(),
             timeout: options.timeout,
             upload,
             download,
@@ -68,6 +82,14 @@ impl Directory {
         RealDisk::open(&self.root).and_then(|disk| work(&disk)).map_err(failed)
     }
 
+    /// The disk of the data directory and the store's folder in it, unless the store is elsewhere or a mount of its own.
+    fn in_data_dir(&self) -> Option<(&dyn Disk, &Path)> {
+        let data = self.data.as_ref()?;
+        let folder = self.root.strip_prefix(&data.root).ok().filter(|folder| folder.iter().all(|part| part != ".."))?;
+        let device = |path: &Path| fs::metadata(path).ok().map(|found| found.dev());
+        (device(&self.root)? == device(&data.root)?).then_some((&*data.disk, folder))
+    }
+
     /// Makes the names in `folder` durable, unless a deletion has removed it since.
     fn sync(&self, folder: &str) -> Result<(), StoreError> {
         or_missing(self.on_disk(|disk| disk.sync_dir(Path::new(folder))))
@@ -87,7 +109,8 @@ impl RemoteStore for Directory {
 impl Files for Directory {
     fn write(&self, path: &str, parts: &[Bytes]) -> Result<(), StoreError> {
         self.on_disk(|disk| {
-            let file = disk.create(Path::new(path), parts.iter().map(|part| part.len() as u64).sum(), 0)?;
+            let (disk, folder) = self.in_data_dir().unwrap_or_else(|| (disk, Path::new("")));
+            let file = disk.create(&folder.join(path), parts.iter().map(|part| part.len() as u64).sum(), 0)?;
             let (mut written, mut flushed) = (0, 0);
             for step in parts.iter().flat_map(|part| part.chunks(STEP_BYTES)) {
                 self.upload.pass(step.len());

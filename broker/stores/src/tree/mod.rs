@@ -4,5 +4,6 @@ mod directory;
 mod hdfs;
 mod objects;
 
+pub use directory::DataDisk;
 pub(crate) use directory::Directory;
 pub(crate) use hdfs::Hdfs;

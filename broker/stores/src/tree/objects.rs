@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use millrace_storage::DirEntry;
+use millrace_storage::{DirEntry, STAGED_RECORDS};
 use millrace_tier::{Failure, ListedObject, Outcome, Request, Response, StoreError};
 use uuid::Uuid;
 
@@ -64,7 +64,9 @@ impl Objects {
                 return Ok(Response::Page { objects: walk.objects, has_more });
             }
             Request::Put(path, parts) => {
-                let staged = format!("{STAGING}/{now}-{}", Uuid::new_v4().simple());
+                let has_records = parents(path).next().is_some_and(|folder| folder.ends_with("/data"));
+                let kind = if has_records { STAGED_RECORDS } else { "" };
+                let staged = format!("{STAGING}/{now}-{}{kind}", Uuid::new_v4().simple());
                 let put = files.write(&staged, parts).and_then(|()| publish(files, &staged, path));
                 put.map_err(|error| {
                     // If this fails too, a later search finds the file.
