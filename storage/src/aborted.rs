@@ -73,7 +73,8 @@ impl MappedAborts {
         if self.checksums.get(block) == Some(&crc32c(block_of(&self.bytes, block))) {
             return Ok(());
         }
-        let why = std::io::Error::other("the aborted transactions are corrupt; a restart rebuilds this file");
+        let why =
+            std::io::Error::other("the aborted transactions are corrupt; the log is opened again to rebuild this file");
         Err(DiskError::io(self.file.path(), "read", why))
     }
 }

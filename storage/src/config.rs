@@ -9,6 +9,7 @@ use millrace_types::{FolderId, TierSettings, TopicPartition};
 
 use crate::disk::Disk;
 use crate::integrity::Scrubber;
+use crate::poison::Poison;
 use crate::segment::{OpenSegments, SegmentDirectory};
 use crate::shared_journal::SharedJournal;
 
@@ -189,7 +190,14 @@ impl LogConfig {
     /// The place of the segments of the log in `dir`.
     pub(crate) fn home(&self, disk: &Arc<dyn Disk>, dir: &Path, partition: TopicPartition) -> SegmentDirectory {
         let (pool, journal) = (self.open_segments.clone(), self.journal.clone());
-        SegmentDirectory { disk: Arc::clone(disk), dir: dir.to_owned(), pool, partition, journal }
+        SegmentDirectory {
+            disk: Arc::clone(disk),
+            dir: dir.to_owned(),
+            pool,
+            partition,
+            journal,
+            poison: Poison::default(),
+        }
     }
 
     /// The most bytes that one flush makes durable in the shared journal; 0 if the log always flushes its own files.

@@ -99,7 +99,7 @@ pub enum AppendError {
     /// The write failed. The log takes no more writes.
     #[error("{0}")]
     Storage(DiskError),
-    /// An earlier write or flush failed. The log takes no more writes until the process restarts.
+    /// The log is poisoned, and takes no more writes.
     #[error("an earlier write or flush failed: {0}")]
     Poisoned(DiskError),
     /// Recovery found bad bytes where flushed records were.

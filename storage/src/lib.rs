@@ -15,6 +15,7 @@ mod corruption;
 mod disk;
 mod epoch_cache;
 mod error;
+mod failure;
 mod flush_work;
 mod flusher;
 mod index;
@@ -44,6 +45,7 @@ pub use disk::{CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, Si
 pub use disk::{DirEntry, Disk, DiskError, File, FileRef, RESERVE_DIR, Reserve, STAGED_RECORDS, Space};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};
+pub use failure::{Activity, Failure};
 pub use flush_work::{FlushWork, JournalEntry};
 pub use flusher::{FlushJob, JobCallback, QueueFull, StorageHandle, StorageJob, StorageOptions, StorageStats};
 pub use flusher::{StatsSnapshot, StorageThreads, WaitingFlushes};
@@ -56,7 +58,7 @@ pub use journal::{JOURNAL_ENDS, Journal, JournalError, JournalFlush, JournalOpti
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
 pub use layout::{PartitionFacts, SET_ASIDE_DIR, SetAside, list_logs, metadata_remains, sync_removals};
-pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared};
+pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared, ReopenJob, ReopenedLog};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
 pub use log::{
     CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork, Export, ExportError, SnapshotJob, TailJob,

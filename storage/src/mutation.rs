@@ -192,6 +192,14 @@ pub enum Mutation {
     ResetWithoutProducers,
     /// Compaction takes records that are not in the store yet (rule B17).
     CompactAboveTiered,
+    /// A log is opened again after a failed write or flush (rule R28).
+    ReopenAfterFailedFlush,
+    /// A log stays offline after a passing failure (rule R28).
+    NeverReopen,
+    /// A log that is opened again counts its unflushed records as flushed (rule R28).
+    ReopenAsFlushed,
+    /// A log that is opened again shrinks files that readers of the failed log have mapped (rule R28).
+    ShrinkAfterReopening,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -17,6 +17,7 @@ pub mod quotas;
 mod recorder;
 pub mod registry;
 pub mod remote_reads;
+pub mod reopenings;
 mod row;
 mod spread;
 pub mod store;
@@ -52,6 +53,7 @@ const TABLES: &[&[Metric]] = &[
     registry::METRICS,
     store::METRICS,
     remote_reads::METRICS,
+    reopenings::METRICS,
     process::METRICS,
     traffic::METRICS,
 ];
@@ -264,7 +266,7 @@ rows! {
     REPLICAS = "millrace_replicas", Gauge, Count, "",
         "Replicas on this broker.";
     REPLICAS_FAILED = "millrace_replicas_failed_total", Counter, Count, "",
-        "Replicas that are offline because their log could not be opened, or an invariant was violated.";
+        "Replicas that are offline until a restart, because their log cannot be opened or an invariant was violated.";
     REPLICAS_HUNG = "millrace_replicas_hung", Gauge, Count, "",
         "Replicas that have waited for the disk for more than 3 s. They do not lead if another replica can.";
     REPLICAS_WAITING_FOR_SPACE = "millrace_replicas_waiting_for_space", Gauge, Count, "",
@@ -438,6 +440,7 @@ impl PeerMeters {
 impl MetricHandles {
     /// Looks up the metric handles in the installed recorder. Without a recorder, the handles do nothing.
     pub(crate) fn new() -> Self {
+        reopenings::count(0);
         let refused = |limit: &'static str| metrics::counter!(CONNECTIONS_REFUSED, "limit" => limit);
         let highest = millrace_node::api::APIS.iter().map(|api| api.key as i16).max().unwrap_or(0);
         let api = |key: i16| match ApiKey::try_from(key) {

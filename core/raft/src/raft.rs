@@ -35,7 +35,23 @@ impl Raft {
     /// Creates the Raft state machine of replica `me`. `seed` is only used to randomize delays.
     #[must_use]
     pub fn new(me: ReplicaInstance, restored: Restored, settings: Settings, seed: u64) -> Self {
-        let (state, role) = (State::restored(me, restored, settings, seed), Role::default());
+        Self::of(State::restored(me, restored, settings, seed))
+    }
+
+    /// Creates the successor of this state machine, after the same process has recovered the log again (rule R28). It
+    /// keeps the sessions and the counters, and its epoch is not lower.
+    ///
+    /// With `has_lost`, the log may lack acknowledged records. No new incarnation tells the leader to forget those
+    /// acknowledgements, so the replica ends that leader's epoch.
+    #[must_use]
+    pub fn reopened(&self, restored: Restored, settings: Settings, seed: u64, has_lost: bool) -> Self {
+        let mut state = State::restored(self.me(), restored, settings, seed);
+        state.succeed(&self.state, has_lost);
+        Self::of(state)
+    }
+
+    fn of(state: State) -> Self {
+        let role = Role::default();
         let leadership = (state.epoch(), None, role.kind());
         let published = Published { high_watermark: state.log.high_watermark(), leadership, in_sync: Vec::new() };
         Self { state, role, published, deadline: Instant::NEVER }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_raft::{Configuration, Event, Message, RepairRequest, RepairResponse, ReplicaKey, UncleanRecovery};
+use millrace_raft::{Configuration, Message, RepairRequest, RepairResponse, ReplicaKey, UncleanRecovery};
 use millrace_storage::{CorruptRangeWork, Corruption};
 use millrace_types::{BrokerId, Instant, Offset};
 
@@ -38,7 +38,6 @@ pub(crate) struct CorruptRangeRepair {
     /// The inputs of the consensus, which begins anew after each recovery.
     pub(crate) hard_state: HardState,
     pub(crate) first: Configuration,
-    pub(crate) sessions: BTreeMap<BrokerId, Event>,
     /// The size of the log when the corrupt range was found.
     pub(crate) kept: u64,
     /// Whether the last flushed batch may be replaced, since the replica has recorded that it is recovering.
@@ -78,7 +77,6 @@ impl CorruptRangeRepair {
             corruption,
             hard_state,
             first,
-            sessions: BTreeMap::new(),
             kept,
             may_end: false,
             is_forced: false,
@@ -198,8 +196,7 @@ impl CorruptRangeRepair {
     }
 
     /// Asks `broker` anew after a change of its session. It may need records of this replica once it has restarted.
-    pub(crate) fn session_changed(&mut self, now: Instant, broker: BrokerId, event: Event) {
-        self.sessions.insert(broker, event);
+    pub(crate) fn session_changed(&mut self, now: Instant, broker: BrokerId) {
         if self.missing.lacking.extract_if(.., |key| key.broker == broker).count() > 0 {
             self.missing.hopeless_since = None;
         }

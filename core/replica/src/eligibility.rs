@@ -54,6 +54,11 @@ impl Eligibility {
         self.process_hangs = hangs;
     }
 
+    /// Forgets all but the host's reports, since the consensus begins anew.
+    pub(crate) fn reopened(&mut self) {
+        *self = Self { leaves: self.leaves, process_hangs: self.process_hangs, ..Self::default() };
+    }
+
     /// The broker is about to stop.
     pub(crate) const fn leave(&mut self) {
         self.leaves = true;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_raft::{Change, Envelope, InvariantViolation, Message, ReplicaInstance, ReplicaKey, Voter};
 use millrace_storage::wal;
-use millrace_storage::{DiskError, FlushWork, LogConfig, StorageJob};
+use millrace_storage::{DiskError, Failure, FlushWork, LogConfig, StorageJob};
 use millrace_tier::{Lane, Outcome, Request, Ticket};
 use millrace_types::{BrokerId, DirectoryId, Instant, LeaderEpoch, Offset};
 use thiserror::Error;
@@ -67,6 +67,8 @@ pub enum ReplicaEvent {
     },
     /// A storage thread has finished a [`ReplicaEffect::Job`].
     JobDone(JobResult),
+    /// The result of [`ReplicaEffect::ReadHardState`].
+    HardStateRead(Box<Result<wal::HardState, DiskError>>),
     /// A [`ReplicaEffect::Store`] has ended.
     Stored(Ticket, Outcome),
     /// The timer set by the latest `Timer` effect has fired.
@@ -145,13 +147,16 @@ pub enum ReplicaEffect {
     /// Write the records durably to the write-ahead log, in effect order; completes as [`ReplicaEvent::WriteDone`].
     ///
     /// If the host's queue is full, the host must hold the write until there is room, and not report a failure: after a
-    /// failed write, the log accepts no writes until a restart.
+    /// failed write, the replica is offline.
     WriteWal {
         /// Identifies the write in its `WriteDone` event.
         token: u64,
         /// The records.
         records: Vec<wal::Record>,
     },
+    /// Read the partition's state from the write-ahead log ([`wal::Wal::stored`]); completes as
+    /// [`ReplicaEvent::HardStateRead`]. No write of the partition is under way.
+    ReadHardState,
     /// Make appended data durable; completes as [`ReplicaEvent::Flushed`]. Flushes end in their order. A host merges those
     /// that have not begun ([`millrace_storage::WaitingFlushes`]), and answers only the last of them. A host whose queue
     /// is full holds the flush until there is room, as it does for a `WriteWal`.
@@ -210,6 +215,14 @@ pub enum ReplicaEffect {
     /// An invariant is violated, and the replica or witness takes no part until the process restarts. Comes at most
     /// once.
     Violated(InvariantViolation),
+    /// The replica or witness has failed, or stays offline for another cause. After a passing failure, it opens again by
+    /// itself (rule R28).
+    Offline(Box<Failure>),
+    /// The replica or witness has opened again.
+    Reopened {
+        /// Whether acknowledged records may be missing from the end of the log.
+        suffix_lost: bool,
+    },
     /// The replica has stopped cleanly; the host may drop it.
     Stopped,
 }

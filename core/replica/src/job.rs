@@ -8,12 +8,13 @@ use std::fmt;
 use bytes::Bytes;
 use millrace_storage::{
     BatchSearch, CorruptRangeDone, CorruptRangeJob, DiskError, FirstBatches, IntegrityJob, IntegrityResult, LogError,
-    Pass, PassResult, PrepareJob, Prepared, SetAsideJob, SnapshotJob, StorageJob, TailJob, TruncationDone,
-    TruncationJob, WarmJob,
+    Pass, PassResult, PrepareJob, Prepared, ReopenJob, ReopenedLog, SetAsideJob, SnapshotJob, StorageJob, TailJob,
+    TruncationDone, TruncationJob, WarmJob,
 };
 use millrace_tier::{Pack, Packed, Ticket};
 use millrace_types::{LeaderEpoch, Offset, Timestamp};
 
+use crate::hard_state::HardState;
 use crate::keys::{Load, Loaded};
 
 /// The result of a [`DiskJob`].
@@ -25,6 +26,8 @@ pub enum JobResult {
     Integrity(IntegrityResult),
     /// Work on the corrupt range of the log has ended.
     CorruptRange(CorruptRangeDone),
+    /// The poisoned log was recovered again with this hard state, or could not be.
+    Reopened(ReopenedLog, Box<HardState>),
     /// A step of compaction has run.
     Compacted(PassResult),
     /// A truncation of the log has ended, successfully or not.
@@ -74,6 +77,11 @@ impl DiskJob {
 
     pub(crate) fn corrupt_range(job: CorruptRangeJob) -> Self {
         Self { is_background: true, ..Self::new("repair a corrupt range", move || JobResult::CorruptRange(job.run())) }
+    }
+
+    pub(crate) fn reopen(job: ReopenJob, hard_state: HardState) -> Self {
+        let work = move || JobResult::Reopened(job.run(), Box::new(hard_state));
+        Self { is_background: true, ..Self::new("open again", work) }
     }
 
     /// The next step of `pass`. `now` is the wall-clock time.

@@ -2,9 +2,8 @@
 //!
 //! ```text
 //! Opened --Start--> Running --Stop--> Stopping --drained--> Closing --> Stopped
-//!                      |
-//!                      +--> Failed: a write or flush has failed, or an invariant is violated (durable records are
-//!                                   still served)
+//!    ^                 |
+//!    +---reopening-- Failed: the disk has failed, or an invariant is violated (durable records are still served)
 //! ```
 //!
 //! While it runs, a replica hosts `millrace_raft`, which decides which replica leads and which records are committed.
@@ -30,6 +29,7 @@
 //! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
 //! | `integrity.rs` | the search for corrupt records, and their repair from other replicas |
 //! | `corrupt_range.rs` | the repair of corrupt records at which the start had to stop, before the replica takes part |
+//! | `reopening.rs` | when a replica or witness opens again after a passing failure |
 //! | `state.rs`, `lifecycle.rs` | the state that these parts share: consensus, log, published view, phase |
 //! | `witness/` | the core of a witness |
 //!
@@ -57,6 +57,7 @@ mod lifecycle;
 mod log;
 mod members;
 pub mod mutation;
+mod reopening;
 mod replica;
 mod requests;
 mod reservation;
@@ -82,6 +83,7 @@ pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
 pub use keys::{KeyMemory, Loaded};
 pub use millrace_raft::{Invariant, InvariantViolation};
+pub use millrace_storage::Failure;
 pub use replica::{Replica, ReplicaParts};
 pub use send_budget::{SEND_BUDGET_BYTES, SendBudget};
 pub use settings::{MAX_BATCH, Replication, log_config};

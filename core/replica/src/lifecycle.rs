@@ -10,8 +10,8 @@ pub(crate) enum Phase {
     Opened,
     /// The replica takes part in the consensus.
     Running,
-    /// A write or flush has failed, the log is corrupt, or an invariant is violated: only reads are served, until the
-    /// process restarts.
+    /// The log is poisoned or corrupt, or an invariant is violated: only reads are served, until the log is recovered
+    /// again.
     Failed,
     /// Calls are refused. The log is being flushed.
     Stopping,

@@ -6,7 +6,7 @@
 //! | `writes.rs` | writes to the write-ahead log that are not durable yet, and their purposes |
 //! | `truncation.rs` | a truncation and its steps |
 //! | `set_aside.rs` | the copy of committed records that a truncation would destroy |
-//! | `recovery.rs` | the results of opening the log, and the repair of a corrupt end |
+//! | `recovery.rs` | the results of opening the log, its reopening, and the repair of a corrupt end |
 //! | `retention.rs` | the log start offset, and when old records are deleted |
 //! | `tiers.rs` | the tiered offset and the local start |
 //! | `compaction.rs` | when the log is compacted, and the steps of a pass |
@@ -34,7 +34,9 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::conditional::KeyedBatch;
-use millrace_storage::{AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob};
+use millrace_storage::{
+    Activity, AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob,
+};
 use millrace_types::{Instant, LeaderEpoch, Marker, Now, Offset, VerificationToken};
 
 use self::compaction::CompactionState;
@@ -190,7 +192,10 @@ impl LogWriter {
     /// before the write, such as too many open files, which leaves the log unchanged.
     pub(crate) fn append_failed(&mut self, error: &AppendError) -> Result<(), LogFailed> {
         match error {
-            AppendError::Storage(disk) if self.log.is_poisoned() => Err(self.fail(disk)),
+            AppendError::Storage(disk) if self.log.is_poisoned() => {
+                tracing::error!(partition = %self.log.partition(), error = %disk, "a write or flush failed");
+                Err(LogFailed)
+            }
             _ => Ok(()),
         }
     }
@@ -232,7 +237,7 @@ impl LogWriter {
     pub(crate) fn flushed(&mut self, upto: Offset, result: Result<(), DiskError>) -> Result<Option<Offset>, LogFailed> {
         self.flushing.end(upto);
         if let Some(error) = failure(result) {
-            return Err(self.fail(&error));
+            return Err(self.fail(Activity::Flush, &error));
         }
         if self.log.is_poisoned() {
             return Ok(None);
@@ -252,11 +257,11 @@ impl LogWriter {
         if self.log.is_poisoned() { Err(LogFailed) } else { Ok(()) }
     }
 
-    /// Poisons the log after a failed write or flush. The affected records may be lost and must never count as durable,
-    /// so the log takes no writes until the process restarts (rule W7).
-    pub(crate) fn fail(&mut self, why: &DiskError) -> LogFailed {
+    /// Poisons the log after `activity` has failed. It takes no writes until it is opened again, or until the process
+    /// restarts (rules W7, R28).
+    pub(crate) fn fail(&mut self, activity: Activity, why: &DiskError) -> LogFailed {
         tracing::error!(partition = %self.log.partition(), error = %why, "a write or flush failed");
-        self.log.poison(why);
+        self.log.fail(activity, why);
         LogFailed
     }
 

@@ -165,6 +165,10 @@ pub enum Mutation {
     CopyBeforeConfigurationHeld,
     /// Transactions that are open at the cut stay open (rule E11).
     PromoteOpenTransaction,
+    /// A log is opened again while jobs of the failed log are under way (rule R28).
+    ReopenDuringJobs,
+    /// A replica that has lost acknowledged records at a reopening stays in its epoch (rule R28).
+    KeepEpochAfterLoss,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -2,6 +2,7 @@
 
 mod before_corrupt_range;
 mod invariants;
+mod offline;
 mod promotion;
 mod raft_effects;
 mod settle;
@@ -32,6 +33,7 @@ use crate::keys::KeyMemory;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
+use crate::reopening::{OpenJobs, Reopening};
 use crate::requests::{Next, Requests};
 use crate::reservation::Reservation;
 use crate::send_budget::SendBudget;
@@ -93,6 +95,8 @@ pub struct Replica {
     eligibility: Eligibility,
     members: Members,
     force: Force,
+    reopening: Reopening,
+    jobs: OpenJobs,
     replication: Replication,
     timing: Settings,
     /// When a busy follower next writes its high watermark to the file `committed`.
@@ -139,6 +143,8 @@ impl Replica {
             eligibility: Eligibility::default(),
             members: Members::default(),
             force: Force::default(),
+            reopening: Reopening::default(),
+            jobs: OpenJobs::default(),
             replication,
             timing,
             next_commit_note: Instant::ZERO,
@@ -227,7 +233,9 @@ impl Replica {
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
             ReplicaEvent::JobDone(result) => self.job_done(now, result, out),
+            ReplicaEvent::HardStateRead(stored) => self.hard_state_read(now, *stored, out),
             ReplicaEvent::Stored(ticket, outcome) => {
+                self.jobs.end();
                 if let Some(uploader) = self.uploader() {
                     uploader.answered(ticket, outcome);
                 }
@@ -298,7 +306,9 @@ impl Replica {
 
     /// Passes the result of a disk job to the component that has started it.
     fn job_done(&mut self, now: Now, result: JobResult, out: &mut Vec<ReplicaEffect>) {
+        self.jobs.end();
         match result {
+            JobResult::Reopened(done, hard_state) => self.log_reopened(now, done, *hard_state, out),
             JobResult::Prepared(prepared) => self.state.log.allocated(prepared),
             JobResult::Integrity(result) => {
                 if let Err(failed) = self.integrity.done(now, result, &mut self.state, out) {
@@ -424,6 +434,8 @@ impl Core for Replica {
             self.stop_for(violation, first_effect, out);
             self.settle(now, out);
         }
+        self.jobs.begin(&mut out[first_effect..]);
+        self.settle_offline(now, out);
         self.check(&before);
     }
 }

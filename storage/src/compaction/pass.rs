@@ -183,7 +183,7 @@ impl Rewriting {
         // The producers are taken as of the end of the pass. The log's own state includes later batches, which an
         // election may still truncate.
         let home = plan.permit.home();
-        let (end, snapshots) = (plan.dirty.end, list_snapshots(home));
+        let (end, snapshots) = (plan.dirty.end, list_snapshots(home)?);
         let mut producers = rebuild(home, &plan.segments, end, plan.max_producers, &snapshots, plan.markers_from)?;
         producers.expire(now, plan.producer_expiration_ms);
         let groups = plan.take_groups(mapped.end);

@@ -76,6 +76,14 @@ impl DiskError {
         matches!(self, Self::Full { .. })
     }
 
+    /// Whether the process lacks descriptors or memory, which says nothing about the file.
+    pub(crate) fn is_shortage(&self) -> bool {
+        match self {
+            Self::Io { source, .. } => source.kind() == io::ErrorKind::OutOfMemory,
+            other => matches!(other, Self::NoDescriptor { .. }),
+        }
+    }
+
     /// Whether the path does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {

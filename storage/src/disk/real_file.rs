@@ -153,6 +153,8 @@ impl File for RealFile {
     fn write_at(&self, pos: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
         let total = parts.iter().map(|part| part.len() as u64).sum();
         self.check_range(pos, total)?;
+        // A file that cannot be opened again is unchanged, so that must not look like a failed write.
+        let _open = self.descriptor.file().map_err(self.failed("open"))?;
         self.descriptor.change(|file| write_all(file, pos, parts)).map_err(self.failed("pwritev"))
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crossbeam_channel::{Sender, TrySendError};
+use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
 use super::group::FlushMessage;
@@ -94,6 +95,20 @@ impl StorageHandle {
     pub fn write_wal(&self, records: Vec<wal::Record>, done: JobCallback) -> Result<(), QueueFull> {
         let message = |ticket| WalMessage::Write { records, done, ticket };
         self.send("write-ahead log", &self.0.wal_writes, &self.0.stats.wal_writes_waiting, message)
+    }
+
+    /// Returns a job that passes the result of [`wal::Wal::stored`] to `done`. After a stop, the job does nothing.
+    pub fn read_wal(
+        &self,
+        tp: TopicPartition,
+        done: impl FnOnce(Result<wal::HardState, DiskError>) + Send + 'static,
+    ) -> StorageJob {
+        let shared = self.0.running.lock().as_ref().map(|running| Arc::clone(&running.shared_wal));
+        StorageJob::new("read the hard state", move || {
+            if let Some(shared) = shared {
+                done(shared.stored(tp));
+            }
+        })
     }
 
     /// Runs slow work that is neither a flush nor a write to the write-ahead log.

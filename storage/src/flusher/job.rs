@@ -1,6 +1,7 @@
 //! The jobs of the storage threads.
 
 use std::fmt;
+use std::sync::Arc;
 
 use millrace_types::TopicPartition;
 use thiserror::Error;
@@ -31,6 +32,8 @@ impl fmt::Debug for FlushJob {
 pub struct StorageJob {
     name: &'static str,
     work: Work,
+    /// Dropped when the job has ended.
+    token: Option<Arc<()>>,
 }
 
 enum Work {
@@ -42,19 +45,24 @@ enum Work {
 impl StorageJob {
     /// Creates a job that calls `work`. `name` describes the job in log messages.
     pub fn new(name: &'static str, work: impl FnOnce() + Send + 'static) -> Self {
-        Self { name, work: Work::Once(Box::new(work)) }
+        Self { name, work: Work::Once(Box::new(work)), token: None }
     }
 
     /// A job that nothing waits for and that may take seconds on a busy disk. It runs on a background thread.
     pub fn background(name: &'static str, work: impl FnOnce() + Send + 'static) -> Self {
-        Self { name, work: Work::Background(Box::new(work)) }
+        Self { name, work: Work::Background(Box::new(work)), token: None }
     }
 
     /// Creates a job that removes files on a background thread. Each call of `step` removes a few files and returns
     /// whether more remain; other jobs can run between calls. At shutdown the job is abandoned, and the next startup
     /// removes the rest.
     pub fn removal(name: &'static str, step: impl FnMut() -> bool + Send + 'static) -> Self {
-        Self { name, work: Work::Removal(Box::new(step)) }
+        Self { name, work: Work::Removal(Box::new(step)), token: None }
+    }
+
+    /// Makes the job hold a clone of `token` until it has ended. Its owner can then tell that no such job is left.
+    pub fn hold(&mut self, token: &Arc<()>) {
+        self.token = Some(Arc::clone(token));
     }
 
     /// The purpose of the job.

@@ -54,7 +54,7 @@ pub(super) struct RunningThreads {
     wal: JoinHandle<()>,
     disk: Vec<JoinHandle<()>>,
     background: Vec<JoinHandle<()>>,
-    shared_wal: Arc<SharedWal>,
+    pub(super) shared_wal: Arc<SharedWal>,
 }
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<JoinHandle<()>> {

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::job::JobCallback;
 use super::stats::StorageStats;
 use crate::disk::DiskError;
-use crate::wal::{Record, Wal};
+use crate::wal::{HardState, Record, Wal};
 
 /// Maximum number of writes made durable by one flush; further ones wait for the next.
 const MAX_WRITES: usize = 16_384;
@@ -88,6 +88,11 @@ impl SharedWal {
     pub(super) fn new(wal: Wal, wake: Sender<()>, stats: Arc<StorageStats>) -> Self {
         let inner = Inner { wal, voided: BTreeMap::new(), failure: None, warned_of_full_disk: false };
         Self { inner: Mutex::new(inner), flushed: Mutex::default(), dirty: AtomicBool::new(false), wake, stats }
+    }
+
+    /// See [`Wal::stored`].
+    pub(super) fn stored(&self, tp: TopicPartition) -> Result<HardState, DiskError> {
+        self.inner.lock().wal.stored(tp)
     }
 
     /// Asks the WAL thread to make everything durable that is appended, or waits to be appended.

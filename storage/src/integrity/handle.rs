@@ -9,7 +9,7 @@ use millrace_types::Instant;
 use parking_lot::Mutex;
 
 use super::check::STEP;
-use crate::cleaner::Cleaner;
+use crate::cleaner::{Cleaner, Ticket};
 
 /// How corruption was found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +64,7 @@ struct Inner {
     reserved: Mutex<Instant>,
     scrubbed: AtomicU64,
     cleaner: Cleaner,
+    reopenings: Cleaner,
     found: [Tally; DetectedBy::ALL.len()],
     repaired: [Tally; DetectedBy::ALL.len()],
     given_up: [AtomicU64; DetectedBy::ALL.len()],
@@ -133,6 +134,12 @@ impl Scrubber {
     #[must_use]
     pub fn cleaner(&self) -> &Cleaner {
         &self.0.cleaner
+    }
+
+    /// Joins the queue in which the broker's failed logs wait to be opened again, one at a time.
+    #[must_use]
+    pub fn enqueue_reopening(&self) -> Ticket {
+        self.0.reopenings.enqueue()
     }
 
     /// Counts bytes that the scrub has read.

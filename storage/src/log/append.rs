@@ -14,6 +14,7 @@ use crate::config::LogConfig;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::AppendError;
+use crate::failure::Activity;
 use crate::producer_state::Sequence;
 use crate::segment::{Content, Segment};
 
@@ -206,13 +207,13 @@ impl Log {
             self.flush.wrote(self.active.base(), position, self.log_end(), parts, self.config.journal_limit());
             return Ok(());
         };
-        if matches!(error, DiskError::NoDescriptor { .. }) {
+        if matches!(error, DiskError::NoDescriptor { .. } | DiskError::Io { operation: "open", .. }) {
             // The file could not be opened again, so nothing was written.
             return Err(AppendError::Storage(error));
         }
         let is_undone = error.is_full() && file.zero(position..position + size).is_ok();
         if !is_undone {
-            self.poison.set(&error);
+            self.poison.fail(Activity::Append, &error);
         }
         Err(if is_undone { AppendError::Full(error) } else { AppendError::Storage(as_failure(error)) })
     }

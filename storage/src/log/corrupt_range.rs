@@ -153,7 +153,8 @@ impl Log {
         match outcome? {
             Outcome::Step(step) => Ok(step),
             Outcome::Opened(opened) => {
-                self.reopen(*opened, &known, now).map(|found| CorruptRangeStep::Reopened(found.into()))
+                let found = self.reopen(self.home.clone(), *opened, &known, now)?;
+                Ok(CorruptRangeStep::Reopened(found.into()))
             }
         }
     }

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 
 use super::Log;
 use crate::disk::DiskError;
+use crate::failure::{Activity, Failure};
 use crate::flush_work::{FlushWork, Tail};
 use crate::poison::Poison;
 use crate::segment::{DurableName, Segment, SegmentDirectory};
@@ -219,7 +220,21 @@ impl Log {
         self.poison.set(why);
     }
 
-    /// Whether a write or flush has failed.
+    /// Closes the log for writes after `activity` has failed.
+    pub fn fail(&mut self, activity: Activity, why: &DiskError) {
+        match activity {
+            Activity::Flush => self.poison(why),
+            _ => self.poison.fail(activity, why),
+        }
+    }
+
+    /// The cause for which the log is poisoned.
+    #[must_use]
+    pub fn failure(&self) -> Option<Failure> {
+        self.poison.failure()
+    }
+
+    /// Whether the log is closed for writes.
     #[must_use]
     pub fn is_poisoned(&self) -> bool {
         self.poison.is_set()
@@ -247,9 +262,8 @@ impl Log {
         match self.flush.take(end, self.latest_epoch, &self.home, &self.poison) {
             Ok(work) => work,
             Err(error) => {
-                // A dirty file could not be opened, so its records cannot be made durable. Treat that as a failed
-                // flush.
-                self.poison.set(&error);
+                // A dirty file could not be opened, so its records cannot be made durable.
+                self.poison.fail(Activity::OpenForFlush, &error);
                 None
             }
         }

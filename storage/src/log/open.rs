@@ -18,7 +18,6 @@ use crate::config::LogConfig;
 use crate::disk::{Disk, DiskError};
 use crate::error::LogError;
 use crate::flush_work::FlushWork;
-use crate::poison::Poison;
 use crate::recovery::{Checksums, Opened, Recovery, RecoveryInput, open};
 use crate::segment::SegmentDirectory;
 use crate::segment_lock::SegmentLock;
@@ -50,10 +49,20 @@ impl Log {
     }
 
     /// Continues with the result of another recovery. The views of the log show that from now on.
-    pub(super) fn reopen(&mut self, opened: Opened, known: &RecoveryInput, now: Now) -> Result<Recovery, LogError> {
-        let (log, recovery) =
-            Self::of(self.home.clone(), self.config.clone(), self.published.clone(), opened, known, now)?;
-        *self = log;
+    pub(super) fn reopen(
+        &mut self,
+        home: SegmentDirectory,
+        opened: Opened,
+        known: &RecoveryInput,
+        now: Now,
+    ) -> Result<Recovery, LogError> {
+        if self.active.life() > 0 {
+            // The files must keep their lengths, as after a truncation.
+            opened.segments.iter().for_each(|segment| SegmentLock::take_back(segment));
+        }
+        let (log, recovery) = Self::of(home, self.config.clone(), self.published.clone(), opened, known, now)?;
+        // The recovery may have finished a swap, so earlier reads no longer fit to later ones.
+        *self = Self { removals: (self.removals | 1) + 1, ..log };
         Ok(recovery)
     }
 
@@ -72,16 +81,17 @@ impl Log {
             return Err(LogError::Layout(format!("{}: no segment to append to", home.dir.display())));
         };
         let mut flush = FlushState::new(opened.flushed);
+        // This can fail, so it comes before anything is published.
+        if recovery.corruption.is_none() {
+            flush.recovered(&opened.segments, now.instant);
+            let work = flush.take(opened.end, latest_epoch, &home, &home.poison)?;
+            recovery.flush = work.map(|work| FlushWork { rewritten: opened.rewritten, ..work });
+        }
         published.load(opened.segments, opened.epochs, opened.start, opened.end);
         published.set_tier(known.tier.truncated(opened.end));
         published.set_high_watermark(published.local_start());
         published.set_max_message_bytes(config.batch_limit());
         published.corruption.store(recovery.corruption.clone().map(Arc::new));
-        if recovery.corruption.is_none() {
-            flush.recovered(&published.segments.load(), now.instant);
-            let work = flush.take(opened.end, latest_epoch, &home, &Poison::default())?;
-            recovery.flush = work.map(|work| FlushWork { rewritten: opened.rewritten, ..work });
-        }
         for segment in &recovery.corrupt_segments {
             published.quarantine(segment.offset..segment.flushed);
         }
@@ -94,7 +104,7 @@ impl Log {
         // space. Remember this, so that the space is freed once the log is no longer growing fast.
         ahead.is_generous = active.is_created()
             && active.file().is_ok_and(|file| file.len() > active.used().saturating_add(GROWTH_MAX));
-        let (producers, poison) = (opened.producers, Poison::default());
+        let (producers, poison) = (opened.producers, home.poison.clone());
         let removal = Removal::new(opened.odd_snapshot);
         let mut compacted = known.compacted;
         compacted.truncate(opened.end);

@@ -86,8 +86,8 @@ impl SnapshotJob {
     fn replay(&self) -> Result<Bytes, LogError> {
         let Self { home, view, offset, .. } = self;
         let (segments, start) = (view.segments(), view.local_start());
-        let snapshots = list_snapshots(home);
-        let from = replay_start(home, &segments, *offset, &snapshots, self.markers_from).1.max(start);
+        let snapshots = list_snapshots(home)?;
+        let from = replay_start(home, &segments, *offset, &snapshots, self.markers_from)?.1.max(start);
         let is_corrupt = view.quarantined().iter().any(|corrupt| corrupt.start < *offset && corrupt.end > start);
         if *offset < start || is_corrupt || !self.is_intact_from(from) {
             let dir = home.dir.display();

@@ -10,6 +10,7 @@ use crate::aborted::AbortedList;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::LogError;
+use crate::failure::Activity;
 use crate::producer_state::{ProducerState, list_snapshots, rebuild};
 use crate::recovery::{flush_truncated, sync_removed, zero_from};
 use crate::recovery::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
@@ -251,7 +252,7 @@ impl Log {
     }
 
     /// Applies the result of a truncation job and returns the `Truncated` WAL record, which must be durable before the
-    /// next append. If the job failed, the log's end on disk is unknown: the log is poisoned, and the next startup
+    /// next append. If the job failed, the log's end on disk is unknown: the log is poisoned, and the next recovery
     /// repeats the truncation.
     ///
     /// # Errors
@@ -259,7 +260,7 @@ impl Log {
     pub fn finish_truncation(&mut self, done: TruncationDone) -> Result<wal::Record, LogError> {
         let TruncationDone { to, epoch, sealed, producers } = done;
         self.producers = producers.map_err(|error| {
-            self.poison.set(&error);
+            self.poison.fail(Activity::Truncation, &error);
             LogError::Disk(error)
         })?;
         if let Some(sealed) = sealed {
@@ -322,7 +323,7 @@ impl TruncationJob {
             remove_segments_but(&self.home, known)?;
         }
         if matches!(self.truncation.kind, Kind::Skip(..)) {
-            let mut older = list_snapshots(&self.home).into_iter().filter(|offset| *offset < to);
+            let mut older = list_snapshots(&self.home)?.into_iter().filter(|offset| *offset < to);
             older.try_for_each(|offset| remove_snapshot(&self.home, offset))?;
         }
         let last = self.kept.last().filter(|_| !self.has_new_segment);
@@ -333,7 +334,7 @@ impl TruncationJob {
         if let Some(last) = last {
             self.truncate_segment(last, to)?;
         }
-        rebuild(&self.home, &self.kept, to, self.max_producers, &list_snapshots(&self.home), self.markers_from)
+        rebuild(&self.home, &self.kept, to, self.max_producers, &list_snapshots(&self.home)?, self.markers_from)
     }
 
     /// A replay of the shared journal would bring the removed records back (rule F3).

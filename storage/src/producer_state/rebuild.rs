@@ -32,7 +32,7 @@ pub(crate) fn rebuild(
     snapshots: &[Offset],
     markers_from: Offset,
 ) -> Result<ProducerState, DiskError> {
-    let (mut state, from) = replay_start(home, segments, upto, snapshots, markers_from);
+    let (mut state, from) = replay_start(home, segments, upto, snapshots, markers_from)?;
     for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
         replay(&mut state, segment, from..upto, max_producers)?;
     }
@@ -46,7 +46,7 @@ pub(crate) fn replay_start(
     upto: Offset,
     snapshots: &[Offset],
     markers_from: Offset,
-) -> (ProducerState, Offset) {
+) -> Result<(ProducerState, Offset), DiskError> {
     let first = segments.first().map_or(0, |segment| segment.base());
     let snapshots = snapshots.iter().copied().rev().filter(|offset| (first..=upto).contains(offset));
     newest_snapshot(home, snapshots, markers_from)
@@ -114,26 +114,31 @@ pub(crate) fn read_snapshot(home: &SegmentDirectory, offset: Offset) -> Option<B
 }
 
 /// The offsets of all producer snapshots of a log, sorted.
-pub(crate) fn list_snapshots(home: &SegmentDirectory) -> Vec<Offset> {
-    let entries = home.disk.list(&home.dir).unwrap_or_default();
+pub(crate) fn list_snapshots(home: &SegmentDirectory) -> Result<Vec<Offset>, DiskError> {
+    let entries = match home.disk.list(&home.dir) {
+        Err(error) if error.is_not_found() => Vec::new(),
+        entries => entries?,
+    };
     let snapshot = |name: &str| parse_file_name(name).filter(|(_, kind)| *kind == FileKind::Snapshot);
     // File names are zero-padded, so the listing is already sorted by offset.
-    entries.iter().filter_map(|entry| Some(snapshot(&entry.name)?.0)).collect()
+    Ok(entries.iter().filter_map(|entry| Some(snapshot(&entry.name)?.0)).collect())
 }
 
 fn newest_snapshot(
     home: &SegmentDirectory,
     newest_first: impl Iterator<Item = Offset>,
     markers_from: Offset,
-) -> (ProducerState, Offset) {
+) -> Result<(ProducerState, Offset), DiskError> {
     for offset in newest_first {
         let path = home.dir.join(file_name(offset, FileKind::Snapshot));
         match read_whole(&home.disk, &path).map(|bytes| decode_snapshot(offset, &bytes)) {
             Ok(Ok(state)) if offset < markers_from && state.open_transactions().next().is_some() => {}
-            Ok(Ok(state)) => return (state, offset),
+            Ok(Ok(state)) => return Ok((state, offset)),
             Ok(Err(error)) => tracing::warn!(path = %path.display(), %error, "skipping an invalid producer snapshot"),
+            // The file is sound, and may be the only trace of a producer.
+            Err(error) if error.is_shortage() => return Err(error),
             Err(error) => tracing::warn!(%error, "skipping an unreadable producer snapshot"),
         }
     }
-    (ProducerState::default(), 0)
+    Ok((ProducerState::default(), 0))
 }

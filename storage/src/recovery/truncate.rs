@@ -18,7 +18,11 @@ pub(crate) fn zero_from(file: &FileRef, position: u64) -> Result<(), DiskError> 
 /// Flushes a truncated segment, which must be durable before the next append.
 #[mutation(NoDurableTruncation => Ok(()))]
 pub(crate) fn flush_truncated(file: &FileRef) -> Result<(), DiskError> {
-    file.flush()
+    // Unlike other calls that find no space, a flush may have dropped written bytes.
+    file.flush().map_err(|error| match error {
+        DiskError::Full { path } => DiskError::io(&path, "fdatasync", std::io::Error::other("no space left")),
+        other => other,
+    })
 }
 
 /// Syncs the directory: file removals must be durable before the next append.

@@ -8,6 +8,7 @@ use parking_lot::RwLockUpgradableReadGuard;
 use super::{FileKind, Segment, file_name};
 use crate::aborted::MappedAborts;
 use crate::disk::{DiskError, mapped_count};
+use crate::failure::Activity;
 use crate::index::ABORTED_START;
 
 /// No list is mapped while the process has this many mapped files. Linux allows 65,530 mappings by default, and reads
@@ -49,7 +50,7 @@ impl Segment {
         if !content.aborted().is_resident(offsets.clone()) {
             return self.warm_failed().map(|()| false);
         }
-        content.aborted().verify(offsets).map(|()| true)
+        content.aborted().verify(offsets).map(|()| true).inspect_err(|error| self.lose_aborted(error))
     }
 
     /// Loads the aborted transactions that overlap `offsets` into memory, and verifies them. Call this on a storage
@@ -59,8 +60,13 @@ impl Segment {
     /// The disk cannot read them, or they are corrupt.
     pub(crate) fn load_aborted(&self, offsets: Range<Offset>) -> Result<(), DiskError> {
         let warm = self.content.read().aborted().warming(offsets.clone());
-        warm()?;
-        self.content.read().aborted().verify(offsets)
+        let loaded = warm().and_then(|()| self.content.read().aborted().verify(offsets));
+        loaded.inspect_err(|error| self.lose_aborted(error))
+    }
+
+    /// Poisons the log, because only a recovery can find the aborted transactions again.
+    fn lose_aborted(&self, error: &DiskError) {
+        self.poison.fail(Activity::AbortIndex, error);
     }
 
     /// As [`Segment::load_aborted`], for the whole list. Call this before the list is copied, because a copy gets a new

@@ -7,6 +7,10 @@ use super::{FileKind, SPARE, Segment, file_name};
 use crate::disk::{DiskError, FileRef};
 
 impl Segment {
+    pub(crate) fn is_created(&self) -> bool {
+        self.created.load(Ordering::Acquire)
+    }
+
     /// The length in bytes up to which the segment's file may grow. This limit is not persisted.
     pub(crate) fn limit(&self) -> u64 {
         self.limit.load(Ordering::Acquire)

@@ -7,6 +7,7 @@ use millrace_types::{Offset, TopicPartition};
 
 use super::OpenSegments;
 use crate::disk::{Disk, DiskError, Reserve};
+use crate::poison::Poison;
 use crate::shared_journal::SharedJournal;
 
 /// Where the segments of a log are stored: the disk, the log's directory, and what all logs of the disk share.
@@ -17,6 +18,8 @@ pub(crate) struct SegmentDirectory {
     pub(crate) pool: OpenSegments,
     pub(crate) partition: TopicPartition,
     pub(crate) journal: SharedJournal,
+    /// The poison of the log.
+    pub(crate) poison: Poison,
 }
 
 impl SegmentDirectory {

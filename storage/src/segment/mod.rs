@@ -25,6 +25,7 @@ use millrace_types::{Offset, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
 use crate::disk::{Disk, DiskError, FileRef};
+use crate::poison::Poison;
 
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
@@ -54,6 +55,8 @@ pub(crate) struct Segment {
     /// Whether the file exists. It is created by the first append.
     created: AtomicBool,
     pool: OpenSegments,
+    /// The poison of the log.
+    poison: Poison,
     slot: Mutex<Option<FileRef>>,
     /// Whether the file was used since the last eviction pass over the open segments.
     touched: AtomicBool,
@@ -97,6 +100,7 @@ impl Segment {
             sealed: AtomicBool::new(false),
             created: AtomicBool::new(created),
             pool: home.pool.clone(),
+            poison: home.poison.clone(),
             slot: Mutex::new(None),
             touched: AtomicBool::new(false),
             pinned: AtomicBool::new(false),
@@ -137,10 +141,6 @@ impl Segment {
 
     pub(crate) fn set_sealed(&self, sealed: bool) {
         self.sealed.store(sealed, Ordering::Release);
-    }
-
-    pub(crate) fn is_created(&self) -> bool {
-        self.created.load(Ordering::Acquire)
     }
 
     pub(crate) fn opened_at(&self) -> Timestamp {

@@ -70,7 +70,9 @@ impl SharedJournal {
                 inner.checkpoint(&mut spare, true)?;
             }
         }
-        inner.held.lock().failed.get(&partition).map_or(Ok(()), |error| Err(error.clone()))
+        let kept =
+            |error: &DiskError| DiskError::Poisoned { path: error.path().to_owned(), cause: error.clone().into() };
+        inner.held.lock().failed.get(&partition).map_or(Ok(()), |error| Err(kept(error)))
     }
 
     /// Flushes all segments and removes the journal's files, as a step of a clean stop.

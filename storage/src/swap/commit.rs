@@ -7,6 +7,7 @@ use millrace_mutation::mutation;
 use super::Swap;
 use super::note::{Note, staged_path};
 use crate::disk::DiskError;
+use crate::failure::Activity;
 use crate::segment::{Content, FileKind, Segment};
 
 impl Swap {
@@ -18,10 +19,10 @@ impl Swap {
     ///
     /// # Errors
     /// The disk fails, or the new batches do not cover all offsets. If files may have been renamed already, the log is
-    /// poisoned, and the next start finishes the swap. Otherwise the log is unchanged.
+    /// poisoned, and the next recovery finishes the swap. Otherwise the log is unchanged.
     pub fn commit(mut self) -> Result<bool, DiskError> {
         let committed = self.stage().and_then(|()| self.release()).and_then(|()| self.try_commit());
-        // After a failure that has poisoned the log, the next start may need the new files.
+        // After a failure that has poisoned the log, the next recovery may need the new files.
         if !matches!(committed, Ok(true)) && !self.permit.poison.is_set() {
             self.discard();
         }
@@ -66,7 +67,9 @@ impl Swap {
         permit.spend();
         self.replaced.iter().for_each(|segment| segment.retire());
         drop(mapped);
-        Note::commit(home).and_then(|()| note.carry_out(home)).inspect_err(|error| permit.poison.set(error))?;
+        Note::commit(home)
+            .and_then(|()| note.carry_out(home))
+            .inspect_err(|error| permit.poison.fail(Activity::Swap, error))?;
         let new: Vec<Arc<Segment>> =
             self.staged.iter().map(|content| Segment::succeeding(home, content.clone(), &self.replaced)).collect();
         permit.published.replace_segments(&self.replaced, &new);

@@ -109,7 +109,8 @@ pub(crate) fn finish_interrupted(home: &SegmentDirectory) -> Result<bool, DiskEr
         Err(error) if error.is_not_found() => return Ok(false),
         bytes => bytes?,
     };
-    let corrupt = || DiskError::io(&path, "read", std::io::Error::other("the exchange note is corrupt"));
+    let why = || std::io::Error::new(std::io::ErrorKind::InvalidData, "the exchange note is corrupt");
+    let corrupt = || DiskError::io(&path, "read", why());
     Note::decode(&bytes).ok_or_else(corrupt)?.carry_out(home)?;
     Ok(true)
 }

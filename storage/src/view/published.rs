@@ -74,7 +74,9 @@ impl PublishedLog {
 
     /// Publishes the result of a recovery. Readers get no records until the high watermark is raised again.
     pub(crate) fn load(&self, segments: Segments, epochs: EpochCache, start: Offset, end: Offset) {
-        self.reset(start);
+        // The log end offset does not fall in between: a reader would take its own position for out of range.
+        self.high_watermark.store(start, Ordering::Release);
+        self.start.store(start, Ordering::Release);
         self.truncate_quarantine(Offset::MIN);
         self.note_aborted(&segments);
         self.set_segments(segments);

@@ -120,7 +120,8 @@ impl LogView {
             let offsets = slice.first..slice.next;
             let searched = self.with_markers(&segments, &offsets);
             for segment in searched {
-                if !segment.has_aborted_ready(offsets.clone())? {
+                // A failure has poisoned the log, which its owner then opens again.
+                if !segment.has_aborted_ready(offsets.clone()).inspect_err(|_| self.wake_owner())? {
                     let cold = Some(WarmJob::aborted(segment.clone(), offsets));
                     return Ok((Slice { first: from, next: from, cold, ..Slice::default() }, Vec::new()));
                 }

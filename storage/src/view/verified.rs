@@ -117,12 +117,14 @@ impl LogView {
         if let Err(known) = self.published.readable(offset, offset + 1) {
             return ReadError::Quarantined { from: known.start, to: known.end };
         }
-        let suspect = &self.published.suspect;
-        if suspect.offset.swap(offset, Ordering::AcqRel) < 0
-            && let Some(wake) = suspect.wake.get()
-        {
-            wake();
+        if self.published.suspect.offset.swap(offset, Ordering::AcqRel) < 0 {
+            self.wake_owner();
         }
         ReadError::Quarantined { from: offset, to: offset + 1 }
+    }
+
+    /// Makes the log's owner look at the log.
+    pub(super) fn wake_owner(&self) {
+        self.published.suspect.wake.get().into_iter().for_each(|wake| wake());
     }
 }

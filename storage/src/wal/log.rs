@@ -316,6 +316,15 @@ impl Wal {
         }
     }
 
+    /// The state from which a replica or witness opens again (rule R28).
+    ///
+    /// # Errors
+    /// A flush has failed, so the state may not be durable.
+    pub fn stored(&self, tp: TopicPartition) -> Result<HardState, DiskError> {
+        self.journal.poison().check(self.journal.path())?;
+        Ok(self.partition(tp).cloned().unwrap_or_default())
+    }
+
     /// Whether a flush failed, so that the log takes no more writes.
     #[must_use]
     pub fn is_closed(&self) -> bool {

@@ -194,6 +194,11 @@ impl State {
 }
 
 impl HardState {
+    /// Whether the page cache was lost, and no record shows that a recovery has dealt with that.
+    pub(crate) const fn has_unhandled_reboot(&self) -> bool {
+        self.lost_cache
+    }
+
     /// Updates the state with a record of its partition.
     pub fn apply(&mut self, record: &Record) {
         match record {

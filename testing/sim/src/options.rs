@@ -270,7 +270,16 @@ impl Options {
             Profile::Restore => options.draw_restore(rng, kinds),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
+        options.fail_in_passing(rng.clone());
         options
+    }
+
+    /// Adds passing failures to half of the runs that have failed flushes or full disks. It draws from a copy of the
+    /// generator, so that the other runs stay as they are.
+    fn fail_in_passing(&mut self, mut rng: SeededRng) {
+        if self.faults.flush_ms + self.faults.full_ms > 0 && rng.chance(50) {
+            self.faults.passing_ms = rng.pick(&[100, 500]);
+        }
     }
 
     /// In some runs, keeps a full disk full for so long that its broker hands over leadership. Such runs get a longer

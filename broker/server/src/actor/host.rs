@@ -18,8 +18,8 @@ use millrace_node::host::{
 };
 use millrace_node::login::LoginResult;
 use millrace_raft::ReplicaInstance;
-use millrace_replica::{ConnectionId, ForceRefusal, ForceResult};
-use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
+use millrace_replica::{ConnectionId, ForceRefusal, ForceResult, PartitionView};
+use millrace_storage::{Failure, FlushWork, Log, LogConfig, Recovery, StorageJob};
 use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
 use super::arbiter::ArbiterHost;
@@ -45,6 +45,11 @@ impl DiskIo for ArbiterHost<'_> {
 
     fn write_wal(&mut self, write: WalWrite) {
         self.0.storage.submit(Work::Wal(write));
+    }
+
+    fn read_wal(&mut self, partition: TopicPartition) {
+        let complete = self.completer();
+        self.0.storage.read_wal(partition, move |stored| complete(Message::hard_state_read(partition, stored)));
     }
 
     fn write_journal(&mut self, batch: Vec<JournalWrite>) {
@@ -179,12 +184,20 @@ impl Observer for ArbiterHost<'_> {
         crate::mirror::start_if_linked(&self.0.shared);
     }
 
-    fn log_opened(&mut self, _partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>) {
+    fn log_opened(&mut self, _partition: TopicPartition, result: Result<(&Log, &Recovery), &Failure>) {
         let meters = &self.0.shared.meters;
-        let Ok((_, recovery)) = result else { return meters.replicas_failed.increment(1) };
+        let recovery = match result {
+            Ok((_, recovery)) => recovery,
+            Err(failure) => return meters.replicas_failed.increment((!failure.is_passing()).into()),
+        };
         meters.recovery_cuts.increment(recovery.truncated.is_some().into());
         meters.recovery_losses.increment(recovery.suffix_lost.into());
         meters.logs_damaged.increment((recovery.corruption.is_some() || !recovery.corrupt_segments.is_empty()).into());
+    }
+
+    fn reopened(&mut self, _: Option<&PartitionView>, suffix_lost: bool) {
+        crate::metrics::reopenings::count(1);
+        self.0.shared.meters.recovery_losses.increment(suffix_lost.into());
     }
 
     fn log_left_unflushed(&mut self) {

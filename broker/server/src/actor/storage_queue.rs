@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use metrics::Gauge;
 use millrace_node::host::{Message, WalWrite};
-use millrace_storage::{FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob};
+use millrace_storage::wal::HardState;
+use millrace_storage::{DiskError, FlushJob, FlushWork, QueueFull, StorageHandle, StorageJob};
 use millrace_types::TopicPartition;
 
 use crate::inbox::Inbox;
@@ -52,6 +53,15 @@ impl StorageQueue {
         }
         self.send();
         self.pass_on(work);
+    }
+
+    /// Passes the state of `partition` in the write-ahead log to `done`, on a storage thread.
+    pub(super) fn read_wal(
+        self: &Rc<Self>,
+        partition: TopicPartition,
+        done: impl FnOnce(Result<HardState, DiskError>) + Send + 'static,
+    ) {
+        self.submit(Work::Run(self.handle.read_wal(partition, done)));
     }
 
     /// Whether flushes wait for [`StorageQueue::send`].

@@ -90,6 +90,27 @@ fn the_verdict_names_a_violated_invariant_and_does_not_blame_the_disk() {
 }
 
 #[test]
+fn the_verdict_names_a_passing_failure_until_the_replica_has_opened_again() {
+    use millrace_storage::{Activity, DiskError, Failure};
+    let own_causes = |activity: Option<Activity>| {
+        let host = Fake::new();
+        let broker = start(&host);
+        let at = TopicPartition::new(broker.node.directory.image().topic("t").unwrap().id, 0);
+        let failure = |activity| Failure::new(activity, DiskError::Full { path: "file".into() });
+        broker.node.directory.observed().set_failure(at, Some(failure(Activity::Opening)));
+        broker.node.directory.observed().set_failure(at, activity.map(failure));
+        let causes = host.run(verdict::judge(&broker)).0.unwrap().causes.into_iter();
+        json!(
+            causes.filter(|cause| cause.broker == Some(1)).map(|cause| [cause.kind, cause.summary]).collect::<Vec<_>>()
+        )
+    };
+    let summary = "1 partition has a replica that is offline on broker 1: a truncation failed: file: no space left";
+    assert_eq!(own_causes(Some(Activity::Truncation)), json!([["replica-reopening", summary]]));
+    assert_eq!(own_causes(Some(Activity::Flush))[0][0], "disk-failed");
+    assert_eq!(own_causes(None), json!([]));
+}
+
+#[test]
 fn the_history_has_a_point_for_each_ten_seconds_after_a_restart() {
     let host = Fake::new();
     let live = |seconds| {

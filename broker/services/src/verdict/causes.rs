@@ -48,10 +48,10 @@ pub struct Cause {
     /// How bad it is.
     pub status: Status,
     /// `no-majority`, `metadata-halted`, `broker-down`, `no-session`, `disk-failed`, `disk-full`, `corrupt-records`,
-    /// `disk-hung`, `invariant-violated`, `no-leader`, `unwritable`, `records-set-aside`, `unknown-logs`,
-    /// `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`, `link-failing`,
-    /// `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`, `not-ready`,
-    /// `single-copy` or `settings-differ`.
+    /// `disk-hung`, `invariant-violated`, `replica-reopening`, `no-leader`, `unwritable`, `records-set-aside`,
+    /// `unknown-logs`, `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`,
+    /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
+    /// `not-ready`, `single-copy` or `settings-differ`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -139,6 +139,7 @@ fn words(problem: &Problem, count: u64) -> CauseText {
         ),
         Problem::Disk(id, fault) => disk(id, fault, count),
         Problem::Violated(id, ref invariant) => violated(id, invariant, count),
+        Problem::Reopening(id, ref why) => reopening(id, why, count),
         Problem::NoLeader => ("no-leader", None, format!("{} no leader", they("has", "have")), explain()),
         Problem::Unwritable => {
             ("unwritable", None, format!("{} writes with acks=all", they("refuses", "refuse")), explain())
@@ -218,6 +219,12 @@ fn violated(id: BrokerId, invariant: &str, count: u64) -> CauseText {
     let have = partitions(count, "has", "have");
     let summary = format!("{have} a replica that broker {id} has stopped at a violated invariant: {invariant}");
     ("invariant-violated", Some(id), summary, advice_for_violation(id))
+}
+
+fn reopening(id: BrokerId, why: &str, count: u64) -> CauseText {
+    let summary = format!("{} a replica that is offline on broker {id}: {why}", partitions(count, "has", "have"));
+    let advice = format!("Remove that cause. Broker {id} tries again at least every 10 s, and needs no restart.");
+    ("replica-reopening", Some(id), summary, advice)
 }
 
 fn link() -> CauseText {

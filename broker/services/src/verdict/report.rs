@@ -1,6 +1,6 @@
 //! The facts about its own health that each broker tells the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -69,6 +69,10 @@ pub(super) struct Report {
     pub(super) violations: BTreeMap<uuid::Uuid, BTreeMap<i32, String>>,
     /// The number of its logs that the metadata neither list nor have deleted, and the first of their folders.
     pub(super) unknown_logs: (u64, Vec<String>),
+    /// Its replicas and witnesses that open again by themselves, by topic id. They also have [`Fault::Failed`].
+    pub(super) reopening: BTreeMap<uuid::Uuid, BTreeSet<i32>>,
+    /// The cause for which the first of those is offline.
+    pub(super) reopening_cause: String,
     /// Whether it cannot verify the remote store or upload to it, with the cause.
     #[serde(rename = "store_trouble")]
     pub(super) store_problem: Option<String>,
@@ -112,6 +116,10 @@ impl Report {
         self.violations.get(&at.topic.0)?.get(&at.partition)
     }
 
+    pub(super) fn is_reopening(&self, at: TopicPartition) -> bool {
+        self.reopening.get(&at.topic.0).is_some_and(|partitions| partitions.contains(&at.partition))
+    }
+
     fn of(front: &FrontState, now: Instant, adoption: Alarms) -> Self {
         let (directory, tiers) = (&front.directory, TierTotals::of(front, now));
         let mut faults: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
@@ -130,6 +138,14 @@ impl Report {
             violations.entry(at.topic.0).or_default().insert(at.partition, violation.invariant.formula().to_owned());
         }
         let unknown = directory.observed().unknown_logs();
+        let (mut reopening, mut reopening_cause) = (BTreeMap::<_, BTreeSet<_>>::new(), None);
+        for (at, failure) in directory.observed().failures() {
+            faults.entry(at.topic.0).or_default().insert(at.partition, Fault::Failed);
+            if failure.is_passing() {
+                reopening.entry(at.topic.0).or_default().insert(at.partition);
+                reopening_cause.get_or_insert_with(|| failure.to_string());
+            }
+        }
         Self {
             unreachable: directory
                 .image()
@@ -145,6 +161,8 @@ impl Report {
             corrupt,
             violations,
             unknown_logs: (unknown.len() as u64, unknown.iter().take(LOGS_MAX).map(ToString::to_string).collect()),
+            reopening,
+            reopening_cause: reopening_cause.unwrap_or_default(),
             store_problem: tiers.problem,
             stalled: tiers.stalled.iter().map(|at| at.topic.0).collect(),
             purge_failure: tiers.purge_failure,

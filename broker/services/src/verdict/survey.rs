@@ -42,6 +42,8 @@ pub(super) enum Problem {
     Disk(BrokerId, Fault),
     /// Replicas or witnesses of a broker have stopped, because this invariant is violated.
     Violated(BrokerId, String),
+    /// Replicas or witnesses of a broker are offline for this passing cause.
+    Reopening(BrokerId, String),
     NoLeader,
     /// Fewer replicas are in sync than `min.insync.replicas`, or the leader's disk takes no records.
     Unwritable,
@@ -199,7 +201,10 @@ impl Survey {
         for (id, report) in reports {
             let explains = |problem: &Problem| match problem {
                 Problem::NoMajority => true,
-                Problem::Halted(other, _) | Problem::Disk(other, _) | Problem::Behind(other) => other == id,
+                Problem::Halted(other, _)
+                | Problem::Disk(other, _)
+                | Problem::Reopening(other, _)
+                | Problem::Behind(other) => other == id,
                 _ => false,
             };
             if let Some(why) = report.not_ready.clone().filter(|_| !self.problems.keys().any(explains)) {
@@ -283,8 +288,9 @@ impl Survey {
             let is_in_sync = leader.as_ref().is_some_and(|leader| leader.in_sync.contains(&id));
             let problem = match fault(id) {
                 _ if brokers.down.contains(&id) => Some(Problem::Down(id)),
-                Some(fault) => Some(match brokers.reports.get(&id).and_then(|report| report.violation(at)) {
+                Some(fault) => brokers.reports.get(&id).map(|report| match report.violation(at) {
                     Some(invariant) => Problem::Violated(id, invariant.clone()),
+                    None if report.is_reopening(at) => Problem::Reopening(id, report.reopening_cause.clone()),
                     None => Problem::Disk(id, fault),
                 }),
                 None => (leader.is_some() && !is_in_sync && assignment.has_replica(id)).then_some(Problem::Behind(id)),

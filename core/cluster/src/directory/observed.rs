@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use millrace_metadata::log::HaltReason;
-use millrace_replica::{InvariantViolation, SpaceReport};
+use millrace_replica::{Failure, InvariantViolation, SpaceReport};
 use millrace_types::{BrokerId, TopicPartition};
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
@@ -68,6 +68,7 @@ pub struct ObservedState {
     space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
     halt: RwLock<Option<HaltReason>>,
     violations: RwLock<BTreeMap<TopicPartition, InvariantViolation>>,
+    failures: RwLock<BTreeMap<TopicPartition, Failure>>,
 }
 
 impl ObservedState {
@@ -164,6 +165,19 @@ impl ObservedState {
         let mut violations = self.violations.write();
         violations.remove(&partition);
         violations.extend(violation.map(|violation| (partition, violation)));
+    }
+
+    /// This broker's replicas and witnesses that are offline because of their disk.
+    #[must_use]
+    pub fn failures(&self) -> BTreeMap<TopicPartition, Failure> {
+        self.failures.read().clone()
+    }
+
+    /// Publishes or withdraws the cause for which this broker's replica or witness of `partition` is offline.
+    pub fn set_failure(&self, partition: TopicPartition, failure: Option<Failure>) {
+        let mut failures = self.failures.write();
+        failures.remove(&partition);
+        failures.extend(failure.map(|failure| (partition, failure)));
     }
 
     /// Drops the progress of the operations that have ended.

@@ -4,7 +4,7 @@ use millrace_cluster::calls::CallsEvent;
 use millrace_cluster::leaders::LeadersEvent;
 use millrace_cluster::sessions::SessionsEvent;
 use millrace_replica::{Caller, ConnectionId, ForceRefusal, ReplicaEvent, ReplyTo};
-use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob};
+use millrace_storage::{DiskError, FlushWork, StorageJob, WarmJob, wal};
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::{GossipInput, Host, MetadataInput, SupervisorEvent};
@@ -101,6 +101,12 @@ impl Message {
     pub fn flushed(partition: TopicPartition, work: &FlushWork) -> impl FnOnce(Result<(), DiskError>) -> Self + use<> {
         let (upto, epoch) = (work.upto, work.epoch);
         move |result| Self::Replica(partition, ReplicaEvent::Flushed { upto, epoch, result })
+    }
+
+    /// The message that carries the result of [`super::DiskIo::read_wal`].
+    #[must_use]
+    pub fn hard_state_read(partition: TopicPartition, stored: Result<wal::HardState, DiskError>) -> Self {
+        Self::Replica(partition, ReplicaEvent::HardStateRead(Box::new(stored)))
     }
 
     /// Returns the receiver's address. A supervisor message uses the address of the partition's replica, so that

@@ -24,6 +24,7 @@ use super::message::reply;
 use super::opened_log::{OpenedLog, configure};
 use super::remembered::MaybeForgotten;
 use super::seeding::{SeedEvent, Seeding, first_configuration};
+use super::unopened::UnopenedLogs;
 use super::{
     Address, Host, HostedPartition, JournalWrite, LogToOpen, Message, OpenResult, StoredHardState, SupervisorEvent,
     membership,
@@ -74,9 +75,10 @@ pub struct HostedMetadata {
     hanging: HostedHanging,
     keeper: HostedKeeper,
     seeding: Seeding,
-    /// The deadline of the metadata core. The three cores beside it are asked for theirs.
+    unopened: UnopenedLogs,
+    /// The deadline of the metadata core. The cores beside it are asked for theirs.
     core_due: Instant,
-    /// The time for which the timer of all four is set.
+    /// The time for which the timer of all of them is set.
     timer: Instant,
 }
 
@@ -99,6 +101,7 @@ impl HostedMetadata {
             hanging: HostedHanging::default(),
             keeper: HostedKeeper::default(),
             seeding: Seeding::default(),
+            unopened: UnopenedLogs::default(),
             core_due: Instant::NEVER,
             timer: Instant::NEVER,
         }
@@ -125,12 +128,17 @@ impl HostedMetadata {
             }
             MetadataInput::Keeper(duty, outcome) => self.keeper.step(now, Some((duty, outcome)), host),
             MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.core.image(), host)),
-            MetadataInput::Opened(logs) => return logs.into_iter().for_each(|log| self.opened(log, host)),
+            MetadataInput::Opened(logs) => logs.into_iter().for_each(|log| self.opened(now, log, host)),
             MetadataInput::Hanging(answer) => self.hanging.step(now, HangingEvent::Answer(answer), host),
             MetadataInput::SearchHanging => self.hanging.step(now, HangingEvent::Hurry, host),
         }
         self.seeding.advance(now, self.core.image(), host);
+        while let Some(log) = self.unopened.next(now.instant) {
+            self.opening.insert(log.partition);
+            self.to_open.push(log);
+        }
         let due = self.core_due.min(self.hanging.deadline()).min(self.keeper.deadline()).min(self.seeding.deadline());
+        let due = due.min(self.unopened.deadline());
         if std::mem::replace(&mut self.timer, due) != due {
             host.set_timer(Address::Metadata, due);
         }
@@ -232,6 +240,7 @@ impl HostedMetadata {
             }
             MetadataEffect::KeepReplica { partition } => {
                 tracing::error!(%partition, "the metadata have lost a topic without deleting it; its replica stops and keeps its log");
+                self.forget_failure(partition, host);
                 self.send_events(partition, [ReplicaEvent::Stop], host);
             }
             MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
@@ -259,22 +268,43 @@ impl HostedMetadata {
         if self.opening.contains(&partition) {
             self.deleted.insert(partition);
         } else {
+            self.forget_failure(partition, host);
             host.send(Message::Supervisor(partition, SupervisorEvent::Delete));
         }
     }
 
-    fn opened(&mut self, OpenResult { partition, result }: OpenResult, host: &mut impl Host) {
+    /// Returns whether the log of `partition` had failed to open.
+    fn forget_failure(&mut self, partition: TopicPartition, host: &impl Host) -> bool {
+        let had_failed = self.unopened.remove(partition);
+        if had_failed {
+            host.context().front.directory.observed().set_failure(partition, None);
+        }
+        had_failed
+    }
+
+    fn opened(&mut self, now: Now, OpenResult { partition, result }: OpenResult, host: &mut impl Host) {
         self.opening.remove(&partition);
-        host.log_opened(partition, result.as_ref().map(|opened| (&opened.log, &opened.recovery)));
+        host.log_opened(
+            partition,
+            result.as_ref().map(|opened| (&opened.log, &opened.recovery)).map_err(|failed| &failed.1),
+        );
         if self.deleted.remove(&partition) {
             drop(result);
             host.replica_start_ended();
             return self.delete(partition, host);
         }
         match result {
-            Ok(opened) => self.start_replica(opened, host),
-            Err(error) => {
-                tracing::error!(%partition, %error, "the log cannot be opened: the partition is offline");
+            Ok(opened) => {
+                if self.forget_failure(partition, host) {
+                    tracing::info!(%partition, "the replica has opened again");
+                    host.reopened(None, false);
+                }
+                self.start_replica(opened, host);
+            }
+            Err(failed) => {
+                let (log, failure) = *failed;
+                self.unopened.fail(now.instant, log, &failure);
+                host.context().front.directory.observed().set_failure(partition, Some(failure));
                 host.log_left_unflushed();
                 host.replica_start_ended();
             }

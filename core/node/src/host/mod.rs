@@ -13,6 +13,7 @@
 //! | `supervisor.rs` | starts and stops the partitions and coordinators of one thread |
 //! | `wal_write.rs`, `journal.rs` | writes to the write-ahead log and to the metadata journal, and their completion |
 //! | `opened_log.rs`, `remembered.rs`, `membership.rs` | the state and the first events of a replica that starts |
+//! | `unopened.rs` | further attempts to open a log that could not be opened |
 //! | `seeding.rs` | the first log of a replica whose topic is restored from the remote store |
 //! | `announcer.rs` | the notifications that follow from a change of leader |
 //!
@@ -42,6 +43,7 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 mod traits;
+mod unopened;
 mod wal_write;
 
 pub use calls::send_call;

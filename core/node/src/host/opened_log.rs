@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use millrace_raft::{ReplicaInstance, Settings, Voter};
 use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, SendBudget, log_config};
-use millrace_storage::{Disk, Log, LogConfig, LogError, Recovery, partition_dir};
+use millrace_storage::{Activity, Disk, Failure, Log, LogConfig, Recovery, partition_dir};
 use millrace_types::{Now, TopicPartition};
 
 use super::StoredHardState;
@@ -25,9 +25,13 @@ impl LogToOpen {
     /// Opens and recovers the log. It blocks on the disk.
     #[must_use]
     pub fn open(self, disk: &Arc<dyn Disk>, now: Now) -> OpenResult {
-        let Self { partition, config, voters, remembered: StoredHardState { known, hard_state } } = self;
-        let opened = Log::open(disk, &partition_dir(partition), partition, config, &known, now);
-        let result = opened.map(|(log, recovery)| OpenedLog { partition, log, recovery, hard_state, voters });
+        let (partition, config) = (self.partition, self.config.clone());
+        let result = match Log::open(disk, &partition_dir(partition), partition, config, &self.remembered.known, now) {
+            Ok((log, recovery)) => {
+                Ok(OpenedLog { partition, log, recovery, hard_state: self.remembered.hard_state, voters: self.voters })
+            }
+            Err(error) => Err(Box::new((self, Failure::new(Activity::Opening, error)))),
+        };
         OpenResult { partition, result }
     }
 }
@@ -36,7 +40,7 @@ impl LogToOpen {
 #[derive(Debug)]
 pub struct OpenResult {
     pub(super) partition: TopicPartition,
-    pub(super) result: Result<OpenedLog, LogError>,
+    pub(super) result: Result<OpenedLog, Box<(LogToOpen, Failure)>>,
 }
 
 /// A replica's log, open and recovered.

@@ -129,11 +129,17 @@ impl HostedPartition {
             Member::Replica(core, _) => core.step(now, event, &mut effects),
             Member::Witness(core) => core.step(now, event, &mut effects),
         }
+        self.carry_out(effects, host);
+    }
+
+    fn carry_out(&mut self, effects: Vec<ReplicaEffect>, host: &mut impl Host) {
+        let partition = self.partition;
         for effect in effects {
             match effect {
                 ReplicaEffect::WriteWal { token, records } => {
                     host.write_wal(WalWrite::replica(partition, token, records))
                 }
+                ReplicaEffect::ReadHardState => host.read_wal(partition),
                 ReplicaEffect::Flush(work) => host.flush(partition, work),
                 ReplicaEffect::Job(job) => {
                     let complete = host.completer();
@@ -164,6 +170,13 @@ impl HostedPartition {
                 ReplicaEffect::Violated(violation) => {
                     host.context().front.directory.observed().set_violation(partition, Some(violation));
                     host.invariant_violated(partition, violation);
+                }
+                ReplicaEffect::Offline(failure) => {
+                    host.context().front.directory.observed().set_failure(partition, Some(*failure));
+                }
+                ReplicaEffect::Reopened { suffix_lost } => {
+                    host.context().front.directory.observed().set_failure(partition, None);
+                    host.reopened(self.view().map(Arc::as_ref), suffix_lost);
                 }
                 ReplicaEffect::Stopped => self.stopped = true,
             }
@@ -203,6 +216,7 @@ impl HostedPartition {
             Member::Witness(core) => (ReplicaKind::Witness, core.is_retired(), true),
         };
         host.context().front.directory.observed().set_violation(self.partition, None);
+        host.context().front.directory.observed().set_failure(self.partition, None);
         if self.awaits_first_leader() {
             host.replica_start_ended();
         }

@@ -7,8 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
-use millrace_replica::{ConnectionId, ForceRefusal, ForceResult, InvariantViolation, ReplicaKind, SendBudget};
-use millrace_storage::{Disk, FlushWork, Log, LogConfig, LogError, Recovery, SharedJournal, StorageJob};
+use millrace_replica::{
+    ConnectionId, ForceRefusal, ForceResult, InvariantViolation, PartitionView, ReplicaKind, SendBudget,
+};
+use millrace_storage::{Disk, Failure, FlushWork, Log, LogConfig, Recovery, SharedJournal, StorageJob};
 use millrace_types::{BrokerId, ErrorCode, Instant, SaslMechanism, TopicPartition};
 
 use super::{Address, HostedCoordinator, HostedPartition, JournalWrite, LogToOpen, Message, WalWrite};
@@ -58,6 +60,9 @@ pub trait DiskIo {
 
     /// Makes records durable in the write-ahead log, in the order of the calls, then calls [`WalWrite::done`].
     fn write_wal(&mut self, write: WalWrite);
+
+    /// Delivers the state of `partition` in the write-ahead log, as [`Message::hard_state_read`].
+    fn read_wal(&mut self, partition: TopicPartition);
 
     /// Runs [`super::write_journal`] on `batch`. The caller submits no new batch until it has all results of this
     /// batch.
@@ -161,7 +166,11 @@ pub trait Observer {
     fn image_published(&mut self);
 
     /// A log was opened, or could not be opened.
-    fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>);
+    fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &Failure>);
+
+    /// A replica or witness has opened again after a passing failure. `view` is `None` for a witness, and for a log
+    /// that had never been open: [`Observer::log_opened`] reports that one too.
+    fn reopened(&mut self, _view: Option<&PartitionView>, _suffix_lost: bool) {}
 
     /// A log was closed with records that may not be durable, so the process must not mark its stop as clean.
     fn log_left_unflushed(&mut self);

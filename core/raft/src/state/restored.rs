@@ -1,8 +1,10 @@
 //! The state that a replica reads from disk at startup, and the records that it writes before it joins the consensus.
 
 use millrace_mutation::mutation;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::{LeaderEpoch, Offset, generation_of};
 
+use super::State;
+use super::election::ElectionState;
 use crate::configuration::Configuration;
 use crate::effect::Record;
 use crate::identity::ReplicaKey;
@@ -61,5 +63,20 @@ impl Restored {
     fn truncation_record(&self) -> Option<Record> {
         let epoch = self.epochs.last().map_or(0, |last| last.epoch);
         self.truncated.then_some(Record::Truncated { to: self.log_end, epoch })
+    }
+}
+
+impl State {
+    /// Takes over from `earlier`, the state of this process before its log was recovered again.
+    pub(crate) fn succeed(&mut self, earlier: &Self, has_lost: bool) {
+        (self.sessions, self.counters, self.streams) = (earlier.sessions.clone(), earlier.counters, earlier.streams);
+        let known = self.epoch().max(earlier.epoch());
+        let next = known.saturating_add(1);
+        // The epochs of the next generation belong to a forced configuration (rule R15).
+        let epoch = if has_lost && generation_of(next) == generation_of(known) { next } else { known };
+        if epoch > self.epoch() {
+            self.election = ElectionState::new(epoch, None);
+            self.start_records.push(Record::Vote { epoch, voted_for: None });
+        }
     }
 }

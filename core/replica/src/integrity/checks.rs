@@ -64,6 +64,21 @@ impl IntegrityTasks {
         }
     }
 
+    /// Checks the known corruption anew in `log`, which was opened again. Its recovery has removed the files of
+    /// unfinished repairs, and may have finished one.
+    pub(crate) fn reopened(&mut self, log: &Log) {
+        self.abandoned.clear();
+        for repair in std::mem::take(&mut self.repairs) {
+            let CorruptRange { from, to, .. } = *repair.corrupt();
+            let (cause, counted_since) = (repair.cause(), Some(repair.since()));
+            self.checks.push_back(Check { at: from, next: None, hidden: Some(from..to), cause, counted_since });
+        }
+        for check in &mut self.checks {
+            check.next = None;
+            check.hidden.iter().for_each(|hidden| log.quarantine(hidden.clone()));
+        }
+    }
+
     /// Whether `offset` cannot be read only because it has not been checked yet.
     pub(super) fn is_about_to_check(&self, offset: Offset) -> bool {
         self.checks.iter().any(|check| check.hidden.as_ref().is_some_and(|hidden| hidden.contains(&offset)))
@@ -155,7 +170,10 @@ impl IntegrityTasks {
         counted_since: Option<Instant>,
         log: &Log,
     ) {
-        if self.repairs.iter().any(|repair| repair.overlaps(corrupt)) {
+        if let Some(planned) = self.repairs.iter().find(|repair| repair.overlaps(corrupt)) {
+            // An earlier check has found the range too, and the end of this one may have made it readable.
+            log.quarantine(planned.corrupt().from..planned.corrupt().to.min(log.log_end()));
+            counted_since.iter().for_each(|_| log.integrity().given_up(cause));
             return;
         }
         if log.is_active(corrupt) {

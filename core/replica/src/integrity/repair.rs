@@ -11,7 +11,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_raft::{Envelope, Message, Raft, RepairRequest, RepairResponse, ReplicaKey};
 use millrace_storage::{
-    CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, Log, Rebuild, RebuildStep, SegmentRepair,
+    Activity, CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, Log, Rebuild, RebuildStep, SegmentRepair,
 };
 use millrace_types::{Instant, Now, Offset};
 
@@ -345,7 +345,7 @@ impl IntegrityTasks {
                 self.repairs.pop_front();
             }
             IntegrityResult::Late => self.repair_is_late(log),
-            IntegrityResult::Failed { error, fatal: true } => return Err(state.log.fail(&error)),
+            IntegrityResult::Failed { error, fatal: true } => return Err(state.log.fail(Activity::Repair, &error)),
             IntegrityResult::Failed { error, fatal: false } => {
                 tracing::warn!(%partition, %error, "cannot write repaired records; the repair will be retried");
                 self.abandoned.extend(repair.abandon_rebuild());

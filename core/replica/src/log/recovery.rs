@@ -7,15 +7,15 @@
 //! missing.
 //!
 //! The old acknowledgements do no further harm: the replica has restarted since, and leaders ignore what it
-//! acknowledged before a restart (rule R12).
+//! acknowledged before a restart (rule R12). After a reopening, it ends the epoch instead (rule R28).
 
 use std::ops::Range;
 
 use millrace_mutation::mutation;
 use millrace_storage::wal;
 use millrace_storage::{
-    CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork, Corruption, DetectedBy, FlushWork, LogError,
-    Recovery, SetAside, Truncation,
+    Activity, CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork, Corruption, DetectedBy, FlushWork,
+    LogError, Recovery, ReopenJob, ReopenedLog, SetAside, Truncation,
 };
 use millrace_types::{LeaderEpoch, Now, Offset};
 
@@ -40,18 +40,18 @@ struct Lost {
 #[derive(Debug)]
 pub(super) struct Findings {
     /// The result of log recovery, kept until the replica starts.
-    recovery: Option<Recovery>,
+    recovery: Option<Box<Recovery>>,
     /// Whether the log contains epochs that are missing from the write-ahead log.
     lacks_epochs: bool,
     /// The records found corrupt when the log was opened. Cleared once they have been refetched.
     lost: Option<Box<Lost>>,
-    /// Whether a storage thread works on the corrupt range.
+    /// Whether a storage thread works on the corrupt range, or recovers the log again.
     pub(super) has_job: bool,
 }
 
 impl Findings {
-    pub(super) const fn new(recovery: Recovery, lacks_epochs: bool) -> Self {
-        Self { recovery: Some(recovery), lacks_epochs, lost: None, has_job: false }
+    pub(super) fn new(recovery: Recovery, lacks_epochs: bool) -> Self {
+        Self { recovery: Some(Box::new(recovery)), lacks_epochs, lost: None, has_job: false }
     }
 
     /// Records that the write-ahead log now has all epochs of the log.
@@ -63,7 +63,7 @@ impl Findings {
 impl LogWriter {
     /// Returns the result of log recovery, and logs anything unusual in it.
     pub(crate) fn start(&mut self, now: Now) -> Recovery {
-        let recovery = self.findings.recovery.take().unwrap_or_default();
+        let recovery = *self.findings.recovery.take().unwrap_or_default();
         let partition = self.log.partition();
         self.retention.start(now, partition);
         if let Some(tail) = &recovery.truncated {
@@ -79,7 +79,24 @@ impl LogWriter {
 
     /// Keeps the result of another recovery for the start.
     pub(crate) fn found(&mut self, recovery: Recovery, lacks_epochs: bool) {
-        self.findings = Findings::new(recovery, lacks_epochs);
+        self.findings = Findings { lost: self.findings.lost.take(), ..Findings::new(recovery, lacks_epochs) };
+    }
+
+    /// Returns the job that recovers the poisoned log again. `stored` is its state in the write-ahead log.
+    pub(crate) fn reopen_job(&mut self, stored: &wal::HardState, now: Now) -> ReopenJob {
+        self.findings.has_job = true;
+        self.log.reopen_job(stored, now)
+    }
+
+    pub(crate) const fn reopen_job_ended(&mut self) {
+        self.findings.has_job = false;
+    }
+
+    /// Goes on with the recovered log, and forgets the work that the failure has left unfinished.
+    pub(crate) fn finish_reopening(&mut self, done: ReopenedLog, now: Now) -> Result<Recovery, LogError> {
+        let recovery = self.log.finish_reopening(done, now)?;
+        (self.flushing, self.truncating, self.compacting) = Default::default();
+        Ok(recovery)
     }
 
     pub(crate) fn corrupt_range_job(&mut self, work: CorruptRangeWork, now: Now) -> Option<CorruptRangeJob> {
@@ -189,7 +206,7 @@ impl LogWriter {
         };
         match self.log.apply_truncation(truncation) {
             Ok(_) => Ok(()),
-            Err(LogError::Disk(error)) => Err(self.fail(&error)),
+            Err(LogError::Disk(error)) => Err(self.fail(Activity::Truncation, &error)),
             Err(error) => {
                 tracing::error!(partition = %self.log.partition(), %error, "the corrupt log cannot be truncated");
                 Err(LogFailed)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_raft::{EpochStart, Record};
 use millrace_storage::wal;
-use millrace_storage::{LogError, Truncation, TruncationDone};
+use millrace_storage::{Activity, LogError, Truncation, TruncationDone};
 use millrace_types::{ErrorCode, Now, Offset, Tiered};
 
 use super::writes::Purpose;
@@ -184,7 +184,7 @@ impl LogWriter {
     fn truncation_failed(&mut self, error: &LogError) -> LogFailed {
         self.truncating.step = Step::Done;
         if let LogError::Disk(disk) = error {
-            return self.fail(disk);
+            return self.fail(Activity::Truncation, disk);
         }
         tracing::error!(partition = %self.log.partition(), %error, "the log cannot be truncated");
         debug_assert!(error.error_code() == ErrorCode::KafkaStorageError, "the consensus truncates within the log");

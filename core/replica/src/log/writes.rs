@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use millrace_raft::Record;
-use millrace_storage::DiskError;
 use millrace_storage::wal;
+use millrace_storage::{Activity, DiskError};
 use millrace_types::Offset;
 
 use super::{LogFailed, LogWriter};
@@ -202,7 +202,7 @@ impl LogWriter {
     pub(crate) fn write_done(&mut self, token: u64, result: Result<(), DiskError>) -> Result<Written, LogFailed> {
         let Some(purpose) = self.writes.pending.remove(&token) else { return Ok(Written::Other) };
         if let Err(error) = result {
-            return Err(self.fail(&error));
+            return Err(self.fail(Activity::WriteAheadLog, &error));
         }
         Ok(match purpose {
             Purpose::Consensus { token, .. } => Written::Consensus { token },

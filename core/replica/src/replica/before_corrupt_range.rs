@@ -3,17 +3,17 @@
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_raft::{Envelope, Event, Message, Raft};
-use millrace_storage::{CorruptRangeDone, CorruptRangeStep, CorruptRangeWork, DetectedBy, LogError, Recovery};
+use millrace_raft::{Envelope, Event, Message};
+use millrace_storage::{
+    Activity, CorruptRangeDone, CorruptRangeStep, CorruptRangeWork, DetectedBy, Failure, LogError, Recovery,
+};
 use millrace_types::{BrokerId, Now};
 
 use super::Replica;
-use crate::consensus;
 use crate::corrupt_range::may_answer;
 use crate::event::{ForceRefusal, ReplicaEffect};
 use crate::job::DiskJob;
 use crate::lifecycle::Phase;
-use crate::view::Leadership;
 
 impl Replica {
     /// Whether the log has a corrupt range, and the replica has neither failed nor begun to stop.
@@ -49,10 +49,13 @@ impl Replica {
         }
     }
 
-    /// Tells the consensus of a session, and keeps the news for the one that follows the next recovery.
+    /// Tells the consensus of a session. That of a failed replica only keeps the news for its successor.
     pub(super) fn session_changed(&mut self, now: Now, broker: BrokerId, event: Event, out: &mut Vec<ReplicaEffect>) {
         if let Some(corrupt_range) = &mut self.corrupt_range {
-            corrupt_range.session_changed(now.instant, broker, event.clone());
+            corrupt_range.session_changed(now.instant, broker);
+        }
+        if self.state.lifecycle.phase() == Phase::Failed {
+            return self.state.raft.step(now.instant, event, &mut Vec::new());
         }
         self.deliver_session(now, event, out);
     }
@@ -119,8 +122,8 @@ impl Replica {
                 self.corrupt_range = None;
                 self.state.log.plan_truncation_to_corruption(&corruption, epoch, records, out);
             }
-            Err(LogError::Disk(error)) if !error.is_full() => {
-                let failed = self.state.log.fail(&error);
+            Err(LogError::Disk(error)) if !Failure::new(Activity::Repair, error.clone()).is_passing() => {
+                let failed = self.state.log.fail(Activity::Repair, &error);
                 self.give_up(failed, out);
             }
             Err(error) => {
@@ -141,16 +144,10 @@ impl Replica {
     /// Begins the consensus anew with the log that a recovery has found, and starts if that has no corrupt range.
     fn reopened(&mut self, now: Now, recovery: Recovery, out: &mut Vec<ReplicaEffect>) {
         let Some(mut corrupt_range) = self.corrupt_range.take() else { return };
-        let (me, partition, log) = (self.state.raft.me(), self.state.partition(), self.state.log.stored());
+        let (partition, log) = (self.state.partition(), self.state.log.stored());
         let restored = corrupt_range.hard_state.restored(log, &recovery, corrupt_range.first.clone());
         let lacks_epochs = corrupt_range.hard_state.epochs != log.epoch_cache().entries();
-        self.state.raft = Raft::new(me, restored, self.settings(), consensus::seed(partition, me));
-        self.state.lifecycle.reopen();
-        self.state.view.set_leadership(Leadership { epoch: self.state.view.epoch(), leader: None, is_own: false });
-        self.state.view.set_intact();
-        for event in corrupt_range.sessions.values() {
-            self.deliver(now, event.clone(), out);
-        }
+        self.renew_consensus(restored, false);
         let corruption = recovery.corruption.clone();
         self.state.log.found(recovery, lacks_epochs);
         if let Some(corruption) = corruption {

@@ -7,6 +7,7 @@ use millrace_types::ErrorCode;
 use super::Replica;
 use crate::call::PartitionAnswer;
 use crate::event::ReplicaEffect;
+use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::mutation::any_broken;
 use crate::state::State;
@@ -18,6 +19,7 @@ pub(super) struct StateBefore {
     has_violation: bool,
     /// Only debug builds look this up.
     has_corrupt_range: bool,
+    has_failed: bool,
 }
 
 impl StateBefore {
@@ -25,6 +27,7 @@ impl StateBefore {
         Self {
             log: state.log_state(),
             is_running: state.lifecycle.is_running(),
+            has_failed: state.lifecycle.phase() == Phase::Failed,
             has_violation: state.view.violation().is_some(),
             has_corrupt_range: cfg!(debug_assertions) && state.log.stored().corrupt_range().is_some(),
         }
@@ -123,6 +126,8 @@ impl State {
         let may_fall = may_fall || self.log.is_setting_aside();
         // The only voter serves the records below its corrupt range, and begins anew once that is given up.
         let may_fall = may_fall || before.has_corrupt_range;
+        // A log that is opened again has no high watermark yet, as after a restart (rule R28).
+        let may_fall = may_fall || (before.has_failed && self.lifecycle.phase() != Phase::Failed);
         let before = before.log.high_watermark;
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");

@@ -30,7 +30,8 @@ impl Replica {
         self.compact(now, out);
         self.keep_up(now, out);
         self.follow_adoption(now, out);
-        let has_keys = self.requests.has_keys(&self.state) && !self.state.awaits_repair();
+        let has_keys =
+            self.requests.has_keys(&self.state) && !self.state.awaits_repair() && !self.reopening.is_planned();
         if has_keys {
             self.requests.follow_log(now, &self.state, out);
             if let Some(next) = self.requests.skip_lost_offsets(now, &mut self.state) {

@@ -56,8 +56,8 @@ impl Replica {
         view.set_leadership(Leadership { epoch: raft.epoch().max(1), leader, is_own: true });
     }
 
-    /// Handles a log failure: stops all writes and fails all waiting requests. Until the process restarts, the replica
-    /// only serves reads of durable records.
+    /// Handles a log failure: stops all writes and fails all waiting requests. Until its log is opened again, the
+    /// replica only serves reads of durable records.
     pub(super) fn give_up(&mut self, _: LogFailed, out: &mut Vec<ReplicaEffect>) {
         self.state.log.give_up();
         if self.state.lifecycle.is_running() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use millrace_raft::{Configuration, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::wal::{self, NewStart, Wal};
 use millrace_storage::{
-    CrashKind, Disk, DiskError, FaultPlan, FlushWork, JournalOptions, Log, LogConfig, RecoveryInput, SimDisk,
+    CrashKind, Disk, DiskError, Failure, FaultPlan, FlushWork, JournalOptions, Log, LogConfig, RecoveryInput, SimDisk,
     StorageJob, WAL_DIR, WaitingFlushes, partition_dir,
 };
 use millrace_types::{Now, TopicPartition};
@@ -26,6 +26,8 @@ pub enum Work {
     Flush(TopicPartition, FlushWork),
     /// Write records into the write-ahead log.
     Write(TopicPartition, u64, Vec<wal::Record>),
+    /// Read a partition's state from the write-ahead log.
+    Read(TopicPartition),
     /// Work whose result is an event.
     Job(TopicPartition, DiskJob),
     /// Work that produces no completion event.
@@ -66,6 +68,10 @@ pub struct Storage {
     pub calls: Vec<(millrace_tier::Ticket, millrace_tier::Request)>,
     /// Number of flushes done.
     pub flushes: usize,
+    /// The cause for which a replica or witness is offline.
+    pub failure: Option<Failure>,
+    /// Number of times that a replica or witness has opened again.
+    pub reopenings: usize,
     /// The replica key of its broker.
     key: ReplicaKey,
     /// The simulated boot id. It increases with each reboot of the machine.
@@ -124,6 +130,8 @@ impl Storage {
             store: Arc::default(),
             calls: Vec::new(),
             flushes: 0,
+            failure: None,
+            reopenings: 0,
             key,
             run,
         }
@@ -197,6 +205,15 @@ impl Storage {
             ReplicaEffect::Flush(work) => Work::Flush(partition, self.merged(partition, work)),
             ReplicaEffect::Job(job) => Work::Job(partition, job),
             ReplicaEffect::DetachedJob(job) => Work::Run(job),
+            ReplicaEffect::ReadHardState => Work::Read(partition),
+            ReplicaEffect::Offline(failure) => {
+                self.failure = Some(*failure);
+                return None;
+            }
+            ReplicaEffect::Reopened { .. } => {
+                (self.failure, self.reopenings) = (None, self.reopenings + 1);
+                return None;
+            }
             effect => return Some(effect),
         };
         self.work.push_back(work);
@@ -248,6 +265,9 @@ impl Storage {
             Work::Write(partition, token, records) => {
                 let result = self.wal.write(&records).and_then(|()| self.wal.flush());
                 Done::Replica(partition, ReplicaEvent::WriteDone { token, result })
+            }
+            Work::Read(partition) => {
+                Done::Replica(partition, ReplicaEvent::HardStateRead(Box::new(self.wal.stored(partition))))
             }
             Work::Job(partition, job) => Done::Replica(partition, ReplicaEvent::JobDone(job.run())),
             Work::Run(job) => {

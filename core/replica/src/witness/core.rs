@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use millrace_mutation::mutation;
 use millrace_raft::{Configuration, Effect, Event, FlushMode, Raft, ReplicaInstance, Settings};
-use millrace_storage::DiskError;
 use millrace_storage::wal;
+use millrace_storage::{Activity, DiskError, Failure};
 use millrace_types::{ErrorCode, Instant, Now, Offset, TopicPartition};
 
 use super::hard_state::{restored, stored};
@@ -15,6 +15,7 @@ use crate::consensus::seed;
 use crate::core::Core;
 use crate::event::{ForceRefusal, ReplicaEffect, ReplicaEvent};
 use crate::hard_state::HardState;
+use crate::reopening::Reopening;
 
 /// The state machine of a witness, a voter that stores no records.
 #[derive(Debug)]
@@ -31,14 +32,16 @@ pub struct Witness {
     retires: bool,
     /// Whether the witness is stopping or has stopped because it was removed from the partition.
     retired: bool,
+    reopening: Reopening,
+    session_timeout: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Opened,
     Running,
-    /// A write has failed, or an invariant is violated: the witness drops out of the consensus until the process
-    /// restarts.
+    /// A write has failed, or an invariant is violated: the witness drops out of the consensus until it opens
+    /// again.
     Failed,
     Stopping,
     Stopped,
@@ -76,6 +79,8 @@ impl Witness {
             timer: Instant::NEVER,
             retires: false,
             retired: false,
+            reopening: Reopening::default(),
+            session_timeout,
         }
     }
 
@@ -156,14 +161,49 @@ impl Witness {
     fn write_done(&mut self, now: Now, token: u64, result: Result<(), DiskError>, out: &mut Vec<ReplicaEffect>) {
         let Some(purpose) = self.pending.remove(&token) else { return };
         if let Some(error) = failure(result) {
-            tracing::error!(partition = %self.partition, %error, "cannot write the hard state of a witness; the witness stops voting and acknowledging until the process restarts");
             self.deliver(now, Event::Poisoned, out);
-            return self.fail();
+            self.fail();
+            let failure = Failure::new(Activity::WriteAheadLog, error);
+            if self.phase == Phase::Failed && self.reopening.is_news(&failure) {
+                self.reopening.fail(now.instant, self.partition, failure, out);
+            }
+            return;
         }
         match purpose {
             Purpose::Consensus(token) => self.deliver(now, Event::WriteDone { token }, out),
             Purpose::LogStart(start) => self.deliver(now, Event::LogStart { start }, out),
         }
+    }
+
+    /// Tells the consensus of a session. That of a failed witness only keeps the news for its successor.
+    fn session_changed(&mut self, now: Now, event: Event, out: &mut Vec<ReplicaEffect>) {
+        match self.phase {
+            Phase::Failed => self.raft.step(now.instant, event, &mut Vec::new()),
+            _ => self.deliver(now, event, out),
+        }
+    }
+
+    /// Begins anew with the state that the write-ahead log has (rule R28).
+    fn reopen(&mut self, now: Now, stored: Result<wal::HardState, DiskError>, out: &mut Vec<ReplicaEffect>) {
+        let mut hard_state = match stored {
+            _ if !self.reopening.is_working() => return,
+            Ok(stored) => HardState::from(&stored),
+            Err(error) => {
+                return self.reopening.fail(
+                    now.instant,
+                    self.partition,
+                    Failure::new(Activity::WriteAheadLog, error),
+                    out,
+                );
+            }
+        };
+        hard_state.recovering |= self.raft.status().recovering;
+        let restored = restored(&hard_state, self.raft.configuration().clone());
+        let seed = seed(self.partition, self.raft.me());
+        (self.raft, self.phase) =
+            (self.raft.reopened(restored, settings(self.session_timeout), seed, false), Phase::Running);
+        self.reopening.succeed(now.instant, self.partition, false, out);
+        self.deliver(now, Event::Start, out);
     }
 
     /// Marks the witness as failed. A stopping witness continues to stop.
@@ -190,8 +230,12 @@ impl Witness {
             self.phase = Phase::Stopped;
             out.push(ReplicaEffect::Stopped);
         }
-        let next = self.raft.deadline();
-        if self.phase == Phase::Running && next < self.timer {
+        if matches!(self.phase, Phase::Stopping | Phase::Stopped) || self.raft.violation().is_some() {
+            self.reopening.cancel();
+        }
+        self.reopening.settle(now.instant, self.pending.is_empty(), None, out);
+        let next = if self.phase == Phase::Running { self.raft.deadline() } else { self.reopening.deadline() };
+        if next < self.timer {
             self.timer = next;
             out.push(ReplicaEffect::Timer(next));
         }
@@ -214,13 +258,14 @@ impl Core for Witness {
                 out.push(ReplicaEffect::Answer { to: from, answer });
             }
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
+            ReplicaEvent::HardStateRead(stored) => self.reopen(now, *stored, out),
             // Ignore peers once the witness has been removed from the partition. Its stored epochs and log end offset
             // are about to be deleted, so it must not use them to vote or acknowledge.
             ReplicaEvent::Peer { .. } if self.retired => {}
             ReplicaEvent::Peer { envelope, .. } => self.deliver(now, Event::Receive(*envelope), out),
-            ReplicaEvent::SessionUp(peer) => self.deliver(now, Event::SessionUp(peer), out),
+            ReplicaEvent::SessionUp(peer) => self.session_changed(now, Event::SessionUp(peer), out),
             ReplicaEvent::SessionDown { broker, last_frame } => {
-                self.deliver(now, Event::SessionDown { broker, last_frame }, out);
+                self.session_changed(now, Event::SessionDown { broker, last_frame }, out);
             }
             ReplicaEvent::Refetch => self.deliver(now, Event::Refetch, out),
             ReplicaEvent::Hint { leader, epoch } => self.deliver(now, Event::Hint { leader, epoch }, out),

@@ -342,10 +342,10 @@ fn a_corrupt_mapped_list_is_not_copied_by_a_repair_or_a_truncation() {
     let changed = segment.content().read().aborted().with_flipped_bit();
     segment.content().write().set_aborted(changed);
 
+    let truncation = log.truncate_to(4).expect("the offset is in the log");
     assert!(segment.indexed().is_err(), "a repair writes this content to a new index file");
     let rebuild = log.begin_rebuild(0..1, 0, now(0)).expect("the segment is sealed");
     let result = IntegrityJob::rebuild(Box::new(rebuild), None).run();
     assert!(matches!(result, IntegrityResult::Rebuilding { step: RebuildStep::Failed(_), .. }));
-    let truncation = log.truncate_to(4).expect("the offset is in the log");
     assert!(log.apply_truncation(truncation).is_err());
 }

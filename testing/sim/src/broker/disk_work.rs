@@ -18,6 +18,7 @@ use super::port::{Event, Port};
 /// A storage job other than a flush, a WAL write or a metadata journal write. These jobs share one thread.
 pub(super) enum Job {
     Open(Box<LogToOpen>),
+    ReadWal(TopicPartition),
     Checkpoint,
     Other(StorageJob),
 }
@@ -242,6 +243,9 @@ impl StorageThreads {
         match job {
             Some(Job::Open(log)) => {
                 self.completer()(Message::Metadata(MetadataInput::Opened(vec![log.open(&self.disk, now)])))
+            }
+            Some(Job::ReadWal(partition)) => {
+                self.completer()(Message::hard_state_read(partition, self.wal.stored(partition)))
             }
             Some(Job::Checkpoint) if self.shared.is_checkpoint_due() => drop(self.shared.checkpoint()),
             Some(Job::Other(job)) => job.run(),

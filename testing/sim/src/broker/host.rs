@@ -16,8 +16,10 @@ use millrace_node::host::{
     Network, Observer, Pool, Supervisor, Threads, Timers, WalWrite,
 };
 use millrace_raft::ReplicaInstance;
-use millrace_replica::{Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaEvent, ReplicaKind, ReplyTo};
-use millrace_storage::{FlushWork, Log, LogConfig, LogError, OpenSegments, Recovery, Scrubber, StorageJob, TierSizes};
+use millrace_replica::{
+    Caller, ConnectionId, PartitionAnswer, PartitionOp, PartitionView, ReplicaEvent, ReplicaKind, ReplyTo,
+};
+use millrace_storage::{Failure, FlushWork, Log, LogConfig, OpenSegments, Recovery, Scrubber, StorageJob, TierSizes};
 use millrace_types::{BrokerId, Incarnation, Instant, TopicPartition};
 
 use super::disk_work::{Job, StorageThreads};
@@ -224,6 +226,10 @@ impl DiskIo for SimHost<'_, '_> {
         self.services.storage.write_wal(write);
     }
 
+    fn read_wal(&mut self, partition: TopicPartition) {
+        self.services.storage.run(Job::ReadWal(partition));
+    }
+
     fn write_journal(&mut self, batch: Vec<JournalWrite>) {
         self.services.storage.write_journal(batch);
     }
@@ -317,7 +323,7 @@ impl Observer for SimHost<'_, '_> {
         self.services.keep_image();
     }
 
-    fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &LogError>) {
+    fn log_opened(&mut self, partition: TopicPartition, result: Result<(&Log, &Recovery), &Failure>) {
         match result {
             Ok((log, recovery)) => {
                 self.port.note(format_args!("{partition} opened {}..{} {recovery:?}", log.log_start(), log.log_end()));
@@ -325,12 +331,19 @@ impl Observer for SimHost<'_, '_> {
                 let (end, suffix_lost) = (log.log_end(), recovery.suffix_lost);
                 self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged });
             }
-            Err(error) => {
-                self.port.note(format_args!("{partition} cannot be opened: {error}"));
-                self.port.notices.push(Notice::Offline { partition });
-                self.services.has_offline_log = true;
+            Err(failure) => {
+                self.port.note(format_args!("{partition}: {failure}"));
+                self.port.notices.push(Notice::Offline { partition, is_passing: failure.is_passing() });
+                self.services.has_offline_log |= !failure.is_passing();
             }
         }
+    }
+
+    fn reopened(&mut self, view: Option<&PartitionView>, suffix_lost: bool) {
+        let Some(PartitionView { partition, log, .. }) = view else { return };
+        let (partition, end) = (*partition, log.log_end());
+        self.port.note(format_args!("{partition} opened again, end {end}, suffix_lost={suffix_lost}"));
+        self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged: log.is_corrupt() });
     }
 
     fn log_left_unflushed(&mut self) {

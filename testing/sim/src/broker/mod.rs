@@ -63,6 +63,8 @@ pub enum Notice {
     Offline {
         /// The partition.
         partition: TopicPartition,
+        /// Whether the broker tries again by itself.
+        is_passing: bool,
     },
     /// A replica or witness has stopped at a violated invariant.
     Violated {

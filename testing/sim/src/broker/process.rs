@@ -256,10 +256,13 @@ impl Process {
         self.partitions.get(&partition)?.view()
     }
 
-    /// Whether only a restart can repair the process: it [is closed](Self::is_closed), or a replica has failed.
+    /// Whether only a restart can repair the process: it [is closed](Self::is_closed), or a replica has failed
+    /// and does not open again by itself.
     #[must_use]
     pub fn needs_restart(&self) -> bool {
-        self.is_closed() || self.views().any(|view| view.readable_end() != i64::MAX)
+        let failures = self.services.context.front.directory.observed().failures();
+        let reopens = |partition| failures.get(&partition).is_some_and(millrace_storage::Failure::is_passing);
+        self.is_closed() || self.views().any(|view| view.readable_end() != i64::MAX && !reopens(view.partition))
     }
 
     /// Whether a storage failure has disabled part of the broker: the WAL or the metadata journal rejects all writes,

@@ -41,6 +41,8 @@ pub struct FaultOptions {
     pub replace_ms: u64,
     /// Mean time between temporary disk hangs.
     pub hang_ms: u64,
+    /// Mean time between passing failures of calls on the files of logs.
+    pub passing_ms: u64,
 }
 
 impl FaultOptions {
@@ -54,7 +56,8 @@ impl FaultOptions {
             + self.blackout_ms
             + self.transfer_ms
             + self.replace_ms
-            + self.hang_ms;
+            + self.hang_ms
+            + self.passing_ms;
         one + several + self.corruption_percent + self.clock_ms + self.start_power_percent == 0
     }
 
@@ -77,6 +80,7 @@ impl FaultOptions {
             transfer_ms: 0,
             replace_ms: 0,
             hang_ms: 0,
+            passing_ms: 0,
         }
     }
 
@@ -102,6 +106,7 @@ impl FaultOptions {
             transfer_ms: 0,
             replace_ms: 0,
             hang_ms: 0,
+            passing_ms: 0,
         }
     }
 

@@ -153,6 +153,7 @@ impl World {
         }
         self.start_discovery(at, &process);
         self.brokers[at].process = Some(Box::new(process));
+        self.disturb_opening(at);
         self.with_process(at, Process::begin);
         self.start_fetcher(at);
         self.start_backups(at);
@@ -168,11 +169,25 @@ impl World {
         }
     }
 
+    /// Checks that an injected fault explains why a log cannot be opened, and whether that passes.
+    fn log_not_opened(&mut self, at: usize, partition: TopicPartition, is_passing: bool) {
+        let machine = &mut self.brokers[at];
+        let is_injected = is_passing && self.options.faults.passing_ms > 0;
+        if !is_injected && !machine.is_disk_at_fault() && !machine.disk_is_limited() {
+            self.history.violated("start", format!("the log of {partition} cannot be opened"));
+        }
+        if !is_passing {
+            machine.disk_fault = true;
+            machine.unflushable.insert(partition);
+        }
+    }
+
     /// Passes a notice from the process to the checkers.
     pub(super) fn notice(&mut self, at: usize, notice: &Notice) {
         match notice {
             Notice::Opened { partition, end, suffix_lost, damaged: reported_corrupt } => {
                 let machine = &mut self.brokers[at];
+                machine.watermarks.forget(*partition);
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
                 let unflushable = machine.unflushable.remove(partition);
@@ -206,14 +221,7 @@ impl World {
             Notice::Violated { what } => self.history.violated("state", what.clone()),
             Notice::Tapped(Ok(counts)) => self.count_guarded(at, *counts),
             Notice::Tapped(Err(violation)) => self.history.check(Err(violation.clone())),
-            Notice::Offline { partition } => {
-                let machine = &mut self.brokers[at];
-                if !machine.is_disk_at_fault() && !machine.disk_is_limited() {
-                    self.history.violated("start", format!("the log of {partition} cannot be opened"));
-                }
-                machine.disk_fault = true;
-                machine.unflushable.insert(*partition);
-            }
+            Notice::Offline { partition, is_passing } => self.log_not_opened(at, *partition, *is_passing),
             Notice::Stopped { partition, status, view } => self.watch_last_step(at, *partition, status, view),
             Notice::Left { partition, members } => {
                 let key = self.brokers[at].key.filter(|key| !self.gone.contains(key));

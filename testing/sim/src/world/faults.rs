@@ -10,7 +10,7 @@ use super::{HEAL, Phase, World};
 use crate::broker::{Event, Happening};
 
 /// Number of kinds of faults.
-const KINDS: usize = 14;
+const KINDS: usize = 15;
 
 /// The largest wall-clock jump in either direction, in milliseconds.
 const JUMP: u64 = 600_000;
@@ -45,6 +45,7 @@ impl World {
             faults.transfer_ms,
             faults.replace_ms,
             faults.hang_ms,
+            faults.passing_ms,
         ];
         means.get(kind).copied().unwrap_or(0)
     }
@@ -107,6 +108,7 @@ impl World {
             11 => self.transfer(at),
             12 => self.replace_disk(at),
             13 => self.hang_the_disk(at),
+            14 => self.fail_in_passing(at),
             _ => {}
         }
         self.plan_fault(kind);
@@ -166,6 +168,24 @@ impl World {
             None => machine.disk.fail_write_back(),
         }
         machine.disk_fault = true;
+    }
+
+    /// Fails a few calls that truncations, swaps and recoveries need, but that lose no data. The operator does not
+    /// restart the broker for that.
+    fn fail_in_passing(&mut self, at: usize) {
+        let calls = [(Operation::List, "topics/"), (Operation::Rename, "topics/"), (Operation::Open, "/exchange")];
+        let (operation, path) = self.fault_rng.pick(&calls);
+        let first = self.fault_rng.between(1, 3);
+        for _ in 0..self.fault_rng.between(1, 3) {
+            self.brokers[at].disk.inject(Fault::new(operation, first).on(path));
+        }
+    }
+
+    /// Keeps some logs of a process that has just started from opening.
+    pub(super) fn disturb_opening(&mut self, at: usize) {
+        if self.phase == Phase::Safety && self.options.faults.passing_ms > 0 && self.fault_rng.chance(50) {
+            self.fail_in_passing(at);
+        }
     }
 
     /// Delays the machine's current and new disk operations for 1 to 10 seconds.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_cluster::sessions::{Refusal, SocketEffect};
 use millrace_raft::{ReplicaInstance, Settings};
 use millrace_replica::{ConnectionId, InvariantViolation};
-use millrace_storage::{FlushWork, Log, LogConfig, LogError, Recovery, StorageJob};
+use millrace_storage::{Failure, FlushWork, Log, LogConfig, Recovery, StorageJob};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 use parking_lot::Mutex;
 
@@ -61,6 +61,7 @@ impl DiskIo for Recorder {
     fn write_wal(&mut self, write: WalWrite) {
         self.writes.push(write);
     }
+    fn read_wal(&mut self, _: TopicPartition) {}
     fn write_journal(&mut self, _: Vec<JournalWrite>) {}
     fn open_logs(&mut self, _: Vec<LogToOpen>) {}
     fn run(&mut self, job: StorageJob) {
@@ -104,7 +105,7 @@ impl Threads for Recorder {
 
 impl Observer for Recorder {
     fn image_published(&mut self) {}
-    fn log_opened(&mut self, _: TopicPartition, _: Result<(&Log, &Recovery), &LogError>) {}
+    fn log_opened(&mut self, _: TopicPartition, _: Result<(&Log, &Recovery), &Failure>) {}
     fn log_left_unflushed(&mut self) {
         self.is_unflushed = true;
     }

@@ -1,0 +1,98 @@
+//! Opens a log again after a passing failure, while its readers go on (rule R28).
+//!
+//! This is the recovery that follows a crash of the process. It knows two things better than a start does: how far the
+//! failed log was flushed, and where it ended.
+
+use millrace_mutation::mutation;
+use millrace_types::{Now, Offset};
+
+use super::Log;
+use crate::config::LogConfig;
+use crate::error::LogError;
+use crate::poison::Poison;
+use crate::recovery::{Checksums, Opened, Recovery, RecoveryInput, open};
+use crate::segment::SegmentDirectory;
+use crate::segment_lock::SegmentLock;
+use crate::swap::finish_interrupted;
+use crate::wal;
+
+/// The blocking work of a reopening. No other job, flush or WAL write of the log may be under way.
+#[derive(Debug)]
+pub struct ReopenJob {
+    home: SegmentDirectory,
+    config: LogConfig,
+    known: RecoveryInput,
+    /// The offset that the log reaches if it has lost nothing.
+    end: Offset,
+    now: Now,
+}
+
+/// The result of a [`ReopenJob`], for [`Log::finish_reopening`].
+#[derive(Debug)]
+pub struct ReopenedLog(Box<(ReopenJob, Result<Opened, LogError>)>);
+
+impl Log {
+    /// Returns the job that recovers the files of this log again. `stored` is its state in the write-ahead log.
+    #[must_use]
+    pub fn reopen_job(&self, stored: &wal::HardState, now: Now) -> ReopenJob {
+        let mut known = RecoveryInput::from_state(stored, !stored.has_unhandled_reboot());
+        let kept = known.truncating.map_or(Offset::MAX, |(to, _)| to);
+        // The flushed offset in the write-ahead log lags. Below the true one, bad bytes are no torn tail.
+        known.flushed = known.flushed.max(Some(self.durable_end().min(kept)));
+        let home = SegmentDirectory { poison: Poison::default(), ..self.home.clone() };
+        ReopenJob { home, config: self.config.clone(), known, end: self.log_end().min(kept), now }
+    }
+
+    #[mutation(ReopenAsFlushed => self.log_end())]
+    fn durable_end(&self) -> Offset {
+        self.flushed_offset()
+    }
+
+    /// Goes on with the recovered files, as after [`Log::open`]. Views of the log stay valid, and get no records until
+    /// the high watermark is raised again.
+    ///
+    /// # Errors
+    /// The recovery has failed. The log is still poisoned.
+    pub fn finish_reopening(&mut self, ReopenedLog(done): ReopenedLog, now: Now) -> Result<Recovery, LogError> {
+        let (job, opened) = *done;
+        let mut opened = opened?;
+        opened.recovery.suffix_lost |= job.known.volatile && opened.end < job.end;
+        self.keep_lengths();
+        self.reopen(job.home, opened, &job.known, now)
+    }
+
+    /// Readers may hold mapped bytes of records that the recovery has removed. Shrinking their file would raise SIGBUS.
+    #[mutation(ShrinkAfterReopening)]
+    fn keep_lengths(&self) {
+        SegmentLock::take_back(&self.active);
+    }
+}
+
+impl ReopenedLog {
+    /// Whether the recovery has succeeded.
+    #[must_use]
+    pub fn is_recovered(&self) -> bool {
+        self.0.1.is_ok()
+    }
+}
+
+impl ReopenJob {
+    /// Does the work on the calling thread.
+    #[must_use]
+    pub fn run(self) -> ReopenedLog {
+        let opened = self.recover();
+        ReopenedLog(Box::new((self, opened)))
+    }
+
+    fn recover(&self) -> Result<Opened, LogError> {
+        let home = &self.home;
+        home.release(Offset::MAX)?;
+        finish_interrupted(home)?;
+        // The failed work may have renamed or removed files without making that durable.
+        match home.disk.sync_dir(&home.dir) {
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => {}
+        }
+        open(home, home.partition, &self.config, &self.known, Checksums::Doubtful, self.now)
+    }
+}
