@@ -60,3 +60,27 @@ fn a_consumer_gets_an_error_for_a_corrupt_batch_that_no_scrub_has_found() {
     assert_eq!(response.responses[0].partitions[0].error_code, KAFKA_STORAGE_ERROR);
     until("it is reported", || (broker.metric("millrace_log_damaged_ranges") > 0.0).then_some(()));
 }
+
+#[test]
+fn consume_prints_the_records_before_the_gap_of_an_only_replica_and_then_fails() {
+    let directory = tempdir().expect("a directory");
+    let broker = Broker::start(directory.path(), &[]);
+    let mut client = broker.connect();
+    assert_eq!(client.create_topic("t", 1, &[]), 0);
+    client.await_leaders("t");
+    let value = "v".repeat(1_000);
+    (0..10).for_each(|offset| assert_eq!(client.produce("t", 0, &[&value]), Ok(offset)));
+    assert!(broker.stop().success());
+    corrupt(directory.path(), 3_000, &[0; 2_000]);
+    let broker = Broker::start(directory.path(), &[]);
+    let output = crate::common::program()
+        .args(["consume", "t", "--exit-at-end", "--timeout=1", &format!("--bootstrap={}", broker.address)])
+        .output()
+        .expect("it runs");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(String::from_utf8_lossy(&output.stdout), format!("{value}\n").repeat(2), "{error}");
+    assert!(
+        !output.status.success() && error.contains("t-0 at offset 2 of an end that its broker cannot read"),
+        "{error}"
+    );
+}

@@ -19,7 +19,7 @@ use super::ConsumeArgs;
 use super::decode::Schemas;
 use super::format::json_line;
 use super::partitions::{Changes, NOT_ALL_READ, Partitions};
-use super::start::{Offsets, Range, ends, some};
+use super::start::{Offsets, Range, UNKNOWN_END, ends, some};
 use crate::connect::{LEADER_WAIT, describe_partitions};
 use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
@@ -140,8 +140,8 @@ impl<'a> Run<'a> {
         };
         let all = described.iter().map(partition);
         let (postponed, led): (Vec<_>, Vec<_>) = all.partition(|one| run.partitions.is_postponed(one.partition));
-        // A leaderless partition's end offset is unknown, so `i64::MAX` stands in until it has a leader.
-        run.unread = args.exit_at_end.then(|| postponed.iter().map(|one| (one.partition, i64::MAX)).collect());
+        // A leaderless partition's end offset is unknown until it has a leader.
+        run.unread = args.exit_at_end.then(|| postponed.iter().map(|one| (one.partition, UNKNOWN_END)).collect());
         run.begin(led, postponed.is_empty(), has_waited).await?;
         if args.group.is_some() {
             run.consumer.hold(&postponed);
@@ -360,9 +360,12 @@ impl<'a> Run<'a> {
         }
         let at =
             |number: i32| position(number).map_or_else(|| "no offset".to_owned(), |offset| format!("offset {offset}"));
+        let of = |end: i64| {
+            if end == UNKNOWN_END { "an end that its broker cannot read".to_owned() } else { end.to_string() }
+        };
         let missing: Vec<String> = unread
             .iter()
-            .map(|(number, end)| format!("{}-{number} at {} of {end}", self.args.topic, at(*number)))
+            .map(|(number, end)| format!("{}-{number} at {} of {}", self.args.topic, at(*number), of(*end)))
             .collect();
         let text = format!(
             "timed out waiting for records: {}\n  The broker's log says whether the partition has no leader, or its records are corrupt. In a scheduled topic, the next one may not be due.",

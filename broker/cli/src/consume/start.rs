@@ -1,11 +1,19 @@
 //! Where `millrace consume` begins to read.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use millrace_client::{Consumer, OffsetSpec, TopicPartition};
+use futures_util::future::join_all;
+use millrace_client::{ClientError, Consumer, ErrorCode, OffsetSpec, TopicPartition};
 use millrace_services::records::form::Start;
 
 use crate::error::CliError;
+
+/// Stands for an end offset that cannot be looked up. No reader reaches it.
+pub(super) const UNKNOWN_END: i64 = i64::MAX;
+
+/// The time for the end offset of one partition, after that of all together has failed.
+const SINGLE_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Offsets by partition.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
@@ -30,7 +38,10 @@ impl Range {
         are_all: bool,
     ) -> Result<Self, CliError> {
         let firsts = offsets(consumer, partitions, OffsetSpec::Earliest).await?;
-        let ends = offsets(consumer, partitions, OffsetSpec::Latest).await?;
+        let ends = match start {
+            Start::Beginning | Start::At(_) => ends(consumer, partitions).await?,
+            Start::End | Start::Last(_) | Start::Time(_) => offsets(consumer, partitions, OffsetSpec::Latest).await?,
+        };
         let from = match start {
             Start::Beginning => firsts,
             Start::End => ends.clone(),
@@ -65,7 +76,7 @@ impl Range {
     }
 }
 
-async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, CliError> {
+async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Offsets, ClientError> {
     let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect();
     let found = consumer.offsets(&specs).await?;
     Ok(found.into_iter().map(|(partition, found)| (partition, found.offset)).collect())
@@ -73,10 +84,22 @@ async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: Offse
 
 /// Returns the current end offsets of the partitions.
 ///
+/// A leader does not tell an end that lies behind corrupt records. [`UNKNOWN_END`] stands for it, so that the records
+/// before them are read.
+///
 /// # Errors
 /// The leaders did not answer.
 pub(super) async fn ends(consumer: &Consumer, partitions: &[TopicPartition]) -> Result<Offsets, CliError> {
-    offsets(consumer, partitions, OffsetSpec::Latest).await
+    match offsets(consumer, partitions, OffsetSpec::Latest).await {
+        Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => {}
+        found => return Ok(found?),
+    }
+    let end_of = async |partition: &TopicPartition| {
+        let lookup = offsets(consumer, std::slice::from_ref(partition), OffsetSpec::Latest);
+        let found = tokio::time::timeout(SINGLE_LOOKUP_TIMEOUT, lookup).await.ok().and_then(Result::ok);
+        (partition.clone(), found.and_then(|found| found.into_values().next()).unwrap_or(UNKNOWN_END))
+    };
+    Ok(join_all(partitions.iter().map(end_of)).await.into_iter().collect())
 }
 
 fn last(count: i64, firsts: &Offsets, ends: &Offsets) -> Offsets {
