@@ -221,6 +221,8 @@ pub enum Mutation {
     ResetWhileCorrupt,
     /// Compaction K13: a follower truncates the compacted part of its log, and keeps the rest.
     TruncateCompacted,
+    /// A recovery elects a partial copy of a compacted log (compaction K13).
+    ElectPartialCopy,
     /// Compaction K13: a follower keeps a log that was compacted in favour of records that are lost.
     KeepCompactedLog,
     /// Compaction K9: a partial copy goes on although the leader has removed tombstones that it needs.
@@ -341,6 +343,7 @@ impl Mutation {
         Self::RemoveAheadOfMembers,
         Self::ResetWhileCorrupt,
         Self::TruncateCompacted,
+        Self::ElectPartialCopy,
         Self::KeepCompactedLog,
         Self::ResumeAnyCopy,
         Self::ResumeAfterRecovery,

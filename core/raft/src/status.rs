@@ -58,6 +58,12 @@ pub struct Status {
 }
 
 impl Raft {
+    /// Whether the replica starts no election because it is a partial copy of a compacted log (compaction K13).
+    #[must_use]
+    pub fn withholds_partial_copy(&self) -> bool {
+        self.state.withholds_partial_copy()
+    }
+
     /// Returns a snapshot of the replica's Raft state.
     #[must_use]
     pub fn status(&self) -> Status {

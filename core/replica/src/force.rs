@@ -22,6 +22,8 @@ pub(crate) struct Force {
     asked: Option<(u64, u32)>,
     /// The time since which this replica has had no reachable leader.
     leaderless_since: Option<Instant>,
+    /// Whether the operator was told, in this time without a leader, that the replica is a partial copy.
+    has_warned: bool,
 }
 
 impl Force {
@@ -114,6 +116,15 @@ impl Force {
     /// or is stopping, since the configuration can then no longer be persisted.
     pub(crate) fn settle(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         self.note_leader(now, state);
+        let is_stuck = self.leaderless_since.is_some_and(|since| since.after(FORCE_TIMEOUT) <= now.instant)
+            && state.raft.withholds_partial_copy();
+        if !std::mem::replace(&mut self.has_warned, is_stuck) && is_stuck {
+            tracing::error!(
+                partition = %state.partition(),
+                "this replica is a partial copy of a compacted log, and does not lead. If no complete replica returns, \
+                 stop this broker and force the partition onto the others, or set unclean.recovery.strategy=after:0"
+            );
+        }
         if state.lifecycle.phase() != Phase::Running
             && let Some((token, _)) = self.asked.take()
         {

@@ -13,9 +13,24 @@ use crate::settings::UncleanRecovery;
 impl State {
     /// Whether the replica may start an election. Among other things it must reach a majority, or it could not win.
     pub(crate) fn may_campaign(&self) -> bool {
-        let can_lead = self.takes_part() && !self.is_ineligible && !self.is_busy();
+        let can_lead = self.takes_part() && !self.is_ineligible && !self.is_busy() && !self.withholds_partial_copy();
         let may_have_lost = self.is_recovering() && !self.may_give_up_records();
         can_lead && !may_have_lost && self.is_data_voter() && self.has_epochs_left() && self.reaches_majority()
+    }
+
+    /// Whether the replica starts no election because it is in the middle of copying a compacted log (compaction K13).
+    ///
+    /// It lacks the values that its source has dropped, and also the later records for which they were dropped. Only a
+    /// recovery could elect it, and the other survivors would then drop those values too. An operator overrides this by
+    /// leaving no other data voter, or by `UncleanRecovery::After`.
+    #[mutation(ElectPartialCopy => false)]
+    pub(crate) fn withholds_partial_copy(&self) -> bool {
+        // A log that has lost its end is short too. All voters may be in that state, and one of them has to lead.
+        let is_copy = !self.is_recovering() || self.copying.prefix().is_some();
+        self.copying.own().compared > self.log.end()
+            && is_copy
+            && !matches!(self.settings.unclean_recovery, UncleanRecovery::After(_))
+            && self.configuration().data_voters().any(|key| key != self.me.key)
     }
 
     /// Whether this replica's own configuration lists it as a data voter. Only data voters start elections (rule R15).

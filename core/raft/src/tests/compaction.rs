@@ -5,7 +5,7 @@ use millrace_types::{BrokerId, DirectoryId, Instant, Offset};
 use crate::mutation::{Mutation, assert_noticed};
 use crate::{
     BeginEpoch, Compacted, Configuration, Effect, Envelope, EpochStart, Event, FetchBody, FetchResponse, Message,
-    Prefix, Raft, ReplicaInstance, ReplicaKey, Restored, RoleKind, Settings, Span, Voter, VoterRole,
+    Prefix, Raft, ReplicaInstance, ReplicaKey, Restored, RoleKind, Settings, Span, UncleanRecovery, Voter, VoterRole,
 };
 
 pub(super) const NOW: Instant = Instant::from_micros(1_000_000);
@@ -236,9 +236,33 @@ fn a_partial_copy_of_a_log_that_is_lost_is_dropped() {
     assert_eq!(Pair::new(Compacted::default(), 0, 30, compared(101)).ends(2), [0, 10]);
 }
 
+/// Broker 1 is forced to be a voter, with the `others`. Its log ends at 30, and is compacted up to `compared`.
+fn campaigns_after_force(compared: Offset, others: &[i32], unclean_recovery: UncleanRecovery) -> bool {
+    let voters = [1].iter().chain(others).map(|id| Voter { key: instance(*id).key, role: VoterRole::Data });
+    let mut configuration = Configuration::first(voters.collect());
+    configuration.id.generation = 1;
+    let epochs = vec![EpochStart { epoch: 1, start: 0, nonce: 0 }];
+    let restored = Restored { epoch: 1, configuration, log_end: 30, flushed: 30, epochs, ..Restored::default() };
+    let mut raft = Raft::new(instance(1), restored, Settings { unclean_recovery, ..Settings::default() }, 1);
+    step(&mut raft, Event::Compacted(Compacted { compared, ..Compacted::default() }));
+    others.iter().for_each(|id| drop(step(&mut raft, Event::SessionUp(instance(*id)))));
+    step(&mut raft, Event::Start);
+    if raft.role() == RoleKind::Unattached && raft.deadline() != Instant::NEVER {
+        raft.step(raft.deadline(), Event::Timer, &mut Vec::new());
+    }
+    raft.role() != RoleKind::Unattached
+}
+
+fn a_recovery_elects_a_partial_copy_only_if_an_operator_leaves_no_choice() {
+    assert!(campaigns_after_force(30, &[2], UncleanRecovery::Unanimous), "the copy is complete");
+    assert!(!campaigns_after_force(31, &[2], UncleanRecovery::Unanimous));
+    assert!(campaigns_after_force(31, &[], UncleanRecovery::Unanimous));
+    assert!(campaigns_after_force(31, &[2], UncleanRecovery::After(std::time::Duration::ZERO)));
+}
+
 #[test]
 fn each_rule_for_compacted_logs_has_a_story() {
-    let stories: [(Mutation, fn()); 12] = [
+    let stories: [(Mutation, fn()); 13] = [
         (Mutation::ResumeAnyCopy, a_copy_resumes_if_it_needs_no_removed_tombstone),
         (Mutation::ResumeAfterRecovery, a_copy_does_not_resume_on_records_of_a_later_epoch),
         (Mutation::RemoveDuringCopy, all_replicas_keep_tombstones_until_a_copy_is_complete),
@@ -250,6 +274,7 @@ fn each_rule_for_compacted_logs_has_a_story() {
         (Mutation::RemoveAheadOfMembers, tombstones_stay_for_reachable_members),
         (Mutation::ResetWhileCorrupt, a_corrupt_leader_resets_no_follower),
         (Mutation::TruncateCompacted, a_truncation_below_the_compared_offset_empties_the_log),
+        (Mutation::ElectPartialCopy, a_recovery_elects_a_partial_copy_only_if_an_operator_leaves_no_choice),
         (Mutation::KeepCompactedLog, a_partial_copy_of_a_log_that_is_lost_is_dropped),
     ];
     stories.iter().for_each(|(_, story)| story());

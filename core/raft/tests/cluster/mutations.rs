@@ -128,6 +128,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::RemoveAheadOfMembers, Story),
     (M::ResetWhileCorrupt, Story),
     (M::TruncateCompacted, Story),
+    (M::ElectPartialCopy, Story),
     (M::KeepCompactedLog, Story),
     (M::ResumeAnyCopy, Story),
     (M::ResumeAfterRecovery, Story),

@@ -66,6 +66,7 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::RemoveAheadOfMembers, Simulator),
     (Raft::ResetWhileCorrupt, RAFT_TESTS),
     (Raft::TruncateCompacted, RAFT_TESTS),
+    (Raft::ElectPartialCopy, RAFT_TESTS),
     (Raft::KeepCompactedLog, RAFT_TESTS),
     (Raft::ResumeAnyCopy, RAFT_TESTS),
     (Raft::ResumeAfterRecovery, RAFT_TESTS),
