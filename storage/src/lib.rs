@@ -19,6 +19,7 @@ mod failure;
 mod flush_work;
 mod flusher;
 mod index;
+mod intact_runs;
 mod integrity;
 mod journal;
 mod layout;

@@ -200,6 +200,8 @@ pub enum Mutation {
     ReopenAsFlushed,
     /// A log that is opened again shrinks files that readers of the failed log have mapped (rule R28).
     ShrinkAfterReopening,
+    /// Corrupt records of a sealed segment are given up although they may end a transaction (rule W8).
+    GiveUpMarker,
 }
 
 millrace_types::mutation_switch!(Mutation);

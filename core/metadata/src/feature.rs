@@ -99,6 +99,8 @@ features! {
     MarkerHistory = 4,
     /// Group coordinators store the id of each topic for which they have offsets.
     OffsetTopicIds = 4,
+    /// Replicas tell each other of their next intact batch, so that corrupt records can be given up.
+    GivingUpRecords = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

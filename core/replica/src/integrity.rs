@@ -7,6 +7,7 @@
 //! Each replica runs one check or repair job at a time. Reads for the repairs of other replicas run concurrently.
 
 mod checks;
+mod giving_up;
 mod rebuilding;
 mod repair;
 mod repair_reads;
@@ -102,12 +103,13 @@ impl IntegrityTasks {
     }
 
     /// Starts the next job that is due: a check of suspected corruption, a repair, or a step of the scrub.
-    pub(crate) fn settle(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+    /// `gives_up` is [`crate::Replication::gives_up_corrupt`].
+    pub(crate) fn settle(&mut self, now: Now, gives_up: bool, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         if let Some(offset) = state.view.log.take_suspect() {
             self.check_later(offset);
         }
         self.check_suspicious(now, state, out);
-        self.repair(now, state, out);
+        self.repair(now, gives_up, state, out);
         let discard = |files: Rebuild| StorageJob::background("discard a repair", move || files.discard());
         out.extend(self.abandoned.drain(..).map(discard).map(ReplicaEffect::DetachedJob));
         if self.scrub_due == Instant::NEVER && !self.is_busy {
@@ -147,6 +149,11 @@ impl IntegrityTasks {
                 // A read during a swap may have seen the old segments or the new ones.
                 let records = if self.is_exchanging() { Bytes::new() } else { records };
                 self.repair_reads.read(id, records, state, out);
+                Ok(())
+            }
+            IntegrityResult::NextIntact { id, records } => {
+                let records = records.filter(|_| !self.is_exchanging());
+                self.repair_reads.searched(id, records, state, out);
                 Ok(())
             }
             IntegrityResult::Checked { next, upto, corrupt } => {

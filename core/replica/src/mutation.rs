@@ -169,6 +169,8 @@ pub enum Mutation {
     ReopenDuringJobs,
     /// A replica that has lost acknowledged records at a reopening stays in its epoch (rule R28).
     KeepEpochAfterLoss,
+    /// Corrupt records are given up as far as this replica lacks them, whatever the others have (rule W8).
+    GiveUpPastOthers,
 }
 
 millrace_types::mutation_switch!(Mutation);

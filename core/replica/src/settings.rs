@@ -103,6 +103,9 @@ pub struct Replication {
     pub origin: Origin,
     /// Whether the topic is adopted and the cluster has a link, so that its records may be returned (rule E15).
     pub has_way_back: bool,
+    /// Whether fillers replace the corrupt records of sealed segments that no reachable replica has. An operator asks
+    /// for that by `unclean.recovery.strategy=after:0`.
+    pub gives_up_corrupt: bool,
 }
 
 impl Default for Replication {
@@ -110,7 +113,15 @@ impl Default for Replication {
     fn default() -> Self {
         let millrace_raft::Settings { min_in_sync, ack_policy, unclean_recovery, lag_max, .. } =
             millrace_raft::Settings::default();
-        Self { min_in_sync, ack_policy, unclean_recovery, lag_max, origin: Origin::Own, has_way_back: false }
+        Self {
+            min_in_sync,
+            ack_policy,
+            unclean_recovery,
+            lag_max,
+            origin: Origin::Own,
+            has_way_back: false,
+            gives_up_corrupt: false,
+        }
     }
 }
 
@@ -135,6 +146,9 @@ impl Replication {
             lag_max: Duration::from_millis(u64::try_from(image.defaults().replica_lag_max_ms).unwrap_or(u64::MAX)),
             origin: topic.origin,
             has_way_back: topic.origin != Origin::Own && image.link().is_some(),
+            // An earlier release does not tell of its later intact batches, so they would be given up too.
+            gives_up_corrupt: matches!(topic.unclean_recovery, config::UncleanRecovery::After(0))
+                && image.membership().supports(Feature::GivingUpRecords),
         }
     }
 }
@@ -249,6 +263,7 @@ mod tests {
             lag_max: Duration::from_millis(700),
             origin: Origin::Own,
             has_way_back: false,
+            gives_up_corrupt: false,
         };
         assert_eq!(replication(&broker, &[]), set);
         let after = replication(&broker, &[("unclean.recovery.strategy", "after:60000")]);

@@ -8,6 +8,7 @@ use millrace_protocol::BatchHeader;
 use millrace_types::Offset;
 
 use super::check::check;
+use super::next_intact::next_intact;
 use super::read_for_repair::{find_intact, is_quarantined};
 use super::{CorruptRange, Rebuild, RebuildStep, Scrubber, SegmentRepair};
 use crate::disk::DiskError;
@@ -56,7 +57,16 @@ enum Task {
         rebuild: Box<Rebuild>,
         borrowed: Option<Bytes>,
     },
+    GiveUp {
+        rebuild: Box<Rebuild>,
+        upto: Offset,
+    },
     Commit(Box<Rebuild>),
+    NextIntact {
+        id: u64,
+        view: LogView,
+        offsets: Range<Offset>,
+    },
     RepairRead {
         id: u64,
         view: LogView,
@@ -90,6 +100,13 @@ pub enum IntegrityResult {
         /// Complete batches with valid checksums, starting with the batch that holds the requested offset. May be
         /// empty.
         records: Bytes,
+    },
+    /// The job of [`IntegrityJob::next_intact`] has ended.
+    NextIntact {
+        /// The request id that the caller chose.
+        id: u64,
+        /// The batches, which may begin after the requested offset. `None` if the files could not be read.
+        records: Option<Bytes>,
     },
     /// A job has worked on the repair of a compacted log.
     Rebuilding {
@@ -158,6 +175,20 @@ impl IntegrityJob {
         Self(Task::Rebuild { rebuild, borrowed })
     }
 
+    /// Creates a job for records that no other replica has below `upto`. It adds the log's own next batches to `rebuild`
+    /// if they are intact, and otherwise fillers up to its next intact batch, but not beyond `upto`.
+    #[must_use]
+    pub const fn give_up(rebuild: Box<Rebuild>, upto: Offset) -> Self {
+        Self(Task::GiveUp { rebuild, upto })
+    }
+
+    /// Creates a job that reads the first intact batches within `offsets`, for a replica that is about to give its own
+    /// copy of them up.
+    #[must_use]
+    pub const fn next_intact(id: u64, view: LogView, offsets: Range<Offset>) -> Self {
+        Self(Task::NextIntact { id, view, offsets })
+    }
+
     /// Creates a job that puts the complete segments of `rebuild` in the place of the old ones.
     #[must_use]
     pub const fn commit(rebuild: Box<Rebuild>) -> Self {
@@ -179,6 +210,14 @@ impl IntegrityJob {
             Task::Rebuild { mut rebuild, borrowed } => {
                 let step = rebuild.advance(borrowed.as_ref());
                 IntegrityResult::Rebuilding { rebuild, step }
+            }
+            Task::GiveUp { mut rebuild, upto } => {
+                let step = rebuild.give_up(upto).unwrap_or_else(RebuildStep::Failed);
+                IntegrityResult::Rebuilding { rebuild, step }
+            }
+            Task::NextIntact { id, view, offsets } => {
+                let found = next_intact(&view, offsets.start, offsets.end);
+                IntegrityResult::NextIntact { id, records: found.ok().map(|found| found.records) }
             }
             Task::Commit(rebuild) => match (rebuild.offsets(), rebuild.commit()) {
                 (offsets, Ok(true)) => IntegrityResult::Rebuilt(offsets),

@@ -8,6 +8,7 @@
 mod check;
 mod handle;
 mod job;
+mod next_intact;
 mod read_for_repair;
 mod rebuild;
 mod repair;

@@ -2,9 +2,10 @@
 //!
 //! Replicas compact on their own, so another replica has other bytes for the same offsets. The new segments therefore
 //! have other lengths and indexes than the corrupt ones, and replace them in a swap. They consist of this log's
-//! intact batches and of batches borrowed from other replicas.
+//! intact batches and of batches borrowed from other replicas. If an operator gives up records that no replica has, fillers
+//! take their place in the same way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -15,9 +16,12 @@ use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use super::check::verify;
 use super::job::read_intact;
+use super::next_intact::{NextIntact, next_intact};
 use crate::aborted::AbortedTransaction;
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
+use crate::intact_runs::is_one_data_batch;
+use crate::producer_state::{list_snapshots, rebuild};
 use crate::segment::{Segment, Walk};
 use crate::swap::Swap;
 use crate::view::{LogView, PublishedLog};
@@ -33,6 +37,8 @@ pub enum RebuildStep {
     Refused(String),
     /// The rebuild must begin again, and reach at least this offset. A borrowed transaction ends there.
     Widen(Offset),
+    /// These corrupt records are not given up. Without its marker, an aborted transaction could count as committed.
+    Kept(Range<Offset>),
     /// The new segments are complete and flushed, and can be committed.
     Staged,
     /// The disk has failed. The log is unchanged.
@@ -63,6 +69,10 @@ pub struct Rebuild {
     /// The first offsets of the aborted transactions that the log listed before the repair, by their markers' offsets.
     /// The first job reads them, because they may have to come from the disk.
     aborted: Option<BTreeMap<Offset, Offset>>,
+    /// The producers of which the new segments have a marker.
+    ended: BTreeSet<ProducerId>,
+    /// The offsets whose records were given up.
+    lost: Vec<Range<Offset>>,
 }
 
 impl Rebuild {
@@ -77,6 +87,8 @@ impl Rebuild {
             own_from,
             open: BTreeMap::new(),
             aborted: None,
+            ended: BTreeSet::new(),
+            lost: Vec::new(),
         }
     }
 
@@ -90,6 +102,12 @@ impl Rebuild {
     #[must_use]
     pub fn next(&self) -> Offset {
         self.written.max(self.log_start)
+    }
+
+    /// The offsets for which the new segments have fillers, because their records were given up.
+    #[must_use]
+    pub fn lost(&self) -> &[Range<Offset>] {
+        &self.lost
     }
 
     /// Removes the unfinished files. This may block on disk I/O.
@@ -123,6 +141,38 @@ impl Rebuild {
             Ok(step) => step,
             Err(error) => RebuildStep::Failed(error),
         }
+    }
+
+    /// See [`super::IntegrityJob::give_up`].
+    pub(super) fn give_up(&mut self, upto: Offset) -> Result<RebuildStep, DiskError> {
+        let (from, end) = (self.next(), self.offsets().end);
+        let NextIntact { records, corrupt_header } = next_intact(&LogView::new(self.published.clone()), from, end)?;
+        let own = BatchHeader::parse(&records).map_or(end, |header| header.base_offset);
+        if own <= from {
+            return self.take(&records, false);
+        }
+        let lost = from..own.min(upto).min(end);
+        if lost.is_empty() {
+            return Ok(RebuildStep::Refused("the corrupt records are not committed".to_owned()));
+        }
+        if !is_one_data_batch(&corrupt_header, &lost) && self.has_open_transaction()? {
+            return Ok(RebuildStep::Kept(lost));
+        }
+        self.fill_deleted(lost.end)?;
+        match self.lost.last_mut().filter(|last| last.end == from) {
+            Some(last) => last.end = lost.end,
+            None => self.lost.push(lost),
+        }
+        Ok(RebuildStep::Continue)
+    }
+
+    /// Whether a transaction is open after the last batch that was written.
+    #[mutation(GiveUpMarker => Ok(false))]
+    fn has_open_transaction(&self) -> Result<bool, DiskError> {
+        let (home, segments) = (self.swap.home(), self.published.segments.load_full());
+        let before = rebuild(home, &segments, self.offsets().start, usize::MAX, &list_snapshots(home)?, 0)?;
+        let is_left_open = before.open_transactions().any(|open| !self.ended.contains(&open.producer.id));
+        Ok(is_left_open || !self.open.is_empty())
     }
 
     /// Writes the batches of `records`, up to the first one that does not continue the log.
@@ -177,7 +227,7 @@ impl Rebuild {
         }
     }
 
-    /// Writes fillers for the deleted records between the last written batch and `upto`, one for each leader epoch.
+    /// Writes fillers for the deleted or lost records between the last written batch and `upto`, one for each leader epoch.
     fn fill_deleted(&mut self, upto: Offset) -> Result<(), DiskError> {
         if self.written >= upto {
             return Ok(());
@@ -201,6 +251,7 @@ impl Rebuild {
         let (producer_id, offset) = (header.producer_id, header.base_offset);
         if header.is_control() {
             let Some(marker) = MarkerRecord::parse(batch.get(HEADER_LEN..).unwrap_or_default()) else { return };
+            self.ended.insert(producer_id);
             let seen = self.open.remove(&producer_id).map(|open| open.first_offset);
             let listed = self.aborted.as_ref().and_then(|aborted| aborted.get(&offset).copied());
             let first = seen.into_iter().chain(listed).min();

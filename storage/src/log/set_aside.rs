@@ -32,6 +32,24 @@ impl Log {
         SetAsideJob { records, disk: Arc::clone(&self.home.disk), segments }
     }
 
+    /// Returns the job that reports the `lost` offsets by empty files, which keep the alarm on across restarts.
+    #[must_use]
+    pub fn report_loss(&self, lost: &[Range<Offset>]) -> StorageJob {
+        let (disk, epochs) = (Arc::clone(&self.home.disk), self.published.epochs.read());
+        let file = |Range { start: from, end: to }| SetAside {
+            partition: self.partition,
+            from,
+            to,
+            epoch: epochs.epoch_at(to - 1).unwrap_or(0),
+        };
+        let files: Vec<SetAside> = lost.iter().cloned().map(file).collect();
+        StorageJob::new("report lost records", move || {
+            if let Err(error) = files.iter().try_for_each(|file| file.write(&*disk, &[])) {
+                tracing::warn!(%error, "cannot note lost records in set-aside/");
+            }
+        })
+    }
+
     /// Returns the job that removes the file of `records`, once the log holds all of them again.
     #[must_use]
     pub fn discard_set_aside(&self, records: SetAside) -> StorageJob {

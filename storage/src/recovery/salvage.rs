@@ -1,9 +1,4 @@
-//! Finds the intact batches behind corrupt bytes.
-//!
-//! A record can hold bytes that look like a batch, and only the header of its own batch tells them apart. So this search
-//! serves only where no replica has the corrupt records any more.
-
-use std::ops::Range;
+//! Finds the batches behind corrupt bytes that fit to the state in the write-ahead log.
 
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
@@ -11,54 +6,13 @@ use millrace_types::Offset;
 
 use super::RecoveryInput;
 use super::scan::intact_batch;
-use crate::corruption::possible_batches;
-
-/// Consecutive intact batches.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) positions: Range<usize>,
-    pub(crate) offsets: Range<Offset>,
-}
+use crate::intact_runs::{Run, intact_runs};
 
 /// Returns the runs of intact batches in `bytes`, which begin with the place of the batch at offset `next`.
 ///
 /// Bad bytes from the flushed offset on are a torn tail, so the search ends there.
-pub(crate) fn salvage(bytes: &[u8], mut next: Offset, known: &RecoveryInput) -> Vec<Run> {
-    let (mut runs, mut at) = (Vec::<Run>::new(), 0);
-    loop {
-        while let Some(header) = batch_at(bytes, at, next, known) {
-            let (end, after) = (at + header.size(), header.last_offset() + 1);
-            match runs.last_mut().filter(|run| run.positions.end == at) {
-                Some(run) => (run.positions.end, run.offsets.end) = (end, after),
-                None => runs.push(Run { positions: at..end, offsets: next..after }),
-            }
-            (at, next) = (end, after);
-        }
-        let resumed = (next < known.flushed.unwrap_or(0)).then(|| resume(bytes, at, next, known)).flatten();
-        let Some(place) = resumed else { return runs };
-        (at, next) = place;
-    }
-}
-
-fn batch_at(bytes: &[u8], at: usize, offset: Offset, known: &RecoveryInput) -> Option<BatchHeader> {
-    intact_batch(bytes.get(at..)?, offset, known)
-}
-
-/// Returns the position and offset at which the search goes on behind the corrupt batch at `at`.
-fn resume(bytes: &[u8], at: usize, next: Offset, known: &RecoveryInput) -> Option<(usize, Offset)> {
-    let header_at = |at: usize| BatchHeader::parse(bytes.get(at..)?).ok();
-    let claimed = header_at(at).filter(|header| header.last_offset_delta >= 0);
-    let claimed = claimed.map(|header| (at + header.size(), next + i64::from(header.last_offset_delta) + 1));
-    let is_confirmed = |(end, after): &(usize, Offset)| match header_at(*end) {
-        Some(following) => following.base_offset == *after,
-        None => Some(*after) == known.flushed,
-    };
-    claimed.filter(is_confirmed).or_else(|| {
-        let possible = possible_batches(bytes.get(at + 1..)?).map(|skipped| at + 1 + skipped);
-        let mut later = possible.filter_map(|at| Some((at, header_at(at)?.base_offset)));
-        let last = next.saturating_add(i32::MAX.into());
-        later.find(|(at, offset)| (next + 1..=last).contains(offset) && batch_at(bytes, *at, *offset, known).is_some())
-    })
+pub(crate) fn salvage(bytes: &[u8], next: Offset, known: &RecoveryInput) -> Vec<Run> {
+    intact_runs(bytes, next, known.flushed.unwrap_or(0), |bytes, offset| intact_batch(bytes, offset, known))
 }
 
 /// Whether a batch from a corrupt record of the shared journal still has its place in the log (rule F7).

@@ -8,9 +8,13 @@ use super::Swap;
 use super::note::{Note, staged_path};
 use crate::disk::DiskError;
 use crate::failure::Activity;
-use crate::segment::{Content, FileKind, Segment};
+use crate::segment::{Content, FileKind, Segment, SegmentDirectory};
 
 impl Swap {
+    pub(crate) const fn home(&self) -> &SegmentDirectory {
+        self.permit.home()
+    }
+
     /// Durably replaces the old segments by the new ones, and shows the new ones to readers in one step. Bytes that
     /// were read from the old segments stay valid.
     ///

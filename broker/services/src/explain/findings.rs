@@ -201,6 +201,10 @@ impl<'a> Findings<'a> {
             }
             DiskFault::Corrupt => {
                 self.say(format!("Broker {id} has corrupt records, which only a good copy can repair."));
+                self.advise(format!(
+                    "If no replica has them, give up only those records with `millrace topic alter {name} --config \
+                     unclean.recovery.strategy=after:0`."
+                ));
                 format!("the repair of corrupt records on broker {id}")
             }
         }

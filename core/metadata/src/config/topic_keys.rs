@@ -195,6 +195,7 @@ keys! {
         "How a partition gets a leader when too many replicas may have lost acknowledged records for a normal election. \
          'unanimous': when all replicas answer, the one with the most records leads. 'after:60000': the same, but after 60 s \
          without a leader a majority is enough, and records that only the other replicas have are lost. 'manual': an operator \
-         decides (millrace partition force), or enough replicas return that have lost nothing.")
+         decides (millrace partition force), or enough replicas return that have lost nothing. 'after:0' also gives \
+         up corrupt records that no reachable replica has.")
         .synonyms(&[of(DEFAULT_UNCLEAN_RECOVERY_STRATEGY)]);
 }

@@ -9,10 +9,11 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_raft::{Compacted, ReplicaInstance};
+use millrace_raft::{Compacted, ReplicaInstance, ReplicaKey};
 use millrace_storage::{IntegrityJob, Rebuild};
 use millrace_types::{Now, Offset};
 
+use super::giving_up::Search;
 use crate::event::ReplicaEffect;
 use crate::state::State;
 
@@ -50,6 +51,10 @@ pub(super) struct RebuildState {
     whole_below: Offset,
     /// The first borrowed offset, and the highest compaction offsets of all repair sources.
     borrowed: Option<(Offset, Compacted)>,
+    /// Set if records that no replica has are given up.
+    pub(super) search: Option<Search>,
+    /// Whether the staged segments have fillers for such records.
+    pub(super) has_lost: bool,
 }
 
 impl RebuildState {
@@ -69,8 +74,25 @@ impl RebuildState {
             own.purged.max(repair_source.compacted.purged)
         };
         let offsets = (if whole_below > 0 { start } else { from })..corrupt.end.max(whole_below);
+        Self::of(now, offsets, whole_below, repair_source, state)
+    }
+
+    /// Plans to give up those of the offsets `corrupt` that no replica has. Returns `None` as [`Self::begin`] does.
+    pub(super) fn give_up(now: Now, corrupt: Range<Offset>, state: &mut State) -> Option<Self> {
+        let own = RepairSource { replica: state.raft.me(), compacted: state.log.compacted() };
+        let offsets = corrupt.start.max(state.log.stored().local_start())..corrupt.end;
+        Some(Self { search: Some(Search::default()), ..Self::of(now, offsets, 0, own, state)? })
+    }
+
+    fn of(
+        now: Now,
+        offsets: Range<Offset>,
+        whole_below: Offset,
+        repair_source: RepairSource,
+        state: &mut State,
+    ) -> Option<Self> {
         // A log that has not caught up with its source may still lack the markers of transactions that it borrows.
-        if offsets.end.max(own.compared) > state.high_watermark() {
+        if offsets.end.max(state.log.compacted().compared) > state.high_watermark() {
             return None;
         }
         // A pass of compaction that ended after the repair would count the borrowed records as compacted.
@@ -85,6 +107,8 @@ impl RebuildState {
             repair_source,
             whole_below,
             borrowed: None,
+            search: None,
+            has_lost: false,
         })
     }
 
@@ -105,23 +129,55 @@ impl RebuildState {
 
     /// Keeps the `records` that `repair_source` has sent for `offset`, until a job writes them.
     pub(super) fn borrow(&mut self, offset: Offset, repair_source: RepairSource, records: Bytes) {
-        let (_, highest) = self.borrowed.get_or_insert((offset, repair_source.compacted));
-        highest.compared = highest.compared.max(repair_source.compacted.compared);
-        highest.purged = highest.purged.max(repair_source.compacted.purged);
+        self.inherit(offset, repair_source.compacted);
         self.has_borrowed_alone = !self.needs_one_repair_source(offset);
         self.stage = Stage::Write(Some(records));
     }
 
-    /// Returns the next job, unless the rebuild waits for another replica or for the write-ahead log.
-    pub(super) fn next_job(&mut self, state: &mut State, out: &mut Vec<ReplicaEffect>) -> Option<IntegrityJob> {
+    fn inherit(&mut self, offset: Offset, source: Compacted) {
+        let (first, highest) = self.borrowed.get_or_insert((offset, source));
+        *first = offset.min(*first);
+        highest.compared = highest.compared.max(source.compared);
+        highest.purged = highest.purged.max(source.purged);
+    }
+
+    /// Reports the records that the staged segments lack. Readers and followers expect their fillers only below the
+    /// compared offset.
+    fn report_loss(&mut self, state: &State, out: &mut Vec<ReplicaEffect>) {
+        let lost = self.files.as_ref().map_or_else(Vec::new, |files| files.lost().to_vec());
+        for &Range { start: from, end: to } in &lost {
+            tracing::error!(partition = %state.partition(), from, to, "corrupt records are lost: no other replica has them");
+            self.inherit(from, Compacted { compared: to, ..Compacted::default() });
+        }
+        self.has_lost = !lost.is_empty();
+        out.extend(self.has_lost.then(|| ReplicaEffect::DetachedJob(state.log.stored().report_loss(&lost))));
+    }
+
+    /// Returns the next job, unless the rebuild waits for another replica or for the write-ahead log. `others` are the
+    /// replicas to borrow from.
+    pub(super) fn next_job(
+        &mut self,
+        others: &[ReplicaKey],
+        state: &mut State,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> Option<IntegrityJob> {
         match &mut self.stage {
-            Stage::Write(records) => Some(IntegrityJob::rebuild(self.files.take()?, records.take())),
-            Stage::Borrow => None,
+            Stage::Write(records) => {
+                self.search.iter_mut().for_each(|search| *search = Search::default());
+                Some(IntegrityJob::rebuild(self.files.take()?, records.take()))
+            }
+            Stage::Borrow => {
+                let search = self.search.as_mut().filter(|search| search.next_source(others, &state.raft).is_none())?;
+                let upto = std::mem::take(search).lacked_end().min(state.high_watermark());
+                self.stage = Stage::Write(None);
+                Some(IntegrityJob::give_up(self.files.take()?, upto))
+            }
             Stage::Staged => {
                 self.stage = Stage::Commit;
+                self.report_loss(state, out);
                 match self.borrowed {
                     Some((offset, source)) => state.log.inherit_for_repair(offset, source, out),
-                    None => return self.next_job(state, out),
+                    None => return self.next_job(others, state, out),
                 }
                 None
             }

@@ -13,9 +13,10 @@ use millrace_raft::{Envelope, Message, Raft, RepairRequest, RepairResponse, Repl
 use millrace_storage::{
     Activity, CorruptRange, DetectedBy, IntegrityJob, IntegrityResult, Log, Rebuild, RebuildStep, SegmentRepair,
 };
-use millrace_types::{Instant, Now, Offset};
+use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use super::IntegrityTasks;
+use super::giving_up::WANTS_NEXT;
 use super::rebuilding::{RebuildState, RepairSource, Stage};
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
@@ -60,6 +61,10 @@ pub(super) struct Repair {
     /// Whether the replica that was asked last has sent records that only it can continue. It is then asked a second
     /// time after a failure, since turning to another replica would lose the progress.
     asks_again: bool,
+    /// Whether the last round of requests has failed, and was not itself an attempt to give the records up.
+    is_hopeless: bool,
+    /// Whether the log has refused to give the records up.
+    is_kept: bool,
 }
 
 impl Repair {
@@ -81,6 +86,8 @@ impl Repair {
             rebuilding,
             rebuild_upto,
             asks_again,
+            is_hopeless: false,
+            is_kept: false,
         }
     }
 
@@ -112,8 +119,22 @@ impl Repair {
     /// The offsets to request. A rebuild sets no end, because a filler of the other replica may reach beyond any end.
     fn wanted(&self) -> Range<Offset> {
         match self.rebuilding.as_ref().and_then(|rebuilding| rebuilding.files.as_ref()) {
+            Some(files) if self.is_giving_up() => files.next()..files.offsets().end,
             Some(files) => files.next()..Offset::MAX,
             None => self.at.1..self.corrupt().to,
+        }
+    }
+
+    fn is_giving_up(&self) -> bool {
+        self.rebuilding.as_ref().is_some_and(|rebuilding| rebuilding.search.is_some())
+    }
+
+    /// Begins to give the records up, if no replica has sent them or there is none to ask.
+    fn give_up_if_due(&mut self, now: Now, is_alone: bool, state: &mut State) {
+        let is_idle = self.rebuilding.is_none() && self.asked.is_none() && self.again_at <= now.instant;
+        if is_idle && (self.is_hopeless || is_alone) && !self.is_kept {
+            self.rebuilding = RebuildState::give_up(now, self.corrupt().from..self.corrupt().to, state);
+            self.is_hopeless = false;
         }
     }
 
@@ -164,6 +185,7 @@ impl Repair {
         &mut self,
         files: Box<Rebuild>,
         step: RebuildStep,
+        partition: TopicPartition,
         abandoned: &mut Vec<Rebuild>,
     ) -> Option<IntegrityResult> {
         let rebuilding = self.rebuilding.as_mut()?;
@@ -184,6 +206,11 @@ impl Repair {
                 self.asks_again = false;
                 return Some(IntegrityResult::Refused { reason });
             }
+            RebuildStep::Kept(Range { start: from, end: to }) => {
+                tracing::error!(%partition, from, to, "these corrupt records may end a transaction, so they are not given up; restore the segment from a copy");
+                self.is_kept = true;
+                abandoned.extend(self.abandon_rebuild());
+            }
             RebuildStep::Failed(error) => return Some(IntegrityResult::Failed { error, fatal: false }),
         }
         None
@@ -196,6 +223,7 @@ impl Repair {
             again_at,
             is_reported: self.is_reported,
             rebuild_upto: self.rebuild_upto,
+            is_kept: self.is_kept,
             ..Self::new(segment, self.cause, self.since)
         };
     }
@@ -203,7 +231,7 @@ impl Repair {
 
 impl IntegrityTasks {
     /// Advances the current repair: writes the records received from another replica, or requests more records.
-    pub(super) fn repair(&mut self, now: Now, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn repair(&mut self, now: Now, gives_up: bool, state: &mut State, out: &mut Vec<ReplicaEffect>) {
         if self.is_busy {
             return;
         }
@@ -212,12 +240,18 @@ impl IntegrityTasks {
         }
         let Some(repair) = self.repairs.front_mut() else { return };
         let others = others(&state.raft);
+        if gives_up {
+            repair.give_up_if_due(now, others.is_empty(), state);
+        } else if repair.is_giving_up() && repair.is_borrowing() {
+            repair.asked = None;
+            self.abandoned.extend(repair.abandon_rebuild());
+        }
         let job = match &mut repair.rebuilding {
-            Some(rebuilding) => rebuilding.next_job(state, out),
+            Some(rebuilding) => rebuilding.next_job(&others, state, out),
             None => repair.received.take().map(|records| IntegrityJob::fill(&repair.segment, repair.at, records)),
         };
         if let Some(job) = job {
-            self.is_busy = true;
+            (self.is_busy, repair.asked) = (true, None);
             return out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
         }
         if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
@@ -227,16 +261,20 @@ impl IntegrityTasks {
             return;
         }
         let is_due = repair.is_committed(state) || repair.cannot_wait(state);
-        let Some(to) = others.iter().cycle().nth(repair.first_asked + repair.refusals).filter(|_| is_due) else {
+        let to = match repair.rebuilding.as_ref().and_then(|rebuilding| rebuilding.search.as_ref()) {
+            Some(search) => search.next_source(&others, &state.raft),
+            None => others.iter().copied().cycle().nth(repair.first_asked + repair.refusals),
+        };
+        let Some(to) = to.filter(|_| is_due) else {
             repair.again_at = now.instant.after(if others.is_empty() { PAUSE } else { UNTIL_COMMITTED });
             return;
         };
         self.last_request += 1;
-        let token = self.last_request;
+        let token = self.last_request | if repair.is_giving_up() { WANTS_NEXT } else { 0 };
         repair.asked = Some((token, now.instant.after(TIMEOUT)));
         let Range { start: from, end: upto } = repair.wanted();
         let message = Message::Repair(RepairRequest { token, from, upto });
-        out.push(ReplicaEffect::Send { to: *to, message, records: Bytes::new(), catch_up: false });
+        out.push(ReplicaEffect::Send { to, message, records: Bytes::new(), catch_up: false });
     }
 
     /// Whether a repair may be exchanging segments right now.
@@ -264,6 +302,10 @@ impl IntegrityTasks {
         let is_compacted = repair.corrupt().from < own.compared.max(repair_source.compacted.compared);
         let may_rebuild = repair.rebuilding.is_some() || repair.is_committed(state);
         repair.asked = None;
+        let search = repair.rebuilding.as_mut().and_then(|rebuilding| rebuilding.search.as_mut());
+        if search.is_some_and(|search| search.lacks(envelope.from.key, offset, &records)) {
+            return;
+        }
         match &mut repair.rebuilding {
             None if !is_compacted && !records.is_empty() => return repair.received = Some(records),
             Some(rebuilding) if !records.is_empty() && rebuilding.accepts(offset, repair_source, own) => {
@@ -292,7 +334,7 @@ impl IntegrityTasks {
     /// Called when no replica could supply the records for the current repair. Moves on to the next queued repair.
     fn all_refused(&mut self, now: Now, log: &Log) {
         let Some(mut repair) = self.repairs.pop_front() else { return };
-        let CorruptRange { from, to, .. } = *repair.corrupt();
+        let (CorruptRange { from, to, .. }, is_hopeless) = (repair.corrupt().clone(), !repair.is_giving_up());
         self.abandoned.extend(repair.abandon_rebuild());
         if !std::mem::replace(&mut repair.is_reported, true) {
             tracing::error!(
@@ -300,13 +342,15 @@ impl IntegrityTasks {
                 from,
                 to,
                 "no reachable replica has these corrupt records; the repair will be retried. Offsets `from` to `to` \
-                 are unreadable: bring back a replica with an intact copy, or stop the broker and run `millrace repair DIR`"
+                 are unreadable: bring back a replica with an intact copy, or give them up by \
+                 setting unclean.recovery.strategy=after:0 on the topic"
             );
         }
         match log.begin_repair(repair.corrupt()) {
             Some(segment) => repair.begin_again(now.instant, segment),
             None => return self.repairs.push_front(repair),
         }
+        repair.is_hopeless = is_hopeless;
         self.repairs.push_back(repair);
     }
 
@@ -325,14 +369,19 @@ impl IntegrityTasks {
         let (partition, log) = (state.partition(), state.log.stored());
         let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
         match step {
-            IntegrityResult::Checked { .. } | IntegrityResult::RepairData { .. } => {}
+            IntegrityResult::Checked { .. }
+            | IntegrityResult::RepairData { .. }
+            | IntegrityResult::NextIntact { .. } => {}
             IntegrityResult::Filled { next } => (repair.at, repair.refusals) = (next, 0),
             IntegrityResult::Rebuilding { rebuild, step } => {
-                if let Some(failure) = repair.rebuild_advanced(rebuild, step, &mut self.abandoned) {
+                if let Some(failure) = repair.rebuild_advanced(rebuild, step, partition, &mut self.abandoned) {
                     return self.repair_step_done(now, failure, state);
                 }
             }
-            IntegrityResult::Rebuilt(offsets) => self.rebuilt(&offsets, log),
+            IntegrityResult::Rebuilt(offsets) => {
+                let has_lost = repair.rebuilding.as_ref().is_some_and(|rebuilding| rebuilding.has_lost);
+                self.rebuilt(&offsets, has_lost, log);
+            }
             IntegrityResult::Refused { reason } => {
                 tracing::warn!(%partition, offset = repair.wanted().start, reason, "the records sent by another replica cannot repair the log");
                 if repair.refused(now.instant, others) {
@@ -358,17 +407,21 @@ impl IntegrityTasks {
         Ok(())
     }
 
-    /// Ends all repairs within `offsets`, whose segments were written anew from intact batches.
-    fn rebuilt(&mut self, offsets: &Range<Offset>, log: &Log) {
+    /// Ends all repairs within `offsets`, whose segments were written anew. With `has_lost`, records were given up.
+    fn rebuilt(&mut self, offsets: &Range<Offset>, has_lost: bool, log: &Log) {
         self.repairs.retain(|repair| {
             let CorruptRange { from, to, len: bytes, .. } = *repair.corrupt();
-            let is_repaired = offsets.contains(&(to - 1));
-            if is_repaired {
+            if !offsets.contains(&(to - 1)) {
+                return true;
+            }
+            log.release(from..to);
+            if has_lost {
+                log.integrity().given_up(repair.cause);
+            } else {
                 tracing::info!(partition = %log.partition(), from, to, bytes, rewritten = ?offsets, "corrupt records of a compacted log have been repaired");
-                log.release(from..to);
                 log.integrity().repaired(repair.cause, bytes);
             }
-            !is_repaired
+            false
         });
     }
 }

@@ -9,6 +9,7 @@ use millrace_storage::IntegrityJob;
 use millrace_types::Offset;
 
 use super::IntegrityTasks;
+use super::giving_up::WANTS_NEXT;
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
 use crate::state::State;
@@ -30,14 +31,44 @@ impl RepairReads {
         let Some((to, response)) = self.reading.remove(&id) else { return };
         let compacted = state.log.compacted();
         let is_steady = compacted.removals == response.compacted.removals && compacted.removals.is_multiple_of(2);
-        let records = if is_steady && !state.log.is_truncating() { records } else { Bytes::new() };
-        if state.lifecycle.is_running() || state.awaits_repair() {
-            respond(to, RepairResponse { compacted, ..response }, records, out);
+        let is_valid = is_steady && !state.log.is_truncating();
+        if (state.lifecycle.is_running() || state.awaits_repair()) && (is_valid || response.token & WANTS_NEXT == 0) {
+            respond(to, RepairResponse { compacted, ..response }, if is_valid { records } else { Bytes::new() }, out);
+        }
+    }
+
+    /// Like [`RepairReads::read`], for a request with [`WANTS_NEXT`]. Without `records`, it gets no response.
+    pub(super) fn searched(&mut self, id: u64, records: Option<Bytes>, state: &State, out: &mut Vec<ReplicaEffect>) {
+        match records {
+            Some(records) => self.read(id, records, state, out),
+            None => drop(self.reading.remove(&id)),
         }
     }
 }
 
 impl IntegrityTasks {
+    /// Handles a request with [`WANTS_NEXT`]. Its sender repeats it, or does not give the records up.
+    fn search_for_repair(
+        &mut self,
+        to: ReplicaKey,
+        response: RepairResponse,
+        upto: Offset,
+        state: &State,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        let (log, reads) = (&state.view.log, &mut self.repair_reads);
+        if state.log.is_truncating() || reads.reading.len() >= MAX_REPAIR_READS {
+            return;
+        }
+        if !(log.local_start()..log.log_end()).contains(&response.from) {
+            return respond(to, response, Bytes::new(), out);
+        }
+        reads.last_id += 1;
+        reads.reading.insert(reads.last_id, (to, response));
+        let job = IntegrityJob::next_intact(reads.last_id, log.clone(), response.from..upto.min(log.log_end()));
+        out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
+    }
+
     /// Handles another replica's repair request. The response has records only if they are still in this log, and
     /// fewer than `MAX_REPAIR_READS` such reads are in progress.
     pub(crate) fn read_for_repair(
@@ -56,6 +87,9 @@ impl IntegrityTasks {
             return;
         }
         let response = RepairResponse { token, from, compacted: state.log.compacted() };
+        if token & WANTS_NEXT != 0 {
+            return self.search_for_repair(envelope.from.key, response, upto, state, out);
+        }
         let (to, upto) = (envelope.from.key, upto.min(servable_end(&response, upto, state)));
         // Compaction may drop deleted records without recording that, so a compacted log does not serve them.
         let first =

@@ -159,7 +159,7 @@ impl Replica {
         {
             self.deliver(now, Event::Transfer { to }, out);
         }
-        self.integrity.settle(now, &mut self.state, out);
+        self.integrity.settle(now, self.replication.gives_up_corrupt, &mut self.state, out);
     }
 
     /// Publishes the current leader, and answers the waiting requests that a leader change affects.

@@ -13,6 +13,7 @@ mod failure;
 mod faults;
 mod forcing;
 mod full_disk;
+mod giving_up;
 mod leaving;
 mod lifecycle;
 mod moving;

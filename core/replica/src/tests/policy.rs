@@ -41,6 +41,7 @@ const QUORUM: Replication = Replication {
     lag_max: Duration::from_secs(10),
     origin: Origin::Own,
     has_way_back: false,
+    gives_up_corrupt: false,
 };
 const IN_SYNC: Replication = Replication { ack_policy: AckPolicy::InSync, ..QUORUM };
 

@@ -9,6 +9,7 @@ use millrace_types::Offset;
 
 use super::CorruptRangeJob;
 use crate::disk::{DiskError, read_around_errors, write_durably};
+use crate::intact_runs::is_one_data_batch;
 use crate::integrity::REPAIR_READ;
 use crate::layout::SetAside;
 use crate::recovery::salvage;
@@ -167,14 +168,4 @@ impl CorruptRangeJob {
         let records = self.loss(self.corrupt_range.next..end);
         records.write(&*self.home.disk, &parts).map(|()| records)
     }
-}
-
-/// Whether the corrupt `bytes` begin with a header that claims exactly `offsets`, and cannot be that of a marker.
-fn is_one_data_batch(bytes: &[u8], offsets: &Range<Offset>) -> bool {
-    /// The size of every marker.
-    const MARKER_LEN: usize = 78;
-    BatchHeader::parse(bytes).is_ok_and(|header| {
-        let is_exact = header.base_offset == offsets.start && header.last_offset() + 1 == offsets.end;
-        is_exact && !header.is_control() && header.size() != MARKER_LEN
-    })
 }

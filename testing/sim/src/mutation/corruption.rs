@@ -19,6 +19,7 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::TrustReadBytes, Simulator),
     (Storage::TrustLastLength, UNCHECKED),
     (Storage::TrustFlushedProducer, UNCHECKED),
+    (Storage::GiveUpMarker, Test("core/replica/src/tests/giving_up.rs: records_that_may_end_a_transaction_are_kept")),
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
@@ -28,4 +29,8 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::ReadOnlyCommittedForRepair, Simulator),
     (Replica::RepairOnlyCommitted, GAPS),
     (Replica::TrustEndOfCorruptRange, GAPS),
+    (
+        Replica::GiveUpPastOthers,
+        Test("core/replica/src/tests/giving_up.rs: no_batch_is_given_up_that_another_replica_has"),
+    ),
 ];

@@ -1,0 +1,53 @@
+//! Decides which corrupt records of a sealed segment are given up, once an operator has asked for that (rule W8).
+//!
+//! A rebuild writes the segment anew. For each batch that this replica cannot read, it asks every reachable replica for
+//! its next intact batch. Fillers replace only the offsets before the first batch that any of them has. The other
+//! replicas then borrow those fillers, as they would from a compacted log (compaction K14).
+
+use std::collections::BTreeSet;
+
+use millrace_mutation::mutation;
+use millrace_protocol::BatchHeader;
+use millrace_raft::{Raft, ReplicaKey};
+use millrace_types::Offset;
+
+/// This bit of a request's token asks for the next intact batch, even if that begins after the requested offset. A
+/// replica that cannot tell stays silent, since an empty response would let the records be given up.
+pub(super) const WANTS_NEXT: u64 = 1 << 62;
+
+/// The search among the other replicas for the batch at one offset.
+#[derive(Debug)]
+pub(super) struct Search {
+    lacking: BTreeSet<ReplicaKey>,
+    /// The lowest offset at which one of them has an intact batch again.
+    upto: Offset,
+}
+
+impl Default for Search {
+    fn default() -> Self {
+        Self { lacking: BTreeSet::new(), upto: Offset::MAX }
+    }
+}
+
+impl Search {
+    /// The one of `others` to ask next; `None` once all reachable ones lack the batch.
+    pub(super) fn next_source(&self, others: &[ReplicaKey], raft: &Raft) -> Option<ReplicaKey> {
+        others.iter().copied().find(|key| raft.is_reachable(*key) && !self.lacking.contains(key))
+    }
+
+    /// Notes the `records` with which `source` has answered for `offset`. Returns whether it lacks that offset.
+    pub(super) fn lacks(&mut self, source: ReplicaKey, offset: Offset, records: &[u8]) -> bool {
+        let first = BatchHeader::parse(records).map_or(Offset::MAX, |header| header.base_offset);
+        if first > offset {
+            self.lacking.insert(source);
+            self.upto = self.upto.min(first);
+        }
+        first > offset
+    }
+
+    /// The end of the offsets that no other replica has.
+    #[mutation(GiveUpPastOthers => Offset::MAX)]
+    pub(super) fn lacked_end(&self) -> Offset {
+        self.upto
+    }
+}
