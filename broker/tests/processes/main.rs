@@ -56,6 +56,7 @@ mod records;
 mod redundancy;
 mod registry;
 mod remote_restore;
+mod reopening;
 mod restore_points;
 mod restored;
 mod secure;

@@ -177,6 +177,12 @@ impl Replica {
         &mut self.state.raft
     }
 
+    /// Lets a test poison the log, as another thread would.
+    #[cfg(test)]
+    pub(crate) fn fail_log(&mut self, activity: millrace_storage::Activity, error: &DiskError) {
+        let _noticed_at_the_next_event = self.state.log.fail(activity, error);
+    }
+
     /// The producers that the log knows.
     #[must_use]
     pub fn producers(&self) -> Vec<millrace_storage::ProducerSummary> {

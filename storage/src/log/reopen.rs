@@ -96,3 +96,40 @@ impl ReopenJob {
         open(home, home.partition, &self.config, &self.known, Checksums::Doubtful, self.now)
     }
 }
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::disk::DiskError;
+    use crate::failure::Activity;
+    use crate::log::tests::{WALL, config, now, open_log, sim, valid};
+    use crate::mutation::{Mutation, assert_noticed};
+
+    /// Opens `log` again. All its records are of epoch 1.
+    pub(in crate::log) fn reopen(log: &mut Log) {
+        let mut stored = wal::HardState::default();
+        stored.apply(&wal::Record::Vote { tp: log.partition(), epoch: 1, voted_for: None });
+        let done = log.reopen_job(&stored, now(0)).run();
+        assert!(log.finish_reopening(done, now(0)).expect("opens").corruption.is_none() && !log.is_poisoned());
+    }
+
+    fn a_file_that_readers_may_have_mapped_keeps_its_length() {
+        let mut log = open_log(&sim(), LogConfig { segment_bytes: 4000, initial_segment_bytes: 4000, ..config() });
+        log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+        log.fail(Activity::Swap, &DiskError::NoDescriptor { path: "a".into() });
+        reopen(&mut log);
+        log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+        let job = log.prepare().expect("a segment to finish");
+        log.prepared(job.run());
+        assert_eq!(log.segments()[0].file().expect("opens").len(), 4000);
+    }
+
+    #[test]
+    fn nothing_shrinks_under_the_readers_of_a_failed_log() {
+        a_file_that_readers_may_have_mapped_keeps_its_length();
+        assert_noticed(
+            "reopening",
+            &[(Mutation::ShrinkAfterReopening, a_file_that_readers_may_have_mapped_keeps_its_length)],
+        );
+    }
+}

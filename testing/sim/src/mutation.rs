@@ -356,6 +356,7 @@ mod table {
     const SESSIONS: Catcher = Test("core/cluster/src/sessions/peer/tests/seeds.rs: every_broken_rule_is_noticed");
 
     pub(super) const STORAGE: &[(Storage, Catcher)] = &[
+        (Storage::NeverReopen, Simulator),
         (
             Storage::NoDurableTruncation,
             Test("storage/tests/storage/crash/mod.rs: a_truncation_that_is_not_durable_is_caught"),

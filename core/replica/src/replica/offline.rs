@@ -72,7 +72,7 @@ impl Replica {
     ) {
         self.state.log.reopen_job_ended();
         let is_passing = self.state.log.stored().failure().is_some_and(|failure| failure.is_passing());
-        if !self.reopening.is_working() || !is_passing {
+        if !self.reopening.is_working() || !is_passing || self.state.view.violation().is_some() {
             return;
         }
         if done.is_recovered() {

@@ -22,6 +22,7 @@ mod policy;
 mod random_corruption;
 mod records;
 mod rejoin;
+mod reopening;
 mod repair;
 mod reserve;
 mod restored;

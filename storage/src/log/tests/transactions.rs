@@ -349,3 +349,29 @@ fn a_corrupt_mapped_list_is_not_copied_by_a_repair_or_a_truncation() {
     assert!(matches!(result, IntegrityResult::Rebuilding { step: RebuildStep::Failed(_), .. }));
     assert!(log.apply_truncation(truncation).is_err());
 }
+
+#[test]
+fn a_corrupt_index_of_aborts_is_rebuilt_by_a_reopening() {
+    let config = LogConfig { segment_index_bytes: 60, index_interval_bytes: 1 << 20, ..LogConfig::default() };
+    let disk = sim();
+    let mut log = open_log(&disk, config);
+    for decided_at in 0..20 {
+        verified(&mut log, (7, 0));
+        assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
+    }
+    finish(&mut log);
+    log.take_flush().expect("records").run().expect("flushes");
+    log.flushed(40);
+    let (view, segment) = (log.view(), log.segments()[0].clone());
+    let all = view.load_aborted(0..40).expect("intact");
+    let changed = segment.content().read().aborted().with_flipped_bit();
+    segment.content().write().set_aborted(changed);
+    disk.flip_bit(&segment.path().with_extension("index"), crate::index::ABORTED_START as u64, 0).expect("there");
+
+    assert!(view.load_aborted(0..40).is_err());
+    assert!(
+        log.failure().is_some_and(|failure| failure.activity == crate::Activity::AbortIndex && failure.is_passing())
+    );
+    crate::log::reopen::tests::reopen(&mut log);
+    assert_eq!(view.load_aborted(0..40).expect("rebuilt"), all);
+}

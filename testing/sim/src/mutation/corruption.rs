@@ -1,4 +1,4 @@
-//! The mutations of gaps and of corrupt journals. They take effect only in runs with `--corruption`.
+//! The mutations of gaps, of corrupt journals and of reopenings. They take effect only in runs with `--corruption`.
 
 use millrace_replica::mutation::Mutation as Replica;
 use millrace_storage::mutation::Mutation as Storage;
@@ -9,9 +9,16 @@ const JOURNAL: Catcher = Test("storage/src/shared_journal/tests.rs: a_broken_rul
 const FILLS: Catcher = Test("storage/src/log/tests/corrupt_range.rs: a_broken_rule_of_corrupt_ranges_is_noticed");
 const UNCHECKED: Catcher = Test("storage/src/log/tests/unchecked.rs: trust_in_unchecked_bytes_is_noticed");
 const GAPS: Catcher = Test("core/replica/src/tests/corrupt_range.rs: a_broken_rule_of_corrupt_ranges_is_noticed");
+const REOPENING: Catcher = Test("core/replica/src/tests/reopening.rs: a_broken_rule_of_reopening_is_noticed");
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::DropCorruptRecord, Simulator),
+    (Storage::ReopenAfterFailedFlush, REOPENING),
+    (Storage::ReopenAsFlushed, REOPENING),
+    (
+        Storage::ShrinkAfterReopening,
+        Test("storage/src/log/reopen.rs: nothing_shrinks_under_the_readers_of_a_failed_log"),
+    ),
     (Storage::ForgetJournaledFlushes, JOURNAL),
     (Storage::SalvageUnflushed, JOURNAL),
     (Storage::FillCorruptRangeWithAnyBatch, FILLS),
@@ -23,6 +30,8 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
 ];
 
 pub(super) const REPLICA: &[(Replica, Catcher)] = &[
+    (Replica::ReopenDuringJobs, REOPENING),
+    (Replica::KeepEpochAfterLoss, REOPENING),
     (Replica::TruncateAtCorruptRange, Simulator),
     (Replica::DenyBehindCorruptRange, GAPS),
     (Replica::KeepBehindCorruptRange, GAPS),
