@@ -10,7 +10,7 @@ use millrace_backup::{Backup, BackupFolder, taken_at};
 use millrace_metadata::tiering::{is_cluster_folder, topic_of_folder};
 use millrace_stores::contract;
 use millrace_tier::restore::{Archive, Discrepancy, RestoreError};
-use millrace_tier::{PartitionPath, Request, Response};
+use millrace_tier::{ListedObject, PartitionPath, Request, Response};
 use serde::Serialize;
 use serde_json::json;
 
@@ -102,7 +102,7 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let (store, mut report) = (args.store.open(&args.url)?, Report::default());
     let archive = Archive(&|request| store.call(request));
     let (clusters, partition_paths) = partition_paths(archive, &mut report)?;
-    clusters.iter().try_for_each(|cluster| check_backup_folders(archive, cluster, &mut report))?;
+    clusters.iter().try_for_each(|cluster| check_backups(archive, cluster, &mut report))?;
     if clusters.is_empty() && (args.no_probes || args.checksums) {
         return Err(CliError::missing("the store has no folder of a cluster, so there is nothing to check"));
     }
@@ -130,11 +130,14 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     if report.errors > 0 { Err(CliError::with_code(EXIT_REFUSED, "")) } else { printed }
 }
 
-/// Returns the folders of the clusters, and the partitions of all folders that are not being purged.
+/// The listings of a cluster's backups and of its restore points.
+type Backups = [Vec<ListedObject>; 2];
+
+/// Returns the backups of each cluster, and the partitions of all folders that are not being purged.
 pub(super) fn partition_paths(
     archive: Archive<'_>,
     report: &mut Report,
-) -> Result<(Vec<String>, Vec<PartitionPath>), RestoreError> {
+) -> Result<(Vec<Backups>, Vec<PartitionPath>), RestoreError> {
     let (mut clusters, mut folders, mut used, mut purged) = (Vec::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
     for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER && name != RESTORES) {
         let names = if is_cluster_folder(&cluster) { archive.children(&cluster)? } else { Vec::new() };
@@ -144,10 +147,12 @@ pub(super) fn partition_paths(
             continue;
         }
         folders.extend(names.iter().filter(|name| !is_own(name)).map(|name| format!("{cluster}{name}")));
-        let newest = newest_backup(&cluster, |folder| archive.list(folder))?;
-        clusters.push(cluster);
+        let points = BackupFolder::Points.of(&cluster);
+        let listed = [archive.list(&BackupFolder::Backups.of(&cluster))?, archive.list(&points)?];
+        let newest = newest_backup(&cluster, |folder| Ok(listed[usize::from(folder == points)].clone()))?;
+        clusters.push(listed);
         match newest.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
-            // `check_backup_folders` reports it.
+            // `check_backups` reports it.
             Err(RestoreError::Corrupt(..)) => {}
             backup => {
                 let backup = backup?.unwrap_or_default();
@@ -175,20 +180,39 @@ pub(super) fn partition_paths(
     Ok((clusters, partition_paths))
 }
 
-/// Counts the restore points of `cluster`, and decodes them and its backups.
-fn check_backup_folders(archive: Archive<'_>, cluster: &str, report: &mut Report) -> Result<(), RestoreError> {
-    for backup_folder in [BackupFolder::Backups, BackupFolder::Points] {
-        let mut objects = archive.list(&backup_folder.of(cluster))?;
-        objects.retain(|object| taken_at(&object.path).is_some());
-        report.points += if backup_folder == BackupFolder::Points { objects.len() } else { 0 };
-        for object in objects {
-            match archive.decode(object.path, None, Backup::decode) {
-                Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Discrepancy::Corrupt(error)),
-                // A running cluster deletes its oldest ones.
-                Ok(_) | Err(RestoreError::Missing(_)) => {}
-                Err(error) => return Err(error),
-            }
+/// Counts the restore points of a cluster, and decodes them and its backups.
+fn check_backups(archive: Archive<'_>, [backups, points]: &Backups, report: &mut Report) -> Result<(), RestoreError> {
+    let is_backup = |object: &&ListedObject| taken_at(&object.path).is_some();
+    report.points += points.iter().filter(is_backup).count();
+    for object in backups.iter().chain(points).filter(is_backup) {
+        match archive.decode(object.path.clone(), None, Backup::decode) {
+            Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Discrepancy::Corrupt(error)),
+            // A running cluster deletes its oldest ones.
+            Ok(_) | Err(RestoreError::Missing(_)) => {}
+            Err(error) => return Err(error),
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backups_are_listed_once() {
+        let (path, listings) = ("c/backups/1-2-3.json", AtomicU64::new(0));
+        let store = |request: &Request| match request {
+            Request::List { folder, .. } => {
+                listings.fetch_add(u64::from(folder == "c/backups/"), Ordering::Relaxed);
+                let object = path.starts_with(folder).then(|| ListedObject { path: path.to_owned(), size: 1 });
+                Ok(Response::Page { objects: object.into_iter().collect(), has_more: false })
+            }
+            _ => Ok(Response::Bytes("x".into())),
+        };
+        let mut report = Report::default();
+        let (clusters, _) = partition_paths(Archive(&store), &mut report).unwrap();
+        check_backups(Archive(&store), &clusters[0], &mut report).unwrap();
+        assert_eq!((listings.load(Ordering::Relaxed), report.errors), (1, 1));
+    }
 }
