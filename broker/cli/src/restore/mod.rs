@@ -56,6 +56,9 @@ enum RestoreCommand {
         /// Also print the records of transactions that neither commit nor abort in the file.
         #[arg(long)]
         undecided: bool,
+        /// Also print records with keys if the topic is compacted or unknown. Producing them replaces newer values.
+        #[arg(long)]
+        accept_overwrite: bool,
     },
 }
 
@@ -68,7 +71,9 @@ pub(super) fn run(args: &RestoreArgs) -> CliResult {
     match command {
         RestoreCommand::Declare { directory } => declare(data_dir(directory.as_ref())?),
         RestoreCommand::List { directory, json } => list(data_dir(directory.as_ref())?, *json),
-        RestoreCommand::Print { file, undecided } => Ok(records::print(file, *undecided)?),
+        RestoreCommand::Print { file, undecided, accept_overwrite } => {
+            Ok(records::print(file, *undecided, *accept_overwrite)?)
+        }
     }
 }
 

@@ -9,12 +9,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_client::{ConsumerRecord, Header};
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, RecordIter};
-use millrace_storage::{SetAside, parse_partition_dir};
+use millrace_server::life::entering::preview;
+use millrace_storage::{Disk, METADATA_DIR, RealDisk, SetAside, parse_partition_dir};
 use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use crate::complain;
 use crate::consume::format::json_line;
 use crate::error::CliError;
+use crate::exit_code::EXIT_REFUSED;
 
 /// The transaction markers of each producer, in the order of their offsets.
 type Markers = BTreeMap<ProducerId, VecDeque<(Offset, TransactionOutcome)>>;
@@ -22,22 +24,32 @@ type Markers = BTreeMap<ProducerId, VecDeque<(Offset, TransactionOutcome)>>;
 /// Prints the records that a consumer with `read_committed` would get, and with `undecided` those of open transactions.
 ///
 /// # Errors
-/// The file cannot be read or is corrupt. The records before the corruption are printed.
-pub(super) fn print(path: &Path, undecided: bool) -> Result<(), CliError> {
+/// The file cannot be read or is corrupt; the records before the corruption are printed. Or its records could replace
+/// newer values, and `may_overwrite` is not set.
+pub(super) fn print(path: &Path, undecided: bool, may_overwrite: bool) -> Result<(), CliError> {
     let failed = |why: String| CliError::new(format!("{}: {why}", path.display()));
     let name = path.file_name().and_then(|name| SetAside::parse(name.to_str()?)).or_else(|| as_segment(path));
     let name = name.ok_or_else(|| {
         failed("is neither a segment nor named as the files that `millrace restore list` shows".to_owned())
     })?;
-    let mut markers = Markers::new();
+    let (mut markers, mut has_keys, is_guarded) =
+        (Markers::new(), false, !may_overwrite && may_be_compacted(path, name));
     // The second pass reports a corrupt batch.
     let _corrupt = each_batch(path, |header, batch| {
         let marker = batch.get(HEADER_LEN..).filter(|_| header.is_control()).and_then(MarkerRecord::parse);
         if let Some(marker) = marker {
             markers.entry(header.producer_id).or_default().push_back((header.base_offset, marker.outcome));
         }
+        if is_guarded && !has_keys && !header.is_control() {
+            has_keys = RecordIter::new(batch).is_ok_and(|all| all.map_while(Result::ok).any(|one| one.key.is_some()));
+        }
         Ok(())
     });
+    if has_keys {
+        let text = "the topic is compacted or unknown, so producing these records would replace newer values of their \
+                    keys. Print them with --accept-overwrite, and leave out the keys that were written since";
+        return Err(CliError::with_code(EXIT_REFUSED, format!("{}: {text}", path.display())));
+    }
     let (mut out, mut left_out) = (BufWriter::new(std::io::stdout().lock()), 0_i64);
     let printed = each_batch(path, |header, batch| match outcome(header, &mut markers) {
         _ if header.is_control() => Ok(()),
@@ -53,6 +65,17 @@ pub(super) fn print(path: &Path, undecided: bool) -> Result<(), CliError> {
         complain(&format!("{left_out} records of undecided transactions are left out; --undecided prints them"));
     }
     printed.map_err(failed)
+}
+
+/// Whether the metadata of the data directory around `path` fail to show that the topic keeps all its records.
+fn may_be_compacted(path: &Path, name: SetAside) -> bool {
+    let is_compacted = || {
+        let path = path.canonicalize().ok()?;
+        let root = path.ancestors().skip(2).take(2).find(|dir| dir.join(METADATA_DIR).is_dir())?;
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk::open_read_only(root).ok()?);
+        Some(preview(&disk)?.topic_by_id(name.partition.topic)?.settings.compact)
+    };
+    is_compacted().unwrap_or(true)
 }
 
 /// Describes a segment in the folder of its partition as if all its records were set aside.
@@ -78,7 +101,7 @@ fn each_batch(path: &Path, mut take: impl FnMut(&BatchHeader, &Bytes) -> Result<
     let text = |error: std::io::Error| error.to_string();
     let (mut file, mut position) = (BufReader::new(File::open(path).map_err(text)?), 0);
     while !file.fill_buf().map_err(text)?.is_empty() {
-        let corrupt = || format!("the batch at byte {position} is corrupt");
+        let corrupt = || format!("the batch at byte {position} is corrupt; `millrace repair` keeps the intact ones");
         let mut batch = Vec::new();
         file.by_ref().take(HEADER_LEN as u64).read_to_end(&mut batch).map_err(text)?;
         // The space that a segment has allocated ahead holds zeros.
