@@ -33,8 +33,9 @@ pub(crate) async fn start(
     let bound = BoundBroker::new(&config)?;
     let ports = Ports::bind(&config)?;
     let urls = ports.urls();
-    let member = waiting::answer_during(&ports, bound.enter(&mut config)).await?;
-    let opened = member.open(&config, recorder, filter)?;
+    let member = waiting::answer_during(&ports, bound.enter(&mut config)).await;
+    let opened = member.and_then(|member| member.open(&config, recorder, filter));
+    let opened = opened.map_err(|error| error.with_way_on(&config.absolute_data_dir()))?;
     let http = millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle())?;
     let addresses = Addresses {
         listeners: opened.listeners().iter().map(|one| one.dialed()).collect(),

@@ -27,7 +27,8 @@ impl fmt::Display for Corruption {
             f,
             "{} is corrupt at byte {}: {}; offsets {} to {} were flushed and cannot be read. Other replicas of the partition \
              replace them. Without another replica the partition serves the records below and takes no writes: restore the file \
-             from a copy, or give the corrupt records up by setting unclean.recovery.strategy=after:0 for the topic",
+             from a copy, or give the corrupt records up: run `millrace repair` on the stopped broker's directory, or set \
+             unclean.recovery.strategy=after:0 for the topic",
             self.file.display(),
             self.position,
             self.reason,
@@ -39,8 +40,8 @@ impl fmt::Display for Corruption {
 
 /// The way past corrupt records, for the operator.
 pub const CORRUPTION_ADVICE: &str = "Other replicas repair them. If none has a good copy, give up only those records \
-    by setting unclean.recovery.strategy=after:0 on the topic for a while. Or stop the broker and run \
-    `millrace repair DIR` on its data directory.";
+    by setting unclean.recovery.strategy=after:0 on the topic for a while. For an only replica, you can also stop the broker \
+    and run `millrace repair DIR` on its data directory.";
 
 /// Names the corrupt `offsets` of a partition, in a sentence without its full stop.
 #[must_use]

@@ -67,10 +67,10 @@ fn resume(
 
 /// Whether the corrupt `bytes` begin with a header that claims exactly `offsets`, and cannot be that of a marker.
 pub(crate) fn is_one_data_batch(bytes: &[u8], offsets: &Range<Offset>) -> bool {
-    /// The size of every marker.
-    const MARKER_LEN: usize = 78;
+    /// The sizes of a marker without and with its header `decided.at`.
+    const MARKER_LENS: [usize; 2] = [78, 98];
     BatchHeader::parse(bytes).is_ok_and(|header| {
         let is_exact = header.base_offset == offsets.start && header.last_offset() + 1 == offsets.end;
-        is_exact && !header.is_control() && header.size() != MARKER_LEN
+        is_exact && !header.is_control() && !MARKER_LENS.contains(&header.size())
     })
 }

@@ -29,6 +29,7 @@ pub mod platform;
 mod poison;
 mod producer_state;
 mod recovery;
+mod repair;
 mod segment;
 mod segment_lock;
 mod shared_journal;
@@ -59,6 +60,7 @@ pub use journal::{JOURNAL_ENDS, Journal, JournalError, JournalFlush, JournalOpti
 pub use layout::{DataDir, DataDirError, Identity, METADATA_DIR, NewIdentity, TOPICS_DIR, WAL_DIR, restored};
 pub use layout::{LockedDir, PartitionRemoval, joining, parse_partition_dir, partition_dir, remove_partition_dir};
 pub use layout::{PartitionFacts, SET_ASIDE_DIR, SetAside, list_logs, metadata_remains, sync_removals};
+pub use layout::{keep_original, move_aside, small_files};
 pub use log::{Appended, Log, Maintenance, PrepareJob, Prepared, ReopenJob, ReopenedLog};
 pub use log::{BatchSearch, FirstBatches, SegmentCheck, SetAsideJob, Truncation, TruncationDone, TruncationJob};
 pub use log::{
@@ -67,6 +69,7 @@ pub use log::{
 pub use poison::Poison;
 pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot};
 pub use recovery::{Recovery, RecoveryInput, TruncatedTail};
+pub use repair::{LogRepair, first_key, recover_log, repair_set_aside};
 pub use segment::{OpenSegments, Walk, WalkedBatch, intact_prefix, search_batches};
 pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
 pub use swap::Swap;

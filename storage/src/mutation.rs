@@ -202,6 +202,10 @@ pub enum Mutation {
     ShrinkAfterReopening,
     /// Corrupt records of a sealed segment are given up although they may end a transaction (rule W8).
     GiveUpMarker,
+    /// An offline repair replaces a segment without a copy of it (rule W12).
+    RepairWithoutOriginals,
+    /// An offline repair leaves a transaction open whose marker may be lost (rule W12).
+    RepairWithoutMarkers,
 }
 
 millrace_types::mutation_switch!(Mutation);

@@ -37,6 +37,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker, routes: fn() -> String) -> ExitCo
         Some(Command::Acl(args)) => acl::run(&args),
         Some(Command::Quota(args)) => quota::run(&args),
         Some(Command::Check(args)) => check::run(&args),
+        Some(Command::Repair(args)) => check::repair::run(&args),
         Some(Command::Backup(args)) => crate::backup::run(&args),
         Some(Command::Remote(args)) => remote::run(&args),
         Some(Command::Restore(args)) => restore::run(&args),

@@ -122,6 +122,8 @@ pub enum Command {
     Quota(quota::QuotaArgs),
     /// Check a data directory and report what the next start would recover. Changes nothing.
     Check(check::CheckArgs),
+    /// Repair what `check` finds in a data directory. Says first what would be lost.
+    Repair(check::repair::RepairArgs),
     /// Take a restore point in the remote store, or list them.
     Backup(backup::BackupArgs),
     /// Check the remote store of tiered storage, or delete its unexplained objects.

@@ -3,10 +3,11 @@
 use std::fmt::Write;
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use millrace_metadata::ReplayError;
 use millrace_metadata::config::BrokerConfigErrors;
+use millrace_node::journals::SalvageError;
 use millrace_storage::wal::WalError;
 use millrace_storage::{DataDirError, DiskError, JournalError};
 use millrace_types::BrokerId;
@@ -129,9 +130,17 @@ pub enum StartError {
         /// The files and their faults.
         what: String,
     },
+    /// A file of the data directory keeps the broker from starting.
+    #[error("{source}. {way_on}")]
+    File {
+        /// The fault of the file.
+        source: Box<StartError>,
+        /// What the operator can do.
+        way_on: String,
+    },
     /// The journals cannot be judged or salvaged.
     #[error(transparent)]
-    Salvage(#[from] millrace_node::journals::SalvageError),
+    Salvage(#[from] SalvageError),
     /// The cluster does not admit the broker with its configuration.
     #[error("cannot join the cluster: {0}")]
     NotAdmitted(String),
@@ -251,6 +260,36 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Adds the way on, if a file of the data directory `path` has caused the error.
+    #[must_use]
+    pub fn with_way_on(self, path: &Path) -> Self {
+        const LATER: &str = "If a later release has written the file, start that release";
+        let repair = format!("`millrace repair {}` says what is lost, and lets the broker go on", path.display());
+        let way_on = match &self {
+            Self::DataDir { source: DataDirError::UnknownVersion { .. }, .. } => format!("{LATER}. Otherwise {repair}"),
+            Self::DataDir { source: DataDirError::Malformed { .. } | DataDirError::LostIdentity { .. }, .. }
+            | Self::Wal(WalError::WrongDirectory { .. }) => repair,
+            Self::Wal(WalError::Journal(error))
+            | Self::SharedJournal(error)
+            | Self::Journal(error)
+            | Self::Salvage(SalvageError::Wal(WalError::Journal(error)) | SalvageError::Journal(error)) => {
+                match error {
+                    JournalError::Disk(_) => return self,
+                    JournalError::UnknownVersion { .. } => LATER.to_owned(),
+                    _ => repair,
+                }
+            }
+            Self::Wal(_) | Self::Salvage(SalvageError::Wal(_)) => LATER.to_owned(),
+            Self::Replay(error) | Self::Salvage(SalvageError::Replay(error)) => match error {
+                ReplayError::OtherBroker { registered, .. } => format!("Start it with --broker-id {registered}"),
+                ReplayError::Entry { .. } | ReplayError::Format { .. } => LATER.to_owned(),
+                _ => repair,
+            },
+            _ => return self,
+        };
+        Self::File { source: Box::new(self), way_on }
+    }
+
     /// Combines all errors of a configuration into one.
     pub(crate) fn all(mut faults: Vec<Self>) -> Self {
         match faults.pop() {

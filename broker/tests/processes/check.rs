@@ -162,7 +162,7 @@ fn a_missing_index_file_is_written_again() {
 }
 
 #[test]
-fn a_missing_partition_is_corruption_and_an_orphan_is_not() {
+fn a_missing_partition_and_a_log_without_a_topic_are_corruption() {
     let (root, dir) = stopped();
     let orphan = root.path().join("topics/00000000-0000-0000-0000-000000000001-0");
     fs::rename(&dir, &orphan).expect("renamed");
@@ -170,7 +170,7 @@ fn a_missing_partition_is_corruption_and_an_orphan_is_not() {
     assert_eq!(code, 2);
     assert!(findings.iter().any(|finding| finding["severity"] == "damage" && finding["offset"] == 0), "{findings:?}");
     let about = findings.iter().find(|finding| is_about(finding, &orphan)).expect("the orphan");
-    assert_eq!(about["severity"], "recovery");
+    assert_eq!(about["severity"], "damage");
 }
 
 #[test]

@@ -57,6 +57,7 @@ mod redundancy;
 mod registry;
 mod remote_restore;
 mod reopening;
+mod repair;
 mod restore_points;
 mod restored;
 mod secure;

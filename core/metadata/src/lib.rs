@@ -68,6 +68,7 @@ pub use plan::{
     CommandPlan, CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link, kinds, outdated_brokers, plan,
 };
 pub use reassignment::{PartitionTarget, Reassignment, TargetReached, TopicTargets};
+pub use record::{LostTopic, RecreatedTopic, Traces};
 pub use record::{Replay, ReplayError, Restored, apply_remains, entry_record, snapshot_records};
 pub use redundancy::{ShortTopic, short_topics};
 pub use topic::{Assignment, Topic};

@@ -10,6 +10,7 @@
 //! Replaying a journal applies its entries with [`crate::apply_encoded`], as the running log does.
 
 mod error;
+mod recreate;
 mod salvage;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::membership::{Membership, MembershipChange};
 use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
 pub use error::ReplayError;
+pub use recreate::{LostTopic, RecreatedTopic, Traces};
 pub use salvage::apply_remains;
 
 /// The snapshot format version. A reader refuses any other version.

@@ -26,4 +26,5 @@ pub use ends::JOURNAL_ENDS;
 pub(crate) use ends::{NotePlace, flush_ends};
 pub use error::{JournalError, JournalOptions, JournalReport};
 pub use remains::JournalRemains;
+pub(crate) use remains::{copy_aside, search_copy};
 pub(crate) use reused::{ReusedFile, Soundness, read_reused};

@@ -136,20 +136,30 @@ fn is_stale(end: End, noted: Option<End>) -> bool {
     Some(end) < noted
 }
 
-/// Durably copies a file without the zeros at its end, unless that leaves nothing. The checksum in the name keeps the
-/// copies of earlier faults.
-fn copy_aside(disk: &dyn Disk, original: &Path, aside: &Path) -> Result<Option<PathBuf>, DiskError> {
+/// Durably copies a file without the pages of zeros at its end, unless that leaves nothing. The checksum in the name
+/// keeps the copies of earlier faults.
+pub(crate) fn copy_aside(disk: &dyn Disk, original: &Path, aside: &Path) -> Result<Option<PathBuf>, DiskError> {
     let bytes = match disk.open(original, 0) {
         Err(error) if error.is_not_found() => return Ok(None),
         file => read_around_errors(&file?, 0..u64::MAX)?,
     };
     let Some(last) = bytes.iter().rposition(|byte| *byte != 0) else { return Ok(None) };
-    let (used, name) = (bytes.slice(..=last), original.file_name().unwrap_or_default().to_string_lossy());
+    // A frame or a batch can end in zeros.
+    let end = (last + 64).next_multiple_of(4_096).min(bytes.len());
+    let (used, name) = (bytes.slice(..end), original.file_name().unwrap_or_default().to_string_lossy());
     let copy = aside.join(format!("{name}.{:08x}", crc32c(&used)));
     disk.create_dir(aside)?;
     write_durably(disk, &aside.join("copy.tmp"), &copy, &[used])?;
     aside.ancestors().try_for_each(|dir| disk.sync_dir(dir))?;
     Ok(Some(copy))
+}
+
+/// Returns the generation and all intact records of a copy of a journal's file, which has the name `name`.
+pub(crate) fn search_copy(name: &str, bytes: &[u8]) -> (u64, Vec<Bytes>) {
+    let named = || name.split(['-', '.']).nth(1)?.parse().ok();
+    let generation = Header::correct(bytes).ok().map(|header| header.generation).or_else(named).unwrap_or(0);
+    let Search { records, later, .. } = Search::run(bytes, generation);
+    (generation, [records, later].concat())
 }
 
 /// The result of a search for frames in all bytes of a file. One wrong bit in each frame is corrected.

@@ -10,9 +10,10 @@ use rustix::fs::{FlockOperation, flock, fstatvfs};
 use thiserror::Error;
 
 use super::identity::{self, Identity, NewIdentity};
-use super::joining::JOINING;
+use super::joining::{self, Affiliation, JOINING};
 use super::names;
 use super::restored::{self, Evidence};
+use super::set_aside::SET_ASIDE_DIR;
 use crate::disk::{Disk, DiskError, OverlayDisk, RESERVE_DIR, RealDisk, Reserve};
 use crate::journal::{JournalOptions, flush_ends};
 use crate::platform::{self, missing_durability, mount_instance};
@@ -135,10 +136,51 @@ impl LockedDir {
         Ok(Self { root: root.to_owned(), disk, boot_id, lock })
     }
 
+    /// Takes a shared lock on the existing data directory `root`, which keeps brokers out. All writes to its disk stay
+    /// in memory.
+    ///
+    /// # Errors
+    /// [`DataDirError`].
+    pub fn inspect(root: &Path) -> Result<Self, DataDirError> {
+        let file = identity::IDENTITY;
+        let missing = || DataDirError::Missing { root: root.to_owned(), file };
+        let real = if root.is_dir() { RealDisk::open_read_only(root)? } else { return Err(missing()) };
+        let has_run = [LOCK, names::WAL_DIR].iter().any(|name| root.join(name).exists());
+        if !root.join(file).exists() && (!has_run || names::held(&real)?.is_none()) {
+            return Err(missing());
+        }
+        let failed = |operation| move |error| DiskError::io(root, operation, error);
+        // If the LOCK file is missing, no broker is running, so lock the folder instead.
+        let lock = fs::File::open(root.join(LOCK)).or_else(|_| fs::File::open(root));
+        let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockShared)?;
+        let boot_id = boot_id(&lock.0, root).map_err(failed("read the boot id of"))?;
+        Ok(Self { root: root.to_owned(), disk: Arc::new(OverlayDisk::new(Arc::new(real))), boot_id, lock })
+    }
+
     /// The directory as a disk.
     #[must_use]
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
+    }
+
+    /// Opens the directory on `disk`, which is its own or an overlay of that. The lock stays with `self`.
+    ///
+    /// # Errors
+    /// [`DataDirError`], also if the directory belongs to no cluster.
+    pub fn open_existing(&self, disk: Arc<dyn Disk>) -> Result<DataDir, DataDirError> {
+        let (Affiliation::Bound(identity) | Affiliation::Removed(identity)) = joining::affiliation(&*disk)? else {
+            return Err(DataDirError::Missing { root: self.root.clone(), file: identity::IDENTITY });
+        };
+        let same = NewIdentity { directory_id: identity.directory_id, cluster_id: identity.cluster_id };
+        DataDir::open_on(disk, same, self.boot_id.clone())
+    }
+
+    /// Marks the directory `directory_id` as restored if its files are copies. A write to them would hide that.
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub fn notice_copy(&self, directory_id: DirectoryId) -> Result<(), DiskError> {
+        restored::notice_copy(&self.root, &*self.disk, directory_id)
     }
 
     /// Opens the directory. If it belongs to no cluster yet, it gets the identity `new`. If its files are copies, it is
@@ -168,19 +210,9 @@ impl DataDir {
     /// # Errors
     /// [`DataDirError`].
     pub fn inspect(root: &Path) -> Result<Self, DataDirError> {
-        let file = identity::IDENTITY;
-        if !root.join(file).exists() {
-            return Err(DataDirError::Missing { root: root.to_owned(), file });
-        }
-        let failed = |operation| move |error| DiskError::io(root, operation, error);
-        // If the LOCK file is missing, no broker is running, so lock the identity file instead.
-        let lock = fs::File::open(root.join(LOCK)).or_else(|_| fs::File::open(root.join(file)));
-        let lock = Lock::take(lock.map_err(failed("open"))?, root, FlockOperation::NonBlockingLockShared)?;
-        let boot_id = boot_id(&lock.0, root).map_err(failed("read the boot id of"))?;
-        let disk = Arc::new(OverlayDisk::new(Arc::new(RealDisk::open_read_only(root)?)));
-        // A placeholder that is never used, since the directory already has an identity.
-        let new = NewIdentity { directory_id: DirectoryId(uuid::Uuid::nil()), cluster_id: String::new() };
-        Ok(Self { _lock: Some(lock), ..Self::open_on(disk, new, boot_id)? })
+        let locked = LockedDir::inspect(root)?;
+        let opened = locked.open_existing(Arc::clone(&locked.disk))?;
+        Ok(Self { _lock: Some(locked.lock), ..opened })
     }
 
     /// Opens `disk` as a data directory, without a lock, for simulations. `boot_id` identifies the current boot of the
@@ -311,7 +343,8 @@ fn foreign(root: &Path) -> io::Result<Option<String>> {
     }
     for entry in fs::read_dir(root)? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let is_temporary = [identity::IDENTITY, JOINING].iter().any(|file| name.starts_with(file));
+        let is_temporary =
+            [identity::IDENTITY, JOINING, restored::ORIGIN, SET_ASIDE_DIR].iter().any(|file| name.starts_with(file));
         if ![LOCK, RESERVE_DIR, "lost+found"].contains(&name.as_str()) && !is_temporary {
             return Ok(Some(name));
         }

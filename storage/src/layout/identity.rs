@@ -20,7 +20,7 @@ pub(super) const VERSION: u64 = 1;
 /// version makes it refuse the directory.
 pub(super) const JOINED_VERSION: u64 = 2;
 /// The format version of a directory that has had a shared journal. Earlier releases would not replay it.
-const JOURNALED_VERSION: u64 = 3;
+pub(super) const JOURNALED_VERSION: u64 = 3;
 /// Maximum accepted size of these files, in bytes.
 const MAX_LEN: u64 = 64 << 10;
 

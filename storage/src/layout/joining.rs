@@ -23,7 +23,7 @@ use crate::disk::{Disk, DiskError};
 use crate::shared_journal::JOURNAL_DIR;
 
 pub(super) const JOINING: &str = "joining.json";
-const REMOVED: &str = "removed.json";
+pub(super) const REMOVED: &str = "removed.json";
 
 /// The state of an unformatted directory: one that has an id, but belongs to no cluster yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ pub enum Affiliation {
 }
 
 #[derive(Serialize, Deserialize)]
-struct JoiningFile {
+pub(super) struct JoiningFile {
     format_version: u64,
     #[serde(flatten)]
     unformatted: Unformatted,
@@ -85,7 +85,7 @@ struct JoiningFile {
 }
 
 #[derive(Serialize, Deserialize)]
-struct RemovedFile {
+pub(super) struct RemovedFile {
     format_version: u64,
     directory_id: DirectoryId,
 }

@@ -1,7 +1,7 @@
 //! Opens the shared journal in its data directory.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
@@ -9,13 +9,18 @@ use millrace_types::{Incarnation, Offset, TopicPartition};
 
 use super::identity::mark_journaled;
 use super::restored::{self, Evidence};
-use super::{DataDir, WAL_DIR, partition_dir};
+use super::{DataDir, WAL_DIR, move_aside, partition_dir};
 use crate::disk::{Disk, DiskError, read_around_errors};
 use crate::journal::JournalError;
 use crate::recovery::{RecoveryInput, is_in_log, salvage};
 use crate::segment::{FileKind, file_name, intact_prefix, parse_file_name};
-use crate::shared_journal::{JournalContext, Replayed, SharedJournal, SharedJournalOptions, examine};
+use crate::shared_journal::{JOURNAL_DIR, JournalContext, Replayed, SharedJournal, SharedJournalOptions};
+use crate::shared_journal::{examine, rescue};
 use crate::wal::{Record, Wal};
+
+fn segment_path(partition: TopicPartition, base: Offset) -> PathBuf {
+    partition_dir(partition).join(file_name(base, FileKind::Log))
+}
 
 impl SharedJournal {
     /// Replays the journal of the data directory `disk`, and returns it empty. `random` must be new for each start.
@@ -39,7 +44,6 @@ impl SharedJournal {
         incarnation: Incarnation,
         known: &dyn Fn(TopicPartition) -> RecoveryInput,
     ) -> Result<(Self, Replayed), JournalError> {
-        let segment_path = |partition, base| partition_dir(partition).join(file_name(base, FileKind::Log));
         let around = JournalContext { segment_path, before_file: mark_journaled, incarnation };
         Self::replay(disk, options, random, around, &|tp, batch, header, is_last| {
             is_in_log(batch, header, &known(tp), is_last)
@@ -48,6 +52,35 @@ impl SharedJournal {
 }
 
 impl DataDir {
+    /// Replays the intact batches of each file of the shared journal whose header is corrupt, moves the file to
+    /// `set-aside/`, and marks the directory as restored. Returns the faults, and adds the copies to `originals`.
+    ///
+    /// # Errors
+    /// The disk fails or is full.
+    pub fn rescue_journal(&self, originals: &mut Vec<PathBuf>) -> Result<Vec<JournalError>, JournalError> {
+        let (disk, mut faults) = (&**self.disk(), Vec::new());
+        for path in examine::files(disk)? {
+            let Err(fault @ JournalError::Corrupt { .. }) = examine::is_corrupt(disk, &path) else { continue };
+            let wal = Wal::inspect(disk, Path::new(WAL_DIR)).ok();
+            if wal.as_ref().is_some_and(|wal| examine::is_foreign(&path, &wal.starts)) {
+                continue;
+            }
+            if self.restored()?.is_none() {
+                restored::mark(disk, Evidence::CorruptJournal)?;
+            }
+            rescue(disk, &path, segment_path, |tp, batch, header| {
+                let Some(state) = wal.as_ref().and_then(|wal| wal.partitions.get(&tp)) else { return false };
+                // Only a follower truncates batches that it has flushed, and its leader supplies the missing ones.
+                let has_others = state.configuration.as_ref().is_some_and(|known| known.voters.len() > 1);
+                let may_be_old = has_others || Some(header.base_offset) < state.flushed;
+                is_in_log(batch, header, &RecoveryInput::from_state(state, false), may_be_old)
+            })?;
+            originals.extend(move_aside(disk, &path, JOURNAL_DIR)?);
+            faults.push(fault);
+        }
+        Ok(faults)
+    }
+
     /// Checks the shared journal before the write-ahead log is opened. A corrupt record marks the directory as restored,
     /// because the write-ahead log may not know yet that the record was acknowledged.
     ///

@@ -11,8 +11,8 @@ use super::DataDir;
 use super::names::{METADATA_DIR, WAL_DIR, list_logs};
 use super::rebuilt::{self, PartitionFacts};
 use super::set_aside::SET_ASIDE_DIR;
-use crate::disk::{Disk, DiskError};
-use crate::journal::{Journal, JournalError, JournalOptions, JournalRemains, JournalReport, NotePlace};
+use crate::disk::{Disk, DiskError, read_around_errors};
+use crate::journal::{Journal, JournalError, JournalOptions, JournalRemains, JournalReport, NotePlace, search_copy};
 use crate::shared_journal::{SharedJournal, SharedJournalOptions};
 use crate::wal::{self, SalvagedWal, WalError};
 
@@ -85,6 +85,39 @@ impl DataDir {
         }
         super::names::sync_removals(&**disk)?;
         wal.encode(me, incarnation, records)
+    }
+
+    /// Returns the records that give `logs` a state by their segments. A recovery could otherwise truncate a log that
+    /// the write-ahead log does not know.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn states_of(&self, logs: &[TopicPartition]) -> Result<Vec<wal::Record>, WalError> {
+        let (wal, me, mut records) = (SalvagedWal::of(&self.wal_remains()?)?, self.identity().directory_id, Vec::new());
+        for tp in logs {
+            records.extend(rebuilt::rebuild(self.disk(), me, *tp, &wal, None)?);
+        }
+        Ok(records)
+    }
+
+    /// Calls `each` with the bytes and the intact records of every file of the metadata journal that was set aside, from
+    /// the oldest on.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn earlier_metadata(&self, mut each: impl FnMut(&[u8], &[Bytes])) -> Result<(), DiskError> {
+        let (disk, folder, mut files) = (self.disk(), Path::new(SET_ASIDE_DIR).join(METADATA_DIR), Vec::new());
+        let entries = match disk.list(&folder) {
+            Err(error) if error.is_not_found() => Vec::new(),
+            entries => entries?,
+        };
+        for entry in entries.iter().filter(|entry| entry.name.starts_with(METADATA) && !entry.is_dir) {
+            let bytes = read_around_errors(&disk.open(&folder.join(&entry.name), 0)?, 0..u64::MAX)?;
+            files.push((search_copy(&entry.name, &bytes), bytes));
+        }
+        files.sort_by_key(|((generation, _), _)| *generation);
+        files.iter().for_each(|((_, records), bytes)| each(bytes, records));
+        Ok(())
     }
 
     /// Copies the files of a journal to `set-aside/`, and durably replaces it by `records`. Returns the copies.

@@ -12,7 +12,7 @@
 //! qstate/          the write-ahead log
 //! journal/         the shared journal: small appends that their segments may lack; empty after a clean stop
 //! metadata/        the metadata journal
-//! set-aside/       committed records that a leader has told a replica to remove, and damaged journals
+//! set-aside/       committed records that a leader has told a replica to remove, and damaged files
 //! topics/<topic id>-<partition>/   the log of a partition
 //! ```
 
@@ -25,6 +25,7 @@ mod names;
 mod rebuilt;
 pub mod restored;
 mod set_aside;
+pub mod small_files;
 #[cfg(test)]
 mod tests;
 
@@ -34,4 +35,4 @@ pub use journals::metadata_remains;
 pub use names::{METADATA_DIR, PartitionRemoval, TOPICS_DIR, WAL_DIR, list_logs};
 pub use names::{parse_partition_dir, partition_dir, remove_partition_dir, sync_removals};
 pub use rebuilt::PartitionFacts;
-pub use set_aside::{SET_ASIDE_DIR, SetAside};
+pub use set_aside::{SET_ASIDE_DIR, SetAside, keep_original, move_aside};

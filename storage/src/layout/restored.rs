@@ -15,7 +15,7 @@ use super::identity::{self, IDENTITY, RESTORED, VERSION};
 use super::{joining, names};
 use crate::disk::{Disk, DiskError};
 
-const ORIGIN: &str = "origin.json";
+pub(super) const ORIGIN: &str = "origin.json";
 
 /// The reason to take a data directory for a restored one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,9 +53,9 @@ struct Mark {
 
 /// Identifies the file `directory.json` in its filesystem. A reboot, a rename and another device number change nothing.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
-struct Origin {
+pub(super) struct Origin {
     format_version: u64,
-    directory_id: DirectoryId,
+    pub(super) directory_id: DirectoryId,
     inode: u64,
     /// `None` if the filesystem has no birth times.
     born: Option<Duration>,

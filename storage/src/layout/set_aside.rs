@@ -1,7 +1,7 @@
 //! The files in `set-aside/`. Each reports that a partition has lost committed records, and holds the batches that are
 //! left of them as a segment does.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
@@ -9,6 +9,7 @@ use millrace_types::{LeaderEpoch, Offset, TopicPartition};
 
 use super::names::parse_partition_dir;
 use crate::disk::{Disk, DiskError, write_durably};
+use crate::journal::copy_aside;
 
 /// Directory of the committed records that a log has lost.
 pub const SET_ASIDE_DIR: &str = "set-aside";
@@ -49,6 +50,11 @@ impl SetAside {
         sync_names(disk)
     }
 
+    /// Durably reports that the records are lost. A file of the same name may have them, and stays.
+    pub(crate) fn note(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        if Self::list(disk)?.contains(self) { Ok(()) } else { self.write(disk, &[]) }
+    }
+
     /// Lists the files of a data directory.
     ///
     /// # Errors
@@ -59,6 +65,27 @@ impl SetAside {
             entries => Ok(entries?.iter().filter_map(|entry| Self::parse(&entry.name)).collect()),
         }
     }
+}
+
+/// Durably copies a file that is about to be replaced to its path below [`SET_ASIDE_DIR`], with a checksum behind its
+/// name. Returns the copy; there is none of a file that is missing, or has only zeros.
+///
+/// # Errors
+/// The disk fails or is full.
+pub fn keep_original(disk: &dyn Disk, path: &Path) -> Result<Option<PathBuf>, DiskError> {
+    let folder: PathBuf = Path::new(SET_ASIDE_DIR).iter().chain(path.parent().into_iter().flatten()).collect();
+    copy_aside(disk, path, &folder)
+}
+
+/// Like [`keep_original`], but copies the file to `folder` in [`SET_ASIDE_DIR`], and then removes it durably.
+///
+/// # Errors
+/// The disk fails or is full.
+pub fn move_aside(disk: &dyn Disk, path: &Path, folder: &str) -> Result<Option<PathBuf>, DiskError> {
+    let copy = copy_aside(disk, path, &Path::new(SET_ASIDE_DIR).join(folder))?;
+    disk.remove_if_there(path)?;
+    path.parent().into_iter().try_for_each(|dir| disk.sync_dir(dir))?;
+    Ok(copy)
 }
 
 #[mutation(SetAsideNotDurable => Ok(()))]

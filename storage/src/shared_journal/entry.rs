@@ -10,6 +10,7 @@ use millrace_types::field::{LittleEndian, Reader, Writer};
 use millrace_types::{Offset, TopicPartition};
 
 use crate::corruption::possible_batches;
+use crate::disk::FileRef;
 use crate::flush_work::JournalEntry;
 
 /// Bytes of an entry before those of the segment.
@@ -34,6 +35,14 @@ impl<'a> Entry<'a> {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         // Positions in a segment fit into an `i32`.
         Writer::<LittleEndian>(out).put(&self.partition).put(&self.base).put(&(self.position as u32)).bytes(self.bytes);
+    }
+
+    /// Whether the entry would change only zeros in `file`, and begins at most `reach` bytes behind its end.
+    pub(super) fn fills_zeros(&self, file: &FileRef, reach: u64) -> bool {
+        let end = self.position + self.bytes.len() as u64;
+        let present = file.copy(self.position.min(file.len())..end.min(file.len()));
+        let is_free = present.is_ok_and(|own| own.iter().zip(self.bytes).all(|(own, new)| *own == 0 || own == new));
+        is_free && self.position <= file.len() + reach
     }
 
     /// The entries of `record`, up to the first that is incomplete.

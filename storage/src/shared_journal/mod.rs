@@ -7,6 +7,7 @@
 //! | file | job |
 //! |---|---|
 //! | `entry.rs` | the bytes of an entry |
+//! | `rescue.rs` | a file without its header |
 //! | `commit.rs` | makes a group of flushes durable |
 //! | `checkpoint.rs` | switches between the two files, and empties the full one |
 //! | `replay.rs` | the start |
@@ -20,6 +21,7 @@ mod commit;
 mod entry;
 pub(crate) mod examine;
 mod replay;
+mod rescue;
 #[cfg(test)]
 mod tests;
 mod unfinished;
@@ -36,6 +38,7 @@ use crate::disk::{Disk, DiskError, FileRef};
 use crate::poison::Poison;
 
 pub use replay::Replayed;
+pub(crate) use rescue::rescue;
 
 /// Directory of the shared journal.
 pub const JOURNAL_DIR: &str = "journal";

@@ -120,13 +120,8 @@ impl Inner {
         }
         let Some(Some(file)) = opened.get(&key) else { return Ok(0) };
         let (len, end) = (entry.bytes.len() as u64, entry.position + entry.bytes.len() as u64);
-        if !is_intact {
-            let present = file.copy(entry.position.min(file.len())..end.min(file.len()));
-            let is_free =
-                present.is_ok_and(|own| own.iter().zip(entry.bytes).all(|(own, new)| *own == 0 || own == new));
-            if !is_free || entry.position > file.len() + self.options.max_bytes {
-                return Ok(0);
-            }
+        if !is_intact && !entry.fills_zeros(file, self.options.max_bytes) {
+            return Ok(0);
         }
         file.allocate(end)?;
         file.write_at(entry.position, &[entry.bytes]).map(|()| len)

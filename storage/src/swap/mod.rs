@@ -6,6 +6,7 @@
 //! log always has either all old segments or all new ones.
 
 mod commit;
+mod derived;
 mod note;
 mod writer;
 

@@ -102,7 +102,7 @@ impl Note {
 /// Finishes the swap that a crash has interrupted in `home`, if there is one. Returns whether there was.
 ///
 /// # Errors
-/// The disk fails, or the note is corrupt. Without the note, old and new segments cannot be told apart.
+/// The disk fails, or both the note and the segments are corrupt, so that old and new ones cannot be told apart.
 pub(crate) fn finish_interrupted(home: &SegmentDirectory) -> Result<bool, DiskError> {
     let path = home.dir.join(NOTE);
     let bytes = match read_whole(&home.disk, &path) {
@@ -111,7 +111,8 @@ pub(crate) fn finish_interrupted(home: &SegmentDirectory) -> Result<bool, DiskEr
     };
     let why = || std::io::Error::new(std::io::ErrorKind::InvalidData, "the exchange note is corrupt");
     let corrupt = || DiskError::io(&path, "read", why());
-    Note::decode(&bytes).ok_or_else(corrupt)?.carry_out(home)?;
+    let note = Note::decode(&bytes).map_or_else(|| super::derived::derive(home), |note| Ok(Some(note)))?;
+    note.ok_or_else(corrupt)?.carry_out(home)?;
     Ok(true)
 }
 

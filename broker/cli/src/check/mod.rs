@@ -1,22 +1,31 @@
 //! `millrace check`: checks a data directory without modifying it, and reports what the next start would recover.
+//!
+//! A check is a repair whose changes stay in memory. So `millrace repair` does what the check has found necessary.
 
 mod directory;
+mod journals;
+mod logs;
+pub(crate) mod repair;
 mod report;
+mod topics;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use millrace_metadata::config::LOG_DIR;
 use millrace_server::config::{self, Config, Flags};
-use millrace_storage::{DataDir, DataDirError, Finding, Severity};
+use millrace_server::error::StartError;
+use millrace_storage::{DataDirError, LockedDir, Severity};
 
 use super::CliResult;
 use super::connect::print;
 use super::error::CliError;
-use report::Report;
 
 /// Exit code for a directory that could not be checked.
 const EXIT_UNCHECKED: u8 = 3;
+
+/// The reason why a check or a repair cannot go on.
+type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Flags of `millrace check`.
 #[derive(Debug, Args)]
@@ -32,29 +41,22 @@ pub struct CheckArgs {
     json: bool,
 }
 
+fn load(directory: Option<&Path>) -> Result<Config, StartError> {
+    let root = directory.map(|dir| ("DIRECTORY", LOG_DIR.name.to_owned(), dir.display().to_string()));
+    Config::load(&Flags { config: None, values: root.into_iter().collect() }, config::variables())
+}
+
+fn unchecked(error: DataDirError) -> CliError {
+    CliError::with_code(EXIT_UNCHECKED, error.to_string())
+}
+
 /// Checks the directory and prints the findings.
 ///
 /// # Errors
 /// The check found a problem, or could not run. The exit code gives the kind of problem.
 pub(super) fn run(args: &CheckArgs) -> CliResult {
-    let root = args.directory.iter().map(|dir| ("DIRECTORY", LOG_DIR.name.to_owned(), dir.display().to_string()));
-    let flags = Flags { config: None, values: root.collect() };
-    let config = Config::load(&flags, config::variables())?;
-    let mut report = Report::new(&config.data_dir);
-    match DataDir::inspect(&config.data_dir) {
-        Ok(data_dir) => directory::check(&data_dir, &config.broker, &mut report),
-        Err(error @ (DataDirError::UnknownVersion { file, .. } | DataDirError::Malformed { file, .. })) => {
-            report.findings.push(Finding {
-                severity: Severity::Corruption,
-                file: file.into(),
-                position: None,
-                offset: None,
-                what: error.to_string(),
-                next_start: report::REFUSES.to_owned(),
-            });
-        }
-        Err(error) => return Err(Box::new(CliError::with_code(EXIT_UNCHECKED, error.to_string()))),
-    }
+    let config = load(args.directory.as_deref())?;
+    let (report, _) = directory::check(&config, &LockedDir::inspect(&config.data_dir).map_err(unchecked)?);
     print(args.json, &report.json(), || report.text())?;
     match report.worst() {
         None => Ok(()),

@@ -56,6 +56,8 @@ pub(super) async fn enter(
     bound: &[ListenerAddress],
 ) -> Result<JoinedDirectory, StartError> {
     let disk = locked.disk();
+    let stored = preview(disk);
+    super::identity::heal(config, &**disk, stored.as_ref())?;
     let affiliation = joining::affiliation(&**disk).map_err(|source| unusable(config, source))?;
     let is_removed = matches!(affiliation, Affiliation::Removed(_));
     let (identity, unformatted) = match affiliation {
@@ -63,7 +65,7 @@ pub(super) async fn enter(
         Affiliation::Unformatted(unformatted) => (None, Some(unformatted)),
         Affiliation::Empty => (None, None),
     };
-    let image = identity.as_ref().filter(|_| config.members.is_none()).and_then(|_| preview(disk));
+    let image = identity.as_ref().filter(|_| config.members.is_none()).and(stored);
     let own = identity.as_ref().zip(image.as_ref());
     let is_removed = is_removed || own.is_some_and(|(it, image)| image.membership().has_removed(it.directory_id));
     let mut registered = own.and_then(|(identity, image)| registration(image, identity.directory_id));
@@ -88,6 +90,11 @@ pub(super) async fn enter(
     settle_id(config, data_dir.identity(), registered)?;
     let is_founder = data_dir.identity().joined.is_none();
     let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1) || data_dir.is_fresh();
+    if !is_alone {
+        for fault in data_dir.rescue_journal(&mut Vec::new()).map_err(StartError::SharedJournal)? {
+            tracing::error!(%fault, "a file of the shared journal is set aside; its intact batches are replayed");
+        }
+    }
     journals::heal(config, &data_dir)?;
     data_dir.examine_journal().map_err(StartError::SharedJournal)?;
     let evidence = data_dir.restored()?;

@@ -4,6 +4,7 @@ pub mod banner;
 mod discovery_server;
 mod duplicate;
 pub mod entering;
+pub mod identity;
 mod initial_users;
 pub(crate) mod janitor;
 mod journals;

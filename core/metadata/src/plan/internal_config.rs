@@ -45,7 +45,7 @@ pub(super) fn check_not_of_registry(image: &Image, name: &str) -> Result<(), Ite
 
 /// Returns the overrides with which the internal topic `name` is created, as in Kafka. They include those that come
 /// from the broker's keys only if `defaults` is given.
-pub(super) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<String, String> {
+pub(crate) fn configs(name: &str, defaults: Option<&Defaults>) -> BTreeMap<String, String> {
     let mut configs: Vec<_> = fixed_configs(name).iter().map(|(key, value)| (*key, (*value).to_owned())).collect();
     configs.push((COMPRESSION_TYPE.name, "producer".to_owned()));
     match defaults {

@@ -33,6 +33,7 @@ use millrace_types::ErrorCode;
 
 pub use self::adoption::{CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link};
 pub use self::brokers::outdated_brokers;
+pub(crate) use self::internal_config::configs as internal_configs;
 pub(crate) use self::switches::add_switches;
 use crate::command::Command;
 use crate::entry::{Change, Entry};

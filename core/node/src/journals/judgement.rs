@@ -224,8 +224,6 @@ impl Judgement {
                 left.image.topic_count(),
                 left.image.epoch()
             ));
-            let unknown = |log| format!("The log topics/{log} stays on the disk, but no topic has it any more.");
-            losses.extend(left.unknown().map(unknown));
         }
         losses
     }

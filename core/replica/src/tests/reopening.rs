@@ -121,7 +121,7 @@ fn a_failed_flush_in_a_truncation_lasts() {
 }
 
 #[test]
-fn a_failed_swap_is_finished_unless_its_note_is_corrupt() {
+fn a_failed_swap_is_finished_even_if_its_note_is_corrupt() {
     for is_corrupt in [false, true] {
         let backoff = Duration::from_millis(10);
         let compaction = CompactionConfig { min_dirty_ratio: 0.0, map_bytes: 1 << 14, backoff, ..Default::default() };
@@ -137,12 +137,10 @@ fn a_failed_swap_is_finished_unless_its_note_is_corrupt() {
             disk.flip_bit(&note, 9, 0).expect("there");
         }
         cluster.run(3_000);
-        assert_eq!(failure(&cluster, 0), is_corrupt.then_some((Activity::Opening, false)));
-        if !is_corrupt {
-            let values = cluster.values(0);
-            assert!(disk.open(&note, 0).is_err() && values.len() < 12 && values.contains(&"11".to_owned()));
-            assert_eq!(cluster.write("next"), 12);
-        }
+        assert_eq!(failure(&cluster, 0), None);
+        let values = cluster.values(0);
+        assert!(disk.open(&note, 0).is_err() && values.len() < 12 && values.contains(&"11".to_owned()));
+        assert_eq!(cluster.write("next"), 12);
     }
 }
 

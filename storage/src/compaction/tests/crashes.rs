@@ -73,6 +73,22 @@ fn a_crash_during_the_recovery_of_a_swap_loses_nothing() {
 }
 
 #[test]
+fn a_swap_is_finished_at_any_point_although_its_note_is_corrupt() {
+    let (note, mut corrupted) = (std::path::Path::new(super::rig::DIR).join("exchange"), 0);
+    for changes in 0..80 {
+        let mut rig = prepared(changes);
+        rig.disk.set_power_off_after(Some(changes));
+        rig.pass();
+        rig.disk = rig.disk.crash(CrashKind::Power);
+        if rig.disk.flip_bit(&note, 20, 0).is_ok() {
+            check_recovered(rig.crashed(CrashKind::Power), COMPACTED);
+            corrupted += 1;
+        }
+    }
+    assert!(corrupted > 3, "{corrupted}");
+}
+
+#[test]
 fn any_failed_disk_call_leaves_the_log_readable() {
     use Operation::{Create, Flush, List, Open, Read, Remove, Rename, SyncDir, Write};
     for operation in [Create, Open, List, Rename, Remove, SyncDir, Write, Read, Flush] {

@@ -22,7 +22,8 @@ pub(super) enum User {
     Replay,
     /// The index file and the producer snapshot of a roll, and the note of a swap.
     Roll,
-    /// The new segment of a swap, by which compaction and a deletion inside a segment free the old one.
+    /// The new segment of a swap, by which compaction and a deletion inside a segment free the old one. Also the
+    /// copies of the files that a start or `millrace repair` replaces.
     Swap,
     /// The manifests and backups of a store in the data directory, which precede its deletions.
     Store,
@@ -38,6 +39,9 @@ impl User {
             ["metadata", ..] => Some(Self::Metadata),
             [name] => (!name.starts_with("history")).then_some(Self::SmallFiles),
             ["journal", _] => is_starting.then_some(Self::Replay),
+            ["set-aside", "qstate" | "metadata" | "journal" | "topics" | "foreign" | "copy.tmp", ..] => {
+                is_starting.then_some(Self::Swap)
+            }
             ["topics", _, name] => match name.split('.').collect::<Vec<_>>()[..] {
                 [_, "log"] => is_starting.then_some(Self::Replay),
                 [_, "index" | "snapshot", "tmp"] | [_, "index", _, "tmp"] | ["exchange", "tmp"] => Some(Self::Roll),

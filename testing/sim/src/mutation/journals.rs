@@ -5,8 +5,14 @@ use millrace_storage::mutation::Mutation as Storage;
 
 use super::Catcher::{self, Simulator, Test};
 
-pub(super) const STORAGE: &[(Storage, Catcher)] =
-    &[(Storage::IgnoreJournalEnd, Simulator), (Storage::TrustStaleEpochs, Simulator)];
+const REPAIR: Catcher = Test("storage/src/repair/tests.rs: broken_rules_of_a_repair_are_noticed");
+
+pub(super) const STORAGE: &[(Storage, Catcher)] = &[
+    (Storage::IgnoreJournalEnd, Simulator),
+    (Storage::TrustStaleEpochs, Simulator),
+    (Storage::RepairWithoutOriginals, REPAIR),
+    (Storage::RepairWithoutMarkers, REPAIR),
+];
 
 pub(super) const NODE: &[(Node, Catcher)] = &[
     (Node::DeleteUnknownTopic, Simulator),

@@ -1,0 +1,188 @@
+//! Checks the logs, and repairs those that have no other replica.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use millrace_metadata::Image;
+use millrace_replica::log_config;
+use millrace_server::clock::Clock;
+use millrace_storage::wal::Record;
+use millrace_storage::{DataDir, Disk, LogConfig, LogRepair, OverlayDisk, RecoveryInput, SET_ASIDE_DIR, SetAside};
+use millrace_storage::{Severity, check_log, list_logs, partition_dir, recover_log, remove_partition_dir};
+use millrace_storage::{repair_set_aside, sync_removals};
+use millrace_types::{Offset, TopicPartition};
+
+use super::Failure;
+use super::journals::Opened;
+use super::report::{Loss, Report};
+
+/// One log, with the inputs of its recovery.
+struct Checked<'a> {
+    disk: &'a Arc<dyn Disk>,
+    image: &'a Image,
+    partition: TopicPartition,
+    config: LogConfig,
+    known: RecoveryInput,
+    /// Whether the partition has no other member. Replicas must have the same bytes, so only their brokers repair them.
+    is_sole: bool,
+}
+
+/// Checks all logs, and repairs them if `is_real`. Returns whether a repair recovers and flushes all of them.
+pub(super) fn check(
+    data_dir: &DataDir,
+    opened: &mut Opened,
+    is_real: bool,
+    report: &mut Report,
+) -> Result<bool, Failure> {
+    let (disk, mut records, mut deleted) = (data_dir.disk(), Vec::new(), Vec::new());
+    let (logs, mut has_recovered_all) = (list_logs(&**disk)?, opened.is_alone);
+    let in_wal: BTreeSet<_> = opened.wal.partitions().map(|(partition, _)| partition).collect();
+    for &tp in logs.union(&in_wal) {
+        let (state, dir) = (opened.wal.partition(tp), partition_dir(tp));
+        if opened.image.has_deleted(tp.topic) {
+            report.add(Severity::Recovery, &dir, "its topic was deleted", "forgets and removes the partition");
+            report.repair(&dir, "forgets and removes the partition");
+            deleted.push(tp);
+        } else if logs.contains(&tp) || (opened.image.lists(tp) && state.is_some_and(|it| it.witness_end.is_none())) {
+            let log = Checked::of(data_dir, opened, tp);
+            let (is_recovered, recovered) = log.check(is_real, report)?;
+            has_recovered_all &= is_recovered;
+            let (written, is_lost) = recovered.unwrap_or_default();
+            records.extend(written);
+            // This record tells the next start that a loss of the page cache has been dealt with.
+            let is_settled = state.filter(|_| is_recovered || log.known.clean);
+            records.extend(is_settled.map(|state| Record::Recovering { tp, recovering: state.recovering || is_lost }));
+        }
+    }
+    if is_real {
+        records.extend(deleted.iter().map(|tp| Record::Forget { tp: *tp }));
+        opened.wal.write(&records)?;
+        opened.wal.flush()?;
+        deleted.into_iter().try_for_each(|tp| remove_partition_dir(&**disk, tp))?;
+        sync_removals(&**disk)?;
+    }
+    Ok(has_recovered_all)
+}
+
+/// The records for the write-ahead log after a recovery, and whether the log may lack acknowledged ones.
+type Recovered = (Vec<Record>, bool);
+
+impl<'a> Checked<'a> {
+    fn of(data_dir: &'a DataDir, opened: &'a Opened, partition: TopicPartition) -> Self {
+        let (image, state, me) = (&opened.image, opened.wal.partition(partition), data_dir.identity().directory_id);
+        let topic = image.topic_by_id(partition.topic);
+        let is_me = |broker| image.broker(broker).is_some_and(|broker| broker.directory == me);
+        let assignment = topic.and_then(|topic| topic.assignment(partition.partition));
+        let mut voters = state.iter().flat_map(|state| &state.configuration).flat_map(|known| &known.voters);
+        let is_sole =
+            assignment.is_some_and(|it| it.involved().all(is_me)) && voters.all(|voter| voter.directory == me);
+        // A partition without an entry in the write-ahead log has no acknowledged records to lose. So treat the partition
+        // as cleanly stopped, as broker startup does.
+        let unknown = RecoveryInput { clean: true, ..RecoveryInput::default() };
+        let known = state.map_or(unknown, |state| RecoveryInput::from_state(state, opened.is_clean));
+        let config = topic.map(|topic| log_config(&topic.settings, image)).unwrap_or_default();
+        // A restore fills a log before it has a state, and begins again after an interruption.
+        Self { disk: data_dir.disk(), image, partition, config, known, is_sole: is_sole && state.is_some() }
+    }
+
+    /// Returns whether a repair recovers the log, and the result if it has done so.
+    fn check(&self, is_real: bool, report: &mut Report) -> Result<(bool, Option<Recovered>), Failure> {
+        let (dir, now, first) = (partition_dir(self.partition), Clock::start().now(), report.findings.len());
+        let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(self.disk)));
+        match check_log(&overlay, &dir, self.partition, &self.config, &self.known, now) {
+            Ok(found) => report.add_log(found),
+            Err(error) => report.add(Severity::Corruption, &dir, error.to_string(), "leaves the partition offline"),
+        }
+        let found = &report.findings[first..];
+        let is_derived = |file: &Path| file.extension().is_some_and(|kind| kind == "index" || kind == "snapshot");
+        let damaged: Vec<&PathBuf> =
+            found.iter().filter(|it| it.severity == Severity::Corruption).map(|it| &it.file).collect();
+        let (is_damaged, has_bad_records) = (!damaged.is_empty(), damaged.iter().any(|file| !is_derived(file)));
+        let derived: Vec<PathBuf> = if self.is_sole {
+            found.iter().map(|it| it.file.clone()).filter(|file| is_derived(file)).collect()
+        } else {
+            // An index file lets the log open over its corrupt segment.
+            damaged.into_iter().filter(|_| !has_bad_records).cloned().collect()
+        };
+        let has_findings = !found.is_empty();
+        let plan =
+            (self.is_sole && is_damaged).then(|| LogRepair::plan(&*overlay, self.partition, &self.known, now.wall));
+        let plan = plan.and_then(Result::ok).filter(|plan| plan.files().next().is_some());
+        if has_bad_records && plan.is_none() {
+            report.left.push(self.way_on());
+            return Ok((false, None));
+        }
+        if let Some(plan) = &plan {
+            self.describe(plan, report);
+            report.originals.extend(if is_real { plan.apply(self.disk)? } else { Vec::new() });
+        }
+        for file in derived {
+            report.repair(&file, "removes it, since the records give its contents");
+            is_real.then(|| self.disk.remove_if_there(&file)).transpose()?;
+        }
+        if self.is_sole && has_findings {
+            report.repair(&dir, "recovers the log, as a start does");
+        }
+        let recover = || recover_log(self.disk, self.partition, &self.config, &self.known, now);
+        Ok((self.is_sole, (is_real && self.is_sole).then(recover).transpose()?))
+    }
+
+    fn way_on(&self) -> String {
+        let name = format!("{}-{}", topic_name(self.image, self.partition), self.partition.partition);
+        if self.is_sole {
+            return format!(
+                "{name} cannot be read; copy the directory to another disk, or restore its files from a backup"
+            );
+        }
+        format!(
+            "start the broker, so that the other replicas repair {name}. If none has a good copy, see \"Corrupt records\" \
+             in docs/operating/durability.md"
+        )
+    }
+
+    fn describe(&self, plan: &LogRepair, report: &mut Report) {
+        plan.files().for_each(|file| report.repair(&file, "writes it again, with its intact batches at their offsets"));
+        for lost in &plan.lost {
+            let why = if lost.from < self.known.tier.tiered.offset {
+                "are corrupt here; the remote store has a copy"
+            } else if self.config.compaction.is_some() {
+                "are corrupt, so older values of their keys can return"
+            } else {
+                "are corrupt or missing"
+            };
+            report.losses.push(loss(self.image, self.partition, &(lost.from..lost.to), why));
+        }
+        let (topic, number) = (topic_name(self.image, self.partition), self.partition.partition);
+        for first in &plan.undecided {
+            let what = format!(
+                "{topic}-{number}: the transaction from offset {first} on may have lost its marker, and is aborted"
+            );
+            report.losses.push(Loss { topic: Some(topic.clone()), partition: Some(number), what, ..Loss::default() });
+        }
+    }
+}
+
+fn topic_name(image: &Image, partition: TopicPartition) -> String {
+    image.topic_by_id(partition.topic).map_or_else(|| partition.topic.to_string(), |topic| topic.name.to_string())
+}
+
+fn loss(image: &Image, partition: TopicPartition, offsets: &Range<Offset>, why: &str) -> Loss {
+    let (topic, number) = (topic_name(image, partition), partition.partition);
+    let what = format!("{topic}-{number}: offsets {} to {} {why}", offsets.start, offsets.end - 1);
+    Loss { topic: Some(topic), partition: Some(number), from: Some(offsets.start), to: Some(offsets.end), what }
+}
+
+/// Checks and repairs the files with set-aside records.
+pub(super) fn check_set_aside(data_dir: &DataDir, image: &Image, report: &mut Report) -> Result<(), Failure> {
+    for file in SetAside::list(&**data_dir.disk())? {
+        let Some(lost) = repair_set_aside(&**data_dir.disk(), file, &mut report.originals)? else { continue };
+        let path = Path::new(SET_ASIDE_DIR).join(file.file_name());
+        report.add(Severity::Corruption, &path, "it has bytes that are no intact batch", "does not read it");
+        report.repair(&path, "writes it again with its intact batches");
+        let why = "are set aside, and are corrupt or missing there";
+        report.losses.extend(lost.iter().map(|offsets| loss(image, file.partition, offsets, why)));
+    }
+    Ok(())
+}

@@ -1,0 +1,189 @@
+//! Tests of `millrace repair`, and of the guard of `millrace restore print`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use tempfile::{TempDir, tempdir};
+
+use crate::common::shell::Shell;
+use crate::common::{Broker, command, commit, program};
+
+/// Runs `millrace check` or `millrace repair`, and returns the exit code and the JSON.
+pub(crate) fn offline(word: &str, directory: &Path, flags: &[&str]) -> (i32, Value) {
+    let output = program().args([word, "--json"]).args(flags).arg(directory).output().expect("it runs");
+    let said = || json!(String::from_utf8_lossy(&output.stderr));
+    (output.status.code().expect("an exit code"), serde_json::from_slice(&output.stdout).unwrap_or_else(|_| said()))
+}
+
+/// The files below `folder`, sorted.
+pub(crate) fn files_below(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut files: Vec<_> =
+        entries.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect();
+    files.sort();
+    files
+}
+
+fn contents(root: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    files_below(root).into_iter().map(|path| (path.clone(), fs::read(path).expect("read"))).collect()
+}
+
+fn only(folder: &Path, extension: &str) -> PathBuf {
+    files_below(folder).into_iter().find(|path| path.extension().is_some_and(|it| it == extension)).expect("a file")
+}
+
+fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = fs::read(file).expect("read");
+    change(&mut bytes);
+    fs::write(file, bytes).expect("written");
+}
+
+fn position(bytes: &[u8], text: &str) -> usize {
+    bytes.windows(text.len()).position(|found| found == text.as_bytes()).expect(text)
+}
+
+fn value(offset: i64) -> String {
+    format!("<{offset}>").repeat(100)
+}
+
+/// Returns the directory of a stopped broker whose `topics` have two partitions, and three records in the first.
+fn stopped(topics: &[&str], more: impl FnOnce(&Broker)) -> TempDir {
+    let root = tempdir().expect("a directory");
+    let broker = Broker::start(root.path(), &[]);
+    let mut client = broker.connect();
+    for topic in topics {
+        assert_eq!(client.create_topic(topic, 2, &[("retention.ms", "777000000")]), 0);
+        client.await_leaders(topic);
+        (0..3).for_each(|offset| assert_eq!(client.produce(topic, 0, &[&value(offset)]), Ok(offset)));
+    }
+    more(&broker);
+    assert!(broker.stop().success());
+    root
+}
+
+fn assert_refused(root: &Path) {
+    let output = command(root, &[]).output().expect("it runs");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && said.contains(&format!("`millrace repair {}`", root.display())), "{said}");
+}
+
+/// Repairs the directory, and returns the report. The command changes nothing without its flag, or a second time.
+fn repair(root: &Path) -> Value {
+    let before = contents(root);
+    let ((checked, _), (unconfirmed, plan)) = (offline("check", root, &[]), offline("repair", root, &[]));
+    assert!(checked == 2 && unconfirmed == 5 && plan["repaired"] == false, "{plan}");
+    assert!(contents(root) == before, "something has changed");
+    let (code, report) = offline("repair", root, &["--accept-loss"]);
+    assert!(code == 0 && (&report["losses"], &report["topics"]) == (&plan["losses"], &plan["topics"]), "{report}");
+    let repaired = contents(root);
+    assert_eq!(offline("check", root, &[]).1["findings"], json!([]));
+    assert!(offline("repair", root, &["--accept-loss"]).0 == 0 && contents(root) == repaired);
+    report
+}
+
+fn assert_whole(broker: &Broker, topic: &str) {
+    assert_eq!(broker.connect().fetch_all(topic, 0), [0, 1, 2].map(|offset| (offset, value(offset))), "{topic}");
+    assert_eq!(broker.connect().produce(topic, 0, &["new"]), Ok(3));
+    assert_eq!(broker.connect().metadata(topic).partitions.len(), 2);
+}
+
+#[test]
+fn one_bit_in_an_old_record_of_a_journal_leaves_a_way_on() {
+    for folder in ["qstate", "metadata"] {
+        let root = stopped(&["orders"], |_| {});
+        change(&only(&root.path().join(folder), "journal"), |bytes| bytes[4_096 + 40] ^= 4);
+        assert_eq!(repair(root.path())["losses"], json!([]));
+        change(&only(&root.path().join(folder), "journal"), |bytes| bytes[4_096 + 40] ^= 4);
+        assert_whole(&Broker::start(root.path(), &[]), "orders");
+    }
+}
+
+#[test]
+fn corrupt_records_are_named_and_given_up_and_their_segment_is_kept() {
+    let root = stopped(&["orders"], |_| {});
+    let segment = only(&root.path().join("topics"), "log");
+    change(&segment, |bytes| {
+        let at = position(bytes, "<1>") + 200;
+        bytes[at] ^= 1;
+    });
+    let (corrupt, said) = (fs::read(&segment).expect("read"), program().arg("repair").arg(root.path()).output());
+    let said = String::from_utf8(said.expect("it runs").stdout).expect("text");
+    assert!(said.contains("loss: orders-0: offsets 1 to 1"), "{said}");
+    let report = repair(root.path());
+    let original = fs::read(root.path().join(report["originals"][0].as_str().expect("a path"))).expect("read");
+    assert!(original.len() > 1_000 && corrupt.starts_with(&original));
+    let broker = Broker::start(root.path(), &[]);
+    assert_eq!(offline("repair", root.path(), &["--accept-loss"]).0, 3, "the broker has the lock");
+    assert_eq!(broker.connect().fetch_all("orders", 0), [0, 2].map(|offset| (offset, value(offset))));
+    assert_eq!(broker.connect().produce("orders", 0, &["new"]), Ok(3));
+}
+
+#[test]
+fn topics_return_under_the_names_that_are_left() {
+    let topics = ["early", "unnamed", "legible", "intact"];
+    let root = stopped(&topics, |broker| commit(&mut broker.connect(), "billing", "early", 0, 2));
+    change(&only(&root.path().join("metadata"), "journal"), |bytes| {
+        let lost = [position(bytes, "unnamed"), position(bytes, "legible") + 10, position(bytes, "__consumer_offsets")];
+        lost.into_iter().for_each(|at| bytes[at..at + 8].fill(0));
+    });
+    assert_refused(root.path());
+    let report = repair(root.path());
+    let names = report["topics"].as_array().expect("a list").iter().map(|it| it["name"].as_str().expect("a name"));
+    let mut names: Vec<&str> = names.collect();
+    names.sort_unstable();
+    assert!(matches!(names[..], ["__consumer_offsets", "legible", new] if new.starts_with("recovered-")), "{names:?}");
+    let broker = Broker::start(root.path(), &[]);
+    ["early", "legible", "intact", names[2]].into_iter().for_each(|topic| assert_whole(&broker, topic));
+    let shell = Shell(broker.address.to_string());
+    assert!(shell.run("topic describe intact --json", 0).contains("777000000"));
+    assert_eq!(shell.run("consume early --group=billing --max=1 --from-beginning", 0).lines().next(), Some(&*value(2)));
+}
+
+#[test]
+fn a_wrong_id_in_valid_json_is_noticed() {
+    for field in ["directory_id", "cluster_id"] {
+        let root = stopped(&["orders"], |_| {});
+        let file = root.path().join("directory.json");
+        let read = || serde_json::from_slice::<Value>(&fs::read(&file).expect("read")).expect("JSON")[field].clone();
+        let right = read();
+        change(&file, |bytes| {
+            let at = position(bytes, right.as_str().expect("text"));
+            bytes[at] = if bytes[at] == b'1' { b'3' } else { b'1' };
+        });
+        assert_refused(root.path());
+        assert_eq!((&repair(root.path())["losses"], read()), (&json!([]), right));
+        assert_whole(&Broker::start(root.path(), &[]), "orders");
+    }
+}
+
+#[test]
+fn the_journals_of_another_directory_are_set_aside() {
+    let other = stopped(&["foreign"], |_| {});
+    for folder in ["qstate", "metadata"] {
+        let root = stopped(&["orders"], |_| {});
+        fs::copy(only(&other.path().join(folder), "journal"), only(&root.path().join(folder), "journal"))
+            .expect("copied");
+        assert_refused(root.path());
+        let report = repair(root.path());
+        assert_whole(&Broker::start(root.path(), &[]), report["topics"][0]["name"].as_str().unwrap_or("orders"));
+    }
+}
+
+#[test]
+fn set_aside_records_of_a_compacted_topic_are_printed_only_on_request() {
+    for (policy, code) in [("delete", 0), ("compact", 5)] {
+        let root = stopped(&[], |broker| {
+            assert_eq!(broker.connect().create_topic("t", 1, &[("cleanup.policy", policy)]), 0);
+            Shell(broker.address.to_string()).feed("key:old\n", "produce t -k:", 0);
+        });
+        let segment = only(&root.path().join("topics"), "log");
+        let partition = segment.parent().and_then(Path::file_name).expect("a folder").display();
+        let file = root.path().join(format!("set-aside/{partition}.0.1.1.log"));
+        fs::create_dir(root.path().join("set-aside")).and_then(|()| fs::copy(&segment, &file)).expect("copied");
+        let (shell, line) = (Shell(String::new()), format!("restore print {}", file.display()));
+        assert_eq!(shell.run(&line, code).contains("\"old\""), code == 0);
+        assert!(shell.run(&format!("{line} --accept-overwrite"), 0).contains("\"old\""));
+    }
+}
