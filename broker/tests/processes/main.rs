@@ -27,6 +27,7 @@ mod deleted_while_opening;
 mod disk_full;
 mod disk_full_remedies;
 mod emergencies;
+mod file_walk;
 mod force;
 mod force_metadata;
 mod garbage;
