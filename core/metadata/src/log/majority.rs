@@ -20,7 +20,7 @@ impl Log {
     pub(super) fn reaches_quorum(&self) -> bool {
         let (mut reachable, unreachable) = (self.voters(), self.unreachable_acceptors());
         reachable.retain(|id| !unreachable.contains(id));
-        self.needed().is_reached_by(reachable.iter())
+        self.needed().is_reached_by(reachable.iter()) && !self.awaits_forgotten_brokers()
     }
 
     /// Notes whether a majority of the acceptors is reachable. Before the cluster is founded, a missing majority is not

@@ -86,7 +86,7 @@ impl Log {
 
     /// Whether the restored metadata list no other broker, but one that this directory has met may know more (M17).
     #[mutation(DecideWithoutForgottenBrokers => false)]
-    fn awaits_forgotten_brokers(&self) -> bool {
+    pub(super) fn awaits_forgotten_brokers(&self) -> bool {
         let is_awaited = |broker: &BrokerId| !self.head.membership().has_removed_id(*broker) && !self.is_heard(*broker);
         self.is_restored()
             && self.head.brokers().keys().all(|broker| *broker == self.me.broker)

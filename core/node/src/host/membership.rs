@@ -25,6 +25,10 @@ pub(super) fn retarget(node: &FrontState, partition: TopicPartition) -> Option<R
 pub(super) fn retire(node: &FrontState, partition: TopicPartition, retire: bool) -> Vec<ReplicaEvent> {
     let mut events = vec![ReplicaEvent::Retire(retire)];
     events.extend(hint(node, partition).filter(|_| retire));
+    // A forced metadata log may lack the change that brought the replica here. Its leader must then move it back.
+    if retire && node.directory.image().generation() > 0 {
+        events.extend(retarget(node, partition));
+    }
     events
 }
 

@@ -24,6 +24,8 @@ pub(super) struct Fleet {
     pub(super) stalled: Vec<i32>,
     /// Whether a log may halt without failing the test.
     pub(super) may_halt: bool,
+    /// The brokers that the write-ahead log of a starting broker names.
+    pub(super) met: Vec<BrokerId>,
     pub(super) journals: BTreeMap<i32, Vec<Vec<u8>>>,
     incarnations: BTreeMap<i32, u64>,
     events: VecDeque<(i32, Event)>,
@@ -66,7 +68,8 @@ impl Fleet {
         self.journals.entry(id).or_default().iter().for_each(|record| replay.feed(record).unwrap());
         let options =
             LogOptions { cluster_id: "c".to_owned(), broker, members, settings: Settings::default(), seed: 7 };
-        let log = Log::new(options, replay.restore().unwrap());
+        let mut log = Log::new(options, replay.restore().unwrap());
+        log.remember_peers(self.met.clone());
         self.events.push_back((id, Event::Start));
         for (other, running) in &self.logs {
             self.events.extend([(*other, Event::SessionUp(log.me)), (id, Event::SessionUp(running.me))]);

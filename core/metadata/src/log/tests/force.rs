@@ -240,6 +240,19 @@ fn restored_brokers_give_up_a_lost_one_without_a_restart() {
 }
 
 #[test]
+fn a_restored_broker_gives_up_one_that_only_its_write_ahead_log_knows() {
+    let mut fleet = Fleet::grown(1);
+    fleet.stop(1);
+    fleet.declare_restored(1);
+    fleet.met = vec![BrokerId(2)];
+    start(&mut fleet, &[1]);
+    fleet.pass(11);
+    assert!(fleet.logs[&1].is_restored());
+    assert_eq!(force(&mut fleet, 1, &[1], None), Ok(1));
+    assert!(agreed_topics(&mut fleet).is_empty());
+}
+
+#[test]
 fn a_log_is_forced_before_an_upgrade_is_finalized_and_keeps_the_way_back() {
     for feature_level in [0, 3] {
         let earlier = |id| Broker { feature_level, ..broker(id) };
