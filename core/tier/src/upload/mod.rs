@@ -22,6 +22,8 @@ mod line;
 mod pack;
 mod plan;
 mod sweeper;
+#[cfg(test)]
+mod tests;
 mod uploader;
 
 pub use event::{Ticket, UploadContext, UploadEffect};

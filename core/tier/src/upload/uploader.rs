@@ -300,7 +300,9 @@ impl Uploader {
         }
         let replaces = round.as_ref().is_some_and(|(_, replaces)| *replaces);
         self.next = if replaces || self.manifest.end() <= start {
-            let (compacted, copied_at) = (context.log.compaction_state(), context.now.wall);
+            // A new copy voids all anchors. Without objects none begins, or two takers would void each other's for ever.
+            let copied_at = if round.is_some() { context.now.wall } else { self.manifest.copied_at };
+            let compacted = context.log.compaction_state();
             let (compared, purged) = (compacted.compared, compacted.purged);
             Manifest { log_start: start, copied_at, compared, purged, ..self.manifest.emptied() }
         } else {

@@ -1,0 +1,56 @@
+//! Runs an uploader against a store in memory.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_storage::wal::HardState;
+use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk, partition_dir};
+use millrace_types::{BrokerId, Instant, Now, TierSettings, TopicId, TopicPartition};
+
+use super::{UploadContext, UploadEffect, Uploader};
+use crate::MemoryStore;
+use crate::point::{Extent, ManifestRequest, PointAnswer};
+
+#[test]
+fn two_takers_of_a_point_both_get_an_anchor_of_an_empty_partition() {
+    let settings = &TierSettings {
+        folder: 1,
+        path: "c/t/".to_owned(),
+        is_restored: false,
+        copies: true,
+        keeps_all_local: false,
+        local_retention_ms: -1,
+        local_retention_bytes: -1,
+        segment_ms: i64::MAX,
+        sweep_interval_ms: 1_000,
+    };
+    let at = |wall| Now { instant: Instant::ZERO, wall };
+    let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(0, FaultPlan::default()));
+    let partition = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
+    let known = RecoveryInput::from_state(&HardState::default(), false);
+    let (log, _) = Log::open(&disk, &partition_dir(partition), partition, LogConfig::default(), &known, at(0)).unwrap();
+    let (mut uploader, mut store) = (Uploader::new(settings, 0, 3), MemoryStore::default());
+    let mut ask = |wall, taker| {
+        let extent = Extent { broker: BrokerId(1), epoch: 3, start: 0, stable: 0, end: 0, last_epoch: None, tiered: 0 };
+        let want = ManifestRequest { extent, needed: 0, published: Vec::new(), taker: BrokerId(taker) };
+        let answer = uploader.anchor(Box::new(want));
+        let context = UploadContext {
+            now: at(wall),
+            log: &log,
+            settings,
+            epochs: &Vec::new,
+            deleted: 0,
+            recovered: 0,
+            is_compacting: false,
+            check_interval: Duration::from_secs(1),
+        };
+        let mut effects = Vec::new();
+        uploader.advance(&context, &mut effects);
+        while let Some(UploadEffect::Call(ticket, _, request)) = effects.pop() {
+            uploader.answered(ticket, store.call(&request));
+            uploader.advance(&context, &mut effects);
+        }
+        matches!(answer, Some(PointAnswer::Anchored(_)))
+    };
+    assert_eq!([ask(1, 1), ask(2, 2), ask(3, 1), ask(4, 2)], [false, false, true, true]);
+}
