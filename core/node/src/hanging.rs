@@ -39,8 +39,8 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) enum HangingEvent {
     /// [`HangingTransactions::deadline`] has passed.
     Timer,
-    /// A write may be waiting for a lost marker.
-    Hurry,
+    /// A write may be waiting for the lost marker of this producer's transaction.
+    Examine(TopicPartition, ProducerId),
     /// The answer to a call of the transaction that is being examined.
     Answer(RoutedAnswer),
 }
@@ -60,13 +60,14 @@ pub(crate) struct HangingTransactions {
     directory: Arc<Directory>,
     /// `transaction.max.timeout.ms`.
     max_timeout: Duration,
-    last_search: Instant,
     next_search: Instant,
     /// When each open transaction was first seen, by partition, producer id and first offset. Followers keep these
     /// times too, so that a change of leader does not restart the wait.
     first_seen: BTreeMap<(TopicPartition, ProducerId, Offset), Instant>,
     /// The transactions that a search has found, and that are not examined yet.
     suspects: VecDeque<Suspect>,
+    /// The transaction that a write has met last, which is examined first. One is enough: refused writes return.
+    urgent: Option<Suspect>,
     inquiry: Option<TransactionCheck>,
 }
 
@@ -101,10 +102,10 @@ impl HangingTransactions {
         Self {
             directory,
             max_timeout,
-            last_search: now,
             next_search: now.after(interval(max_timeout)),
             first_seen,
             suspects,
+            urgent: None,
             inquiry: None,
         }
     }
@@ -115,7 +116,7 @@ impl HangingTransactions {
     }
 
     fn search(&mut self, now: Instant) {
-        (self.last_search, self.next_search) = (now, now.after(interval(self.max_timeout)));
+        self.next_search = now.after(interval(self.max_timeout));
         let earlier = std::mem::take(&mut self.first_seen);
         // Frequent searches must not keep the last suspects of an earlier one from their turn.
         let is_idle = self.suspects.is_empty();
@@ -130,6 +131,13 @@ impl HangingTransactions {
                 }
             }
         }
+    }
+
+    fn suspect(&self, now: Instant, partition: TopicPartition, producer: ProducerId) -> Option<Suspect> {
+        let transaction = self.directory.partition(&partition)?.log.open_transaction(producer)?;
+        let since = self.first_seen.get(&(partition, producer, transaction.first_offset));
+        let is_overdue = since.is_some_and(|since| now.since(*since) >= self.max_timeout);
+        Some(Suspect { partition, transaction, is_overdue })
     }
 
     /// Asks all coordinators about a transaction, if this broker leads its partition and it is still open.
@@ -265,11 +273,11 @@ impl Core for HangingTransactions {
     fn step(&mut self, now: Now, event: HangingEvent, out: &mut Vec<HangingEffect>) {
         match event {
             HangingEvent::Timer => self.search(now.instant),
-            HangingEvent::Hurry => self.next_search = self.next_search.min(self.last_search.after(MIN_INTERVAL)),
+            HangingEvent::Examine(at, producer) => self.urgent = self.suspect(now.instant, at, producer),
             HangingEvent::Answer(answer) => self.answered(now.instant, answer, out),
         }
         while self.inquiry.is_none()
-            && let Some(suspect) = self.suspects.pop_front()
+            && let Some(suspect) = self.urgent.take().or_else(|| self.suspects.pop_front())
         {
             self.inquiry = self.ask(suspect, out);
         }

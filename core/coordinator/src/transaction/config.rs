@@ -28,7 +28,7 @@ impl Default for TransactionConfig {
             id_expiration: Duration::from_secs(7 * 24 * 3_600),
             max_record_bytes: 1_000_000,
             max_bytes: 64 << 20,
-            max_histories: 32_768,
+            max_histories: 8_192,
         }
     }
 }

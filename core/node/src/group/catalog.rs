@@ -55,6 +55,10 @@ impl Catalog for ImageCatalog {
         Some(AdoptedTopic { id: topic.id, is_mirror: topic.is_mirror() })
     }
 
+    fn has_deleted(&self, id: TopicId) -> bool {
+        self.image.has_deleted(id)
+    }
+
     fn has_offset_topic_ids(&self) -> bool {
         self.image.membership().supports(Feature::OffsetTopicIds)
     }
@@ -99,5 +103,25 @@ impl Catalog for ImageCatalog {
             is_ordered: overrides.get(SHARE_ORDERING.name).is_some_and(|value| value == "key"),
             has_dead_letters: overrides.get(DEAD_LETTER_TOPIC.name).is_some_and(|name| !name.is_empty()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_metadata::{Command, DeleteTopics, TopicRef};
+
+    use super::*;
+    use crate::testing::World;
+
+    #[test]
+    fn only_a_recorded_deletion_counts() {
+        let mut world = World::new(1);
+        world.finalize();
+        let id = world.topic("t", 1, &[]);
+        assert!(!ImageCatalog::new(world.shared.directory.image()).has_deleted(id));
+        world.change(Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Name("t".to_owned())] }));
+        let catalog = ImageCatalog::new(world.shared.directory.image());
+        assert!(catalog.has_offset_topic_ids() && catalog.has_deleted(id));
+        assert!(!catalog.has_deleted(TopicId::from_u128(9)));
     }
 }

@@ -126,9 +126,8 @@ fn a_transaction_whose_producer_writes_during_the_inquiry_is_not_aborted() {
 fn a_lost_marker_is_restored_with_its_outcome_before_the_timeout() {
     for (outcome, listed) in [(TransactionOutcome::Commit, 0), (TransactionOutcome::Abort, 1)] {
         let mut fixture = Fixture::restarted();
-        fixture.step(HangingEvent::Hurry);
-        assert_eq!(fixture.core.deadline(), fixture.world.now.instant.after(MIN_INTERVAL));
-        fixture.await_questions();
+        fixture.step(HangingEvent::Examine(fixture.partition, 7));
+        assert!(fixture.asked > 0, "a write does not wait for the next search");
         fixture.answer(NOT_FOUND);
         assert!(fixture.is_open(), "without an outcome, it waits for the timeout");
         fixture.await_questions();

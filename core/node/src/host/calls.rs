@@ -12,7 +12,7 @@ use millrace_coordinator::{GroupRequest, Import, ShareCall, ShareRequest};
 use millrace_metadata::{CONSUMER_OFFSETS, Command, DeleteTopics};
 use millrace_replica::{Caller, Core, PartitionOp, ReplyTo};
 use millrace_tier::point::PointCall;
-use millrace_types::{ErrorCode, Now, TransactionFlow};
+use millrace_types::{ErrorCode, Now, TopicPartition, TransactionFlow};
 
 use super::message::reply;
 use super::{Address, Host, Message, MetadataInput};
@@ -24,8 +24,9 @@ use crate::hanging::lacks_marker;
 /// A routed call to a leader on this broker goes there directly, without a visit to the thread of the sessions.
 pub fn send_call(now: Now, from: ReplyTo, call: Call, host: &mut impl Host) {
     let Call::Routed(call) = call else { return host.send(Message::call(from, call)) };
-    if matches!(call, RoutedCall::Verify { inherited: Some(_), .. }) {
-        host.send(Message::Metadata(MetadataInput::SearchHanging));
+    if let RoutedCall::Verify { producer, partition, inherited: Some(open), .. } = &call {
+        let at = TopicPartition::new(open.first.topic, *partition);
+        host.send(Message::Metadata(MetadataInput::ExamineTransaction(at, producer.id)));
     }
     let context = host.context();
     let answer = match route(&context.front.directory, &call) {
@@ -48,7 +49,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
     if let RoutedCall::WriteMarker { marker, after: Some(after), .. } = &call {
         let view = host.context().front.directory.partition(&destination.partition);
         if view.is_some_and(|view| lacks_marker(&view, marker.producer.id, after)) {
-            host.send(Message::Metadata(MetadataInput::SearchHanging));
+            host.send(Message::Metadata(MetadataInput::ExamineTransaction(destination.partition, marker.producer.id)));
             return reply(from, Answer::Routed(ErrorCode::ConcurrentTransactions.into()), host);
         }
     }

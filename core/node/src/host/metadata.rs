@@ -16,7 +16,7 @@ use millrace_replica::{Core, Replica, ReplicaEvent, ReplicaKind, Witness};
 use millrace_storage::Recovery;
 use millrace_tier::Outcome;
 use millrace_tier::keeper::CallPurpose;
-use millrace_types::{Instant, Now, TopicPartition};
+use millrace_types::{Instant, Now, ProducerId, TopicPartition};
 
 use super::hanging::HostedHanging;
 use super::keeper::HostedKeeper;
@@ -43,8 +43,8 @@ pub enum MetadataInput {
     Opened(Vec<OpenResult>),
     /// An answer for the search for hanging transactions, which runs beside the core.
     Hanging(RoutedAnswer),
-    /// A write has met a transaction that may have lost its marker, so the search is due.
-    SearchHanging,
+    /// A write has met this producer's transaction, which may have lost its marker.
+    ExamineTransaction(TopicPartition, ProducerId),
     /// The outcome of a call by the keeper of the remote core.
     Keeper(CallPurpose, Outcome),
     /// The end of a step towards the first log of a restored replica.
@@ -130,7 +130,7 @@ impl HostedMetadata {
             MetadataInput::Seed(event) => self.to_open.extend(self.seeding.step(now, *event, self.core.image(), host)),
             MetadataInput::Opened(logs) => logs.into_iter().for_each(|log| self.opened(now, log, host)),
             MetadataInput::Hanging(answer) => self.hanging.step(now, HangingEvent::Answer(answer), host),
-            MetadataInput::SearchHanging => self.hanging.step(now, HangingEvent::Hurry, host),
+            MetadataInput::ExamineTransaction(at, id) => self.hanging.step(now, HangingEvent::Examine(at, id), host),
         }
         self.seeding.advance(now, self.core.image(), host);
         while let Some(log) = self.unopened.next(now.instant) {

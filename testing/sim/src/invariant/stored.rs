@@ -177,7 +177,9 @@ pub(super) fn check_outcome(
     is_aborted: impl Fn(i64, Offset) -> bool,
 ) -> Result<(), String> {
     let (base, has_data) = (batch.offsets.start, batch.kind == Kind::Transactional && !batch.records.is_empty());
-    let Some(entry) = ledger.entries.get(&base).filter(|entry| has_data && entry.excuse.is_none()) else {
+    let Some(entry) =
+        ledger.entries.get(&base).filter(|entry| has_data && (entry.excuse.is_none() || entry.is_restored()))
+    else {
         return Ok(());
     };
     let told = if is_aborted(batch.producer.id, base) { TransactionOutcome::Abort } else { TransactionOutcome::Commit };

@@ -31,7 +31,7 @@ impl Ledger {
             if is_kept {
                 self.append(batch, since);
                 self.excuse(base, if is_reopened { Some(Excuse::Reopened) } else { excuse });
-                let lost_outcome = if is_reopened { outcome } else { lost_outcome };
+                let lost_outcome = lost_outcome.or_else(|| outcome.filter(|_| is_reopened));
                 self.entries.entry(base).and_modify(|entry| entry.lost_outcome = lost_outcome);
             }
         }
@@ -57,7 +57,7 @@ impl Ledger {
     pub fn has_two_outcomes(&self, offset: Offset) -> bool {
         self.was_tiered
             && self.record(offset).is_some_and(|(entry, _)| {
-                entry.excuse == Some(Excuse::Reopened) && entry.outcome.is_some() && entry.outcome != entry.lost_outcome
+                entry.excuse == Some(Excuse::Reopened) && entry.outcome.is_some() && !entry.is_restored()
             })
     }
 
