@@ -121,7 +121,7 @@ async fn submit(caller: &Caller, order: Option<ForceOrder>) -> Result<ForceResul
 const fn name(refusal: ForceRefusal) -> &'static str {
     match refusal {
         ForceRefusal::UnderWay => "UNDER_WAY",
-        ForceRefusal::NotHere | ForceRefusal::OtherHistory(_) => "NO_HISTORY_HERE",
+        ForceRefusal::NotHere | ForceRefusal::OtherHistory(_) | ForceRefusal::LongerHistory(_) => "NO_HISTORY_HERE",
         ForceRefusal::Silent(_) => "SURVIVOR_SILENT",
         ForceRefusal::MajorityReachable(_) => "MAJORITY_REACHABLE",
         ForceRefusal::Recent(_) => "MAJORITY_MAY_RETURN",

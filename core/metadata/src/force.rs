@@ -98,6 +98,9 @@ pub enum ForceRefusal {
     /// The order keeps the history of another broker.
     #[error("only broker {0} can continue its history: send the request to its admin address")]
     OtherHistory(BrokerId),
+    /// The order keeps a history of which another broker has more.
+    #[error("broker {0} has later entries of this history: keep its history, or stop it")]
+    LongerHistory(BrokerId),
     /// A named broker is no survivor.
     #[error("broker {0} is unreachable, or has lost its data directory")]
     Unknown(BrokerId),

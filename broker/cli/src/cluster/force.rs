@@ -51,7 +51,7 @@ fn confirmation(logs: &[Value]) -> String {
         ("the lost brokers have", "")
     };
     format!(
-        "changes of topics, settings, users and ACLs that only {holder} are lost permanently; confirm with --survivors \
-         {survivors}{history} --accept-loss"
+        "changes of topics, settings, users and ACLs that only {holder} are lost permanently, and an earlier \
+         retention or cleanup policy may then delete records; confirm with --survivors {survivors}{history} --accept-loss"
     )
 }

@@ -98,10 +98,10 @@ kinds!(LogFormat, Message {
     14 => Forward { id, slot, number, commands },
     15 => Forwarded { id, outcome },
     // No single changed bit turns an earlier kind into one of these.
-    48 => Survey { id },
+    48 => Survey { id, applied, hash },
     49 => Surveyed { id, standing },
 });
-fields!(LogFormat, Standing { applied, hash, topics, accepted, is_split, has_majority });
+fields!(LogFormat, Standing { applied, hash, topics, accepted, is_split, has_majority, has_same_history });
 fields!(LogFormat, Ballot { n, by }, Proposer { broker, directory, incarnation });
 layout!(LogFormat, ChainHash, |hash, out| out.put(hash.as_bytes()), |from, name| from.get(name).map(Self::from_bytes));
 layout!(LogFormat, Vec<Command>, |commands, out| put_json(commands, out), |from, name| get_json(from, name));

@@ -61,7 +61,7 @@ impl Log {
     fn intercept_message(&mut self, from: Proposer, message: Message) -> Option<Message> {
         let own = if self.is_split() { self.durable.generation() } else { self.head.generation() };
         match message {
-            Message::Survey { id } => self.on_survey(from, id),
+            Message::Survey { id, applied, hash } => self.on_survey(from, id, applied, hash),
             Message::Surveyed { id, standing } => self.on_surveyed(from, id, standing),
             Message::Status { applied, .. } if generation_of(applied) > own => {
                 // The status comes again if a write delays the end of the split.

@@ -136,6 +136,10 @@ pub enum Message {
     Survey {
         /// Identifies the request. The answer carries the same id.
         id: u64,
+        /// The epoch that the sender has applied durably.
+        applied: u64,
+        /// The hash chain at this epoch.
+        hash: ChainHash,
     },
     /// The answer to [`Message::Survey`].
     Surveyed {
@@ -161,4 +165,6 @@ pub struct Standing {
     pub is_split: bool,
     /// Whether the broker reaches enough acceptors to decide an entry.
     pub has_majority: bool,
+    /// Whether its entries are known to include all of the asking broker.
+    pub has_same_history: bool,
 }

@@ -9,6 +9,7 @@ use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant};
 
 use crate::ballot::Value;
+use crate::chain::ChainHash;
 use crate::force::{ComparedLog, ForceOrder, ForceRefusal, ForceResult, LogEnd, MAX_GENERATION, generation_of};
 use crate::identity::Proposer;
 use crate::outcome::CommandResult;
@@ -47,8 +48,9 @@ impl Log {
         self.survey = Some(Survey { id, ticket, order, reports: BTreeMap::new(), ask_at, until });
     }
 
-    pub(super) fn on_survey(&mut self, from: Proposer, id: u64) {
-        let message = Message::Surveyed { id, standing: self.standing() };
+    pub(super) fn on_survey(&mut self, from: Proposer, id: u64, applied: u64, hash: ChainHash) {
+        let has_same_history = self.tail.hash(applied) == Some(hash);
+        let message = Message::Surveyed { id, standing: Standing { has_same_history, ..self.standing() } };
         self.out.push(Effect::Send { to: from.broker, message });
     }
 
@@ -72,6 +74,7 @@ impl Log {
             accepted: cell.as_ref().and_then(|cell| cell.accepted.clone()),
             is_split,
             has_majority: !is_split && self.reaches_quorum(),
+            has_same_history: true,
         }
     }
 
@@ -100,7 +103,8 @@ impl Log {
         }
         if survey.ask_at <= self.now {
             survey.ask_at = self.now.after(self.settings.status);
-            let ask = |one: &Proposer| Effect::Send { to: one.broker, message: Message::Survey { id: survey.id } };
+            let message = Message::Survey { id: survey.id, applied: self.durable.epoch(), hash: self.durable.hash() };
+            let ask = |one: &Proposer| Effect::Send { to: one.broker, message: message.clone() };
             self.out.extend(silent.iter().map(ask));
         }
         self.survey = Some(survey);
@@ -152,7 +156,7 @@ impl Log {
             _ if !is_split => self.check_majority_is_lost(reports)?,
             None => return Err(ForceRefusal::Split),
             Some(other) if other != self.me.broker => return Err(ForceRefusal::OtherHistory(other)),
-            Some(_) => {}
+            Some(_) => self.check_history(reports)?,
         }
         check_names(&order.survivors, &survivors)?;
         // A process that has just started has not met all running brokers yet.
@@ -184,6 +188,19 @@ impl Log {
     fn check_majority_is_lost(&self, reports: &BTreeMap<Proposer, Standing>) -> Result<(), ForceRefusal> {
         let working = reports.iter().find(|(_, report)| report.has_majority && report.applied >= self.durable.epoch());
         working.map_or(Ok(()), |(process, _)| Err(ForceRefusal::MajorityReachable(process.broker)))
+    }
+
+    /// Refuses the history of this broker if another one has more of it, or if it has halted beside a working log.
+    fn check_history(&self, reports: &BTreeMap<Proposer, Standing>) -> Result<(), ForceRefusal> {
+        for (process, report) in reports {
+            if report.has_same_history && report.applied > self.durable.epoch() {
+                return Err(ForceRefusal::LongerHistory(process.broker));
+            }
+            if report.has_majority && self.is_split() {
+                return Err(ForceRefusal::MajorityReachable(process.broker));
+            }
+        }
+        Ok(())
     }
 
     /// The entry of the highest ballot that a broker has accepted after the kept history. The lost acceptors may have

@@ -209,7 +209,7 @@ impl HostedMetadata {
             }
             MetadataEffect::Expect(partitions) => front.directory.expect_leaders(now.instant, partitions),
             MetadataEffect::Publish(image) => {
-                self.maybe_forgotten.published(&image, host.context().me);
+                self.maybe_forgotten.published(&front.directory.image(), &image, host.context().me);
                 front.settings.refresh(&image);
                 front.quotas.refresh(&image);
                 front.directory.publish_image(image);
@@ -240,7 +240,9 @@ impl HostedMetadata {
             }
             MetadataEffect::KeepReplica { partition } => {
                 tracing::error!(%partition, "the metadata have lost a topic without deleting it; its replica stops and keeps its log");
-                self.forget_failure(partition, host);
+                if self.forget_failure(partition, host) {
+                    host.log_left_unflushed();
+                }
                 self.send_events(partition, [ReplicaEvent::Stop], host);
             }
             MetadataEffect::DeleteReplica { partition } => self.delete(partition, host),
@@ -305,7 +307,6 @@ impl HostedMetadata {
                 let (log, failure) = *failed;
                 self.unopened.fail(now.instant, log, &failure);
                 host.context().front.directory.observed().set_failure(partition, Some(failure));
-                host.log_left_unflushed();
                 host.replica_start_ended();
             }
         }

@@ -53,10 +53,17 @@ impl StoredHardState {
 pub(super) struct MaybeForgotten {
     older: Option<BTreeSet<TopicPartition>>,
     is_restored: bool,
+    /// The partitions that a forced metadata log has, and this broker's history lacked (M18). The broker may have voted
+    /// in them before it deleted their topic, or before the snapshot that split the log was put back.
+    forced: BTreeSet<TopicPartition>,
 }
 
 impl MaybeForgotten {
-    pub(super) fn published(&mut self, image: &Image, me: ReplicaInstance) {
+    pub(super) fn published(&mut self, before: &Image, image: &Image, me: ReplicaInstance) {
+        if before.epoch() > 0 && before.generation() < image.generation() {
+            let own = parts(image, me.key.broker).map(|(partition, _)| partition);
+            self.forced.extend(own.filter(|partition| !before.lists(*partition)));
+        }
         self.older.get_or_insert_with(|| parts(image, me.key.broker).map(|(partition, _)| partition).collect());
         self.is_restored = restoration_of(me.incarnation) > 0;
     }
@@ -70,7 +77,7 @@ impl MaybeForgotten {
     #[mutation(TrustForgottenPartition => stored.unwrap_or_default())]
     pub(super) fn doubt(&self, partition: TopicPartition, stored: Option<StoredHardState>) -> StoredHardState {
         let mut remembered = stored.unwrap_or_default();
-        let is_doubted = self.is_restored && self.is_older(partition);
+        let is_doubted = (self.is_restored && self.is_older(partition)) || self.forced.contains(&partition);
         remembered.hard_state.recovering |= is_doubted && remembered.hard_state.epochs.is_empty();
         remembered
     }

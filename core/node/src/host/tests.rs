@@ -55,9 +55,11 @@ fn a_restored_broker_recovers_the_empty_replicas_that_it_had_before_it_registere
     let recovers = |incarnation| {
         let (mut world, before) = world("before");
         let (mut forgotten, me) = (remembered::MaybeForgotten::default(), world.storage.me());
-        forgotten.published(&world.shared.directory.image(), ReplicaInstance { incarnation, ..me });
+        let image = world.shared.directory.image();
+        forgotten.published(&image, &image, ReplicaInstance { incarnation, ..me });
         let after = world.placed("after", &[&[1, 2]]);
-        forgotten.published(&world.shared.directory.image(), ReplicaInstance { incarnation, ..me });
+        let image = world.shared.directory.image();
+        forgotten.published(&image, &image, ReplicaInstance { incarnation, ..me });
         [before, after].map(|topic| forgotten.doubt(TopicPartition::new(topic, 0), None).hard_state.recovering)
     };
     let restored = || recovers(1 << millrace_types::START_BITS);
@@ -65,6 +67,24 @@ fn a_restored_broker_recovers_the_empty_replicas_that_it_had_before_it_registere
     let mutation = crate::mutation::Mutation::TrustForgottenPartition;
     assert_ne!(crate::mutation::with_broken(Some(mutation), restored), restored());
     println!("noticed {mutation:?}: host/tests.rs");
+}
+
+#[test]
+fn a_replica_recovers_if_a_forced_log_brings_back_a_topic_that_its_broker_has_deleted() {
+    use millrace_metadata::{Change, Entry, Image, LocalState, Replay, apply, snapshot_records};
+    let (mut world, deleted) = world("deleted");
+    let kept = world.placed("kept", &[&[1, 2]]);
+    let mut before = Image::clone(&world.shared.directory.image());
+    let mut records = snapshot_records(&before).unwrap();
+    let head = String::from_utf8(records[0].clone()).unwrap();
+    records[0] = head.replace(&format!("\"epoch\":{}", before.epoch()), "\"epoch\":1000000000").into_bytes();
+    let mut forced = Replay::new(LocalState::default());
+    records.iter().for_each(|record| forced.feed(record).unwrap());
+    apply(&mut before, &Entry::new(vec![Change::DeleteTopic { id: deleted }])).unwrap();
+    let mut forgotten = remembered::MaybeForgotten::default();
+    forgotten.published(&before, &forced.finish().unwrap(), world.storage.me());
+    let recovers = |topic| forgotten.doubt(TopicPartition::new(topic, 0), None).hard_state.recovering;
+    assert_eq!([deleted, kept].map(recovers), [true, false]);
 }
 
 #[test]

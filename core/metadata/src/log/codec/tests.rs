@@ -132,11 +132,12 @@ fn the_format_is_that_of_earlier_releases() {
 #[test]
 fn the_messages_of_a_survey_have_the_documented_bytes() {
     let hash = ChainHash::from_bytes([7; 32]);
-    let standing = Standing { applied: 6, hash, topics: 2, accepted: None, is_split: true, has_majority: false };
+    let (is_split, has_majority, has_same_history) = (true, false, true);
+    let standing = Standing { applied: 6, hash, topics: 2, accepted: None, is_split, has_majority, has_same_history };
     let [id, applied, topics] = [9, 6, 2].map(u64::to_be_bytes);
-    let answer = [&[1, 49][..], &id, &applied, &[7; 32], &topics, &[0, 1, 0]].concat();
-    let question = [&[1, 48][..], &id].concat();
-    for (message, bytes) in [(Message::Survey { id: 9 }, question), (Message::Surveyed { id: 9, standing }, answer)] {
+    let question = (Message::Survey { id: 9, applied: 6, hash }, [&[1, 48][..], &id, &applied, &[7; 32]].concat());
+    let answer = [&[1, 49][..], &id, &applied, &[7; 32], &topics, &[0, 1, 0, 1]].concat();
+    for (message, bytes) in [question, (Message::Surveyed { id: 9, standing }, answer)] {
         assert_eq!(message.encode(), bytes);
         assert_eq!(Message::decode(&bytes), Ok(message));
     }

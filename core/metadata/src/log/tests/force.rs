@@ -8,7 +8,7 @@ use crate::ballot::Ballot;
 use crate::broker::Broker;
 use crate::command::Command;
 use crate::force::{ForceOrder, ForceRefusal, ForceResult, GENERATION_EPOCHS};
-use crate::log::{Event, Members, Message};
+use crate::log::{Event, HaltReason, Members, Message};
 use crate::membership::{MembershipCommand, MembershipResult};
 use crate::mutation::{Mutation, with_broken};
 use crate::outcome::CommandResult;
@@ -188,6 +188,23 @@ fn a_split_log_continues_with_the_named_history_without_a_restart() {
         assert_eq!(force(&mut fleet, kept, &[1, 2, 3], Some(kept)), Ok(1));
         assert_eq!(agreed_topics(&mut fleet), [topic]);
     }
+}
+
+#[test]
+fn a_halted_broker_gives_way_to_a_longer_history_and_to_a_working_majority() {
+    let halt = |fleet: &mut Fleet| {
+        let log = fleet.logs.get_mut(&3).unwrap();
+        log.halt(HaltReason::Entry { epoch: log.image().epoch() + 1, reason: String::new() });
+        log.out.clear();
+    };
+    let mut fleet = Fleet::grown(3);
+    halt(&mut fleet);
+    assert_eq!(force(&mut fleet, 3, &[1, 2, 3], Some(3)), Err(ForceRefusal::MajorityReachable(BrokerId(1))));
+    fleet.ask(1, create("later"));
+    fleet.stop(1);
+    assert_eq!(force(&mut fleet, 3, &[2, 3], Some(3)), Err(ForceRefusal::LongerHistory(BrokerId(2))));
+    assert_eq!(force(&mut fleet, 2, &[2, 3], Some(2)), Ok(1));
+    assert_eq!(agreed_topics(&mut fleet), ["later"]);
 }
 
 #[test]

@@ -56,7 +56,9 @@ fn log_dirs_report_replicas_and_unreachable_brokers_only_on_request() {
 
     let response = admin.request(4, &request.with_unknown_tagged_fields(asking()));
     assert_eq!(read_unreachable(&response.unknown_tagged_fields), Some(vec![BrokerId(3)]));
-    let report = |at: usize| ReplicaReport::read(&response.results[0].topics[0].partitions[at].unknown_tagged_fields);
+    let whole = |at: usize| ReplicaReport::read(&response.results[0].topics[0].partitions[at].unknown_tagged_fields);
+    assert_eq!(whole(0).unwrap().voters.unwrap().keys, [(BrokerId(1), crate::testing::DIRECTORY)]);
+    let report = |at: usize| whole(at).map(|report| ReplicaReport { voters: None, ..report });
     let (leader, in_sync) = (Some(BrokerId(1)), vec![BrokerId(1), BrokerId(2)]);
     assert_eq!(report(0), Some(ReplicaReport { epoch: 4, leader, max_lag: 9, in_sync, ..ReplicaReport::default() }));
     let (leader, faults) = (Some(BrokerId(2)), BTreeSet::from([DiskFault::Full, DiskFault::Failed]));
