@@ -126,12 +126,16 @@ fn one_switch_secures_a_broker_and_no_secret_is_left_in_clear() {
     assert!(join.contains(&format!("--secure {}", secured.path("brokers/localhost"))), "{join}");
     assert!(broker.stop().success());
     let forgetful = Broker::start(data.path(), &[]);
-    forgetful.logged("this broker checks no permissions");
-    let (_, metrics) = forgetful.http("GET", "/metrics", "");
+    forgetful.logged("authorizer.class.name=standard");
+    assert_eq!(forgetful.http("GET", "/metrics", "").0, 403, "the ACLs outlast the flag");
+    forgetful.kill();
+    let open = Broker::start(data.path(), &["authorizer.class.name=none"]);
+    open.logged("this broker checks no permissions");
+    let (_, metrics) = open.http("GET", "/metrics", "");
     for zero in ["millrace_peer_plain_connections 0", "millrace_connections_anonymous{listener=\"PLAINTEXT\"} 0"] {
         assert!(metrics.contains(zero), "{zero}");
     }
-    forgetful.kill();
+    open.kill();
     let read = |file: &PathBuf| String::from_utf8_lossy(&std::fs::read(file).expect("readable")).into_owned();
     texts.extend(files_in(data.path()).iter().map(read));
     assert!(texts.iter().filter(|text| text.contains("alice")).count() >= 2, "the journal and the audit log are read");

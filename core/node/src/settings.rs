@@ -77,8 +77,6 @@ pub struct Settings {
     pub offsets: OffsetsSettings,
     /// The longest timeout of a transaction (`transaction.max.timeout.ms`).
     pub transaction_max_timeout: Duration,
-    /// How long an idle transactional id is kept (`transactional.id.expiration.ms`).
-    pub transactional_id_expiration: Duration,
     /// Whether the broker has started without metadata, and so without the cluster's safety switches.
     pub began_empty: bool,
     /// Settings of SASL logins, for each listener.
@@ -223,7 +221,6 @@ impl Settings {
                 commit_timeout: millis(OFFSETS_COMMIT_TIMEOUT_MS),
             },
             transaction_max_timeout: millis(TRANSACTION_MAX_TIMEOUT_MS),
-            transactional_id_expiration: millis(TRANSACTIONAL_ID_EXPIRATION_MS),
             began_empty: false,
             logins: Logins::new(config),
             limits: Limits {

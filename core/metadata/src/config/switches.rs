@@ -81,6 +81,7 @@ pub(crate) const SWITCHES: &[Switch] = &[
     most(LOG_CLEANER_MIN_COMPACTION_LAG_MS, Safer::Higher),
     most(OFFSETS_RETENTION_MINUTES, Safer::Higher),
     most(PRODUCER_ID_EXPIRATION_MS, Safer::Higher),
+    most(TRANSACTIONAL_ID_EXPIRATION_MS, Safer::Higher),
     most(DEFAULT_MIN_INSYNC_REPLICAS, Safer::Higher),
     most(DEFAULT_ACK_POLICY, Safer::Value("isr")),
     most(LOG_FLUSH_INTERVAL_MESSAGES, Safer::Lower),
@@ -107,6 +108,7 @@ pub(crate) fn decide(kept: &Values, brokers: &[&Values], has_acls: bool) -> Valu
     let mut next = kept.clone();
     for switch in shared() {
         let votes: Vec<&str> = brokers.iter().filter_map(|registered| switch.vote(registered)).collect();
+        let default = switch.default();
         let value = match kept.get(switch.key.name) {
             _ if switch.first == First::WithAuthorizer && !next.contains_key(AUTHORIZER_CLASS_NAME.name) => None,
             Some(old) => {
@@ -117,7 +119,10 @@ pub(crate) fn decide(kept: &Values, brokers: &[&Values], has_acls: bool) -> Valu
             None => {
                 let on: Vec<&str> = votes.iter().copied().filter(|vote| !switch.is_off(vote)).collect();
                 let is_one_enough = switch.first != First::Majority && (switch.first != First::OneWithAcls || has_acls);
-                commonest(&on).filter(|(_, count)| is_one_enough || 2 * count > brokers.len()).map(|(value, _)| value)
+                let first = commonest(&on).filter(|(_, count)| is_one_enough || 2 * count > brokers.len());
+                // Most brokers rely on the default, which must then hold against the few that name another value.
+                let is_outvoted = !votes.is_empty() && 2 * votes.len() < brokers.len();
+                first.map(|(value, _)| value).or_else(|| default.as_deref().filter(|_| is_outvoted))
             }
         };
         match value.filter(|value| !switch.is_off(value)) {
@@ -173,12 +178,7 @@ impl Switch {
 
     /// Returns the value that applies on a broker that has `named` one, unless that is its own.
     pub(crate) fn in_place_of(&self, named: Option<&str>, kept: &str) -> Option<String> {
-        let default = || match self.first {
-            First::WithAuthorizer => None,
-            _ if self.key.name == LOG_RETENTION_MS.name => RETENTION_MS.key.default_text(),
-            _ => self.key.default_text(),
-        };
-        let Some(own) = named.map(str::to_owned).or_else(default) else { return Some(kept.to_owned()) };
+        let Some(own) = named.map(str::to_owned).or_else(|| self.default()) else { return Some(kept.to_owned()) };
         Some(self.safer_of(&own, kept)).filter(|safer| *safer != own)
     }
 
@@ -186,6 +186,15 @@ impl Switch {
     pub(crate) fn is_guard_in(&self, registered: &Values) -> bool {
         matches!(self.first, First::One | First::OneWithAcls)
             && self.vote(registered).is_some_and(|vote| !self.is_off(vote))
+    }
+
+    /// The value of a broker that names none. One without ACLs has no opinion on the keys that go with them.
+    fn default(&self) -> Option<String> {
+        match self.first {
+            First::WithAuthorizer => None,
+            _ if self.key.name == LOG_RETENTION_MS.name => RETENTION_MS.key.default_text(),
+            _ => self.key.default_text(),
+        }
     }
 
     fn is_off(&self, value: &str) -> bool {

@@ -96,10 +96,9 @@ fn resources(acls: &Acls, filter: &AclFilter) -> Vec<DescribeAclsResource> {
 fn create(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: CreateAclsRequest = wire::decode(body, cx.version)?;
     let admitted = admit(cx, Operation::Alter, request.creations.len());
-    let acls = request
-        .creations
-        .iter()
-        .map(|creation| admitted.clone().and_then(|()| read_acl(creation)).and_then(check_denial));
+    let image = cx.image();
+    let checked = |creation| check_denial(image.security().acls(), read_acl(creation)?);
+    let acls = request.creations.iter().map(|creation| admitted.clone().and_then(|()| checked(creation)));
     let changes = |acl: &Acl| vec![format!("created the ACL {}", in_words(acl))];
     security_call::alter(cx, acls, SecurityCommand::CreateAcls, changes, |outcomes| {
         let result = |(code, message)| AclCreationResult::default().with_error_code(code).with_error_message(message);
@@ -159,9 +158,10 @@ fn read_acl(creation: &AclCreation) -> Outcome<Acl> {
     })
 }
 
-/// Refuses a DENY that would deny nothing. Copies and restores keep such ACLs, since they close their resources.
-fn check_denial(acl: Acl) -> Outcome<Acl> {
-    if acl.permission == Permission::Deny && acl.host.trim() != WILDCARD && ip_address(&acl.host).is_none() {
+/// Refuses a new DENY that would deny nothing. Copies and restores keep such ACLs, since they close their resources.
+fn check_denial(known: &Acls, acl: Acl) -> Outcome<Acl> {
+    let matches_nobody = acl.host.trim() != WILDCARD && ip_address(&acl.host).is_none();
+    if acl.permission == Permission::Deny && matches_nobody && !known.contains(&acl) {
         return Err(invalid(
             "The host of a DENY must be * or one IP address: a host name or a range matches no client",
         ));

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::Outcome;
@@ -10,6 +11,7 @@ use millrace_coordinator::transaction::{
     MarkerToSend, ProducerIdSource, TransactionConfig, TransactionRequest, TransactionResponse, TransactionShard,
 };
 use millrace_metadata::TRANSACTION_STATE;
+use millrace_metadata::config::TRANSACTIONAL_ID_EXPIRATION_MS;
 use millrace_protocol::Record;
 use millrace_types::field::{BigEndian, Reader};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, ProducerId};
@@ -36,7 +38,9 @@ impl Shard for TransactionShard {
     fn create(front: &Arc<FrontState>, epoch: LeaderEpoch, _seed: u64) -> Self {
         let config = TransactionConfig {
             max_timeout: front.settings.transaction_max_timeout,
-            id_expiration: front.settings.transactional_id_expiration,
+            id_expiration: Duration::from_millis(
+                front.directory.image().layers().get(TRANSACTIONAL_ID_EXPIRATION_MS).unsigned_abs(),
+            ),
             ..TransactionConfig::default()
         };
         Self::new(config, epoch, Arc::clone(front) as _)

@@ -17,7 +17,7 @@ const PAGE: &str = include_str!("../../../../../docs/operating/safety_switches.m
 const ACLS: &str = "authorizer.class.name=standard";
 
 /// Each key with a safe value and a less safe one.
-const VALUES: [[&str; 3]; 23] = [
+const VALUES: [[&str; 3]; 24] = [
     ["authorizer.class.name", "standard", "none"],
     ["allow.everyone.if.no.acl.found", "false", "true"],
     ["super.users", "User:admin", "User:ANONYMOUS;User:admin"],
@@ -30,6 +30,7 @@ const VALUES: [[&str; 3]; 23] = [
     ["log.cleaner.min.compaction.lag.ms", "60000", "5"],
     ["offsets.retention.minutes", "99000", "5"],
     ["producer.id.expiration.ms", "900000000", "5"],
+    ["transactional.id.expiration.ms", "900000000", "5"],
     ["min.insync.replicas", "2", "1"],
     ["ack.policy", "isr", "quorum"],
     ["log.flush.interval.messages", "1", "1000"],
@@ -107,6 +108,14 @@ fn one_broker_with_another_file_changes_no_switch() {
         assert_eq!(applied(&mut cluster, 1, &other_file), other, "{key} before the finalization");
         assert!(cluster.image.membership().switches.is_empty(), "0.1.3 cannot read {key}");
     }
+}
+
+#[test]
+fn the_default_of_most_brokers_holds_against_one_file() {
+    let mut cluster = finalized(3, "");
+    let retention = |image: Image| image.defaults().topic.retention_ms;
+    assert_eq!(retention(start(&mut cluster, 3, "log.retention.ms=1000")), 604_800_000);
+    assert_eq!(retention(start(&mut cluster, 2, "log.retention.ms=1000")), 1_000);
 }
 
 #[test]
