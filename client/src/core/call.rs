@@ -146,7 +146,7 @@ impl Calls {
             // Prefer the broker's error code as the cause: it is more useful than a connection error.
             let has_code = call.last_error.as_ref().is_some_and(|error| error.code().is_some());
             let problem = if has_code { None } else { cluster.problem() };
-            let error = match problem.or(call.last_error) {
+            let error = match problem.or_else(|| cluster.coordinator_refusal(&call.target)).or(call.last_error) {
                 Some(error @ (ClientError::NoBroker { .. } | ClientError::NotKafka { .. })) => error,
                 cause => ClientError::timeout(name, cause),
             };

@@ -51,6 +51,12 @@ impl Coordinators {
         self.groups.get(group)?.broker
     }
 
+    /// The broker's error in the last FindCoordinator response for `group`, while no coordinator is known.
+    pub(super) fn refusal(&self, group: &CoordinatorKey) -> Option<ClientError> {
+        let group = self.groups.get(group).filter(|group| group.broker.is_none())?;
+        group.refusal.clone().filter(|error| error.code().is_some())
+    }
+
     pub(super) fn failures(&self, group: &CoordinatorKey) -> u32 {
         self.groups.get(group).map_or(0, |group| group.failures)
     }

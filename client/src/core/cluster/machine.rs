@@ -175,6 +175,17 @@ impl Cluster {
         self.close(now, *id, &ClientError::Disconnected { address: Arc::clone(&connection.address) });
     }
 
+    /// The reason that a broker gave for not naming the coordinator that is `target`.
+    pub(crate) fn coordinator_refusal(&self, target: &Target) -> Option<ClientError> {
+        match target {
+            Target::Coordinator(group) => self.coordinators.refusal(&CoordinatorKey::Group(Arc::clone(group))),
+            Target::TransactionCoordinator(id) => {
+                self.coordinators.refusal(&CoordinatorKey::Transaction(Arc::clone(id)))
+            }
+            _ => None,
+        }
+    }
+
     /// The coordinator of `group`, if known.
     pub(crate) fn coordinator(&self, group: &str) -> Option<i32> {
         self.coordinators.known(&CoordinatorKey::Group(Arc::from(group)))
