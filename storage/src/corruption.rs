@@ -40,8 +40,8 @@ impl fmt::Display for Corruption {
 
 /// The way past corrupt records, for the operator.
 pub const CORRUPTION_ADVICE: &str = "Other replicas repair them. If none has a good copy, give up only those records \
-    by setting unclean.recovery.strategy=after:0 on the topic for a while. For an only replica, you can also stop the broker \
-    and run `millrace repair DIR` on its data directory.";
+    by setting unclean.recovery.strategy=after:0 on the topic for a while; _schemas refuses that. For an only replica, \
+    you can also stop the broker and run `millrace repair DIR` on its data directory.";
 
 /// Names the corrupt `offsets` of a partition, in a sentence without its full stop.
 #[must_use]

@@ -69,7 +69,7 @@ fn a_corrupt_offset_is_repaired_before_its_group_gets_it() {
 }
 
 #[test]
-fn a_single_broker_names_the_state_that_it_cannot_load() {
+fn a_single_broker_names_the_state_that_it_cannot_load_and_the_way_on() {
     let directory = tempdir().expect("a directory");
     let broker = Broker::start(directory.path(), SETTINGS);
     let shell = Shell(broker.address.to_string());
@@ -94,6 +94,20 @@ fn a_single_broker_names_the_state_that_it_cannot_load() {
             ["__consumer_offsets", "s", "_schemas"].iter().all(|topic| names(&health.to_string(), &of(topic)));
         (names_all && health["status"] == "unavailable").then_some(())
     });
+    let shell = Shell(broker.address.to_string());
+    for (line, topic) in [("kv get s b --timeout 1", "s"), ("group describe billing --timeout 1", "__consumer_offsets")]
+    {
+        until(line, || {
+            let output = shell.command(line).stderr(std::process::Stdio::piped()).output().expect("it runs");
+            names(&String::from_utf8_lossy(&output.stderr), &of(topic)).then_some(())
+        });
+    }
     let (_, schema) = broker.http("GET", "/registry/subjects/a/versions/1", "");
     assert!(names(&schema, &of("_schemas")), "{schema}");
+    assert!(broker.stop().success());
+    assert_eq!(crate::repair::offline("repair", directory.path(), &["--accept-loss"]).0, 0);
+    let broker = Broker::start(directory.path(), SETTINGS);
+    let shell = Shell(broker.address.to_string());
+    assert_eq!(until("the coordinator", || committed(&broker)), -1);
+    assert_eq!([shell.run("kv get s b", 0).trim(), shell.run("schema get b", 0).trim()], ["second-value", r#""int""#]);
 }

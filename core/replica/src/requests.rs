@@ -194,7 +194,8 @@ impl Requests {
         let deadline = if state.is_alone() { deadline.max(now.instant.after(FLUSH_TIMEOUT)) } else { deadline };
         let before = if before == TO_HIGH_WATERMARK { state.raft.latest().unwrap_or(before) } else { before };
         let is_valid = before <= state.high_watermark() && before > 0;
-        if is_valid && self.below_locks(before, now, state) < before {
+        // The deletion may be the operator's way past corrupt records.
+        if is_valid && !state.view.log.is_corrupt() && self.below_locks(before, now, state) < before {
             refuse(out, from, ErrorCode::PolicyViolation);
         } else if let Some(committed) = deletions::first_part(before, state) {
             let unlocked = self.below_locks(committed, now, state);

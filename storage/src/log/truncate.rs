@@ -12,7 +12,7 @@ use crate::disk::DiskError;
 use crate::error::LogError;
 use crate::failure::Activity;
 use crate::producer_state::{ProducerState, list_snapshots, rebuild};
-use crate::recovery::{flush_truncated, sync_removed, zero_from};
+use crate::recovery::{Producers, flush_truncated, sync_removed, zero_from};
 use crate::recovery::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
 use crate::segment_lock::SegmentLock;
@@ -366,13 +366,19 @@ impl TruncationJob {
         if !segment.is_created() {
             return Ok(());
         }
-        let mut walk = segment.walk()?;
+        let (mut walk, mut producers) = (segment.walk()?, Producers::default());
         while let Some(walked) = walk.next()?.filter(|walked| walked.header.base_offset < to) {
-            content.add(&walked.header);
+            // The producer state is rebuilt from these headers. The recovery that follows a failure doubts the same ones.
+            let header = &walked.header;
+            let is_doubted = !producers.expects(header) || header.is_control();
+            if is_doubted && !header.is_checksum_valid(&[&header.to_bytes()[..], walk.payload(&walked)?].concat()) {
+                break;
+            }
+            content.add(header);
         }
         drop(walk);
         if content.next() != to {
-            // The batch headers do not lead to offset `to`, so the file position at which to truncate is unknown.
+            // The batch headers do not lead to offset `to`, or one of them is corrupt.
             let why = std::io::Error::other("the records in front of a truncation are corrupt");
             return Err(DiskError::io(segment.path(), "truncate", why));
         }

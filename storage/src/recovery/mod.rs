@@ -22,7 +22,7 @@ pub(crate) use epochs::Epochs;
 pub(crate) use files::{Files, remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 pub(crate) use open::{Checksums, Opened, open};
 pub(crate) use salvage::{is_in_log, salvage};
-pub(crate) use scan::{InvalidBytes, ScanParameters, intact_batch, scan};
+pub(crate) use scan::{InvalidBytes, Producers, ScanParameters, intact_batch, scan};
 pub(crate) use truncate::{flush_truncated, sync_removed, zero_from};
 
 /// The inputs of a log's recovery other than its files: the log's state from the write-ahead log, and whether unflushed

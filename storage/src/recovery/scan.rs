@@ -198,7 +198,7 @@ fn is_last(rest: &[u8], header: &BatchHeader, scan: &Scan, expected: &ScanParame
 
 /// The epoch, the attributes and the last sequence of the latest batch of some producers.
 #[derive(Default)]
-struct Producers(BTreeMap<ProducerId, (i16, i16, i32)>);
+pub(crate) struct Producers(BTreeMap<ProducerId, (i16, i16, i32)>);
 
 impl Producers {
     const MAX: usize = 10_000;
@@ -206,7 +206,7 @@ impl Producers {
     /// Whether the producer's fields in `header` follow from its previous batch, and so cannot be corrupt. The state of
     /// producers is rebuilt from them, and a wrong one would let a retry be appended twice.
     #[mutation(TrustFlushedProducer => true)]
-    fn expects(&mut self, header: &BatchHeader) -> bool {
+    pub(crate) fn expects(&mut self, header: &BatchHeader) -> bool {
         let BatchHeader { producer_id, producer_epoch, base_sequence, attributes, .. } = *header;
         if !header.has_producer() {
             return (producer_id, producer_epoch, base_sequence) == (-1, -1, -1) && !header.is_transactional();

@@ -103,10 +103,11 @@ impl LogView {
     /// Reports a failed read at `from`, if it may be due to corruption.
     fn reported(&self, from: Offset, error: ReadError) -> ReadError {
         use DiskError::{Io, NotFound, OutOfRange};
-        if matches!(
-            error,
-            ReadError::Quarantined { .. } | ReadError::Storage(NotFound { .. } | OutOfRange { .. } | Io { .. })
-        ) {
+        let is_suspect = match &error {
+            ReadError::Storage(cause @ (NotFound { .. } | OutOfRange { .. } | Io { .. })) => !cause.is_shortage(),
+            other => matches!(other, ReadError::Quarantined { .. }),
+        };
+        if is_suspect {
             self.corrupt_at(from);
         }
         error

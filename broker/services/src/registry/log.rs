@@ -155,10 +155,13 @@ impl Log {
     /// Converts the failure of a read.
     fn unread(&self, failure: Failure) -> Refusal {
         let own = self.broker.node.directory.partition(&TopicPartition::new(self.topic, 0));
-        match (failure.code(), own.and_then(|view| view.log.corrupt_offsets())) {
+        match (failure.code(), own.as_ref().and_then(|view| view.log.corrupt_offsets())) {
             (ErrorCode::PolicyViolation | ErrorCode::UnsupportedVersion, _) => Refusal::of(Code::Log, failure.reason()),
             (ErrorCode::KafkaStorageError, Some(offsets)) => {
-                Refusal::unavailable(format!("{}. {CORRUPTION_ADVICE}", name_corruption(SCHEMAS, 0, &offsets)))
+                let named = name_corruption(SCHEMAS, 0, &offsets);
+                let mut refusal = Refusal::unavailable(format!("{named}. {CORRUPTION_ADVICE}"));
+                refusal.lasts = own.is_some_and(|view| view.leader_epoch().is_some() && view.in_sync() <= 1);
+                refusal
             }
             _ => Refusal::unavailable(failure.reason()),
         }

@@ -20,6 +20,9 @@ pub struct Refusal {
     /// Its first three digits are the HTTP status.
     error_code: u32,
     message: String,
+    /// Whether only an operator can end it, so that a retry would just delay the answer.
+    #[serde(skip)]
+    pub(super) lasts: bool,
 }
 
 impl Refusal {
@@ -30,12 +33,12 @@ impl Refusal {
             StatusCode::FORBIDDEN => 40301,
             other => other.0.into(),
         };
-        Self { error_code, message: message.into() }
+        Self { error_code, message: message.into(), lasts: false }
     }
 
     /// The refusal with one of Confluent's codes.
     pub fn of(code: Code, message: impl Into<String>) -> Self {
-        Self { error_code: code as u32, message: message.into() }
+        Self { error_code: code as u32, message: message.into(), lasts: false }
     }
 
     /// The class of the error.
@@ -45,11 +48,11 @@ impl Refusal {
     }
 
     pub(super) fn unavailable(cause: impl fmt::Display) -> Self {
-        Self { error_code: UNAVAILABLE, message: format!("The topic _schemas is not available: {cause}") }
+        Self { error_code: UNAVAILABLE, message: format!("The topic _schemas is not available: {cause}"), lasts: false }
     }
 
     pub(super) fn uncertain(cause: impl fmt::Display) -> Self {
-        Self { error_code: UNCERTAIN, message: format!("The change may or may not take effect: {cause}") }
+        Self { error_code: UNCERTAIN, message: format!("The change may or may not take effect: {cause}"), lasts: false }
     }
 
     /// Converts the failure of a change on its way to the leader.
@@ -94,6 +97,6 @@ impl fmt::Display for Refusal {
 
 impl Cause for Refusal {
     fn may_pass(&self) -> bool {
-        self.is_unavailable() || self.is_uncertain()
+        (self.is_unavailable() && !self.lasts) || self.is_uncertain()
     }
 }

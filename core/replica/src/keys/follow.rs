@@ -38,6 +38,8 @@ pub(crate) struct Source<'a> {
     pub(crate) stable: Offset,
     /// The epoch, if the replica is its leader. A mirror's leases begin at its promotion, so it has none until then.
     pub(crate) led: Option<LeaderEpoch>,
+    /// Whether the topic takes writes, as a mirror does not.
+    pub(crate) is_writable: bool,
     /// The offset at which the log was last restored from another cluster, or 0.
     pub(crate) restored_at: Offset,
 }
@@ -75,7 +77,7 @@ pub(crate) struct Keys {
     overfull_at: (Offset, Instant),
     led: Option<LeaderEpoch>,
     has_deleted: bool,
-    /// The keys that this leader has removed without a tombstone, as a full disk does (rule C9). They come from the
+    /// The keys that were removed without a tombstone, as a full disk does (rule C9). They come from the
     /// index, and get their tombstones as soon as the log takes new keys.
     unannounced: BTreeSet<Box<[u8]>>,
 }
@@ -110,7 +112,8 @@ impl Keys {
         let begins_again = needs_other_index || is_stale || self.may_fit_again(source, now);
         let freeing = if begins_again { self.begin_again(None) } else { None };
         if start > self.start {
-            let is_watched = source.led.is_some() && config.keeps_values;
+            // An index that is behind may not have met the tombstones yet. Any replica may be the next leader.
+            let is_watched = source.is_writable && config.keeps_values && self.next >= start;
             self.index.forget_below(start, |key| self.unannounced.extend(is_watched.then_some(key)));
             (self.start, self.next, self.has_deleted) = (start, self.next.max(start), true);
             // The keys or the corruption may have gone with the records.
@@ -303,9 +306,13 @@ impl Keys {
         self.unannounced.first().filter(|_| self.is_readable()).map(|key| &**key)
     }
 
-    /// The lowest offset among the last records of held locks, if the index has reached `end`.
+    /// The lowest offset among the last records of held locks, if the index has reached `end`. Behind a corrupt batch
+    /// any lock may be held.
     #[mutation(RemoveHeldLocks => None)]
     pub(crate) fn first_held(&self, end: Offset, now: Instant) -> Option<Offset> {
+        if self.is_unreadable() {
+            return Some(self.start);
+        }
         let held = self.index.leases.held(now).map(|key| self.index.version(key).offset);
         held.min().filter(|_| self.problem.is_none() && !self.is_behind(end))
     }

@@ -105,6 +105,7 @@ impl Requests {
             removed: (compacted.purged, compacted.removals),
             stable: if may_load { state.view.log.last_stable_offset().min(state.view.readable_end()) } else { 0 },
             led: (state.is_elected() && state.takes_writes()).then(|| state.raft.epoch()),
+            is_writable: state.takes_writes(),
             restored_at: restored_at(state),
         };
         out.extend(keys.follow(&source, now.instant).map(ReplicaEffect::DetachedJob));

@@ -214,7 +214,8 @@ fn a_consumer_does_not_skip_a_batch_whose_record_count_is_corrupt() {
     let mut rig = Rig::new(1);
     rig.segment("a=1|b=1");
     rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), HEADER_LEN as u64 - 1, 0).unwrap();
-    assert_eq!(rig.log.view().read_records(0, 2, 1000, true).unwrap().first, 0);
+    assert_eq!(rig.log.view().read_for_consumer(0, 2, 1000, true, false).unwrap().0.first, 0);
+    assert!(rig.log.view().read_records(0, 2, 1000, true).is_err(), "the broker's own readers trust no page");
 }
 
 #[test]

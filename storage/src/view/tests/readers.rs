@@ -100,6 +100,16 @@ fn every_reader_refuses_and_reports_every_damage() {
 }
 
 #[test]
+fn a_truncation_rebuilds_no_producer_from_a_corrupt_header() {
+    let disk = SimDisk::new(3, FaultPlan::default());
+    let (mut log, position) = reopened(&disk);
+    log.view().set_high_watermark(0);
+    flip(&disk, position + 50, 0);
+    assert!(log.truncate_to(HIT + 2).and_then(|truncation| log.apply_truncation(truncation)).is_err());
+    assert!(log.is_poisoned());
+}
+
+#[test]
 fn an_earlier_batch_cannot_take_the_place_of_another() {
     let disk = SimDisk::new(3, FaultPlan::default());
     let (log, _) = reopened(&disk);

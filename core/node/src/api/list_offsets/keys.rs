@@ -5,6 +5,7 @@ use kafka_protocol::messages::list_offsets_response::{ListOffsetsPartitionRespon
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use millrace_protocol::conditional::{Query, Refusal, TAG};
 use millrace_replica::{PartitionAnswer, PartitionOp};
+use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
@@ -44,6 +45,14 @@ fn ask(cx: &mut Context<'_>, request: &ListOffsetsRequest, query: &[u8]) -> Resu
 }
 
 impl PendingRead {
+    /// Names the corrupt records of the partition, if it has any.
+    fn corruption(&self, cx: &Context<'_>) -> Option<String> {
+        let (image, asked) = (cx.image(), self.0.topics.first()?);
+        let (topic, partition) = (image.topic(&asked.name)?, asked.partitions.first()?.partition_index);
+        let offsets = lookup::hosted(cx.directory, topic, partition).ok()?.log.corrupt_offsets()?;
+        Some(format!("{}. {CORRUPTION_ADVICE}", name_corruption(&topic.name, partition, &offsets)))
+    }
+
     fn reply(&mut self, cx: &mut Context<'_>, answer: PartitionAnswer) -> Result<Frame, WireError> {
         let (error, field) = match answer {
             PartitionAnswer::Page(page) => (ErrorCode::None, page),
@@ -51,6 +60,8 @@ impl PendingRead {
             PartitionAnswer::Failed(error) => (error, Bytes::new()),
             _ => (ErrorCode::UnknownServerError, Bytes::new()),
         };
+        let corruption = (error == ErrorCode::KafkaStorageError).then(|| self.corruption(cx)).flatten();
+        let field = corruption.map_or(field, Bytes::from);
         cx.connection.throttle.count_read(&cx.shared.quotas, cx.now.instant, field.len());
         self.0.topics.iter_mut().flat_map(|topic| &mut topic.partitions).for_each(|one| one.error_code = error.code());
         self.0.unknown_tagged_fields.insert(TAG, field);

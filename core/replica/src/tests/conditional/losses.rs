@@ -14,6 +14,12 @@ pub(super) fn keys_get_tombstones_before_their_records_are_deleted() {
         assert_eq!((store.list(), store.end()), ("b=2@3".to_owned(), 6), "a watch sees the end of a and c");
         assert_eq!(store.cluster.view(store.at).log.log_start(), 3);
     }
+    let mut store = KvStore::new(3);
+    store.write("a=1", "at 0");
+    store.cluster.isolate(store.at, false);
+    store.cluster.call(store.at, PartitionOp::DeleteRecords { before: 1, deadline: Instant::NEVER });
+    store.cluster.run(100);
+    assert_eq!((store.cluster.view(store.at).log.log_start(), store.end()), (0, 2), "the tombstone is not committed");
 }
 
 #[test]
