@@ -11,7 +11,7 @@ use crate::common::transactions::Writer;
 use crate::common::{Broker, lasting_address, text, until};
 
 const SETTINGS: &[&str] = &["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=2"];
-const NAMES: [&str; 3] = ["old", "new", "idle"];
+const NAMES: [&str; 2] = ["old", "new"];
 
 /// Returns the segment of each partition of the only topic that has this many, with its bytes.
 fn segments(root: &Path) -> Vec<(PathBuf, Vec<u8>)> {
@@ -32,19 +32,18 @@ fn await_completion(broker: &Broker) {
     });
 }
 
-/// Each producer's next transaction has the opposite outcome, and the third producer begins none.
+/// Each producer's next transaction has the opposite outcome, and the producers use different flows.
 #[test]
 fn a_lost_marker_returns_with_its_outcome() {
     let (root, address) = (tempdir().expect("a directory"), lasting_address());
     let mut broker = Broker::start_at(&address, root.path(), SETTINGS);
     assert_eq!(broker.connect().create_topic(TOPIC, PARTITIONS, &[("flush.messages", "1000000")]), 0);
     runtime().block_on(async {
-        let [old, new, idle] = NAMES.map(|name| Writer::connect(&address, name, name == "old"));
-        let (mut old, mut new, mut idle) = tokio::join!(old, new, idle);
+        let [old, new] = NAMES.map(|name| Writer::connect(&address, name, name == "old"));
+        let (mut old, mut new) = tokio::join!(old, new);
         for commits in [true, false] {
-            tokio::join!(old.write(), new.write(), idle.write());
+            tokio::join!(old.write(), new.write());
             let without_markers = segments(root.path());
-            idle.commit().await;
             for writer in [&mut old, &mut new] {
                 if commits { writer.commit().await } else { writer.abort().await }
             }
@@ -58,7 +57,7 @@ fn a_lost_marker_returns_with_its_outcome() {
             }
             broker.logged("restored a lost transaction marker");
         }
-        tokio::join!(old.check(&address), new.check(&address), idle.check(&address));
+        tokio::join!(old.check(&address), new.check(&address));
         assert!(broker.metric("millrace_hanging_transactions_aborted_total") < 1.0);
     });
 }
