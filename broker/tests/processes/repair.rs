@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
 use crate::common::shell::Shell;
-use crate::common::{Broker, command, commit, program};
+use crate::common::{Broker, command, commit, program, until};
 
 /// Runs `millrace check` or `millrace repair`, and returns the exit code and the JSON.
 pub(crate) fn offline(word: &str, directory: &Path, flags: &[&str]) -> (i32, Value) {
@@ -118,6 +118,26 @@ fn corrupt_records_are_named_and_given_up_and_their_segment_is_kept() {
     assert_eq!(offline("repair", root.path(), &["--accept-loss"]).0, 3, "the broker has the lock");
     assert_eq!(broker.connect().fetch_all("orders", 0), [0, 2].map(|offset| (offset, value(offset))));
     assert_eq!(broker.connect().produce("orders", 0, &["new"]), Ok(3));
+}
+
+#[test]
+fn the_id_of_a_lost_schema_is_not_given_again() {
+    let (root, settings) = (tempdir().expect("a directory"), ["schema.registry.enable=true"]);
+    let register = |broker: &Broker, name: &str| {
+        let schema = json!({"type": "record", "name": name, "doc": "x".repeat(200), "fields": []});
+        let (path, body) =
+            (format!("/registry/subjects/{name}/versions"), json!({"schema": schema.to_string()}).to_string());
+        until("an id", || broker.json("POST", &path, &body).1["id"].as_i64())
+    };
+    let broker = Broker::start(root.path(), &settings);
+    let lost = ["kept", "lost"].map(|name| register(&broker, name))[1];
+    assert!(broker.stop().success());
+    change(&only(&root.path().join("topics"), "log"), |bytes| {
+        let at = position(bytes, "lost");
+        bytes[at..at + 4].fill(0);
+    });
+    assert_eq!(repair(root.path())["losses"][0]["topic"], "_schemas");
+    assert!(register(&Broker::start(root.path(), &settings), "new") > lost);
 }
 
 #[test]

@@ -52,7 +52,14 @@ impl SetAside {
 
     /// Durably reports that the records are lost. A file of the same name may have them, and stays.
     pub(crate) fn note(&self, disk: &dyn Disk) -> Result<(), DiskError> {
-        if Self::list(disk)?.contains(self) { Ok(()) } else { self.write(disk, &[]) }
+        if Self::list(disk)?.contains(self) {
+            return Ok(());
+        }
+        let dir = Path::new(SET_ASIDE_DIR);
+        disk.create_dir(dir)?;
+        // The name is that of an original's copy, so that it may take from the reserve.
+        write_durably(disk, &dir.join("copy.tmp"), &dir.join(self.file_name()), &[])?;
+        sync_names(disk)
     }
 
     /// Lists the files of a data directory.

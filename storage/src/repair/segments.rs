@@ -31,8 +31,9 @@ const MAX_CORRECTED_BATCH: usize = 4 << 20;
 pub struct LogRepair {
     /// The offsets whose records are given up.
     pub lost: Vec<SetAside>,
-    /// The first offset of each transaction whose marker may be among the lost records. It is aborted, as far as the
-    /// lost offsets have room for the markers.
+    /// The transactions whose markers may be among the lost records, each from its first offset to its new abort marker.
+    pub aborted: Vec<Range<Offset>>,
+    /// The first offset of each such transaction for whose marker the lost offsets have no room.
     pub undecided: Vec<Offset>,
     tp: TopicPartition,
     /// The new segments by their base offsets.
@@ -80,7 +81,7 @@ impl LogRepair {
         let first = bases.iter().copied().rfind(|base| *base <= start).unwrap_or(start);
         bases.retain(|base| *base > start);
         bases.insert(0, first);
-        let repair = Self { lost: Vec::new(), undecided: Vec::new(), tp, segments: Vec::new() };
+        let repair = Self { lost: Vec::new(), aborted: Vec::new(), undecided: Vec::new(), tp, segments: Vec::new() };
         let mut planner = Planner { known, now, epoch: 0, open: BTreeMap::new(), repair };
         for (at, base) in bases.iter().enumerate().filter(|(_, base)| Some(**base) < known.flushed) {
             planner.segment(*base..bases.get(at + 1).copied().unwrap_or(Offset::MAX), &read(disk, tp, *base)?);
@@ -109,7 +110,7 @@ impl LogRepair {
         let is_outdated = |(offset, kind): &(Offset, FileKind)| match kind {
             FileKind::Log => false,
             FileKind::Index if self.segments.iter().any(|(base, _)| base == offset) => true,
-            FileKind::Index | FileKind::Snapshot => !self.undecided.is_empty() && offset > first,
+            FileKind::Index | FileKind::Snapshot => !self.aborted.is_empty() && offset > first,
         };
         for (offset, kind) in files(disk, self.tp)?.into_iter().filter(is_outdated) {
             disk.remove_if_there(&dir.join(file_name(offset, kind)))?;
@@ -199,7 +200,8 @@ impl Planner<'_> {
         let named = BatchHeader::parse(bytes).ok().map(|header| header.producer_id);
         let mut open: Vec<(Producer, Offset)> = std::mem::take(&mut self.open).into_values().collect();
         open.sort_by_key(|(producer, _)| Some(producer.id) != named);
-        self.repair.undecided.extend(open.iter().map(|(_, first)| *first));
+        self.repair.aborted.extend(offsets.clone().zip(&open).map(|(marker, (_, first))| *first..marker));
+        self.repair.undecided.extend(open.iter().skip(offsets.clone().count()).map(|(_, first)| *first));
         let abort = |(base_offset, (producer, _)): (Offset, (Producer, Offset))| {
             let (outcome, flow) = (TransactionOutcome::Abort, TransactionFlow::V1);
             let marker = Marker { producer, outcome, flow, coordinator_epoch: -1, decided_at: None };

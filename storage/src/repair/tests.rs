@@ -166,7 +166,7 @@ fn a_transaction_whose_marker_is_lost_does_not_commit_with_the_next_one() {
         }
     });
     overwrite(&disk, &segment(0), batches(&disk)[0].1.len() as u64, &[0; 70]);
-    assert_eq!(LogRepair::plan(&disk, TP, &known(), 1_000).unwrap().undecided, [0]);
+    assert_eq!(LogRepair::plan(&disk, TP, &known(), 1_000).unwrap().aborted.pop(), Some(0..1));
     assert_eq!(repair(&disk, &known()), [1]);
     let marker = MarkerRecord::parse(&batches(&disk)[1].1[HEADER_LEN..]);
     assert_eq!(marker.map(|marker| marker.outcome), Some(TransactionOutcome::Abort));

@@ -5,14 +5,14 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use millrace_metadata::Image;
+use millrace_metadata::{CONSUMER_OFFSETS, Image, SCHEMAS, TRANSACTION_STATE};
 use millrace_replica::log_config;
 use millrace_server::clock::Clock;
-use millrace_storage::wal::Record;
+use millrace_storage::wal::{CompactionState, HardState, Record, Wal};
 use millrace_storage::{DataDir, Disk, LogConfig, LogRepair, OverlayDisk, RecoveryInput, SET_ASIDE_DIR, SetAside};
+use millrace_storage::{DiskError, repair_set_aside, sync_removals};
 use millrace_storage::{Severity, check_log, list_logs, partition_dir, recover_log, remove_partition_dir};
-use millrace_storage::{repair_set_aside, sync_removals};
-use millrace_types::{Offset, TopicPartition};
+use millrace_types::{Offset, SKIPPED_EPOCHS, TopicPartition};
 
 use super::Failure;
 use super::journals::Opened;
@@ -46,14 +46,18 @@ pub(super) fn check(
             report.repair(&dir, "forgets and removes the partition");
             deleted.push(tp);
         } else if logs.contains(&tp) || (opened.image.lists(tp) && state.is_some_and(|it| it.witness_end.is_none())) {
-            let log = Checked::of(data_dir, opened, tp);
-            let (is_recovered, recovered) = log.check(is_real, report)?;
-            has_recovered_all &= is_recovered;
-            let (written, is_lost) = recovered.unwrap_or_default();
-            records.extend(written);
+            let (log, mut recovering) =
+                (Checked::of(data_dir, &opened.image, tp, state, opened.is_clean), state.map(|state| state.recovering));
+            let is_repaired = log.check(is_real.then_some(&mut opened.wal), report)?;
+            has_recovered_all &= is_repaired;
+            if is_real && is_repaired {
+                let (recovered, is_lost) = recover_log(disk, tp, &log.config, &log.known, Clock::start().now())?;
+                records.extend(recovered);
+                recovering = recovering.map(|was| was || is_lost);
+            }
             // This record tells the next start that a loss of the page cache has been dealt with.
-            let is_settled = state.filter(|_| is_recovered || log.known.clean);
-            records.extend(is_settled.map(|state| Record::Recovering { tp, recovering: state.recovering || is_lost }));
+            let recovering = recovering.filter(|_| is_repaired || log.known.clean);
+            records.extend(recovering.map(|recovering| Record::Recovering { tp, recovering }));
         }
     }
     if is_real {
@@ -66,13 +70,15 @@ pub(super) fn check(
     Ok(has_recovered_all)
 }
 
-/// The records for the write-ahead log after a recovery, and whether the log may lack acknowledged ones.
-type Recovered = (Vec<Record>, bool);
-
 impl<'a> Checked<'a> {
-    fn of(data_dir: &'a DataDir, opened: &'a Opened, partition: TopicPartition) -> Self {
-        let (image, state, me) = (&opened.image, opened.wal.partition(partition), data_dir.identity().directory_id);
-        let topic = image.topic_by_id(partition.topic);
+    fn of(
+        data_dir: &'a DataDir,
+        image: &'a Image,
+        partition: TopicPartition,
+        state: Option<&HardState>,
+        is_clean: bool,
+    ) -> Self {
+        let (topic, me) = (image.topic_by_id(partition.topic), data_dir.identity().directory_id);
         let is_me = |broker| image.broker(broker).is_some_and(|broker| broker.directory == me);
         let assignment = topic.and_then(|topic| topic.assignment(partition.partition));
         let mut voters = state.iter().flat_map(|state| &state.configuration).flat_map(|known| &known.voters);
@@ -81,14 +87,14 @@ impl<'a> Checked<'a> {
         // A partition without an entry in the write-ahead log has no acknowledged records to lose. So treat the partition
         // as cleanly stopped, as broker startup does.
         let unknown = RecoveryInput { clean: true, ..RecoveryInput::default() };
-        let known = state.map_or(unknown, |state| RecoveryInput::from_state(state, opened.is_clean));
+        let known = state.map_or(unknown, |state| RecoveryInput::from_state(state, is_clean));
         let config = topic.map(|topic| log_config(&topic.settings, image)).unwrap_or_default();
         // A restore fills a log before it has a state, and begins again after an interruption.
         Self { disk: data_dir.disk(), image, partition, config, known, is_sole: is_sole && state.is_some() }
     }
 
-    /// Returns whether a repair recovers the log, and the result if it has done so.
-    fn check(&self, is_real: bool, report: &mut Report) -> Result<(bool, Option<Recovered>), Failure> {
+    /// Checks the log, and repairs its files if there is a `wal` to write to. Returns whether a repair can recover it.
+    fn check(&self, wal: Option<&mut Wal>, report: &mut Report) -> Result<bool, Failure> {
         let (dir, now, first) = (partition_dir(self.partition), Clock::start().now(), report.findings.len());
         let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(self.disk)));
         match check_log(&overlay, &dir, self.partition, &self.config, &self.known, now) {
@@ -109,24 +115,37 @@ impl<'a> Checked<'a> {
         let has_findings = !found.is_empty();
         let plan =
             (self.is_sole && is_damaged).then(|| LogRepair::plan(&*overlay, self.partition, &self.known, now.wall));
-        let plan = plan.and_then(Result::ok).filter(|plan| plan.files().next().is_some());
+        let unread = |error: &DiskError| report.left.push(error.to_string());
+        let plan = plan.and_then(|plan| plan.inspect_err(unread).ok()).filter(|plan| plan.files().next().is_some());
         if has_bad_records && plan.is_none() {
             report.left.push(self.way_on());
-            return Ok((false, None));
+            return Ok(false);
         }
-        if let Some(plan) = &plan {
-            self.describe(plan, report);
-            report.originals.extend(if is_real { plan.apply(self.disk)? } else { Vec::new() });
-        }
-        for file in derived {
-            report.repair(&file, "removes it, since the records give its contents");
-            is_real.then(|| self.disk.remove_if_there(&file)).transpose()?;
-        }
+        plan.iter().for_each(|plan| self.describe(plan, report));
+        derived.iter().for_each(|file| report.repair(file, "removes it, since the records give its contents"));
         if self.is_sole && has_findings {
             report.repair(&dir, "recovers the log, as a start does");
         }
-        let recover = || recover_log(self.disk, self.partition, &self.config, &self.known, now);
-        Ok((self.is_sole, (is_real && self.is_sole).then(recover).transpose()?))
+        let Some(wal) = wal else { return Ok(self.is_sole) };
+        if let Some(plan) = plan {
+            wal.write(&self.announcement(&plan))?;
+            wal.flush()?;
+            report.originals.extend(plan.apply(self.disk)?);
+        }
+        derived.iter().try_for_each(|file| self.disk.remove_if_there(file))?;
+        Ok(self.is_sole)
+    }
+
+    /// The records that must be durable before the loss is hidden by fillers.
+    fn announcement(&self, plan: &LogRepair) -> Vec<Record> {
+        let (tp, own) = (self.partition, self.known.compacted);
+        let Some(last) = plan.lost.last() else { return Vec::new() };
+        // Readers and followers expect fillers only below the compared offset.
+        let fillers = Record::Compacted { tp, state: CompactionState { compared: own.compared.max(last.to), ..own } };
+        // Records may carry the ids of lost schemas. After skipped epochs, the registry lets its ids leap.
+        let skipped = self.known.epoch.and_then(|epoch| (i64::from(epoch) + SKIPPED_EPOCHS).try_into().ok());
+        let skipped = skipped.filter(|_| topic_name(self.image, tp) == SCHEMAS);
+        [fillers].into_iter().chain(skipped.map(|epoch| Record::Vote { tp, epoch, voted_for: None })).collect()
     }
 
     fn way_on(&self) -> String {
@@ -144,21 +163,25 @@ impl<'a> Checked<'a> {
 
     fn describe(&self, plan: &LogRepair, report: &mut Report) {
         plan.files().for_each(|file| report.repair(&file, "writes it again, with its intact batches at their offsets"));
-        for lost in &plan.lost {
-            let why = if lost.from < self.known.tier.tiered.offset {
-                "are corrupt here; the remote store has a copy"
-            } else if self.config.compaction.is_some() {
-                "are corrupt, so older values of their keys can return"
-            } else {
-                "are corrupt or missing"
-            };
-            report.losses.push(loss(self.image, self.partition, &(lost.from..lost.to), why));
-        }
         let (topic, number) = (topic_name(self.image, self.partition), self.partition.partition);
-        for first in &plan.undecided {
-            let what = format!(
-                "{topic}-{number}: the transaction from offset {first} on may have lost its marker, and is aborted"
-            );
+        let why = match topic.as_str() {
+            CONSUMER_OFFSETS => "are corrupt, so a group may go back to an earlier offset, or have none",
+            TRANSACTION_STATE => "are corrupt, so a transaction may return to an earlier state",
+            SCHEMAS => "are corrupt, so schemas may be missing or return; new ones get other ids",
+            _ if self.config.conditional.is_some() => "are corrupt, so older values can return, and a lock may be free",
+            _ if self.config.compaction.is_some() => "are corrupt, so older values of their keys can return",
+            _ => "are corrupt or missing",
+        };
+        for lost in &plan.lost {
+            let copy = if lost.from < self.known.tier.tiered.offset { "; the remote store has a copy" } else { "" };
+            report.losses.push(loss(self.image, self.partition, &(lost.from..lost.to), &format!("{why}{copy}")));
+        }
+        let aborted =
+            plan.aborted.iter().map(|it| (it.start, format!("its records before offset {} are aborted", it.end)));
+        let open = plan.undecided.iter().map(|first| (*first, "it may commit although it was aborted".to_owned()));
+        for (first, outcome) in aborted.chain(open) {
+            let what =
+                format!("{topic}-{number}: the transaction from offset {first} on may have lost its marker: {outcome}");
             report.losses.push(Loss { topic: Some(topic.clone()), partition: Some(number), what, ..Loss::default() });
         }
     }

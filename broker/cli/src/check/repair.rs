@@ -82,7 +82,11 @@ fn refuse_other_owner(root: &Path) -> Result<(), CliError> {
 
 fn preview(plan: &Report) -> Vec<String> {
     let topic = |RecreatedTopic { id, name, partitions, has_settings }: &RecreatedTopic| {
-        let settings = if *has_settings { "" } else { "; its settings are lost, so it keeps all records for ever" };
+        let settings = if *has_settings {
+            ""
+        } else {
+            "; its settings are lost: until you set them, it keeps all records and checks no condition or lock"
+        };
         format!("topic: {id} returns as {name}, with {partitions} partitions{settings}")
     };
     let mut lines: Vec<String> =

@@ -40,14 +40,14 @@ struct Topic {
 #[derive(Debug, Clone)]
 pub(super) struct Expected(BTreeMap<&'static str, Topic>);
 
-/// Reads a topic as far as `broker` serves it, and returns whether that is to its high watermark.
-fn read(broker: &Broker, topic: &str) -> (Records, bool) {
+/// Reads a topic as far as `broker` serves it.
+fn read(broker: &Broker, topic: &str) -> Records {
     let (mut client, mut records, mut next) = (broker.connect(), Records::new(), 0);
     loop {
         let answer = client.call(&fetch_request(topic, 0, next, 0), 12).responses.remove(0).partitions.remove(0);
         let bytes = answer.records.unwrap_or_default();
         if answer.error_code != 0 || bytes.is_empty() {
-            return (records, answer.error_code == 0);
+            return records;
         }
         for walked in Walk::new(&bytes) {
             let batch = bytes.slice(walked.position..walked.end());
@@ -61,15 +61,14 @@ fn read(broker: &Broker, topic: &str) -> (Records, bool) {
 
 impl Expected {
     pub(super) fn read(brokers: &[Broker]) -> Self {
-        let topic = |name: &'static str| {
-            let whole = |broker| Some(read(broker, name)).filter(|(records, is_all)| *is_all && !records.is_empty());
-            let (records, _) = until(name, || brokers.iter().find_map(whole));
+        let topic = |(name, least): (&'static str, usize)| {
+            // A follower serves reads too, and learns of the last commit a moment later.
+            let longest = || brokers.iter().map(|broker| read(broker, name)).max_by_key(Records::len);
+            let records = until(name, || longest().filter(|records| records.len() >= least));
             let id = brokers[0].connect().metadata(name).topic_id.to_string();
             (name, Topic { id, name: name.to_owned(), has_settings: true, records, has_lost: false })
         };
-        let expected = Self(["orders", "store", OFFSETS].map(topic).into());
-        assert!(expected.0["orders"].records.len() >= 50 && expected.0["store"].records.len() >= KEYS.len());
-        expected
+        Self([("orders", 50), ("store", KEYS.len()), (OFFSETS, 2)].map(topic).into())
     }
 
     /// The folder of a topic's log in a data directory.
@@ -155,7 +154,7 @@ impl Expected {
 
 impl Topic {
     fn is_served_by(&self, broker: &Broker) -> bool {
-        let (served, _) = read(broker, &self.name);
+        let served = read(broker, &self.name);
         let end = self.records.keys().next_back().map_or(0, |last| last + 1);
         // A coordinator may append records of its own.
         for (offset, value) in served.range(..end) {
