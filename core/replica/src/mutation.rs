@@ -171,6 +171,8 @@ pub enum Mutation {
     KeepEpochAfterLoss,
     /// Corrupt records are given up as far as this replica lacks them, whatever the others have (rule W8).
     GiveUpPastOthers,
+    /// Corrupt records are given up while a voter that may have them is unreachable (rule W8).
+    GiveUpWithoutVoter,
 }
 
 millrace_types::mutation_switch!(Mutation);

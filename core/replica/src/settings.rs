@@ -103,8 +103,8 @@ pub struct Replication {
     pub origin: Origin,
     /// Whether the topic is adopted and the cluster has a link, so that its records may be returned (rule E15).
     pub has_way_back: bool,
-    /// Whether fillers replace the corrupt records of sealed segments that no reachable replica has. An operator asks
-    /// for that by `unclean.recovery.strategy=after:0`.
+    /// Whether fillers replace the corrupt records of sealed segments that no replica has. An operator asks for that
+    /// by `unclean.recovery.strategy=after:0`.
     pub gives_up_corrupt: bool,
 }
 

@@ -21,5 +21,6 @@ pub use handle::{DetectedBy, IntegritySnapshot, ScrubTurn, Scrubber};
 pub(crate) use job::Cursor;
 pub(crate) use job::REPAIR_READ;
 pub use job::{IntegrityJob, IntegrityResult, ScrubPosition};
+pub(crate) use rebuild::LossReport;
 pub use rebuild::{Rebuild, RebuildStep};
 pub use repair::SegmentRepair;

@@ -6,6 +6,7 @@
 //! take their place in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -53,6 +54,11 @@ struct Open {
     is_borrowed: bool,
 }
 
+/// Durably notes that records were given up.
+pub(crate) trait LossReport: Debug + Send {
+    fn report(&self, lost: &Range<Offset>) -> Result<(), DiskError>;
+}
+
 /// The new segments of a repair, while they are being written. End it with a commit or with [`Rebuild::discard`].
 #[derive(Debug)]
 pub struct Rebuild {
@@ -73,10 +79,11 @@ pub struct Rebuild {
     ended: BTreeSet<ProducerId>,
     /// The offsets whose records were given up.
     lost: Vec<Range<Offset>>,
+    losses: Box<dyn LossReport>,
 }
 
 impl Rebuild {
-    pub(crate) fn new(swap: Swap, published: Arc<PublishedLog>, own_from: Offset) -> Self {
+    pub(crate) fn new(swap: Swap, published: Arc<PublishedLog>, own_from: Offset, losses: Box<dyn LossReport>) -> Self {
         let (offsets, log_start, epochs) = (swap.offsets(), published.local_start(), published.epochs.read().clone());
         Self {
             swap,
@@ -89,6 +96,7 @@ impl Rebuild {
             aborted: None,
             ended: BTreeSet::new(),
             lost: Vec::new(),
+            losses,
         }
     }
 
@@ -270,6 +278,7 @@ impl Rebuild {
             return Ok(RebuildStep::Widen(end));
         }
         self.swap.stage()?;
+        self.lost.iter().try_for_each(|lost| self.losses.report(lost))?;
         Ok(RebuildStep::Staged)
     }
 

@@ -145,7 +145,7 @@ impl Log {
         if offsets.end > self.active.base() && self.active.used() > 0 {
             self.seal(now);
         }
-        Some(Rebuild::new(self.begin_swap(offsets)?, self.published.clone(), own_from))
+        Some(Rebuild::new(self.begin_swap(offsets)?, self.published.clone(), own_from, self.loss_report()))
     }
 
     /// Counts a reset or a repair as a finished removal ([`Log::removals`]). Both replace records by those of another

@@ -4,13 +4,15 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use millrace_types::Offset;
+use millrace_types::{Offset, TopicPartition};
 
 use super::Log;
 use crate::disk::{Disk, DiskError, read_around_errors};
 use crate::flusher::StorageJob;
+use crate::integrity::LossReport;
 use crate::layout::{SET_ASIDE_DIR, SetAside};
 use crate::segment::Segment;
+use crate::view::LogView;
 
 /// The blocking work that sets the end of a log aside. It can be repeated, also after a crash, and then replaces its
 /// file.
@@ -20,6 +22,21 @@ pub struct SetAsideJob {
     pub records: SetAside,
     disk: Arc<dyn Disk>,
     segments: Vec<Arc<Segment>>,
+}
+
+/// Reports lost records by empty files, which keep the alarm on across restarts.
+#[derive(Debug)]
+struct EmptyFiles {
+    disk: Arc<dyn Disk>,
+    partition: TopicPartition,
+    view: LogView,
+}
+
+impl LossReport for EmptyFiles {
+    fn report(&self, lost: &Range<Offset>) -> Result<(), DiskError> {
+        let epoch = self.view.epoch_at(lost.end - 1).unwrap_or(0);
+        SetAside { partition: self.partition, from: lost.start, to: lost.end, epoch }.write(&*self.disk, &[])
+    }
 }
 
 impl Log {
@@ -32,22 +49,8 @@ impl Log {
         SetAsideJob { records, disk: Arc::clone(&self.home.disk), segments }
     }
 
-    /// Returns the job that reports the `lost` offsets by empty files, which keep the alarm on across restarts.
-    #[must_use]
-    pub fn report_loss(&self, lost: &[Range<Offset>]) -> StorageJob {
-        let (disk, epochs) = (Arc::clone(&self.home.disk), self.published.epochs.read());
-        let file = |Range { start: from, end: to }| SetAside {
-            partition: self.partition,
-            from,
-            to,
-            epoch: epochs.epoch_at(to - 1).unwrap_or(0),
-        };
-        let files: Vec<SetAside> = lost.iter().cloned().map(file).collect();
-        StorageJob::new("report lost records", move || {
-            if let Err(error) = files.iter().try_for_each(|file| file.write(&*disk, &[])) {
-                tracing::warn!(%error, "cannot note lost records in set-aside/");
-            }
-        })
+    pub(super) fn loss_report(&self) -> Box<dyn LossReport> {
+        Box::new(EmptyFiles { disk: Arc::clone(&self.home.disk), partition: self.partition, view: self.view() })
     }
 
     /// Returns the job that removes the file of `records`, once the log holds all of them again.

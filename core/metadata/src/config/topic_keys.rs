@@ -196,6 +196,6 @@ keys! {
          'unanimous': when all replicas answer, the one with the most records leads. 'after:60000': the same, but after 60 s \
          without a leader a majority is enough, and records that only the other replicas have are lost. 'manual': an operator \
          decides (millrace partition force), or enough replicas return that have lost nothing. 'after:0' also gives \
-         up corrupt records that no reachable replica has.")
+         up corrupt records that no replica has.")
         .synonyms(&[of(DEFAULT_UNCLEAN_RECOVERY_STRATEGY)]);
 }

@@ -1,8 +1,8 @@
 //! Decides which corrupt records of a sealed segment are given up, once an operator has asked for that (rule W8).
 //!
-//! A rebuild writes the segment anew. For each batch that this replica cannot read, it asks every reachable replica for
-//! its next intact batch. Fillers replace only the offsets before the first batch that any of them has. The other
-//! replicas then borrow those fillers, as they would from a compacted log (compaction K14).
+//! A rebuild writes the segment anew. For each batch that this replica cannot read, it asks every other data voter and
+//! every reachable learner for its next intact batch. Fillers replace only the offsets before the first batch that any
+//! of them has. The other replicas then borrow those fillers, as they would from a compacted log (compaction K14).
 
 use std::collections::BTreeSet;
 
@@ -30,9 +30,10 @@ impl Default for Search {
 }
 
 impl Search {
-    /// The one of `others` to ask next; `None` once all reachable ones lack the batch.
+    /// The one of `others` to ask next; `None` once all that count lack the batch.
     pub(super) fn next_source(&self, others: &[ReplicaKey], raft: &Raft) -> Option<ReplicaKey> {
-        others.iter().copied().find(|key| raft.is_reachable(*key) && !self.lacking.contains(key))
+        let counts = |key: ReplicaKey| raft.is_reachable(key) || is_awaited(key, raft);
+        others.iter().copied().find(|key| counts(*key) && !self.lacking.contains(key))
     }
 
     /// Notes the `records` with which `source` has answered for `offset`. Returns whether it lacks that offset.
@@ -50,4 +51,10 @@ impl Search {
     pub(super) fn lacked_end(&self) -> Offset {
         self.upto
     }
+}
+
+/// Whether nothing is given up while the replica `key` is unreachable. A voter that is away may have the last good copy.
+#[mutation(GiveUpWithoutVoter => false)]
+pub(super) fn is_awaited(key: ReplicaKey, raft: &Raft) -> bool {
+    raft.configuration().is_data_voter(key)
 }

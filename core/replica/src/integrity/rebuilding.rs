@@ -141,16 +141,15 @@ impl RebuildState {
         highest.purged = highest.purged.max(source.purged);
     }
 
-    /// Reports the records that the staged segments lack. Readers and followers expect their fillers only below the
+    /// Logs the records that the staged segments lack. Readers and followers expect their fillers only below the
     /// compared offset.
-    fn report_loss(&mut self, state: &State, out: &mut Vec<ReplicaEffect>) {
+    fn note_loss(&mut self, state: &State) {
         let lost = self.files.as_ref().map_or_else(Vec::new, |files| files.lost().to_vec());
         for &Range { start: from, end: to } in &lost {
             tracing::error!(partition = %state.partition(), from, to, "corrupt records are lost: no other replica has them");
             self.inherit(from, Compacted { compared: to, ..Compacted::default() });
         }
         self.has_lost = !lost.is_empty();
-        out.extend(self.has_lost.then(|| ReplicaEffect::DetachedJob(state.log.stored().report_loss(&lost))));
     }
 
     /// Returns the next job, unless the rebuild waits for another replica or for the write-ahead log. `others` are the
@@ -174,7 +173,7 @@ impl RebuildState {
             }
             Stage::Staged => {
                 self.stage = Stage::Commit;
-                self.report_loss(state, out);
+                self.note_loss(state);
                 match self.borrowed {
                     Some((offset, source)) => state.log.inherit_for_repair(offset, source, out),
                     None => return self.next_job(others, state, out),

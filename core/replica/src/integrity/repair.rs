@@ -16,7 +16,7 @@ use millrace_storage::{
 use millrace_types::{Instant, Now, Offset, TopicPartition};
 
 use super::IntegrityTasks;
-use super::giving_up::WANTS_NEXT;
+use super::giving_up::{WANTS_NEXT, is_awaited};
 use super::rebuilding::{RebuildState, RepairSource, Stage};
 use crate::event::ReplicaEffect;
 use crate::job::DiskJob;
@@ -130,9 +130,10 @@ impl Repair {
     }
 
     /// Begins to give the records up, if no replica has sent them or there is none to ask.
-    fn give_up_if_due(&mut self, now: Now, is_alone: bool, state: &mut State) {
+    fn give_up_if_due(&mut self, now: Now, others: &[ReplicaKey], state: &mut State) {
         let is_idle = self.rebuilding.is_none() && self.asked.is_none() && self.again_at <= now.instant;
-        if is_idle && (self.is_hopeless || is_alone) && !self.is_kept {
+        let is_missed = |key: &ReplicaKey| !state.raft.is_reachable(*key) && is_awaited(*key, &state.raft);
+        if is_idle && (self.is_hopeless || others.is_empty()) && !self.is_kept && !others.iter().any(is_missed) {
             self.rebuilding = RebuildState::give_up(now, self.corrupt().from..self.corrupt().to, state);
             self.is_hopeless = false;
         }
@@ -241,7 +242,7 @@ impl IntegrityTasks {
         let Some(repair) = self.repairs.front_mut() else { return };
         let others = others(&state.raft);
         if gives_up {
-            repair.give_up_if_due(now, others.is_empty(), state);
+            repair.give_up_if_due(now, &others, state);
         } else if repair.is_giving_up() && repair.is_borrowing() {
             repair.asked = None;
             self.abandoned.extend(repair.abandon_rebuild());

@@ -75,10 +75,28 @@ fn three_replicas_lose_only_the_batch_that_all_lack() {
     assert_eq!(write(&mut cluster, 20), 20);
 }
 
+fn a_voter_that_is_away_is_waited_for() {
+    let mut cluster = Cluster::led(3, 3, config(), 1);
+    (0..20).for_each(|n| assert_eq!(write(&mut cluster, n), n as Offset));
+    cluster.run_until("agreement", Cluster::agree);
+    let (all, file) = (records(&cluster.view(0), 20), log_file(&dir(&cluster), 8));
+    cluster.crash(2, CrashKind::Process);
+    (0..2).for_each(|at| cluster.nodes[at].storage.disk.flip_bit(&file, 100, 1).expect("there"));
+    give_up(&mut cluster);
+    cluster.run(30_000);
+    cluster.start(2);
+    cluster.run_until("three in sync", is_healed);
+    (0..3).for_each(|at| assert_eq!(records(&cluster.view(at), 20), all));
+}
+
 #[test]
 fn no_batch_is_given_up_that_another_replica_has() {
-    three_replicas_lose_only_the_batch_that_all_lack();
-    assert_noticed("giving up", &[(Mutation::GiveUpPastOthers, three_replicas_lose_only_the_batch_that_all_lack)]);
+    let stories: [(Mutation, fn()); 2] = [
+        (Mutation::GiveUpPastOthers, three_replicas_lose_only_the_batch_that_all_lack),
+        (Mutation::GiveUpWithoutVoter, a_voter_that_is_away_is_waited_for),
+    ];
+    stories.iter().for_each(|(_, story)| story());
+    assert_noticed("giving up", &stories);
 }
 
 #[test]

@@ -9,6 +9,7 @@ const JOURNAL: Catcher = Test("storage/src/shared_journal/tests.rs: a_broken_rul
 const FILLS: Catcher = Test("storage/src/log/tests/corrupt_range.rs: a_broken_rule_of_corrupt_ranges_is_noticed");
 const UNCHECKED: Catcher = Test("storage/src/log/tests/unchecked.rs: trust_in_unchecked_bytes_is_noticed");
 const GAPS: Catcher = Test("core/replica/src/tests/corrupt_range.rs: a_broken_rule_of_corrupt_ranges_is_noticed");
+const GIVING_UP: Catcher = Test("core/replica/src/tests/giving_up.rs: no_batch_is_given_up_that_another_replica_has");
 const REOPENING: Catcher = Test("core/replica/src/tests/reopening.rs: a_broken_rule_of_reopening_is_noticed");
 
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
@@ -38,8 +39,6 @@ pub(super) const REPLICA: &[(Replica, Catcher)] = &[
     (Replica::ReadOnlyCommittedForRepair, Simulator),
     (Replica::RepairOnlyCommitted, GAPS),
     (Replica::TrustEndOfCorruptRange, GAPS),
-    (
-        Replica::GiveUpPastOthers,
-        Test("core/replica/src/tests/giving_up.rs: no_batch_is_given_up_that_another_replica_has"),
-    ),
+    (Replica::GiveUpPastOthers, GIVING_UP),
+    (Replica::GiveUpWithoutVoter, GIVING_UP),
 ];
