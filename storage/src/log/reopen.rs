@@ -38,9 +38,15 @@ impl Log {
         let mut known = RecoveryInput::from_state(stored, !stored.has_unhandled_reboot());
         let kept = known.truncating.map_or(Offset::MAX, |(to, _)| to);
         // The flushed offset in the write-ahead log lags. Below the true one, bad bytes are no torn tail.
-        known.flushed = known.flushed.max(Some(self.durable_end().min(kept)));
+        known.flushed = known.flushed.max(Some(self.durable_end().min(kept).min(self.recorded_end(&known))));
         let home = SegmentDirectory { poison: Poison::default(), ..self.home.clone() };
         ReopenJob { home, config: self.config.clone(), known, end: self.log_end().min(kept), now }
+    }
+
+    /// The start of the first epoch that the write-ahead log lacks. A flushed batch of it would count as corrupt.
+    fn recorded_end(&self, known: &RecoveryInput) -> Offset {
+        let (last, epochs) = (known.epochs.last().map_or(0, |last| last.0), self.published.epochs.read());
+        epochs.entries().iter().find(|own| own.0 > last).map_or(Offset::MAX, |own| own.1)
     }
 
     #[mutation(ReopenAsFlushed => self.log_end())]
@@ -109,6 +115,7 @@ pub(super) mod tests {
     pub(in crate::log) fn reopen(log: &mut Log) {
         let mut stored = wal::HardState::default();
         stored.apply(&wal::Record::Vote { tp: log.partition(), epoch: 1, voted_for: None });
+        stored.apply(&wal::Record::Epoch { tp: log.partition(), epoch: 1, start: 0 });
         let done = log.reopen_job(&stored, now(0)).run();
         assert!(log.finish_reopening(done, now(0)).expect("opens").corruption.is_none() && !log.is_poisoned());
     }

@@ -66,7 +66,10 @@ impl Segment {
 
     /// Poisons the log, because only a recovery can find the aborted transactions again.
     fn lose_aborted(&self, error: &DiskError) {
-        self.poison.fail(Activity::AbortIndex, error);
+        // A reader may still hold a segment that was deleted or swapped.
+        if self.is_created() {
+            self.poison.fail(Activity::AbortIndex, error);
+        }
     }
 
     /// As [`Segment::load_aborted`], for the whole list. Call this before the list is copied, because a copy gets a new

@@ -122,7 +122,9 @@ impl RunningBroker {
         self.shared.store.stop();
         let storage = self.storage;
         let stopped = actix_rt::task::spawn_blocking(move || storage.handle().stop()).await;
-        let durable = flushed && self.shared.life.is_flushed() && matches!(stopped, Ok(Ok(())));
+        // A log that is still not open may have unflushed records of an earlier process.
+        let has_opened = self.shared.node.directory.observed().failures().is_empty();
+        let durable = flushed && has_opened && self.shared.life.is_flushed() && matches!(stopped, Ok(Ok(())));
         let clean = durable && marked(&self.data_dir);
         self.shared.arbiters.watchdog.stop();
         self.arbiters.stop();

@@ -223,7 +223,10 @@ fn violated(id: BrokerId, invariant: &str, count: u64) -> CauseText {
 
 fn reopening(id: BrokerId, why: &str, count: u64) -> CauseText {
     let summary = format!("{} a replica that is offline on broker {id}: {why}", partitions(count, "has", "have"));
-    let advice = format!("Remove that cause. Broker {id} tries again at least every 10 s, and needs no restart.");
+    let advice = format!(
+        "Remove that cause. Broker {id} tries again at least every 10 s, and needs no restart. If its files are at \
+         fault, stop it and run `millrace repair DIR`."
+    );
     ("replica-reopening", Some(id), summary, advice)
 }
 
@@ -252,8 +255,8 @@ fn mirror(alarm: Alarm, count: u64) -> CauseText {
 }
 
 const MAKE_ROOM: &str = "Enlarge the disk. Or find the largest topics with `millrace topic sizes`, and lower their \
-    retention.bytes or retention.ms. A tiered topic has local.retention.bytes too. Retention leaves a topic alone whose \
-    cleanup.policy is only compact: the broker compacts it by itself, once min.compaction.lag.ms allows that.";
+    retention.bytes or retention.ms. A tiered topic has local.retention.bytes too. A compacted topic is compacted as \
+    soon as min.compaction.lag.ms allows; retention removes its oldest keys only with cleanup.policy=compact,delete.";
 
 fn nearly_full(id: BrokerId, free: u64) -> CauseText {
     let summary = format!("The disk of broker {id} is nearly full: {} are free", DecimalBytes(free));
@@ -262,7 +265,7 @@ fn nearly_full(id: BrokerId, free: u64) -> CauseText {
 
 fn reserve_missing(id: BrokerId, bytes: u64) -> CauseText {
     let summary = format!("The emergency reserve of broker {id} lacks {}", DecimalBytes(bytes));
-    let advice = "The broker refills it as soon as the disk has room. If it has, read the errors in the broker's log.";
+    let advice = "Free space or inodes on the disk, and the broker refills it. If both are free, read its log.";
     ("reserve-missing", Some(id), summary, advice.to_owned())
 }
 

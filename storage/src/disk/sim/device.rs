@@ -52,6 +52,11 @@ impl SimDisk {
         self.0.lock().plan.faults.push(fault);
     }
 
+    /// Drops the injected faults of `operation` that have not happened yet.
+    pub fn withdraw(&self, operation: Operation) {
+        self.0.lock().plan.faults.retain(|fault| fault.operation != operation);
+    }
+
     /// Limits the bytes that can be allocated; `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.0.lock().plan.capacity = bytes;

@@ -74,7 +74,7 @@ impl Operation {
 /// has no effect.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    operation: Operation,
+    pub(super) operation: Operation,
     nth: u64,
     path: String,
     full: bool,

@@ -360,8 +360,6 @@ fn a_corrupt_index_of_aborts_is_rebuilt_by_a_reopening() {
         assert_eq!(end(&mut log, marker((7, 0), Abort, decided_at)), Ok(true));
     }
     finish(&mut log);
-    log.take_flush().expect("records").run().expect("flushes");
-    log.flushed(40);
     let (view, segment) = (log.view(), log.segments()[0].clone());
     let all = view.load_aborted(0..40).expect("intact");
     let changed = segment.content().read().aborted().with_flipped_bit();

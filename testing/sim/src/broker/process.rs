@@ -303,7 +303,8 @@ impl Process {
             && self.services.storage.are_idle()
             && !std::mem::replace(&mut self.is_stopped, true)
         {
-            let is_durable = self.services.storage.close() && !self.services.has_unflushed_log;
+            let has_opened = self.services.context.front.directory.observed().failures().is_empty();
+            let is_durable = self.services.storage.close() && has_opened && !self.services.has_unflushed_log;
             let clean = is_durable && self.data_dir.mark_clean().is_ok();
             port.note(format_args!("stopped clean={clean}"));
             port.notices.push(Notice::StoppedCleanly);

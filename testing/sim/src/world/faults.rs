@@ -12,6 +12,10 @@ use crate::broker::{Event, Happening};
 /// Number of kinds of faults.
 const KINDS: usize = 15;
 
+/// The calls that passing faults hit, each with a part of its path.
+const PASSING: [(Operation, &str); 3] =
+    [(Operation::List, "topics/"), (Operation::Rename, "topics/"), (Operation::Open, "/exchange")];
+
 /// The largest wall-clock jump in either direction, in milliseconds.
 const JUMP: u64 = 600_000;
 
@@ -173,8 +177,11 @@ impl World {
     /// Fails a few calls that truncations, swaps and recoveries need, but that lose no data. The operator does not
     /// restart the broker for that.
     fn fail_in_passing(&mut self, at: usize) {
-        let calls = [(Operation::List, "topics/"), (Operation::Rename, "topics/"), (Operation::Open, "/exchange")];
-        let (operation, path) = self.fault_rng.pick(&calls);
+        // The fault would keep the whole broker from starting.
+        if self.brokers[at].process.is_none() {
+            return;
+        }
+        let (operation, path) = self.fault_rng.pick(&PASSING);
         let first = self.fault_rng.between(1, 3);
         for _ in 0..self.fault_rng.between(1, 3) {
             self.brokers[at].disk.inject(Fault::new(operation, first).on(path));
@@ -292,6 +299,7 @@ impl World {
         let machine = &mut self.brokers[at];
         machine.disk.set_capacity(None);
         machine.disk_hangs_until = 0;
+        PASSING.iter().for_each(|(operation, _)| machine.disk.withdraw(*operation));
         let (number, armed, faulty) = (machine.number(), machine.power_armed, machine.is_disk_at_fault());
         let restart = self.fault_rng.chance(30) && !self.options.faults.is_calm();
         self.resume(number);
