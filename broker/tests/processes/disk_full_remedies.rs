@@ -31,8 +31,12 @@ const LAGGING: Configs = &[("cleanup.policy", "compact"), ("min.compaction.lag.m
 const BOTH: Configs = &[("cleanup.policy", "compact,delete"), ("min.compaction.lag.ms", "3600000")];
 const TIERED: Configs = &[("remote.storage.enable", "true")];
 /// All records are in the store, so only a deletion there frees space.
-const UPLOADED: Configs =
-    &[("remote.storage.enable", "true"), ("local.retention.bytes", "0"), ("remote.segment.ms", "1000")];
+const UPLOADED: Configs = &[
+    ("remote.storage.enable", "true"),
+    ("local.retention.bytes", "0"),
+    ("remote.segment.ms", "1000"),
+    ("file.delete.delay.ms", "0"),
+];
 
 #[derive(Debug, Clone, Copy)]
 enum Remedy {
@@ -53,6 +57,7 @@ const ALL_RECORDS: Remedy = Run("topic delete-records T --before=end");
 const SOME_RECORDS: Remedy = Run("topic delete-records T --before=8 --partition=P");
 const THE_TOPIC: Remedy = Run("topic delete T");
 const NO_LAG: Remedy = Run("topic alter T --config min.compaction.lag.ms=0");
+const OLDEST_KEYS: Remedy = Run("topic alter T --config cleanup.policy=compact,delete --config retention.bytes=300000");
 const LOCAL_SIZE: Remedy = Run("topic alter T --config local.retention.bytes=300000");
 const LOCAL_TIME: Remedy = Run("topic alter T --config local.retention.ms=1");
 
@@ -66,7 +71,7 @@ const ALONE: &[Row] = &[
     (COMPACTED, Nothing, false),
     (LAGGING, NO_LAG, true),
     (LAGGING, THE_TOPIC, false),
-    (BOTH, BY_SIZE, false),
+    (LAGGING, OLDEST_KEYS, false),
     (BOTH, SOME_RECORDS, false),
     (TIERED, LOCAL_SIZE, false),
     (TIERED, LOCAL_TIME, true),

@@ -93,7 +93,7 @@ impl Shrink {
     }
 
     fn copy(&mut self) -> Result<Progress, Stop> {
-        if !self.view.published.holds(std::slice::from_ref(&self.segment)) {
+        if self.swap.is_late() || !self.view.published.holds(std::slice::from_ref(&self.segment)) {
             return Err(Stop::Late);
         }
         let is_first = self.source.is_none();

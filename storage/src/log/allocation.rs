@@ -128,7 +128,8 @@ pub(super) fn give_space_back(segment: &Arc<Segment>) {
     let wanted = segment.used().saturating_add(GROWTH_MAX);
     let keeps = segment.is_sealed() || segment.life() != 0;
     let given = segment.file().and_then(|file| if keeps { Ok(()) } else { file.truncate(wanted) });
-    if let Err(error) = given {
+    // The log may have been deleted since.
+    if let Some(error) = given.err().filter(|error| !error.is_not_found()) {
         tracing::warn!(%error, "cannot free the unused space of a segment");
     }
 }

@@ -260,7 +260,7 @@ fn a_log_that_cannot_be_replayed_stays_closed_until_the_next_start() {
         let mut rig = Rig::new(2);
         (0..3).for_each(|_| rig.write(1_500).unwrap());
         let disk = rig.disk.crash(CrashKind::Power);
-        disk.inject(Fault::new(operation, 1).on(&segment(0).to_string_lossy()).full());
+        disk.inject(Fault::new(operation, 1).on(&segment(0).to_string_lossy()));
         let next = Rig::start(disk).unwrap();
         assert!(next.open(0).is_err() && next.open(1).is_ok(), "{operation:?}");
         rig.disk = next.disk;

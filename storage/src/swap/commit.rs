@@ -15,6 +15,11 @@ impl Swap {
         self.permit.home()
     }
 
+    /// Whether the log has changed or was closed, so that this swap can no longer be committed.
+    pub(crate) fn is_late(&self) -> bool {
+        self.permit.is_revoked()
+    }
+
     /// Durably replaces the old segments by the new ones, and shows the new ones to readers in one step. Bytes that
     /// were read from the old segments stay valid.
     ///

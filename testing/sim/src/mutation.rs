@@ -7,6 +7,8 @@ mod corruption;
 #[cfg(feature = "mutations")]
 mod exactly_once;
 #[cfg(feature = "mutations")]
+mod full_disk;
+#[cfg(feature = "mutations")]
 mod journals;
 #[cfg(feature = "mutations")]
 mod keys;
@@ -109,6 +111,7 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         }
         let storage = named(name, table::STORAGE.iter().chain(exactly_once::STORAGE).chain(tiered::STORAGE).copied());
         let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().chain(journals::STORAGE).copied()));
+        let storage = storage.or_else(|| named(name, full_disk::STORAGE.iter().copied()));
         let node = named(name, table::node().chain(exactly_once::NODE.iter().chain(share::QUEUE_NODE).copied()));
         let node = node.or_else(|| named(name, journals::NODE.iter().copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
@@ -155,12 +158,13 @@ mod table {
 
     use super::Catcher::{self, Simulator, Test};
     use super::{
-        Profile, Rule, adoption, corruption, exactly_once, journals, keys, membership, restore, security, share, tiered,
+        Profile, Rule, adoption, corruption, exactly_once, full_disk, journals, keys, membership, restore, security,
+        share, tiered,
     };
 
     pub(super) fn all() -> Vec<Rule> {
-        let storage = STORAGE.iter().map(|(mutation, catcher)| single(mutation, *catcher));
-        let replica = REPLICA.iter().map(|(mutation, catcher)| single(mutation, *catcher));
+        let storage = STORAGE.iter().chain(full_disk::STORAGE).map(|(mutation, catcher)| single(mutation, *catcher));
+        let replica = REPLICA.iter().chain(full_disk::REPLICA).map(|(mutation, catcher)| single(mutation, *catcher));
         let groups = GROUPS.iter().map(|(mutation, catcher)| single(mutation, *catcher));
         let peer = PEER.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
         let members = MEMBERS.iter().map(|(mutation, catcher)| cluster(mutation, *catcher));
@@ -283,6 +287,7 @@ mod table {
         REPLICA
             .iter()
             .chain(MEMBERS)
+            .chain(full_disk::REPLICA)
             .chain(adoption::REPLICA)
             .chain(corruption::REPLICA)
             .chain(restore::REPLICA)

@@ -7,6 +7,7 @@ use millrace_mutation::mutation;
 
 use super::Reserve;
 use super::pieces::Piece;
+use super::upkeep::MIN_FREE;
 use super::user::User;
 use crate::disk::{DiskError, FileRef};
 
@@ -68,9 +69,11 @@ impl Reserve {
     fn admit<T>(&self, path: &Path, bytes: u64, allocate: impl Fn() -> Result<T, DiskError>) -> Result<T, DiskError> {
         let _passing = self.passing.read();
         let result = if self.has_room_for(bytes) { allocate() } else { Err(DiskError::Full { path: path.to_owned() }) };
-        if is_full(&result) {
+        let is_segment = path.extension().is_some_and(|extension| extension == "log");
+        // A large copy that does not fit says nothing about the room for records.
+        if is_full(&result) && (is_segment || bytes <= MIN_FREE) {
             self.note_full();
-        } else if result.is_ok() && path.extension().is_some_and(|extension| extension == "log") {
+        } else if result.is_ok() && is_segment {
             self.stored.fetch_add(bytes, SeqCst);
         }
         result
@@ -90,6 +93,7 @@ impl Reserve {
     }
 
     /// Turns a piece into the file `path`. Its inode and its blocks are never free, so no other program can take them.
+    /// Its bytes are not zeroed, which would free them on some filesystems. No user reads what it has not written.
     #[mutation(FreeBeforeUse => None)]
     fn hand_over(&self, user: User, path: &Path, len: u64, map_len: u64) -> Option<FileRef> {
         let _turn = self.turn.lock();

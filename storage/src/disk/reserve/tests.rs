@@ -125,6 +125,12 @@ fn records_leave_room_for_a_reserve_that_has_yet_to_grow() {
 }
 
 #[test]
+fn a_large_copy_that_does_not_fit_leaves_the_disk_to_the_records() {
+    let guarded = Guarded::new(1);
+    assert!(guarded.create("set-aside/t-0.tmp", CAPACITY).is_err() && !guarded.reserve().is_disk_full());
+}
+
+#[test]
 fn small_files_are_created_although_another_program_takes_each_freed_block() {
     let guarded = Guarded::new(1);
     // With less capacity than is used, no freed block ever becomes free.

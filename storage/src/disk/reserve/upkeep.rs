@@ -11,7 +11,7 @@ use super::pieces::{Piece, RESERVE_DIR, full_size};
 use crate::disk::{Disk, DiskError, FileRef};
 
 /// With fewer bytes for records, the disk is full even if nothing was refused.
-const MIN_FREE: u64 = 1 << 20;
+pub(super) const MIN_FREE: u64 = 1 << 20;
 /// The number of calls of [`Reserve::watch`] for which the disk stays full. Producers pause between their attempts.
 const LINGER: u8 = 8;
 
