@@ -26,6 +26,8 @@ pub struct JournalRemains {
     pub is_whole: bool,
     /// Whether the end of the journal was noted. Otherwise only other files can show that it is stale.
     pub is_noted: bool,
+    /// How many of the last `records` lie beyond the note, if the journal is intact.
+    pub unnoted: usize,
     /// The records of a state that the journal once had.
     pub records: Vec<Bytes>,
     /// The intact records behind the first one that is lost.
@@ -50,6 +52,7 @@ impl JournalRemains {
             fault: None,
             is_whole: true,
             is_noted: noted.is_some(),
+            unnoted: 0,
             records: Vec::new(),
             later: Vec::new(),
             generation: newest.max(noted.map(|end| end.generation)).unwrap_or(0),
@@ -80,6 +83,9 @@ impl JournalRemains {
         self.fault = Some(match is_readable.then(|| recover::read(disk, &self.names, generation)) {
             None => "the disk cannot read all of the file".to_owned(),
             Some(Ok(found)) if !is_stale(End { generation, sequence: found.scan.next_sequence }, noted) => {
+                let beyond = noted.filter(|end| end.generation == generation).map(|end| end.sequence);
+                let beyond = beyond.and_then(|from| usize::try_from(found.scan.next_sequence.checked_sub(from)?).ok());
+                self.unnoted = beyond.unwrap_or(usize::MAX).min(found.scan.records.len());
                 self.records = found.scan.records;
                 return Ok(());
             }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use millrace_types::{DirectoryId, Incarnation, LeaderEpoch, TopicPartition};
+use millrace_types::{DirectoryId, Incarnation, LeaderEpoch, Offset, TopicPartition};
 
 use super::DataDir;
 use super::names::{METADATA_DIR, WAL_DIR, list_logs};
@@ -57,12 +57,12 @@ impl DataDir {
         JournalRemains::read(&**self.disk(), Path::new(WAL_DIR), wal::NAME, wal_note(self.identity().directory_id))
     }
 
-    /// Returns the leader epoch of the last batch in the active segment of a log, if that has any.
+    /// Returns the leader epoch of the last batch in the active segment of a log, if that has any at or above `from`.
     ///
     /// # Errors
     /// The disk fails.
-    pub fn last_epoch(&self, tp: TopicPartition) -> Result<Option<LeaderEpoch>, DiskError> {
-        rebuilt::last_epoch(&**self.disk(), tp)
+    pub fn last_epoch(&self, tp: TopicPartition, from: Offset) -> Result<Option<LeaderEpoch>, DiskError> {
+        rebuilt::last_epoch(&**self.disk(), tp, from)
     }
 
     /// Returns the records of a write-ahead log that has what is left in `wal`, and agrees with the segments. Its next
@@ -77,7 +77,8 @@ impl DataDir {
         facts: &dyn Fn(TopicPartition) -> Option<PartitionFacts>,
     ) -> Result<Vec<Bytes>, WalError> {
         let (disk, me) = (self.disk(), self.identity().directory_id);
-        SharedJournal::open(disk, SharedJournalOptions::default(), 0)?;
+        // A replay that waits for space would leave the segments incomplete.
+        SharedJournal::open(disk, SharedJournalOptions::default(), 0)?.0.close()?;
         let all: BTreeSet<TopicPartition> = wal.partitions().chain(list_logs(&**disk)?).collect();
         let mut records = Vec::new();
         for tp in all {

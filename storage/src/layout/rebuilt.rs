@@ -50,8 +50,8 @@ fn open(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<FileRef, DiskError>
     disk.open(&dir.join(file_name(base, FileKind::Log)), 0)
 }
 
-/// Returns the leader epoch of the last batch in the last segment of a log, if that has any.
-pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition) -> Result<Option<LeaderEpoch>, DiskError> {
+/// Returns the leader epoch of the last batch in the last segment of a log, if that has any at or above `from`.
+pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition, from: Offset) -> Result<Option<LeaderEpoch>, DiskError> {
     let dir = partition_dir(tp);
     let Some(mut next) = bases(disk, &dir)?.pop() else { return Ok(None) };
     let file = open(disk, &dir, next)?;
@@ -60,7 +60,7 @@ pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition) -> Result<Option<L
     // The recovery of the log reports bytes that cannot be read.
     while let Some(walked) = walk.next().ok().flatten().filter(|walked| walked.header.base_offset == next) {
         next = next.saturating_add(walked.header.last_offset_delta.into()).saturating_add(1);
-        epoch = Some(walked.header.leader_epoch);
+        epoch = (next > from).then_some(walked.header.leader_epoch);
     }
     Ok(epoch)
 }
@@ -113,6 +113,12 @@ impl Segments {
         let is_earlier = |(epoch, start): &(LeaderEpoch, Offset)| is_same_log && *epoch <= own && *start < self.first;
         let mut all = Self { epochs: exact.epochs.iter().copied().filter(is_earlier).collect(), ..Self::default() };
         self.epochs.iter().for_each(|(epoch, start)| all.begin(*epoch, *start));
+        // A follower can only be reset to a log that has an epoch below its start (rule R6). The lowest one is safe.
+        match all.epochs.first_mut() {
+            Some((_, start)) if self.first > 0 => *start = (*start).min(self.first - 1),
+            None if self.first > 0 => all.epochs.push((1, self.first - 1)),
+            _ => {}
+        }
         all.epochs
     }
 }
@@ -131,7 +137,7 @@ pub(super) fn rebuild(
     // A start removes the log of a witness, so an outdated role must not stay.
     let is_witness = |voter: &Voter| voter.directory == me && voter.role == VoterRole::Witness;
     let configuration = known.configuration.clone().filter(|it| found.is_none() || !it.voters.iter().any(is_witness));
-    let led = found.as_ref().and_then(|found| found.epochs.last()).map_or(0, |last| last.0);
+    let led = found.as_ref().and_then(|found| found.epochs_after(exact).pop()).map_or(0, |last| last.0);
     let mut epoch = known.epoch.max(led);
     // An only voter skips the epochs that it may have led (rule R22). The start does that where a configuration tells.
     if epoch > 0 && configuration.is_none() && facts.is_some_and(|facts| facts.is_alone) {

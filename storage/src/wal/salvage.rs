@@ -17,6 +17,8 @@ pub struct SalvagedWal {
     exact: State,
     /// The state after all intact records. Only values that never fall can be taken from it.
     latest: State,
+    /// Whether a process has started without noting the end of the log.
+    has_unnoted_start: bool,
 }
 
 impl SalvagedWal {
@@ -26,8 +28,23 @@ impl SalvagedWal {
     /// A later version has written a record.
     pub fn of(remains: &JournalRemains) -> Result<Self, WalError> {
         let exact = replay(&remains.file, &remains.records)?;
-        let latest = replay(&remains.file, &[&remains.records[..], &remains.later[..]].concat())?;
-        Ok(Self { exact, latest })
+        let mut latest = match remains.later[..] {
+            [] => exact.clone(),
+            _ => replay(&remains.file, &[&remains.records[..], &remains.later[..]].concat())?,
+        };
+        // The remains of a snapshot repeat the starts of the previous generation, and peers refuse such a list.
+        latest.starts.sort_by_key(|start| start.incarnation);
+        latest.starts.dedup_by_key(|start| start.incarnation);
+        let unnoted = &remains.records[remains.records.len().saturating_sub(remains.unnoted)..];
+        Ok(Self { exact, latest, has_unnoted_start: !replay(&remains.file, unnoted)?.starts.is_empty() })
+    }
+
+    /// Whether the note of the log's end may lack a flush. An earlier release leaves it behind, and so does a power
+    /// loss. `was_clean` and `boot_id` are those of the data directory.
+    #[must_use]
+    pub fn may_note_lag(&self, was_clean: bool, boot_id: &str) -> bool {
+        let is_same_boot = self.latest.starts.last().is_some_and(|last| last.boot_id == boot_id);
+        self.has_unnoted_start || !(was_clean || is_same_boot)
     }
 
     /// The partitions with a state.

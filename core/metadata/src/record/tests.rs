@@ -187,3 +187,16 @@ fn the_entries_behind_a_lost_one_apply_and_keep_their_epochs() {
     assert_eq!(apply_remains(&mut image, [&records[1][..], b"garbage", &records[3][..]]), 1);
     assert_eq!((image.epoch(), image.topic_count()), (whole.epoch(), whole.topic_count()));
 }
+
+#[test]
+fn a_later_topic_of_the_same_name_replaces_one_whose_deletion_is_lost() {
+    let (before, _) = journal();
+    let (mut image, old) = (before.clone(), before.topic("a").unwrap().id);
+    apply(&mut image, &Entry::new(vec![Change::DeleteTopic { id: old }])).unwrap();
+    let again = CreateTopics { topics: vec![NewTopic::with_defaults("a")], validate_only: false };
+    let entry = plan(&image, &mut TopicIds::new(4), Command::CreateTopics(again)).entry.unwrap();
+    apply(&mut image, &entry).unwrap();
+    let mut salvaged = before;
+    assert_eq!(apply_remains(&mut salvaged, [&entry_record(&entry, &image).unwrap()[..]]), 1);
+    assert_eq!(salvaged.topic("a").unwrap().id, image.topic("a").unwrap().id);
+}

@@ -42,6 +42,10 @@ impl Catalog for ImageCatalog {
         self.image.topic_by_id(id).map(|topic| Arc::clone(&topic.name))
     }
 
+    fn has_deleted(&self, id: TopicId) -> bool {
+        self.image.has_deleted(id)
+    }
+
     fn public_topic(&self, name: &str) -> Option<(TopicId, i32)> {
         self.image.topic(name).map(|topic| (topic.public_id(), topic.partition_count()))
     }
@@ -53,10 +57,6 @@ impl Catalog for ImageCatalog {
     fn adopted(&self, name: &str) -> Option<AdoptedTopic> {
         let topic = self.image.topic(name).filter(|topic| topic.adopted.is_some())?;
         Some(AdoptedTopic { id: topic.id, is_mirror: topic.is_mirror() })
-    }
-
-    fn has_deleted(&self, id: TopicId) -> bool {
-        self.image.has_deleted(id)
     }
 
     fn has_offset_topic_ids(&self) -> bool {

@@ -85,15 +85,17 @@ struct Left {
 pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result<Judgement, SalvageError> {
     let mut wal = dir.wal_remains().map_err(WalError::from)?;
     let mut metadata = metadata_remains(&**dir.disk(), dir.identity().directory_id)?;
-    if [&wal, &metadata].iter().all(|journal| journal.fault.is_none() && journal.is_noted) {
+    let salvaged = SalvagedWal::of(&wal)?;
+    let may_lag = salvaged.may_note_lag(dir.was_clean(), dir.boot_id());
+    if !may_lag && [&wal, &metadata].iter().all(|journal| journal.fault.is_none() && journal.is_noted) {
         return Ok(Judgement { wal, metadata, left: None });
     }
     let mut replay = Replay::new(LocalState { config: config.clone(), ..LocalState::default() });
     metadata.records.iter().try_for_each(|record| replay.feed(record))?;
     let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
-    let mut left = Left { wal: SalvagedWal::of(&wal)?, image, is_merged: false, logs, has_others: false };
-    if !wal.is_noted
-        && let Some(why) = left.against_wal(dir, wal.exists)?
+    let mut left = Left { wal: salvaged, image, is_merged: false, logs, has_others: false };
+    if (may_lag || !wal.is_noted)
+        && let Some(why) = left.against_wal(dir, &wal)?
     {
         wal.condemn(why);
     }
@@ -118,24 +120,28 @@ impl Left {
         own.map_or(0, |own| own.incarnation)
     }
 
-    /// Looks in the other files for a sign that a write-ahead log without a note is stale. Releases up to 0.1.3 keep
-    /// no notes.
-    fn against_wal(&self, dir: &DataDir, exists: bool) -> Result<Option<&'static str>, DiskError> {
-        if !exists {
+    /// Looks in the other files for a sign that a write-ahead log is stale, if its note is missing or may lag. Releases
+    /// up to 0.1.3 keep no notes.
+    fn against_wal(&self, dir: &DataDir, wal: &JournalRemains) -> Result<Option<&'static str>, DiskError> {
+        if !wal.exists {
             return Ok((!dir.is_fresh()).then_some("the journal is missing"));
         }
-        if self.registered(dir) > self.wal.incarnation() {
+        if !wal.is_noted && self.registered(dir) > self.wal.incarnation() {
             return Ok(Some("the metadata have registered a start that the journal lacks"));
         }
-        for partition in &self.logs {
-            // The log of a restored topic is filled before it gets a state.
-            let topic = self.image.topic_by_id(partition.topic);
-            let (is_seeded, state) =
-                (topic.is_none_or(|topic| topic.first_generation > 0), self.wal.partition(*partition));
-            let known = state.map_or(0, |state| state.epoch);
-            // No checksum covers the epoch of a batch, so one of another generation is taken for corrupt.
+        // Reading all logs would delay each start after a power loss. Peers notice a loss by the WAL heartbeats.
+        let has_no_copy = |log: &&TopicPartition| self.facts(**log).is_some_and(|facts| facts.is_alone);
+        for partition in self.logs.iter().filter(|log| !wal.is_noted || has_no_copy(log)) {
+            // A log that comes from the store is filled before it gets a state.
+            let may_be_seeded = self
+                .image
+                .topic_by_id(partition.topic)
+                .is_none_or(|topic| topic.first_generation > 0 || (wal.is_noted && topic.tiering.folder.is_some()));
+            let state = self.wal.partition(*partition);
+            let (known, flushed) = state.map_or((0, 0), |state| (state.epoch, state.flushed.unwrap_or(0)));
+            // No checksum covers the epoch of a batch. It is corrupt if it is flushed, or of another generation.
             let is_later = |epoch| epoch > known && generation_of(epoch) == generation_of(known);
-            if (known > 0 || !is_seeded) && dir.last_epoch(*partition)?.is_some_and(is_later) {
+            if (known > 0 || !may_be_seeded) && dir.last_epoch(*partition, flushed)?.is_some_and(is_later) {
                 return Ok(Some("a log has records of a leader epoch that the journal lacks"));
             }
         }

@@ -184,3 +184,47 @@ fn a_power_loss_during_a_salvage_never_leaves_a_journal_that_passes_for_intact()
         assert_eq!(wal.partition(LOG).unwrap().epochs, [(1, 0), (2, 1)], "after {changes} changes");
     }
 }
+
+#[test]
+fn a_note_that_a_power_loss_has_set_back_hides_no_lost_epoch() {
+    let disk = stopped(1);
+    // The note of a directory that has only started is that of an earlier moment of this one.
+    let early = SimDisk::new(1, FaultPlan::default());
+    open(&early).open_wal(options(), 1, 0).unwrap();
+    let note = early.open(Path::new(JOURNAL_ENDS), 0).unwrap().copy(0..512).unwrap();
+    disk.open(Path::new(JOURNAL_ENDS), 0).unwrap().write_at(0, &[&note]).unwrap();
+    let rebooted = || {
+        let new = NewIdentity { directory_id: ME.directory, cluster_id: "c".to_owned() };
+        DataDir::open_on(Arc::new(disk.clone()), new, "next boot".to_owned()).unwrap()
+    };
+    assert_eq!(judged(&rebooted()).damages(), []);
+    damage(&disk, "qstate", Damage::LastBlock);
+    assert!(judged(&rebooted()).needs_operator());
+}
+
+#[test]
+fn a_rebuilt_log_has_an_epoch_below_its_start() {
+    for (first, epochs) in [(1, [(2, 0)]), (2, [(1, 1)])] {
+        let disk = stopped(3);
+        let path = |base: i64| partition_dir(LOG).join(format!("{base:020}.log"));
+        let size = BatchBuilder::new(5, Codec::None).push(None, Some(b"value")).build().unwrap().len() as u64;
+        let rest = disk.open(&path(0), 0).unwrap().copy(size * first..size * 3).unwrap();
+        disk.create(&path(first.cast_signed()), BLOCK, BLOCK).unwrap().write_at(0, &[&rest]).unwrap();
+        disk.remove_file(&path(0)).unwrap();
+        damage(&disk, "qstate", Damage::Removal);
+        let dir = open(&disk);
+        judged(&dir).salvage(&dir, &options()).unwrap();
+        assert_eq!(dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().epochs, epochs);
+    }
+}
+
+#[test]
+fn a_start_that_two_generations_have_is_listed_once() {
+    let disk = stopped(3);
+    damage(&disk, "qstate", Damage::Bit);
+    let dir = open(&disk);
+    judged(&dir).salvage(&dir, &options()).unwrap();
+    disk.open(Path::new("qstate/qstate-00000000000000000002.journal"), 0).unwrap().zero(2 * BLOCK..3 * BLOCK).unwrap();
+    assert!(!judged(&dir).salvage(&dir, &options()).unwrap().is_empty());
+    assert_eq!(dir.open_wal(options(), 2, 9).unwrap().starts().earlier.len(), 1);
+}
