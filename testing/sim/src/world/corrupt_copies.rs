@@ -121,13 +121,15 @@ impl World {
         })
     }
 
+    /// Whether a running broker knows the partition as that of a coordinator.
     fn is_internal(&self, partition: TopicPartition) -> bool {
-        self.names.get(&partition).is_some_and(|part| millrace_metadata::is_internal(&part.topic))
+        let mut processes = self.brokers.iter().filter_map(|machine| machine.process.as_deref());
+        processes.any(|process| process.image().topic_by_id(partition.topic).is_some_and(|topic| topic.internal))
     }
 
     /// The coordinators' logs are drawn more often, since only a change of leader makes anybody read them.
     fn draw_active_segment(&mut self, disk: &SimDisk) -> Option<Target> {
-        let internal: Vec<TopicPartition> = self.names.keys().copied().filter(|at| self.is_internal(*at)).collect();
+        let internal: Vec<TopicPartition> = self.ghosts.keys().copied().filter(|at| self.is_internal(*at)).collect();
         let dir = if !internal.is_empty() && self.fault_rng.chance(25) {
             partition_dir(self.fault_rng.pick(&internal))
         } else {
