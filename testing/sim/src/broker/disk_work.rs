@@ -51,6 +51,8 @@ pub(super) struct StorageThreads {
     flushes: WaitingFlushes<()>,
     flushing: Option<Running<Vec<(TopicPartition, FlushWork)>, Outcome>>,
     wal_writes: Vec<WalWrite>,
+    /// Whether the next write of a replica or witness finds no space.
+    pub(super) refuses_write: bool,
     committing: Option<Running<Vec<WalWrite>, Vec<Outcome>>>,
     /// Flushed offsets that are not in the write-ahead log yet. They stay here until a write succeeds.
     flushed_offsets: BTreeMap<TopicPartition, Offset>,
@@ -89,6 +91,7 @@ impl StorageThreads {
             flushes: WaitingFlushes::default(),
             flushing: None,
             wal_writes: Vec::new(),
+            refuses_write: false,
             committing: None,
             flushed_offsets: BTreeMap::new(),
             has_failed: false,
@@ -268,10 +271,19 @@ impl StorageThreads {
     }
 
     fn commit(&mut self, group: &[WalWrite]) -> Vec<Outcome> {
-        let written: Vec<Outcome> = group.iter().map(|write| self.wal.write(write.records())).collect();
+        let written: Vec<Outcome> = group.iter().map(|write| self.append(write.records())).collect();
         self.record_flushed_offsets();
         let flushed = self.wal.flush();
         written.into_iter().map(|outcome| outcome.and_then(|()| flushed.clone())).collect()
+    }
+
+    fn append(&mut self, records: &[wal::Record]) -> Outcome {
+        let is_of_member =
+            |first: &wal::Record| !matches!(first, wal::Record::Forget { .. }) && first.partition().is_some();
+        if records.first().is_some_and(is_of_member) && std::mem::take(&mut self.refuses_write) {
+            return Err(DiskError::Full { path: millrace_storage::WAL_DIR.into() });
+        }
+        self.wal.write(records)
     }
 
     /// Appends the pending flushed offsets to the WAL without flushing it. The next WAL commit makes them durable.

@@ -272,6 +272,11 @@ impl Process {
         self.services.has_offline_log || self.metadata.core().is_poisoned() || self.services.storage.is_wal_closed()
     }
 
+    /// Sets whether the next WAL write of a replica or witness finds no space, which takes it offline for a moment.
+    pub const fn refuse_write(&mut self, refuses: bool) {
+        self.services.storage.refuses_write = refuses;
+    }
+
     /// Begins an orderly stop.
     pub fn stop(&mut self, port: &mut Port<'_>) {
         if self.services.supervisor.stage() == Stage::Serving {

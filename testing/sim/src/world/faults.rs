@@ -174,12 +174,13 @@ impl World {
         machine.disk_fault = true;
     }
 
-    /// Fails a few calls that truncations, swaps and recoveries need, but that lose no data. The operator does not
-    /// restart the broker for that.
+    /// Fails a WAL write, or a few calls that truncations, swaps and recoveries need. That loses no data, so the operator
+    /// does not restart the broker for that.
     fn fail_in_passing(&mut self, at: usize) {
         // The fault would keep the whole broker from starting.
-        if self.brokers[at].process.is_none() {
-            return;
+        let Some(process) = &mut self.brokers[at].process else { return };
+        if self.fault_rng.chance(50) {
+            return process.refuse_write(true);
         }
         let (operation, path) = self.fault_rng.pick(&PASSING);
         let first = self.fault_rng.between(1, 3);
@@ -300,6 +301,7 @@ impl World {
         machine.disk.set_capacity(None);
         machine.disk_hangs_until = 0;
         PASSING.iter().for_each(|(operation, _)| machine.disk.withdraw(*operation));
+        machine.process.iter_mut().for_each(|process| process.refuse_write(false));
         let (number, armed, faulty) = (machine.number(), machine.power_armed, machine.is_disk_at_fault());
         let restart = self.fault_rng.chance(30) && !self.options.faults.is_calm();
         self.resume(number);
