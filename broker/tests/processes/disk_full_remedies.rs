@@ -125,7 +125,7 @@ impl Site {
     fn produce(&self, topic: &str, partition: i32, size: usize) -> i16 {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970").as_millis();
         let batch = BatchBuilder::new(i64::try_from(now).expect("fits"), Codec::None);
-        let mut request = produce_request(topic, partition, &["x"], -1).with_timeout_ms(1_000);
+        let mut request = produce_request(topic, partition, &["x"], -1).with_timeout_ms(5_000);
         let records = batch.push(Some(b"key"), Some(&vec![b'x'; size])).build().expect("fits");
         request.topic_data[0].partition_data[0].records = Some(records);
         until("a leader", || {
@@ -198,19 +198,28 @@ impl Site {
                 self.restart();
             }
             if !matches!(remedy, Nothing) {
-                until("a refusal", || (self.produce(&probe, 0, RECORD) == KAFKA_STORAGE_ERROR).then_some(()));
+                until(&format!("a refusal before {what}"), || {
+                    // XFS frees the blocks of removed files a little later.
+                    self.joined.running().into_iter().for_each(|place| self.fill(place));
+                    (self.produce(&probe, 0, RECORD) == KAFKA_STORAGE_ERROR).then_some(())
+                });
             }
             self.apply(remedy, &topic);
             self.write(&what, &probe, 0, 30);
-            // The room must not come from the preallocated ends of the segments alone.
-            until(&what, || (matches!(remedy, Enlarge) || self.local_bytes() < 9_000_000).then_some(()));
+            // The room must not come from the preallocated ends of the segments alone. Only a full disk frees more.
+            until(&format!("fewer bytes after {what}"), || {
+                self.produce(&probe, 0, RECORD);
+                (matches!(remedy, Enlarge) || self.local_bytes() < 5_000_000).then_some(())
+            });
             self.clear(&[&topic, &probe]);
         }
     }
 
+    /// The size of the first broker's logs. Each partition 0 is left out, and so is the probe.
     fn local_bytes(&self) -> u64 {
         files(&self.folders[0].join("disk/data/topics"))
             .iter()
+            .filter(|file| file.parent().is_some_and(|log| !log.to_string_lossy().ends_with("-0")))
             .map(|file| file.metadata().map_or(0, |it| it.len()))
             .sum()
     }
