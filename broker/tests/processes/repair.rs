@@ -157,8 +157,38 @@ fn topics_return_under_the_names_that_are_left() {
     let broker = Broker::start(root.path(), &[]);
     ["early", "legible", "intact", names[2]].into_iter().for_each(|topic| assert_whole(&broker, topic));
     let shell = Shell(broker.address.to_string());
-    assert!(shell.run("topic describe intact --json", 0).contains("777000000"));
+    let held = "intact keeps all its records until you run `millrace topic alter`. Its last known settings were \
+                retention.ms=777000000.";
+    assert!(report["losses"].as_array().expect("a list").iter().any(|loss| loss["what"] == held), "{report}");
+    assert!(!shell.run("topic describe intact --json", 0).contains("777000000"), "a lost change may have raised it");
     assert_eq!(shell.run("consume early --group=billing --max=1 --from-beginning", 0).lines().next(), Some(&*value(2)));
+}
+
+#[test]
+fn journals_that_are_put_back_with_their_notes_cost_no_record() {
+    for folders in [&["qstate"][..], &["metadata"], &["qstate", "metadata"]] {
+        let root = stopped(&[], |broker| assert_eq!(broker.connect().create_topic("early", 2, &[]), 0));
+        let is_put_back = |path: &Path| {
+            path.ends_with("journal-ends") || folders.iter().any(|folder| path.starts_with(root.path().join(folder)))
+        };
+        let old: Vec<_> = contents(root.path()).into_iter().filter(|(path, _)| is_put_back(path)).collect();
+        let broker = Broker::start(root.path(), &[]);
+        let mut client = broker.connect();
+        assert_eq!(client.create_topic("late", 2, &[]), 0);
+        for topic in ["early", "late"] {
+            client.await_leaders(topic);
+            (0..3).for_each(|offset| assert_eq!(client.produce(topic, 0, &[&value(offset)]), Ok(offset)));
+        }
+        assert!(broker.stop().success());
+        old.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("written"));
+        assert_refused(root.path());
+        let report = repair(root.path());
+        let broker = Broker::start(root.path(), &[]);
+        assert_whole(&broker, "early");
+        // Without both journals, no file tells of its empty partition.
+        let late = report["topics"][0]["name"].as_str().unwrap_or("late");
+        assert_eq!(broker.connect().fetch_all(late, 0), [0, 1, 2].map(|offset| (offset, value(offset))), "{folders:?}");
+    }
 }
 
 #[test]

@@ -31,7 +31,7 @@ use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
 pub use error::ReplayError;
 pub use recreate::{LostTopic, RecreatedTopic, Traces};
-pub use salvage::apply_remains;
+pub use salvage::{apply_remains, hold_deletions};
 
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::config::NODE_ID;
-use millrace_metadata::{LostTopic, Traces, snapshot_records};
+use millrace_metadata::{LostTopic, Traces, hold_deletions, snapshot_records};
 use millrace_server::config::Config;
 use millrace_storage::{DataDir, Severity, first_key, list_logs, partition_dir};
 use millrace_types::{BrokerId, TopicId, TopicPartition};
@@ -54,6 +54,8 @@ pub(super) fn recreate(
     for (id, lost) in lost_topics(data_dir, opened, &logs)? {
         report.topics.extend(traces.recreate(&mut opened.image, broker, id, &lost)?);
     }
+    let held = hold_deletions(&mut opened.image, |id| report.topics.iter().any(|topic| topic.id == id))?;
+    held.into_iter().for_each(|sentence| report.lose(sentence));
     if opened.image.hash() != before {
         let records = snapshot_records(&opened.image)?;
         opened.metadata.snapshot(&records.iter().map(Vec::as_slice).collect::<Vec<_>>())?;

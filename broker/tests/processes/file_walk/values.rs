@@ -83,6 +83,7 @@ impl Expected {
                 topic.name = recreated["name"].as_str().expect("a name").to_owned();
                 topic.has_settings = recreated["has_settings"] == true;
             }
+            topic.has_settings &= !report["losses"].to_string().contains(&format!("\"{} keeps all", topic.name));
             let is_of_log =
                 |loss: &&Value| loss["topic"] == topic.name && !loss["what"].to_string().contains("set aside");
             for loss in report["losses"].as_array().expect("a list").iter().filter(is_of_log) {

@@ -1,9 +1,55 @@
-//! Applies the entries behind a lost record of the journal, for a broker that has nobody to fetch that record from.
+//! Goes on behind a lost record of the journal, for a broker that has nobody to fetch that record from.
+
+use std::collections::BTreeMap;
+
+use millrace_types::TopicId;
 
 use super::Record;
-use crate::apply::{apply_change, apply_encoded};
+use crate::apply::{ApplyError, apply, apply_change, apply_encoded};
+use crate::config::{MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS};
 use crate::entry::{Change, Entry};
 use crate::image::Image;
+use crate::name::{SCHEMAS, is_internal};
+use crate::topic::Topic;
+
+/// A century. Compaction has no value for "never".
+const HELD_LAG_MS: i64 = 100 * 365 * 24 * 3_600_000;
+
+/// Turns retention and compaction off in the topics that `is_meant` selects, since a lost record may have changed their
+/// settings. Returns a sentence with the former values for each topic that has changed.
+///
+/// # Errors
+/// An entry cannot be encoded.
+pub fn hold_deletions(image: &mut Image, is_meant: impl Fn(TopicId) -> bool) -> Result<Vec<String>, ApplyError> {
+    let topics: Vec<_> = image.topics().filter(|topic| is_meant(topic.id)).filter_map(|topic| held(topic)).collect();
+    let hold = |(change, sentence)| apply(image, &Entry::new(vec![change])).map(|()| sentence);
+    topics.into_iter().map(hold).collect()
+}
+
+fn held(topic: &Topic) -> Option<(Change, String)> {
+    let settings = &topic.settings;
+    // A store needs only the last value of a key.
+    let compacts = settings.compact && settings.conditional_bytes.is_none();
+    let mut values = vec![
+        (settings.delete && settings.retention_ms >= 0, RETENTION_MS.name, settings.retention_ms, -1),
+        (settings.delete && settings.retention_bytes >= 0, RETENTION_BYTES.name, settings.retention_bytes, -1),
+        (compacts, MIN_COMPACTION_LAG_MS.name, settings.min_compaction_lag_ms, HELD_LAG_MS),
+        (compacts, MAX_COMPACTION_LAG_MS.name, settings.max_compaction_lag_ms, i64::MAX),
+    ];
+    values.retain(|(deletes, _, former, held)| *deletes && former != held);
+    if values.is_empty() || is_internal(&topic.name) || &*topic.name == SCHEMAS {
+        return None;
+    }
+    let mut overrides: BTreeMap<String, String> = topic.overrides.clone();
+    overrides.extend(values.iter().map(|(_, key, _, held)| ((*key).to_owned(), held.to_string())));
+    let former: Vec<String> = values.iter().map(|(_, key, former, _)| format!("{key}={former}")).collect();
+    let sentence = format!(
+        "{} keeps all its records until you run `millrace topic alter`. Its last known settings were {}.",
+        topic.name,
+        former.join(", ")
+    );
+    Some((Change::SetTopicConfig { id: topic.id, overrides }, sentence))
+}
 
 /// Applies those entries among `records` that follow `image` and still fit to it. Returns how many did.
 ///

@@ -6,14 +6,15 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use millrace_metadata::config::BrokerConfig;
-use millrace_metadata::{EntryError, Image, LocalState, Replay, ReplayError, apply_remains, snapshot_records};
+use millrace_metadata::{ApplyError, EntryError, Image, LocalState, Replay, ReplayError};
+use millrace_metadata::{apply_remains, hold_deletions, snapshot_records};
 use millrace_mutation::mutation;
 use millrace_storage::restored::{self, Evidence};
 use millrace_storage::wal::{SalvagedWal, WalError};
 use millrace_storage::{
     DataDir, DiskError, JournalError, JournalOptions, JournalRemains, PartitionFacts, list_logs, metadata_remains,
 };
-use millrace_types::{Incarnation, TopicPartition, generation_of};
+use millrace_types::{Incarnation, TopicPartition, generation_of, restoration_of};
 use thiserror::Error;
 
 /// Why the journals cannot be judged or salvaged: the disk fails or is full, or a later release has written them.
@@ -32,6 +33,9 @@ pub enum SalvageError {
     /// The salvaged metadata cannot be encoded.
     #[error("the metadata journal: {0}")]
     Entry(#[from] EntryError),
+    /// The salvaged metadata cannot be changed.
+    #[error("the metadata journal: {0}")]
+    Apply(#[from] ApplyError),
     /// Another file cannot be read or written.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -69,8 +73,10 @@ struct Left {
     wal: SalvagedWal,
     /// The metadata after the salvage.
     image: Image,
-    /// Whether `image` has entries from behind a lost one.
+    /// Whether `image` has entries from behind a lost one, or has `held` topics.
     is_merged: bool,
+    /// A sentence for each topic whose retention or compaction the salvage turns off.
+    held: Vec<String>,
     logs: BTreeSet<TopicPartition>,
     has_others: bool,
 }
@@ -86,20 +92,22 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     let mut wal = dir.wal_remains().map_err(WalError::from)?;
     let mut metadata = metadata_remains(&**dir.disk(), dir.identity().directory_id)?;
     let salvaged = SalvagedWal::of(&wal)?;
-    let may_lag = salvaged.may_note_lag(dir.was_clean(), dir.boot_id());
+    // A note can be put back together with its journal. Only peers would notice that by themselves.
+    let has_no_peer = !lists_others && salvaged.peers().is_empty();
+    let may_lag = has_no_peer || salvaged.may_note_lag(dir.was_clean(), dir.boot_id());
     if !may_lag && [&wal, &metadata].iter().all(|journal| journal.fault.is_none() && journal.is_noted) {
         return Ok(Judgement { wal, metadata, left: None });
     }
     let mut replay = Replay::new(LocalState { config: config.clone(), ..LocalState::default() });
     metadata.records.iter().try_for_each(|record| replay.feed(record))?;
     let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
-    let mut left = Left { wal: salvaged, image, is_merged: false, logs, has_others: false };
+    let mut left = Left { wal: salvaged, image, is_merged: false, held: Vec::new(), logs, has_others: false };
     if (may_lag || !wal.is_noted)
         && let Some(why) = left.against_wal(dir, &wal)?
     {
         wal.condemn(why);
     }
-    if !metadata.is_noted
+    if (!metadata.is_noted || (has_no_peer && left.has_unregistered_start(dir)))
         && let Some(why) = left.against_metadata(metadata.exists)
     {
         metadata.condemn(why);
@@ -109,6 +117,10 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     left.has_others = left.finds_others(dir, has_all_metadata, lists_others);
     if !left.has_others {
         left.is_merged = apply_remains(&mut left.image, metadata.later.iter().map(|record| &**record)) > 0;
+        if !metadata.is_whole {
+            left.held = hold_deletions(&mut left.image, |_| true)?;
+            left.is_merged |= !left.held.is_empty();
+        }
     }
     Ok(Judgement { wal, metadata, left: Some(left) })
 }
@@ -120,13 +132,19 @@ impl Left {
         own.map_or(0, |own| own.incarnation)
     }
 
+    /// Whether the write-ahead log has a later start than the metadata, and no salvage or restore explains that.
+    fn has_unregistered_start(&self, dir: &DataDir) -> bool {
+        let (registered, last) = (self.registered(dir), self.wal.incarnation());
+        registered < last && restoration_of(registered) == restoration_of(last)
+    }
+
     /// Looks in the other files for a sign that a write-ahead log is stale, if its note is missing or may lag. Releases
     /// up to 0.1.3 keep no notes.
     fn against_wal(&self, dir: &DataDir, wal: &JournalRemains) -> Result<Option<&'static str>, DiskError> {
         if !wal.exists {
             return Ok((!dir.is_fresh()).then_some("the journal is missing"));
         }
-        if !wal.is_noted && self.registered(dir) > self.wal.incarnation() {
+        if (!wal.is_noted || self.wal.peers().is_empty()) && self.registered(dir) > self.wal.incarnation() {
             return Ok(Some("the metadata have registered a start that the journal lacks"));
         }
         // Reading all logs would delay each start after a power loss. Peers notice a loss by the WAL heartbeats.
@@ -226,10 +244,11 @@ impl Judgement {
         if !self.metadata.is_whole {
             losses.push(format!(
                 "The metadata keep {} topics, at epoch {}. The changes in the lost records are undone: topics, settings, \
-                 users and ACLs. An earlier retention or cleanup policy applies again, and may delete records.",
+                 users and ACLs.",
                 left.image.topic_count(),
                 left.image.epoch()
             ));
+            losses.extend(left.held.iter().cloned());
         }
         losses
     }
