@@ -103,7 +103,7 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
     let mut left = Left { wal: salvaged, image, is_merged: false, held: Vec::new(), logs, has_others: false };
     if (may_lag || !wal.is_noted)
-        && let Some(why) = left.against_wal(dir, &wal)?
+        && let Some(why) = left.against_wal(dir, &wal)
     {
         wal.condemn(why);
     }
@@ -135,17 +135,17 @@ impl Left {
     /// Whether the write-ahead log has a later start than the metadata, and no salvage or restore explains that.
     fn has_unregistered_start(&self, dir: &DataDir) -> bool {
         let (registered, last) = (self.registered(dir), self.wal.incarnation());
-        registered < last && restoration_of(registered) == restoration_of(last)
+        (1..last).contains(&registered) && restoration_of(registered) == restoration_of(last)
     }
 
     /// Looks in the other files for a sign that a write-ahead log is stale, if its note is missing or may lag. Releases
     /// up to 0.1.3 keep no notes.
-    fn against_wal(&self, dir: &DataDir, wal: &JournalRemains) -> Result<Option<&'static str>, DiskError> {
+    fn against_wal(&self, dir: &DataDir, wal: &JournalRemains) -> Option<&'static str> {
         if !wal.exists {
-            return Ok((!dir.is_fresh()).then_some("the journal is missing"));
+            return (!dir.is_fresh()).then_some("the journal is missing");
         }
         if (!wal.is_noted || self.wal.peers().is_empty()) && self.registered(dir) > self.wal.incarnation() {
-            return Ok(Some("the metadata have registered a start that the journal lacks"));
+            return Some("the metadata have registered a start that the journal lacks");
         }
         // Reading all logs would delay each start after a power loss. Peers notice a loss by the WAL heartbeats.
         let has_no_copy = |log: &&TopicPartition| self.facts(**log).is_some_and(|facts| facts.is_alone);
@@ -159,11 +159,13 @@ impl Left {
             let (known, flushed) = state.map_or((0, 0), |state| (state.epoch, state.flushed.unwrap_or(0)));
             // No checksum covers the epoch of a batch. It is corrupt if it is flushed, or of another generation.
             let is_later = |epoch| epoch > known && generation_of(epoch) == generation_of(known);
-            if (known > 0 || !may_be_seeded) && dir.last_epoch(*partition, flushed)?.is_some_and(is_later) {
-                return Ok(Some("a log has records of a leader epoch that the journal lacks"));
+            // A log that cannot be read goes offline by itself, and must not stop the start.
+            let last_epoch = || dir.last_epoch(*partition, flushed).ok().flatten();
+            if (known > 0 || !may_be_seeded) && last_epoch().is_some_and(is_later) {
+                return Some("a log has records of a leader epoch that the journal lacks");
             }
         }
-        Ok(None)
+        None
     }
 
     /// Like [`Left::against_wal`], for the metadata journal.
