@@ -135,7 +135,7 @@ pub enum StartError {
     File {
         /// The fault of the file.
         source: Box<StartError>,
-        /// What the operator can do.
+        /// The remedy that the error names.
         way_on: String,
     },
     /// The journals cannot be judged or salvaged.

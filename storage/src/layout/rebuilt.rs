@@ -15,7 +15,7 @@ use crate::recovery::{RecoveryInput, salvage};
 use crate::segment::{FileKind, FileWalk, Walk, file_name, index_file_head, parse_file_name};
 use crate::wal::{CompactionState, HardState, Record, SalvagedWal, TierState, Voter, VoterRole};
 
-/// What the metadata say about a partition.
+/// The properties of a partition in the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionFacts {
     /// Whether its topic is compacted.

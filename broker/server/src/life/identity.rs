@@ -26,7 +26,7 @@ pub const IDENTITY_FILE: &str = "directory.json";
 /// An identity that is missing, corrupt or wrong.
 #[derive(Debug)]
 pub struct IdentityFault {
-    /// What is wrong with it.
+    /// The error that names the fault.
     pub error: DataDirError,
     /// The identity that the other files give; `None` if they do not tell enough.
     pub derived: Option<Identity>,

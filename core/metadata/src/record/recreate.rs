@@ -16,7 +16,7 @@ use crate::plan::internal_configs;
 use crate::tiering::{Folder, TieringChange, TieringRecord, cluster_folder};
 use crate::topic::Assignment;
 
-/// What the other files tell about a topic that the metadata lack, wholly or in some partitions.
+/// A topic that the metadata lack, wholly or in some partitions, as the other files describe it.
 #[derive(Debug, Default)]
 pub struct LostTopic {
     /// One more than its highest partition.

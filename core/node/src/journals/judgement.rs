@@ -46,7 +46,7 @@ pub enum SalvageError {
 pub struct JournalDamage {
     /// Its file, relative to the data directory.
     pub file: PathBuf,
-    /// What is wrong with it.
+    /// A description of the damage.
     pub what: String,
     /// Whether all its records can still be read, so that the salvage loses nothing.
     pub is_lossless: bool,

@@ -12,7 +12,7 @@ use millrace_types::{TopicId, TopicPartition};
 
 use super::event::MetadataEffect;
 
-/// What this broker has of a partition that the metadata lack.
+/// The local files and state of a partition that the metadata lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct UnknownLog {
     /// The member that it was; `None` if it has retired.
