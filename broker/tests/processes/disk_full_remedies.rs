@@ -6,7 +6,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_support::{assert_passed, skip_unless_required, test_name};
@@ -15,9 +15,10 @@ use rustix::fs::{FallocateFlags, fallocate};
 use self::Remedy::{Enlarge, Nothing, Run};
 use crate::common::joined::Joined;
 use crate::common::shell::Shell;
-use crate::common::{Broker, produce_request, until};
+use crate::common::{Broker, poll, produce_request, until};
 
 const KAFKA_STORAGE_ERROR: i16 = 56;
+const MISSING_BYTES: &str = "millrace_disk_emergency_reserve_missing_bytes";
 const PARTITIONS: i32 = 6;
 const RECORD: usize = 100_000;
 /// The variable that tells a test that it is in its namespace.
@@ -197,6 +198,11 @@ impl Site {
             if restarts {
                 self.restart();
             }
+            if restarts && configs == UPLOADED {
+                // The puts of a start draw on the reserve, unless the start has freed space. The next fill takes the rest.
+                let is_drawn = || (self.broker().metric(MISSING_BYTES) >= 1e6).then_some(());
+                poll(Duration::from_secs(3), Duration::from_millis(5), is_drawn);
+            }
             if !matches!(remedy, Nothing) {
                 until(&format!("a refusal before {what}"), || {
                     // XFS frees the blocks of removed files a little later.
@@ -231,7 +237,7 @@ impl Site {
             // The remedy may have deleted it.
             Shell(self.joined.bootstrap()).command(&format!("topic delete {topic}")).output().expect("it runs");
         }
-        let is_whole = |place| self.joined.broker(place).metric("millrace_disk_emergency_reserve_missing_bytes") == 0.0;
+        let is_whole = |place| self.joined.broker(place).metric(MISSING_BYTES) == 0.0;
         until("the reserves", || self.joined.running().into_iter().all(is_whole).then_some(()));
         until("the removal", || (self.local_bytes() < 1_000_000).then_some(()));
     }

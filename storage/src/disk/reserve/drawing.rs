@@ -97,7 +97,10 @@ impl Reserve {
     #[mutation(FreeBeforeUse => None)]
     fn hand_over(&self, user: User, path: &Path, len: u64, map_len: u64) -> Option<FileRef> {
         let _turn = self.turn.lock();
-        let piece = self.held().find(|piece| piece.serves(user) && piece.len() >= len)?;
+        // The rest of a large piece serves all the puts of a start. If another program takes that rest, the store still
+        // has its pages for the manifests that precede a deletion.
+        let fitting = self.held().filter(|piece| piece.serves(user) && piece.len() >= len);
+        let piece = fitting.min_by_key(|piece| user == User::Store && piece.is_page())?;
         self.close();
         self.disk.rename(&piece.path(), path).ok()?;
         self.held.fetch_and(!piece.bit(), SeqCst);

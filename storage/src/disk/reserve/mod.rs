@@ -18,7 +18,7 @@ mod upkeep;
 mod user;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
 
 use parking_lot::{Mutex, RwLock};
 
@@ -40,7 +40,7 @@ pub struct Reserve {
     /// Each allocation without a user holds this for reading, so that a user can wait for those under way.
     passing: RwLock<()>,
     /// The set of the pieces that exist.
-    held: AtomicU32,
+    held: AtomicU64,
     full_size: AtomicU64,
     /// The size of the logs when they were last counted, and the space that they have allocated since.
     stored: AtomicU64,

@@ -1,7 +1,7 @@
 //! The files of the reserve, and its size (rule H2).
 //!
-//! Sixteen pieces have one page each, and stand for inodes too. The others begin at 64 KiB, and each is twice the one
-//! before it. So a piece fits any need with little waste, and 31 files hold 2 GiB.
+//! Thirty-two pieces have one page each, and stand for inodes too. The others begin at 128 KiB, and each is twice the
+//! one before it. So a piece fits any need with little waste, and 46 files hold 2 GiB.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,10 @@ pub const RESERVE_DIR: &str = "reserve";
 
 const MIB: u64 = 1 << 20;
 const PAGE: u64 = 4 << 10;
-const PAGES: u32 = 16;
-const COUNT: u32 = 31;
+const PAGES: u32 = 32;
+/// The number of pages that only essential users get.
+const ESSENTIAL_PAGES: u32 = 8;
+const COUNT: u32 = 46;
 /// The size of all pieces: twice the default of `segment.bytes`.
 pub(super) const MOST: u64 = 2 << 30;
 
@@ -46,11 +48,12 @@ impl Piece {
     }
 
     pub(super) const fn serves(self, user: User) -> bool {
-        user.is_essential() || self.len() >= MIB
+        let is_shared_page = self.is_page() && self.0 >= ESSENTIAL_PAGES;
+        user.is_essential() || self.len() >= MIB || (is_shared_page && matches!(user, User::Store))
     }
 
     /// Its bit in a set of pieces.
-    pub(super) const fn bit(self) -> u32 {
+    pub(super) const fn bit(self) -> u64 {
         1 << self.0
     }
 

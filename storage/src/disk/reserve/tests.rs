@@ -142,6 +142,17 @@ fn small_files_are_created_although_another_program_takes_each_freed_block() {
 }
 
 #[test]
+fn the_store_puts_manifests_after_another_program_has_taken_the_rest_of_its_pieces() {
+    let guarded = Guarded::new(1);
+    let put = |number: &u32| {
+        guarded.fill();
+        guarded.create(&format!("remote/.tmp/{number}"), 2_000).is_ok()
+    };
+    assert_eq!((0..100).take_while(put).count(), 2 + 24);
+    assert_eq!(guarded.reserve().held_bytes(), MIB - 24 * 4_096, "the essential users keep theirs");
+}
+
+#[test]
 fn a_swap_leaves_the_first_mebibyte_and_a_hopeless_user_takes_nothing() {
     let guarded = Guarded::new(1);
     guarded.fill();
@@ -165,7 +176,7 @@ fn a_refill_mends_whatever_a_crash_or_another_program_has_left() {
     for changes in 0..80 {
         let guarded = Guarded::new(changes);
         guarded.sim.remove_file(Path::new("reserve/3")).unwrap();
-        guarded.sim.open(Path::new("reserve/20"), 0).unwrap().truncate(5).unwrap();
+        guarded.sim.open(Path::new("reserve/35"), 0).unwrap().truncate(5).unwrap();
         guarded.sim.set_power_off_after(Some(changes % 16));
         guarded.reserve().recount(CAPACITY);
         let _may_fail = guarded.reserve().refill();
@@ -199,7 +210,7 @@ fn a_piece_without_blocks_does_not_count() {
     let root = tempfile::tempdir().unwrap();
     let open = || Reserve::guard(Arc::new(crate::RealDisk::open(root.path()).unwrap()), u64::MAX);
     std::fs::create_dir(root.path().join(RESERVE_DIR)).unwrap();
-    std::fs::File::create(root.path().join("reserve/20")).unwrap().set_len(MIB).unwrap();
+    std::fs::File::create(root.path().join("reserve/35")).unwrap().set_len(MIB).unwrap();
     assert_eq!(open().reserve().unwrap().held_bytes(), 0);
 }
 

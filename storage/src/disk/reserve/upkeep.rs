@@ -19,7 +19,7 @@ impl Reserve {
     /// Takes over the pieces that an earlier process has left. A copy of the directory may have them without blocks.
     pub(super) fn found_on(disk: Arc<dyn Disk>, most: u64) -> Self {
         let has_blocks = |piece: &Piece| disk.open(&piece.path(), 0).is_ok_and(|file| !file.is_sparse());
-        let held = listed(&*disk).unwrap_or_default().into_iter().filter(has_blocks).map(Piece::bit).sum::<u32>();
+        let held = listed(&*disk).unwrap_or_default().into_iter().filter(has_blocks).map(Piece::bit).sum::<u64>();
         Self {
             disk,
             most,

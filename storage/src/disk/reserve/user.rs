@@ -53,8 +53,8 @@ impl User {
         }
     }
 
-    /// Whether the user may take the first MiB of the reserve. The others can need any amount, and a deletion must
-    /// still work when they have taken all that they can get.
+    /// Whether the user may take all of the first MiB of the reserve. The others can need any amount, and a
+    /// deletion must still work when they have taken all that they can get.
     pub(super) const fn is_essential(self) -> bool {
         !matches!(self, Self::Swap | Self::Store)
     }
