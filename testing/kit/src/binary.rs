@@ -1,8 +1,10 @@
 //! The binary that a test runs, and its addresses.
 
+use std::net::TcpListener;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::Mutex;
 
 use rustix::process::Signal;
 
@@ -64,14 +66,23 @@ pub fn with_signals(change: &str, command: &Command) -> Command {
 
 /// Returns a local address that a broker keeps across restarts. Its port is not an ephemeral one: while the broker is
 /// down, a client could get such a port as its source port and connect to itself.
+///
+/// No other process gets the port from this function meanwhile. Each takes whole blocks of ports, and listens on the
+/// first port of a block until it ends.
 pub fn lasting_address() -> String {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
-    let free = |port: &u32| std::net::TcpListener::bind(format!("127.0.0.1:{port}")).is_ok();
-    let mut next = std::iter::repeat_with(|| {
-        20_000 + (std::process::id().wrapping_mul(16) + TAKEN.fetch_add(1, Ordering::Relaxed)) % 12_000
-    });
-    let port = next.by_ref().take(1_000).find(free).expect("a free port");
-    format!("127.0.0.1:{port}")
+    const BLOCK: u16 = 50;
+    static TAKEN: Mutex<(Vec<TcpListener>, Range<u16>)> = Mutex::new((Vec::new(), 0..0));
+    let bind = |port: u16| TcpListener::bind(("127.0.0.1", port)).ok();
+    let (guards, left) = &mut *TAKEN.lock().expect("there are free ports");
+    loop {
+        if let Some(port) = left.find(|port| bind(*port).is_some()) {
+            return format!("127.0.0.1:{port}");
+        }
+        let mut blocks = (20_000..32_000).step_by(BLOCK.into());
+        let (first, guard) = blocks.find_map(|first| Some((first, bind(first)?))).expect("a free block of ports");
+        guards.push(guard);
+        *left = first + 1..first + BLOCK;
+    }
 }
 
 #[cfg(all(test, target_os = "linux"))]
