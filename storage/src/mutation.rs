@@ -170,6 +170,8 @@ pub enum Mutation {
     NoVerificationToken,
     /// A repeated marker is appended again, and so can end the producer's next transaction.
     TakeMarkerTwice,
+    /// Transactions T4: a coordinator that has lost records ends the open transaction by an earlier decision.
+    TakeMarkerOfEarlierTransaction,
     /// A marker is appended although a later coordinator has written one for the same producer.
     TakeMarkerOfFormerCoordinator,
     /// With KIP-890, a marker ends a transaction of the marker's own producer epoch.

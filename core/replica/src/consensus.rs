@@ -16,7 +16,7 @@ pub(crate) fn settings(log: &LogConfig, replication: Replication, timing: &Setti
     // A replica gets as much time to go on reading as a consumer does.
     let retention = log.compaction.map_or(0, |config| u64::try_from(config.delete_retention_ms).unwrap_or(0));
     let copy_timeout = timing.copy_timeout.max(Duration::from_millis(retention));
-    let marks_losses = marks_losses(log);
+    let marks_losses = timing.marks_losses || marks_losses(log);
     Settings { ack_policy, min_in_sync, flush, unclean_recovery, marks_losses, lag_max, copy_timeout, ..*timing }
 }
 

@@ -2,7 +2,7 @@
 
 use millrace_mutation::mutation;
 use millrace_protocol::BatchHeader;
-use millrace_types::{Marker, Offset, Producer, ProducerId, TransactionFlow, VerificationToken};
+use millrace_types::{Marker, Offset, Producer, ProducerId, SKIPPED_EPOCHS, TransactionFlow, VerificationToken};
 
 use super::ProducerState;
 use super::entry::Entry;
@@ -93,7 +93,7 @@ impl ProducerState {
         if is_repeated(entry, &marker) || (keeps_epoch && entry.transaction_start.is_none()) {
             return Ok(MarkerCheck::Written(entry.last_offset));
         }
-        if epoch < entry.epoch || keeps_epoch {
+        if epoch < entry.epoch || keeps_epoch || is_of_earlier_transaction(entry, &marker) {
             return Err(AppendError::InvalidProducerEpoch { producer_id, epoch, current: entry.epoch });
         }
         // An operator's tool may name any coordinator epoch. Storing a high one would fence the real coordinator.
@@ -116,6 +116,16 @@ fn is_repeated(entry: &Entry, marker: &Marker) -> bool {
     marker.coordinator_epoch == entry.coordinator_epoch
         && marker.decided_at.is_some()
         && marker.decided_at <= entry.decided_at
+}
+
+/// Whether the marker's decision was carried out before the open transaction began. A coordinator sends such a marker
+/// if its log has lost the later records to corruption. After skipped epochs, that log may use its offsets again.
+#[mutation(TakeMarkerOfEarlierTransaction => false)]
+fn is_of_earlier_transaction(entry: &Entry, marker: &Marker) -> bool {
+    let epochs_since = i64::from(marker.coordinator_epoch) - i64::from(entry.coordinator_epoch);
+    let is_same_log = (1..SKIPPED_EPOCHS).contains(&epochs_since);
+    let is_open = entry.transaction_start.is_some() && marker.producer.epoch == entry.epoch;
+    is_same_log && is_open && marker.decided_at.is_some() && marker.decided_at <= entry.decided_at
 }
 
 /// Whether the marker belongs to a transaction from before the producer's current epoch. With KIP-890, a marker has the

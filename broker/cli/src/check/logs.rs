@@ -166,7 +166,10 @@ impl<'a> Checked<'a> {
         let (topic, number) = (topic_name(self.image, self.partition), self.partition.partition);
         let why = match topic.as_str() {
             CONSUMER_OFFSETS => "are corrupt, so a group may go back to an earlier offset, or have none",
-            TRANSACTION_STATE => "are corrupt, so a transaction may return to an earlier state",
+            TRANSACTION_STATE => {
+                "are corrupt, so restart the transactional producers. A forgotten transaction holds up consumers with \
+                 read_committed for transaction.max.timeout.ms, and is then aborted"
+            }
             SCHEMAS => "are corrupt, so schemas may be missing or return; new ones get other ids",
             _ if self.config.conditional.is_some() => "are corrupt, so older values can return, and a lock may be free",
             _ if self.config.compaction.is_some() => "are corrupt, so older values of their keys can return",

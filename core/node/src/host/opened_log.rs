@@ -78,6 +78,8 @@ impl OpenedLog {
         log.set_config(log_config(&topic.settings, &image));
         // Consumers that read from followers wait for their high watermarks.
         let watermark_delay = if node.settings.rack_aware_reads { Duration::ZERO } else { timing.watermark_delay };
+        // Partitions compare the offsets of decisions unless the coordinator has skipped epochs (transactions T4).
+        let marks_losses = &*topic.name == millrace_metadata::TRANSACTION_STATE;
         Some(ReplicaParts {
             partition,
             log,
@@ -88,7 +90,12 @@ impl OpenedLog {
             replication: Replication::of(&topic.settings, &image),
             fetch_max_bytes: node.settings.replica_fetch_max_bytes,
             check_interval: node.settings.retention_check_interval,
-            timing: Settings { session_timeout: node.settings.peer_session_timeout, watermark_delay, ..timing },
+            timing: Settings {
+                session_timeout: node.settings.peer_session_timeout,
+                watermark_delay,
+                marks_losses,
+                ..timing
+            },
             send_budget,
             space: Arc::clone(node.directory.space()),
             store: Arc::clone(node.directory.store()),

@@ -99,6 +99,18 @@ fn a_late_marker_does_not_end_the_next_transaction() {
     assert_eq!(end(&mut log, marker((7, 0), Commit, 11)), Ok(true));
 }
 
+fn a_coordinator_that_has_lost_records_repeats_no_decision() {
+    let mut log = open_log(&sim(), small());
+    let commit = |coordinator_epoch, at| Marker { coordinator_epoch, ..marker((7, 0), Commit, at) };
+    for at in [5, 10] {
+        verified(&mut log, (7, 0));
+        assert_eq!(end(&mut log, commit(1, at)), Ok(true));
+    }
+    verified(&mut log, (7, 0));
+    assert_eq!([5, 10].map(|at| end(&mut log, commit(2, at))), [Err(ErrorCode::InvalidProducerEpoch); 2]);
+    assert_eq!(end(&mut log, commit(2_000, 10)), Ok(true), "a recovered log uses its offsets again");
+}
+
 fn a_former_coordinator_is_fenced() {
     let mut log = open_log(&sim(), small());
     assert_eq!(end(&mut log, Marker { coordinator_epoch: 2, ..marker((7, 1), Commit, 10) }), Ok(true));
@@ -127,8 +139,9 @@ fn with_kip_890_a_marker_needs_a_higher_epoch() {
 
 #[test]
 fn late_batches_and_markers_are_fenced() {
-    let stories: [(Mutation, fn()); 4] = [
+    let stories: [(Mutation, fn()); 5] = [
         (Mutation::NoVerificationToken, a_batch_behind_its_marker_is_refused),
+        (Mutation::TakeMarkerOfEarlierTransaction, a_coordinator_that_has_lost_records_repeats_no_decision),
         (Mutation::TakeMarkerTwice, a_late_marker_does_not_end_the_next_transaction),
         (Mutation::TakeMarkerOfFormerCoordinator, a_former_coordinator_is_fenced),
         (Mutation::TakeMarkerOfSameEpoch, with_kip_890_a_marker_needs_a_higher_epoch),

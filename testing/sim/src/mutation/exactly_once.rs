@@ -108,6 +108,10 @@ pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::MergeAcrossRetention, Simulator),
     (Storage::NoVerificationToken, Simulator),
     (Storage::TakeMarkerTwice, Simulator),
+    (
+        Storage::TakeMarkerOfEarlierTransaction,
+        Test("storage/src/log/tests/transactions.rs: late_batches_and_markers_are_fenced"),
+    ),
     (Storage::TakeMarkerOfFormerCoordinator, Simulator),
     (Storage::TakeMarkerOfSameEpoch, Simulator),
     (Storage::StableAtAppendedMarker, Simulator),

@@ -105,7 +105,7 @@ impl TransactionShard {
                 id,
                 topic,
                 partition,
-                "a transaction marker is obsolete: the partition has a newer producer epoch"
+                "a transaction marker is obsolete: the partition has a newer producer epoch or transaction"
             );
         }
         if let Some(missing) = self.completing.get_mut(&delivery.id) {
@@ -143,7 +143,7 @@ impl TransactionShard {
 /// Whether a marker that failed with `error` must be sent again. Without its marker, a partition's last stable offset
 /// never advances (transactions T3).
 ///
-/// The exception is a partition with a newer epoch of the producer. That epoch can exist only if the transaction was
+/// The exception is a partition with a newer epoch or transaction of the producer. Those can exist only if this one was
 /// completed before, and the partition would refuse the marker forever.
 #[mutation(GiveUpMarkers => false)]
 fn must_retry(error: ErrorCode) -> bool {
