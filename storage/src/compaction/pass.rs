@@ -12,7 +12,7 @@ use super::mapping::{Mapping, Work};
 use super::plan::{Backlog, Plan};
 use super::reader::Stop;
 use crate::cleaner::Ticket;
-use crate::producer_state::{list_snapshots, rebuild};
+use crate::producer_state::{list_snapshots, rebuild, replay_start};
 use crate::segment::Segment;
 use crate::segment_lock::Permit;
 use crate::wal::CompactionState;
@@ -184,6 +184,11 @@ impl Rewriting {
         // election may still truncate.
         let home = plan.permit.home();
         let (end, snapshots) = (plan.dirty.end, list_snapshots(home)?);
+        // Without a snapshot, the replay takes the headers of batches that the mapping has not verified.
+        let from = replay_start(home, &plan.segments, end, &snapshots, plan.markers_from)?.1;
+        if let Some(offset) = plan.view.first_unreadable(from.max(plan.view.local_start())..end) {
+            return Err(Stop::Corrupt(offset, "the producers cannot be replayed".to_owned()));
+        }
         let mut producers = rebuild(home, &plan.segments, end, plan.max_producers, &snapshots, plan.markers_from)?;
         producers.expire(now, plan.producer_expiration_ms);
         let groups = plan.take_groups(mapped.end);

@@ -12,9 +12,6 @@ use crate::recovery::remove_snapshot;
 use crate::segment::SegmentDirectory;
 use crate::view::LogView;
 
-/// The size of each read that verifies the batches before a snapshot.
-const READ_BYTES: usize = 1 << 20;
-
 /// Finds the producer snapshot at an offset between two batches. It may block on disk I/O.
 #[derive(Debug)]
 pub struct SnapshotJob {
@@ -89,25 +86,13 @@ impl SnapshotJob {
         let snapshots = list_snapshots(home)?;
         let from = replay_start(home, &segments, *offset, &snapshots, self.markers_from)?.1.max(start);
         let is_corrupt = view.quarantined().iter().any(|corrupt| corrupt.start < *offset && corrupt.end > start);
-        if *offset < start || is_corrupt || !self.is_intact_from(from) {
+        // The replay reads only headers, and the snapshot's checksum would hide a corrupt one for good.
+        if *offset < start || is_corrupt || view.first_unreadable(from..*offset).is_some() {
             let dir = home.dir.display();
             return Err(LogError::Layout(format!("{dir}: the records below offset {offset} are deleted or corrupt")));
         }
         let state = rebuild(home, &segments, *offset, self.max_producers, &snapshots, self.markers_from)?;
         Ok(encode_snapshot(*offset, &state).into())
-    }
-
-    /// Verifies the batches that a replay takes. It reads only their headers, and the snapshot's checksum would hide a
-    /// corrupt one for good.
-    fn is_intact_from(&self, mut from: Offset) -> bool {
-        while from < self.offset {
-            match self.view.read_blocking(from, self.offset, READ_BYTES) {
-                Ok(slice) if slice.next > from => from = slice.next,
-                // A filler may reach beyond the snapshot.
-                read => return read.is_ok_and(|slice| slice.cold.is_none()),
-            }
-        }
-        true
     }
 }
 

@@ -371,7 +371,7 @@ impl TruncationJob {
             // The producer state is rebuilt from these headers. The recovery that follows a failure doubts the same ones.
             let header = &walked.header;
             let is_doubted = !producers.expects(header) || header.is_control();
-            if is_doubted && !header.is_checksum_valid(&[&header.to_bytes()[..], walk.payload(&walked)?].concat()) {
+            if is_doubted && !walk.is_intact(&walked)? {
                 break;
             }
             content.add(header);

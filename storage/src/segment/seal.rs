@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use millrace_protocol::BatchHeader;
+
 use super::whole_file::{index_file_head, read_whole, write_whole};
 use super::{Content, FileKind, FileWalk, Segment, file_name};
 use crate::disk::{DiskError, ReadAhead};
@@ -143,13 +145,24 @@ impl Segment {
         let mut rebuilt = Content::new(self.base, self.content.read().interval());
         // The segment may be corrupt, so nothing after the first out-of-sequence batch is trusted.
         let mut due = self.base;
+        let newest = self.content.read().max_timestamp();
         let mut walk = FileWalk::new(bytes, Some(ReadAhead::new(file)));
         while let Ok(Some(walked)) = walk.next() {
             if walked.header.base_offset != due || walked.header.last_offset_delta < 0 {
                 break;
             }
             due = walked.header.last_offset() + 1;
-            rebuilt.add(&walked.header);
+            if walk.is_intact(&walked).unwrap_or(false) {
+                rebuilt.add(&walked.header);
+            } else {
+                // The batch may have any time of the segment, so no search by time may leap over it.
+                rebuilt.add(&BatchHeader {
+                    base_timestamp: newest,
+                    max_timestamp: newest,
+                    records: 1,
+                    ..walked.header
+                });
+            }
         }
         Ok(rebuilt)
     }

@@ -83,6 +83,15 @@ impl FileWalk {
         Ok(self.bytes.get(walked.position + HEADER_LEN..walked.end()).unwrap_or_default())
     }
 
+    /// Whether a batch matches its checksum.
+    ///
+    /// # Errors
+    /// The device cannot read the batch.
+    pub(crate) fn is_intact(&self, walked: &WalkedBatch) -> Result<bool, DiskError> {
+        self.read_in(walked.position, walked.header.size())?;
+        Ok(self.bytes.get(walked.position..walked.end()).is_some_and(|batch| walked.header.is_checksum_valid(batch)))
+    }
+
     /// The next batch.
     ///
     /// # Errors

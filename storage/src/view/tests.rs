@@ -292,3 +292,23 @@ fn a_sealed_segment_without_its_index_is_cold_until_it_is_warmed() {
     cold.cold.expect("a job").run();
     assert_eq!(view.read(4, 120, 700, true).expect("reads").first, 3);
 }
+
+#[test]
+fn a_rebuilt_index_takes_no_time_from_a_corrupt_header() {
+    let disk = SimDisk::new(3, FaultPlan::default());
+    let mut log = log_on(&disk);
+    let job = log.prepare().expect("sealed segments to finish");
+    log.prepared(job.run());
+    let (view, path) = (log.view(), |kind| Path::new("t-0").join(file_name(0, kind)));
+    let position = view.read(0, 3, 1 << 20, true).expect("reads").bytes.len() as u64;
+    disk.remove_file(&path(FileKind::Index)).expect("it is there");
+    (0..2).for_each(|_| drop(log.maintain(Now::default(), 0)));
+    // The greatest timestamp of the second batch falls from 1,050 to 1,034.
+    let flip = || disk.flip_bit(&path(FileKind::Log), position + 42, 4).expect("it is there");
+    flip();
+    let Ok(ByTime::Cold(job)) = view.offset_for_timestamp(1_050, 120) else { panic!("the index is in memory") };
+    job.run();
+    assert!(view.offset_for_timestamp(1_050, 120).is_err());
+    flip();
+    assert_eq!(found_at_last(|| view.offset_for_timestamp(1_050, 120)), Some((1_050, 5)));
+}

@@ -80,6 +80,21 @@ impl LogView {
         self.quarantined().into_iter().chain(gap).min_by_key(|range| range.start)
     }
 
+    /// Verifies the batches at `offsets`, and returns the offset at which that fails. This may block on disk I/O.
+    pub(crate) fn first_unreadable(&self, offsets: Range<Offset>) -> Option<Offset> {
+        const READ_BYTES: usize = 1 << 20;
+        let mut from = offsets.start;
+        while from < offsets.end {
+            match self.read_blocking(from, offsets.end, READ_BYTES) {
+                Ok(slice) if slice.next > from => from = slice.next,
+                // A filler may reach beyond the end.
+                Ok(slice) if slice.cold.is_none() => break,
+                _ => return Some(from),
+            }
+        }
+        None
+    }
+
     /// Ends the result of a read at `from` before its first corrupt batch. If that leaves none, the read fails.
     #[mutation(TrustReadBytes => read.map(Unverified::trust))]
     pub(super) fn verified(

@@ -210,6 +210,20 @@ fn a_pass_stops_at_corruption_and_gives_it_no_new_checksum() {
 }
 
 #[test]
+fn a_pass_replays_no_producer_from_a_corrupt_header() {
+    let mut rig = Rig::new(1);
+    rig.segment("a=1|a=2|x=1");
+    rig.pass();
+    rig.segment("a=3|a=4");
+    for name in rig.files().iter().filter(|name| name.ends_with(".snapshot")) {
+        crate::Disk::remove_file(&rig.disk, &Path::new(DIR).join(name)).unwrap();
+    }
+    rig.disk.flip_bit(&Path::new(DIR).join(format!("{:020}.log", 0)), 50, 0).unwrap();
+    assert_eq!(rig.pass().unwrap().corrupt_at, Some(0));
+    assert_eq!(rig.log.view().take_suspect(), Some(0), "the replay has met it, before any segment is rewritten");
+}
+
+#[test]
 fn a_consumer_does_not_skip_a_batch_whose_record_count_is_corrupt() {
     let mut rig = Rig::new(1);
     rig.segment("a=1|b=1");
