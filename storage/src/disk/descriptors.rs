@@ -32,6 +32,16 @@ const TRIES: usize = 8;
 /// Minimum capacity of the cache, even if the process has a very low limit of open files.
 const CAPACITY_MIN: usize = 16;
 
+/// Syncs the whole filesystem of `open`, if `error` says that no descriptor is left for the directory `path` in it.
+/// Another thread can take the place of the spare descriptor.
+#[cfg(target_os = "linux")]
+pub(super) fn sync_filesystem(open: &fs::File, path: &Path, error: io::Error) -> io::Result<()> {
+    if !lacks_descriptors(&error) || fs::metadata(path)?.dev() != open.metadata()?.dev() {
+        return Err(error);
+    }
+    Ok(rustix::fs::syncfs(open)?)
+}
+
 /// The cache of open files that may be closed to free their descriptors.
 #[derive(Debug)]
 pub(super) struct Descriptors {

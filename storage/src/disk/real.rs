@@ -15,7 +15,7 @@ use super::{DirEntry, Disk, DiskError, FileRef, Space, mmap};
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// The root directory. It stays open, so that [`Disk::space`] needs no new descriptor.
+    /// The root directory. It stays open, so that [`Disk::space`] and [`Disk::sync_dir`] need no new descriptor.
     root_dir: fs::File,
     descriptors: Arc<Descriptors>,
     /// Whether files are opened read-only.
@@ -129,7 +129,11 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> Result<(), DiskError> {
-        self.descriptors.sync_dir(&self.full(dir)?).map_err(|error| DiskError::io(dir, "fsync", error))
+        let path = self.full(dir)?;
+        let synced = self.descriptors.sync_dir(&path);
+        #[cfg(target_os = "linux")]
+        let synced = synced.or_else(|error| descriptors::sync_filesystem(&self.root_dir, &path, error));
+        synced.map_err(|error| DiskError::io(dir, "fsync", error))
     }
 
     fn set_open_files(&self, most: usize) {

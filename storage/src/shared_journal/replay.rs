@@ -88,7 +88,7 @@ impl Inner {
                 rest.logs.insert(entry.partition);
                 match self.write(entry, is_intact, &mut opened) {
                     Ok(bytes) => replayed.bytes += bytes,
-                    Err(error) if error.is_full() => rest.postpone(entry, is_intact),
+                    Err(error) if error.is_full() || error.is_shortage() => rest.postpone(entry, is_intact),
                     Err(error) => drop(failed.entry(entry.partition).or_insert(error)),
                 }
             }

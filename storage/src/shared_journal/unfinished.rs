@@ -1,4 +1,4 @@
-//! A replay that has found no space, not even in the reserve (rule H7).
+//! A replay that has found no space, not even in the reserve (rule H7), or no file descriptor (R28).
 //!
 //! The broker starts all the same, so that a topic can be deleted. The journal's file stays, and the next start would
 //! replay all of it. So each log with entries in it stays closed until the replay is finished (rule F3).
@@ -20,7 +20,7 @@ pub(super) struct Unfinished {
     file: FileRef,
     /// The logs that have entries in the file.
     pub(super) logs: BTreeSet<TopicPartition>,
-    /// The encoded entries that did not fit, each with whether its record was intact. The file bounds their size.
+    /// The encoded entries that were not written, each with whether its record was intact. The file bounds their size.
     entries: Vec<(Vec<u8>, bool)>,
 }
 
@@ -37,12 +37,12 @@ impl Unfinished {
 }
 
 impl Inner {
-    /// Finishes the replay of a file, or keeps it for [`Inner::resume_replay`] if the disk is full.
+    /// Finishes the replay of a file, or keeps it for [`Inner::resume_replay`] if it lacks space or descriptors.
     pub(super) fn finish_or_wait(&self, rest: Unfinished) -> Result<(), DiskError> {
         match self.finish_replay(&rest) {
-            Err(error) if error.is_full() => {
+            Err(error) if error.is_full() || error.is_shortage() => {
                 let partitions = rest.logs.len();
-                tracing::error!(%error, partitions, "the replay of the shared journal waits for space; delete a topic or enlarge the disk");
+                tracing::error!(%error, partitions, "the replay of the shared journal waits; remove the cause. For space, delete a topic or enlarge the disk");
                 self.unfinished.lock().push(rest);
                 Ok(())
             }

@@ -52,6 +52,16 @@ fn uses_up_its_descriptors() {
             scope.spawn(|| (0..2000).for_each(|_| disk.sync_dir(Path::new("")).unwrap()));
         }
     });
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        // Under this limit, the place of the spare descriptor is of no use either. The next sync takes it back.
+        let limit = getrlimit(Resource::Nofile);
+        setrlimit(Resource::Nofile, Rlimit { current: Some(3), ..limit }).unwrap();
+        let synced = disk.sync_dir(Path::new(""));
+        setrlimit(Resource::Nofile, limit).unwrap();
+        synced.and_then(|()| disk.sync_dir(Path::new(""))).unwrap();
+    }
     // With a single free descriptor, the log can append, flush and roll.
     others.pop();
     for offset in 0..3 {
