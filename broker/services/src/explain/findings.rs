@@ -154,6 +154,11 @@ impl<'a> Findings<'a> {
                 format!("broker {id} to open its replica")
             });
         };
+        if let Some(cause) = &report.reopening {
+            self.say(format!("The replica on broker {id} is offline: {cause}."));
+            self.advise(super::advice_for_reopening(id));
+            return Some(format!("broker {id} to open its replica"));
+        }
         let remedies: Vec<String> = report.faults.iter().map(|fault| self.name_fault(id, *fault)).collect();
         remedies.into_iter().next()
     }

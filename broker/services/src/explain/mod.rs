@@ -101,3 +101,11 @@ pub(crate) fn advice_for_violation(id: millrace_types::BrokerId) -> String {
          stops again, keep a copy of the data directory, and move the partition to another broker."
     )
 }
+
+/// Returns the operator's steps while a replica on the broker `id` opens again.
+pub(crate) fn advice_for_reopening(id: millrace_types::BrokerId) -> String {
+    format!(
+        "Remove that cause. Broker {id} tries again at least every 10 s, and needs no restart. If its files are at \
+         fault, stop it and run `millrace repair DIR`."
+    )
+}

@@ -220,6 +220,12 @@ fn slow_and_refused_writes_are_explained() {
             &["violated invariant: a <= b (2 > 1)", "report it", "!a flush failed"],
         ),
         (
+            |s| s.fault(1, DiskFault::Failed).with(|s| s.report(1).reopening = Some("a swap failed".to_owned())),
+            Health::Unwritable,
+            "broker 1 to open its replica",
+            &["offline: a swap failed", "needs no restart", "!a flush failed"],
+        ),
+        (
             |s| s.in_sync(&[1, 2]).stop(3).with(|s| s.topic.min_in_sync = 3),
             Health::Unwritable,
             "3 in-sync replicas (min.insync.replicas), and has 2",

@@ -14,7 +14,7 @@ use super::survey::{AffectedPartitions, Problem, Survey, survey};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::Reply;
-use crate::explain::advice_for_violation;
+use crate::explain::{advice_for_reopening, advice_for_violation};
 use crate::tiers::ADVICE;
 
 /// The health of a cluster, from best to worst.
@@ -223,11 +223,7 @@ fn violated(id: BrokerId, invariant: &str, count: u64) -> CauseText {
 
 fn reopening(id: BrokerId, why: &str, count: u64) -> CauseText {
     let summary = format!("{} a replica that is offline on broker {id}: {why}", partitions(count, "has", "have"));
-    let advice = format!(
-        "Remove that cause. Broker {id} tries again at least every 10 s, and needs no restart. If its files are at \
-         fault, stop it and run `millrace repair DIR`."
-    );
-    ("replica-reopening", Some(id), summary, advice)
+    ("replica-reopening", Some(id), summary, advice_for_reopening(id))
 }
 
 fn link() -> CauseText {

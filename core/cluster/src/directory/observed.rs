@@ -173,6 +173,11 @@ impl ObservedState {
         self.failures.read().clone()
     }
 
+    /// The cause for which this broker's replica or witness of `partition` is offline.
+    pub fn failure(&self, partition: TopicPartition) -> Option<Failure> {
+        self.failures.read().get(&partition).cloned()
+    }
+
     /// Publishes or withdraws the cause for which this broker's replica or witness of `partition` is offline.
     pub fn set_failure(&self, partition: TopicPartition, failure: Option<Failure>) {
         let mut failures = self.failures.write();

@@ -89,7 +89,8 @@ fn described(
         }
         let view = cx.directory.partition(&at)?;
         let size = i64::try_from(view.log.size_bytes()).unwrap_or(i64::MAX);
-        let tags = if with_reports { ReplicaReport::of(&view).write() } else { Tags::new() };
+        let report = || ReplicaReport::of(&view, cx.directory.observed().failure(at));
+        let tags = if with_reports { report().write() } else { Tags::new() };
         let partition = DescribeLogDirsPartition::default().with_partition_index(at.partition);
         Some(partition.with_partition_size(size).with_unknown_tagged_fields(tags))
     };

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use millrace_cluster::{Directory, Progress};
 use millrace_metadata::membership::Ended;
 use millrace_replica::PartitionView;
+use millrace_storage::Failure;
 use millrace_types::field::{Field, FieldError, Format, Reader, Writer};
 use millrace_types::{BrokerId, DirectoryId, LeaderEpoch, Offset};
 
@@ -25,6 +26,9 @@ const VIOLATION_TAG: i32 = 10_003;
 
 /// The tag of the field with [`ReplicaReport::voters`]. Earlier releases neither send nor read it.
 const VOTERS_TAG: i32 = 10_004;
+
+/// The tag of the field with [`ReplicaReport::reopening`], as text. Earlier releases ignore it.
+const REOPENING_TAG: i32 = 10_005;
 
 /// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
@@ -67,6 +71,8 @@ pub struct ReplicaReport {
     pub in_sync: Vec<BrokerId>,
     /// The violated invariant that has stopped the replica. It is then the cause of [`DiskFault::Failed`].
     pub violation: Option<String>,
+    /// The passing failure after which the replica opens again. It is then the cause of [`DiskFault::Failed`].
+    pub reopening: Option<String>,
     /// The voters, if the replica knows any.
     pub voters: Option<ReportedVoters>,
 }
@@ -104,7 +110,7 @@ pub enum DiskFault {
 
 impl ReplicaReport {
     /// The report about a local replica.
-    pub(super) fn of(view: &PartitionView) -> Self {
+    pub(super) fn of(view: &PartitionView, failure: Option<Failure>) -> Self {
         let faults = [
             (view.is_hung(), DiskFault::Hung),
             (view.is_full(), DiskFault::Full),
@@ -127,6 +133,7 @@ impl ReplicaReport {
             faults: faults.into_iter().filter_map(|(has, fault)| has.then_some(fault)).collect(),
             in_sync: view.leader_epoch().map(|_| view.in_sync_brokers().to_vec()).unwrap_or_default(),
             violation: view.violation().map(|violation| violation.to_string()),
+            reopening: failure.filter(Failure::is_passing).map(|failure| failure.to_string()),
         }
     }
 
@@ -136,6 +143,7 @@ impl ReplicaReport {
         out.put(&self.log_end).put(&self.epoch).put(&leader).put(&self.max_lag).put(&faults).put(&self.in_sync);
         let mut tags = tagged(bytes);
         tags.extend(self.violation.clone().map(|text| (VIOLATION_TAG, Bytes::from(text))));
+        tags.extend(self.reopening.clone().map(|text| (REOPENING_TAG, Bytes::from(text))));
         if let Some(voters) = &self.voters {
             let mut bytes = Vec::new();
             Writer::<Reports>(&mut bytes).put(voters);
@@ -153,9 +161,11 @@ impl ReplicaReport {
         let (max_lag, bits): (u64, u8) = from.get("state").ok()?;
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
         let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
-        let violation = tags.get(&VIOLATION_TAG).map(|text| String::from_utf8_lossy(text).into_owned());
+        let [violation, reopening] = [VIOLATION_TAG, REOPENING_TAG]
+            .map(|tag| tags.get(&tag).map(|text| String::from_utf8_lossy(text).into_owned()));
+        let in_sync = from.get("in sync").ok()?;
         let voters = tags.get(&VOTERS_TAG).and_then(|bytes| Reader::<Reports>::sharing(bytes).get("voters").ok());
-        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync: from.get("in sync").ok()?, violation, voters })
+        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync, violation, reopening, voters })
     }
 }
 
