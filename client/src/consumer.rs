@@ -178,7 +178,7 @@ impl Consumer {
         self.host.reach_leaders(partitions, timeout).await
     }
 
-    /// Returns the connection error if the consumer can reach no broker, or cannot reach its group's coordinator. The
+    /// Returns the cause if the consumer can reach no broker, or cannot find or reach its group's coordinator. The
     /// consumer keeps reconnecting, so the error may be gone a moment later.
     #[must_use]
     pub fn obstacle(&self) -> Option<ClientError> {

@@ -95,8 +95,11 @@ fn a_single_broker_names_the_state_that_it_cannot_load_and_the_way_on() {
         (names_all && health["status"] == "unavailable").then_some(())
     });
     let shell = Shell(broker.address.to_string());
-    for (line, topic) in [("kv get s b --timeout 1", "s"), ("group describe billing --timeout 1", "__consumer_offsets")]
-    {
+    for (line, topic) in [
+        ("kv get s b --timeout 1", "s"),
+        ("group describe billing --timeout 1", "__consumer_offsets"),
+        ("consume t --group billing --exit-at-end --timeout 1", "__consumer_offsets"),
+    ] {
         until(line, || {
             let output = shell.command(line).stderr(std::process::Stdio::piped()).output().expect("it runs");
             names(&String::from_utf8_lossy(&output.stderr), &of(topic)).then_some(())

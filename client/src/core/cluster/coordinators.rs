@@ -57,6 +57,11 @@ impl Coordinators {
         group.refusal.clone().filter(|error| error.code().is_some())
     }
 
+    /// The refusal for any group that requests wait for.
+    pub(super) fn any_refusal(&self) -> Option<ClientError> {
+        self.waited_for.iter().find_map(|group| self.refusal(group))
+    }
+
     pub(super) fn failures(&self, group: &CoordinatorKey) -> u32 {
         self.groups.get(group).map_or(0, |group| group.failures)
     }

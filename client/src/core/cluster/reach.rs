@@ -208,11 +208,12 @@ impl Cluster {
         error.or_else(|| Some(ClientError::timeout("finding the leader", self.problem())))
     }
 
-    /// Returns an error if the client has tried to connect to a group coordinator, but has no ready connection to any
-    /// coordinator.
+    /// Returns an error if the client waits for a coordinator that the brokers refuse to name, or has tried to connect to
+    /// one and has no ready connection to any.
     pub(crate) fn coordinator_error(&self) -> Option<ClientError> {
         let mut keys = self.links.keys().copied().filter(|key| matches!(key, LinkKey::Group(_)));
-        if keys.clone().any(|key| self.is_connected(key)) { None } else { keys.find_map(|key| self.link_error(key)) }
+        let is_connected = keys.clone().any(|key| self.is_connected(key));
+        self.coordinators.any_refusal().or_else(|| keys.find_map(|key| self.link_error(key)).filter(|_| !is_connected))
     }
 
     fn is_connected(&self, key: LinkKey) -> bool {
