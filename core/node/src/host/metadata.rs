@@ -89,9 +89,9 @@ impl HostedMetadata {
     pub fn new(core: MetadataCore, remembered: BTreeMap<TopicPartition, StoredHardState>) -> Self {
         let (opening, deleted) = (BTreeSet::new(), BTreeSet::new());
         Self {
+            maybe_forgotten: MaybeForgotten::after(core.image()),
             core,
             remembered,
-            maybe_forgotten: MaybeForgotten::default(),
             to_open: Vec::new(),
             opening,
             deleted,

@@ -56,10 +56,22 @@ pub(super) struct MaybeForgotten {
     /// The partitions that a forced metadata log has, and this broker's history lacked (M18). The broker may have voted
     /// in them before it deleted their topic, or before the snapshot that split the log was put back.
     forced: BTreeSet<TopicPartition>,
+    /// The metadata of the broker's own journal, until the first image is published.
+    replayed: Option<Image>,
 }
 
 impl MaybeForgotten {
+    pub(super) fn after(replayed: &Image) -> Self {
+        Self { replayed: Some(replayed.clone()), ..Self::default() }
+    }
+
     pub(super) fn published(&mut self, before: &Image, image: &Image, me: ReplicaInstance) {
+        let replayed = self.replayed.take();
+        // The process that loaded the forced log may have ended before the first write of a replica.
+        if let Some(forced) = replayed.as_ref().filter(|replayed| replayed.generation() > 0) {
+            self.forced.extend(parts(forced, me.key.broker).map(|(partition, _)| partition));
+        }
+        let before = replayed.as_ref().unwrap_or(before);
         if before.epoch() > 0 && before.generation() < image.generation() {
             let own = parts(image, me.key.broker).map(|(partition, _)| partition);
             self.forced.extend(own.filter(|partition| !before.lists(*partition)));

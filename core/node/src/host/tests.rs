@@ -81,10 +81,18 @@ fn a_replica_recovers_if_a_forced_log_brings_back_a_topic_that_its_broker_has_de
     let mut forced = Replay::new(LocalState::default());
     records.iter().for_each(|record| forced.feed(record).unwrap());
     apply(&mut before, &Entry::new(vec![Change::DeleteTopic { id: deleted }])).unwrap();
-    let mut forgotten = remembered::MaybeForgotten::default();
-    forgotten.published(&before, &forced.finish().unwrap(), world.storage.me());
-    let recovers = |topic| forgotten.doubt(TopicPartition::new(topic, 0), None).hard_state.recovering;
-    assert_eq!([deleted, kept].map(recovers), [true, false]);
+    let (forced, empty) = (forced.finish().unwrap(), Image::new(LocalState::default()));
+    let recovering = |replayed: &Image, published: &[&Image]| {
+        let mut forgotten = remembered::MaybeForgotten::after(replayed);
+        for (last, image) in [&empty].iter().chain(published).zip(published) {
+            forgotten.published(last, image, world.storage.me());
+        }
+        [deleted, kept].map(|topic| forgotten.doubt(TopicPartition::new(topic, 0), None).hard_state.recovering)
+    };
+    assert_eq!(recovering(&before, &[&before, &forced]), [true, false], "while it runs");
+    assert_eq!(recovering(&before, &[&forced]), [true, false], "before it publishes its own history");
+    assert_eq!(recovering(&forced, &[&forced]), [true, true], "after a crash before the first writes");
+    assert_eq!(recovering(&before, &[&before]), [false, false], "without a forced log");
 }
 
 #[test]
