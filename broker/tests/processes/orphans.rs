@@ -73,6 +73,27 @@ fn directories_and_state_of_deleted_topics_are_removed() {
 }
 
 #[test]
+fn earlier_releases_are_kept_out_while_a_log_is_unknown() {
+    let root = tempdir().expect("a directory");
+    let has_version = |version: u8| {
+        let identity = fs::read_to_string(root.path().join("directory.json")).expect("read");
+        identity.contains(&format!("\"format_version\": {version},"))
+    };
+    assert!(Broker::start(root.path(), &[]).stop().success() && has_version(1));
+    let (_, unknown) = orphan(1, root.path());
+    assert!(Broker::start(root.path(), &[]).stop().success() && has_version(4));
+    let broker = Broker::start(root.path(), &[]);
+    let mut client = broker.connect();
+    assert_eq!(client.create_topic("t", 1, &[]), 0);
+    crate::common::until("the shared journal", || {
+        (client.produce("t", 0, &["a"]).is_ok() && root.path().join("journal").exists()).then_some(())
+    });
+    assert!(has_version(4));
+    fs::remove_dir_all(unknown).expect("removed");
+    crate::common::until("the way back", || has_version(3).then_some(()));
+}
+
+#[test]
 fn nothing_is_removed_when_the_metadata_cannot_be_replayed() {
     let root = tempdir().expect("a directory");
     assert!(Broker::start(root.path(), &[]).stop().success());

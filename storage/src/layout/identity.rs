@@ -21,6 +21,8 @@ pub(super) const VERSION: u64 = 1;
 pub(super) const JOINED_VERSION: u64 = 2;
 /// The format version of a directory that has had a shared journal. Earlier releases would not replay it.
 pub(super) const JOURNALED_VERSION: u64 = 3;
+/// The format version while the directory has unknown logs (rule W11). Earlier releases would delete them.
+pub(super) const UNKNOWN_LOGS_VERSION: u64 = 4;
 /// Maximum accepted size of these files, in bytes.
 const MAX_LEN: u64 = 64 << 10;
 
@@ -69,7 +71,7 @@ pub(super) fn load_or_create(disk: &dyn Disk, new: NewIdentity) -> Result<(Ident
 
 /// Reads the identity; `None` if there is no such file.
 pub(super) fn load_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDirError> {
-    let identity: Option<Identity> = load(disk, IDENTITY, JOURNALED_VERSION)?;
+    let identity: Option<Identity> = load(disk, IDENTITY, UNKNOWN_LOGS_VERSION)?;
     let older = identity.as_ref().filter(|one| one.format_version < JOURNALED_VERSION);
     if older.is_some_and(|one| one.joined.is_some() != (one.format_version == JOINED_VERSION)) {
         let reason = format!("has `joined` exactly if its format_version is {JOINED_VERSION}, and this one differs");
@@ -78,23 +80,42 @@ pub(super) fn load_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDir
     Ok(identity)
 }
 
-/// Raises the format version durably, before the shared journal gets a file. Does nothing without an identity.
+/// Raises the format version durably, before the shared journal gets a file.
+pub(super) fn mark_journaled(disk: &dyn Disk) -> Result<(), DiskError> {
+    change_version(disk, |found| Some(if found == UNKNOWN_LOGS_VERSION { found } else { JOURNALED_VERSION }))
+}
+
+/// Makes earlier releases refuse the directory while it `has_any` unknown logs, and lets them in again afterwards.
+///
+/// # Errors
+/// The disk fails.
+pub fn mark_unknown_logs(disk: &dyn Disk, has_any: bool) -> Result<(), DiskError> {
+    let lowered = |found| (found == UNKNOWN_LOGS_VERSION).then_some(JOURNALED_VERSION);
+    change_version(disk, |found| if has_any { Some(UNKNOWN_LOGS_VERSION) } else { lowered(found) })
+}
+
+/// Durably writes the format version that `next` gives for the present one. Does nothing without an identity.
 ///
 /// The digit is overwritten in place, because a new file would make the directory look like a restored copy. That is
-/// done each time, since an earlier flush may have failed.
-pub(super) fn mark_journaled(disk: &dyn Disk) -> Result<(), DiskError> {
+/// done also for an equal version, since an earlier flush may have failed.
+fn change_version(disk: &dyn Disk, next: impl Fn(u64) -> Option<u64>) -> Result<(), DiskError> {
+    /// Two storage threads may change the digit.
+    static CHANGING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     const KEY: &[u8] = b"\"format_version\"";
     let file = match disk.open(Path::new(IDENTITY), 0) {
         Err(error) if error.is_not_found() => return Ok(()),
         file => file?,
     };
     file.warm(0..file.len())?;
+    let changing = CHANGING.lock();
     let text = file.read(0, file.len().min(MAX_LEN) as usize)?.to_vec();
     let key = text.windows(KEY.len()).position(|found| found == KEY);
     let Some(digit) = key.and_then(|key| (key..text.len()).find(|at| text[*at].is_ascii_digit())) else {
         return Err(DiskError::io(file.path(), "read", std::io::Error::other("it has no format_version")));
     };
-    file.write_at(digit as u64, &[JOURNALED_VERSION.to_string().as_bytes()])?;
+    let Some(version) = next(u64::from(text[digit] - b'0')) else { return Ok(()) };
+    file.write_at(digit as u64, &[version.to_string().as_bytes()])?;
+    drop(changing);
     file.flush()
 }
 

@@ -11,6 +11,8 @@ use super::set_aside::keep_original;
 use super::{DataDirError, names};
 use crate::disk::{Disk, DiskError};
 
+pub use super::identity::mark_unknown_logs;
+
 /// Moves the files to `set-aside/` that cannot be read, and that a start can do without. Returns their faults.
 ///
 /// A directory without `joining.json`, or without both its identity and any data, is like a new one. Without
@@ -57,7 +59,7 @@ pub fn stored_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDirError
 #[must_use]
 pub fn may_be_wrong_bit(found: u64) -> bool {
     let is_near = |known: u64| (known ^ found).is_power_of_two();
-    found < 10 && found != JOURNALED_VERSION + 1 && (VERSION..=JOURNALED_VERSION).any(is_near)
+    found < 10 && found != identity::UNKNOWN_LOGS_VERSION + 1 && (VERSION..=identity::UNKNOWN_LOGS_VERSION).any(is_near)
 }
 
 /// Returns the directory id that the last start has noted, if it can be read.

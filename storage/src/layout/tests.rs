@@ -84,7 +84,7 @@ fn a_clean_marker_of_another_directory_or_with_garbage_is_ignored() {
 fn an_unknown_format_version_is_refused_by_name() {
     let error = open(&disk_with("directory.json", br#"{"format_version":7,"other":1}"#), 1).unwrap_err();
     let message = error.to_string();
-    assert_eq!(message, "directory.json: format version 7 is unknown; this program knows version 3");
+    assert_eq!(message, "directory.json: format version 7 is unknown; this program knows version 4");
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Keeps the alarms about committed records that were set aside and about unknown logs, for as long as their files
-//! exist.
+//! exist. Unknown logs also keep earlier releases out.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_storage::small_files::mark_unknown_logs;
 use millrace_storage::{Disk, SetAside, StorageJob, partition_dir};
 use tokio::sync::oneshot;
 
@@ -20,6 +21,7 @@ pub(super) fn start(shared: &Arc<ServerState>) {
 
 async fn watch(shared: Arc<ServerState>) {
     let mut is_first = true;
+    let mut marked = None;
     loop {
         if let Some(files) = on_disk(&shared.storage, |disk| SetAside::list(disk).ok()).await.flatten() {
             if std::mem::take(&mut is_first) && !files.is_empty() {
@@ -34,6 +36,13 @@ async fn watch(shared: Arc<ServerState>) {
             shared.node.directory.observed().note_set_aside(shared.node.settings.broker_id, partitions);
         }
         drop_removed_logs(&shared).await;
+        // Before the first image, the metadata core may not have listed its unknown logs yet.
+        let is_listed = shared.node.directory.image().epoch() > 0;
+        let has_any = !shared.node.directory.observed().unknown_logs().is_empty();
+        if is_listed && marked != Some(has_any) {
+            let written = on_disk(&shared.storage, move |disk| mark_unknown_logs(disk, has_any).ok()).await;
+            marked = written.flatten().map(|()| has_any);
+        }
         tokio::time::sleep(INTERVAL).await;
     }
 }

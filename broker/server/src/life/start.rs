@@ -130,6 +130,7 @@ impl JoinedBroker {
         let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
         let found = orphans::find(&*disk, core.image(), &wal, me)?;
         orphans::forget(&found, &*disk, &mut wal, &mut remembered)?;
+        millrace_storage::small_files::mark_unknown_logs(&*disk, found.has_unknown_logs())?;
         let doubts = (core.is_restored(), duplicate::needs_acceptance(&core, me));
         let core = core.with_found(&found, wal.peers()).with_held_registration(doubts.1);
         if core.started_with_others() {

@@ -139,6 +139,12 @@ impl Orphans {
         &self.former
     }
 
+    /// Whether the metadata neither list nor have deleted the partition of some log.
+    #[must_use]
+    pub fn has_unknown_logs(&self) -> bool {
+        self.unknown.values().any(|log| log.has_directory)
+    }
+
     /// Returns the partitions of deleted topics. Their directories are removed while the broker serves.
     #[must_use]
     pub fn deleted(&self) -> &[TopicPartition] {
