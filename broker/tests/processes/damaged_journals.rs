@@ -11,7 +11,9 @@ use tempfile::tempdir;
 
 use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
+use crate::common::shell::Shell;
 use crate::common::{Broker, Starting, command, program, until};
+use crate::repair::files_below;
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
 
@@ -154,4 +156,29 @@ fn a_founder_without_its_metadata_gets_them_back_from_the_broker_that_has_joined
     founder.logged("not serving clients: a restored data directory");
     let both = [founder, joined.begin(2, &[], &[])].map(Starting::ready);
     assert_eq!(values(&both[0], "t"), ["kept"]);
+}
+
+#[test]
+fn a_tiered_log_that_has_forgotten_its_epochs_gets_a_new_replica() {
+    let store = tempdir().expect("a directory");
+    let url = format!("remote.store.url={}", store.path().display());
+    let mut joined = Joined::start(1, &[&url, "log.retention.check.interval.ms=100"]);
+    let (shell, logs) = (Shell(joined.bootstrap()), joined.directory(1).join("topics"));
+    let configs = "--config=local.retention.bytes=0 --config=file.delete.delay.ms=0 --config=remote.segment.ms=1000";
+    shell.run(&format!("topic create t --config=remote.storage.enable=true {configs}"), 0);
+    ["a", "b", "c", "d"].into_iter().for_each(|value| write(&[joined.broker(1)], "t", value));
+    let is_segment = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
+    until("the upload", || (!files_below(&logs).iter().any(is_segment)).then_some(()));
+    shell.run("topic alter t --config=remote.segment.ms=3600000", 0);
+    write(&[joined.broker(1)], "t", "local");
+    joined.take(1).kill();
+    fs::remove_dir_all(joined.directory(1).join("qstate")).expect("removed");
+    refuse_and_salvage(&joined.directory(1));
+    joined.run(1, &[], &[]);
+    shell.run("topic delete-records t --before=1", 0);
+    joined.grow(&[]);
+    joined.await_sessions();
+    shell.run("cluster move t 0 --to=2 --no-wait", 0);
+    until("the move", || files_below(&logs).is_empty().then_some(()));
+    assert_eq!(values(joined.broker(2), "t"), ["b", "c", "d", "local"]);
 }

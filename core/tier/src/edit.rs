@@ -53,6 +53,10 @@ pub(crate) fn divergence(manifest: &Manifest, epochs: &[EpochMark], from: Offset
         (Some(a), Some(b)) => a.epoch != b.epoch || (a.nonce != b.nonce && a.nonce != 0 && b.nonce != 0),
         (a, b) => a != b,
     };
+    // A log whose write-ahead log was rebuilt knows no epoch below its segments, and has only guessed where the first
+    // one begins (rule W10). Its manifests have the same epochs.
+    let guessed = [&manifest.epochs[..], epochs].into_iter().filter_map(|marks| Some(marks.first()?.start));
+    let from = guessed.filter(|start| *start > from).max().map_or(from, |start| start + 1);
     let starts = manifest.epochs.iter().chain(epochs).map(|mark| mark.start.max(from));
     starts.filter(|offset| *offset < manifest.end()).filter(differs).min()
 }

@@ -37,13 +37,13 @@ struct Segments {
     epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
-fn bases(disk: &dyn Disk, dir: &Path) -> Result<Vec<Offset>, DiskError> {
+fn offsets_of(disk: &dyn Disk, dir: &Path, wanted: FileKind) -> Result<Vec<Offset>, DiskError> {
     let entries = match disk.list(dir) {
         Err(error) if error.is_not_found() => Vec::new(),
         entries => entries?,
     };
     let names = entries.iter().filter_map(|entry| parse_file_name(&entry.name));
-    Ok(names.filter(|(_, kind)| *kind == FileKind::Log).map(|(base, _)| base).collect())
+    Ok(names.filter(|(_, kind)| *kind == wanted).map(|(base, _)| base).collect())
 }
 
 fn open(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<FileRef, DiskError> {
@@ -53,7 +53,7 @@ fn open(disk: &dyn Disk, dir: &Path, base: Offset) -> Result<FileRef, DiskError>
 /// Returns the leader epoch of the last batch in the last segment of a log, if that has any at or above `from`.
 pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition, from: Offset) -> Result<Option<LeaderEpoch>, DiskError> {
     let dir = partition_dir(tp);
-    let Some(mut next) = bases(disk, &dir)?.pop() else { return Ok(None) };
+    let Some(mut next) = offsets_of(disk, &dir, FileKind::Log)?.pop() else { return Ok(None) };
     let file = open(disk, &dir, next)?;
     let bytes = file.read(0, usize::try_from(file.len()).unwrap_or(usize::MAX))?;
     let (mut walk, mut epoch) = (FileWalk::new(bytes, Some(ReadAhead::new(file))), None);
@@ -66,10 +66,14 @@ pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition, from: Offset) -> R
 }
 
 impl Segments {
+    fn empty_at(offset: Offset) -> Self {
+        Self { first: offset, end: offset, ..Self::default() }
+    }
+
     /// Reads the segments of a log, and flushes them. Returns `None` if it has none.
     fn read(disk: &Arc<dyn Disk>, tp: TopicPartition) -> Result<Option<Self>, DiskError> {
         let dir = partition_dir(tp);
-        let bases = bases(&**disk, &dir)?;
+        let bases = offsets_of(&**disk, &dir, FileKind::Log)?;
         let Some((&first, &last)) = bases.first().zip(bases.last()) else { return Ok(None) };
         let mut found = Self { first, end: first, untouched: last, epochs: Vec::new() };
         let any_batch = RecoveryInput { flushed: Some(Offset::MAX), ..RecoveryInput::default() };
@@ -133,7 +137,14 @@ pub(super) fn rebuild(
 ) -> Result<Vec<Record>, DiskError> {
     let none = HardState::default();
     let (known, exact) = (wal.partition(tp).unwrap_or(&none), wal.exact(tp).unwrap_or(&none));
-    let found = Segments::read(disk, tp)?;
+    let start = RecoveryInput::from_state(known, false).local_start();
+    let mut found = Segments::read(disk, tp)?;
+    // Other replicas tell where a log without a segment ends. So does the store, to a log without an epoch (rule B22).
+    if found.is_none() && facts.is_some_and(|facts| facts.is_alone && (facts.folder.is_none() || known.epoch > 0)) {
+        // The producers are saved at the end of a segment before it is removed.
+        let end = offsets_of(&**disk, &partition_dir(tp), FileKind::Snapshot)?.pop();
+        found = end.filter(|end| *end > start).map(Segments::empty_at);
+    }
     // A start removes the log of a witness, so an outdated role must not stay.
     let is_witness = |voter: &Voter| voter.directory == me && voter.role == VoterRole::Witness;
     let configuration = known.configuration.clone().filter(|it| found.is_none() || !it.voters.iter().any(is_witness));
@@ -148,8 +159,7 @@ pub(super) fn rebuild(
     if found.is_none() && known.witness_end.is_some() {
         return Ok(records);
     }
-    let start = RecoveryInput::from_state(known, false).local_start();
-    let found = found.unwrap_or_else(|| Segments { first: start, end: start, ..Segments::default() });
+    let found = found.unwrap_or_else(|| Segments::empty_at(start));
     for (epoch, start) in found.epochs_after(exact) {
         records.push(Record::Epoch { tp, epoch, start });
         let nonce = exact.nonces.get(&epoch).filter(|_| exact.epochs.contains(&(epoch, start)));

@@ -288,7 +288,13 @@ impl Log {
     /// While the log start offset is 0, the divergence check is always possible, since every log begins with epoch 0 at
     /// offset 0.
     pub(crate) fn has_deleted_after(&self, request: &FetchRequest) -> bool {
-        let is_incomparable = self.start > 0 && self.shared_epoch(request).is_none();
+        // A tiered log whose write-ahead log was rebuilt knows no epoch below its start (rule W10). So its reset leaves a
+        // log without epochs, and another reset would do the same.
+        let is_reset = || {
+            request.position == Position { epoch: 0, offset: self.start }
+                && self.epochs.newest_below(self.start).is_none()
+        };
+        let is_incomparable = self.start > 0 && self.shared_epoch(request).is_none() && !is_reset();
         request.position.offset < self.start || is_incomparable
     }
 
