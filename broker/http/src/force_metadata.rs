@@ -54,6 +54,9 @@ pub(crate) struct Survivors {
     /// Must be true: changes that the continued history lacks are given up, even if they were acknowledged.
     #[serde(default)]
     accept_loss: bool,
+    /// Whether retention and compaction go on by the last known settings. By default, they are turned off in each topic.
+    #[serde(default)]
+    keep_deleting: bool,
 }
 
 /// The forced metadata log.
@@ -65,6 +68,8 @@ pub(crate) struct ForcedMetadataLog {
     kept_epoch: u64,
     /// The first acceptors of the generation.
     acceptors: Vec<i32>,
+    /// A sentence with the former settings of each topic whose retention or compaction is turned off.
+    held: Vec<String>,
 }
 
 /// Returns the routes of this module.
@@ -93,7 +98,7 @@ async fn metadata_logs(caller: Caller) -> Result<Json<Vec<MetadataLog>>, ApiErro
         (status = "default", body = ErrorBody)))]
 #[post("/api/v1/cluster/force")]
 async fn force_metadata_log(caller: Caller, wanted: Json<Survivors>) -> Result<Json<ForcedMetadataLog>, ApiError> {
-    let Survivors { survivors, history_of, accept_loss } = wanted.into_inner();
+    let Survivors { survivors, history_of, accept_loss, keep_deleting } = wanted.into_inner();
     if !accept_loss {
         let message = "changes that the continued history lacks are given up for good; confirm this with accept_loss";
         return Err(conflict("LOSS_NOT_ACCEPTED", message));
@@ -101,12 +106,14 @@ async fn force_metadata_log(caller: Caller, wanted: Json<Survivors>) -> Result<J
     let order = ForceOrder {
         survivors: survivors.iter().copied().map(BrokerId).collect(),
         history_of: history_of.map(BrokerId),
+        keeps_deleting: keep_deleting,
     };
-    let ForceResult::Forced { generation, kept_epoch, acceptors } = submit(&caller, Some(order)).await? else {
+    let ForceResult::Forced { generation, kept_epoch, acceptors, held } = submit(&caller, Some(order)).await? else {
         return Err(unexpected());
     };
     caller.changed(format!("forced generation {generation} of the metadata log with the survivors {survivors:?}"));
-    Ok(Json(ForcedMetadataLog { generation, kept_epoch, acceptors: acceptors.into_iter().map(|id| id.0).collect() }))
+    let acceptors = acceptors.into_iter().map(|id| id.0).collect();
+    Ok(Json(ForcedMetadataLog { generation, kept_epoch, acceptors, held }))
 }
 
 async fn submit(caller: &Caller, order: Option<ForceOrder>) -> Result<ForceResult, ApiError> {

@@ -56,9 +56,9 @@ fn the_survivor_of_a_lost_majority_continues_and_the_lost_brokers_follow() {
     assert!(force(survivor, "", 5).contains("confirm with --survivors 1 --accept-loss"));
     let (code, refusal) = survivor.json("POST", "/api/v1/cluster/force", r#"{"survivors": [1]}"#);
     assert_eq!((code, &refusal["error"]), (409, &json!("LOSS_NOT_ACCEPTED")));
-    for line in ["cluster force --survivors 1 --accept-loss", "partition force t 0 --voters 1 --accept-loss"] {
-        until(line, || (run(survivor, line).0 == Some(0)).then_some(()));
-    }
+    let [forced, _] = ["cluster force --survivors 1 --accept-loss", "partition force t 0 --voters 1 --accept-loss"]
+        .map(|line| until(line, || Some(run(survivor, line)).filter(|(code, _)| *code == Some(0))).1);
+    assert!(forced.contains("\nt keeps all its records"), "{forced}");
     cluster.create(1, &SharedTopic { name: "after", ..TOPIC }, 1);
     write(&cluster, 1, "t", "alone");
     until("it is ready", || (survivor.http("GET", "/health/ready", "").0 == 200).then_some(()));

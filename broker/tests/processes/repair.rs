@@ -1,9 +1,10 @@
 //! Tests of `millrace repair`, and of the guard of `millrace restore print`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use kafka_protocol::messages::InitProducerIdRequest;
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
@@ -168,19 +169,14 @@ fn topics_return_under_the_names_that_are_left() {
 fn journals_that_are_put_back_with_their_notes_cost_no_record() {
     for folders in [&["qstate"][..], &["metadata"], &["qstate", "metadata"]] {
         let root = stopped(&[], |broker| assert_eq!(broker.connect().create_topic("early", 2, &[]), 0));
-        let is_put_back = |path: &Path| {
-            path.ends_with("journal-ends") || folders.iter().any(|folder| path.starts_with(root.path().join(folder)))
-        };
-        let old: Vec<_> = contents(root.path()).into_iter().filter(|(path, _)| is_put_back(path)).collect();
-        let broker = Broker::start(root.path(), &[]);
-        let mut client = broker.connect();
-        assert_eq!(client.create_topic("late", 2, &[]), 0);
-        for topic in ["early", "late"] {
-            client.await_leaders(topic);
-            (0..3).for_each(|offset| assert_eq!(client.produce(topic, 0, &[&value(offset)]), Ok(offset)));
-        }
-        assert!(broker.stop().success());
-        old.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("written"));
+        put_back(root.path(), &[folders, &["journal-ends"]].concat(), |broker, _| {
+            let mut client = broker.connect();
+            assert_eq!(client.create_topic("late", 2, &[]), 0);
+            for topic in ["early", "late"] {
+                client.await_leaders(topic);
+                (0..3).for_each(|offset| assert_eq!(client.produce(topic, 0, &[&value(offset)]), Ok(offset)));
+            }
+        });
         assert_refused(root.path());
         let report = repair(root.path());
         let broker = Broker::start(root.path(), &[]);
@@ -188,6 +184,101 @@ fn journals_that_are_put_back_with_their_notes_cost_no_record() {
         // Without both journals, no file tells of its empty partition.
         let late = report["topics"][0]["name"].as_str().unwrap_or("late");
         assert_eq!(broker.connect().fetch_all(late, 0), [0, 1, 2].map(|offset| (offset, value(offset))), "{folders:?}");
+    }
+}
+
+#[test]
+fn no_producer_id_is_given_again_after_a_loss_of_both_journals() {
+    let new_id = |broker: &Broker| {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        until("an id", || Some(broker.connect().call(&request, 4).producer_id.0).filter(|id| *id >= 0))
+    };
+    for keeps_front in [true, false] {
+        let (root, mut ids) = (stopped(&["orders"], |_| {}), BTreeSet::new());
+        let journal = only(&root.path().join("metadata"), "journal");
+        let front = if keeps_front { fs::read(&journal).expect("read") } else { Vec::new() };
+        let mut start_thrice = || {
+            for _ in 0..3 {
+                let broker = Broker::start(root.path(), &[]);
+                assert!(ids.insert(new_id(&broker)), "keeps the front: {keeps_front}");
+                assert!(broker.stop().success());
+            }
+        };
+        start_thrice();
+        fs::write(&journal, front).and_then(|()| fs::remove_dir_all(root.path().join("qstate"))).expect("damaged");
+        repair(root.path());
+        start_thrice();
+    }
+}
+
+/// Runs a broker on `root` for `work`, and then puts the earlier contents of `names` back.
+fn put_back(root: &Path, names: &[&str], work: impl FnOnce(&Broker, &Shell)) {
+    let mut old = contents(root);
+    old.retain(|path, _| names.iter().any(|name| path.starts_with(root.join(name))));
+    let broker = Broker::start(root, &["log.retention.check.interval.ms=100"]);
+    work(&broker, &Shell(broker.address.to_string()));
+    assert!(broker.stop().success());
+    old.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("written"));
+}
+
+#[test]
+fn metadata_that_lack_only_a_change_of_retention_are_noticed() {
+    for names in [&["metadata", "journal-ends"][..], &["metadata", "qstate", "journal-ends"]] {
+        let root = stopped(&["orders"], |_| {});
+        put_back(root.path(), names, |_, shell| {
+            shell.run("topic alter orders --config retention.ms=-1", 0);
+            shell.feed("later\n", "produce orders", 0);
+        });
+        assert_refused(root.path());
+        assert!(repair(root.path())["losses"].to_string().contains("orders keeps all its records"), "{names:?}");
+        assert!(Broker::start(root.path(), &[]).stop().success());
+    }
+}
+
+#[test]
+fn a_log_without_a_segment_keeps_its_offsets_and_its_uploaded_records() {
+    let tiering = "topic alter orders --config=remote.storage.enable=true --config=local.retention.bytes=0 \
+                   --config=remote.segment.ms=1000";
+    let deletion = "topic alter orders --config=retention.ms=1";
+    for (name, line) in [("qstate", tiering), ("metadata", tiering), ("qstate", deletion)] {
+        let root = stopped(&["orders"], |_| {});
+        let segment = only(&root.path().join("topics"), "log");
+        put_back(root.path(), &[name], |_, shell| {
+            shell.run(&format!("{line} --config=file.delete.delay.ms=0"), 0);
+            until("the segment is removed", || (!segment.exists()).then_some(()));
+        });
+        repair(root.path());
+        let broker = Broker::start(root.path(), &[]);
+        if line == tiering {
+            let read = Shell(broker.address.to_string()).run("consume orders --from-beginning --exit-at-end", 0);
+            assert_eq!(read.lines().collect::<Vec<_>>(), [0, 1, 2].map(value), "{name}");
+        }
+        assert_eq!(broker.connect().produce("orders", 0, &["new"]), Ok(3), "{name}: {line}");
+    }
+}
+
+#[test]
+fn uploaded_records_of_forgotten_epochs_are_served_and_the_uploads_go_on() {
+    let upload = |root: &Path, shell: &Shell, line: &str| {
+        shell.feed(line, "produce t", 0);
+        shell.run("topic alter t --config=remote.segment.ms=1000", 0);
+        let is_segment = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
+        until("the upload", || (!files_below(&root.join("topics")).iter().any(is_segment)).then_some(()));
+    };
+    for local in ["", "local\n"] {
+        let configs =
+            [("remote.storage.enable", "true"), ("local.retention.bytes", "0"), ("file.delete.delay.ms", "0")];
+        let root = stopped(&[], |broker| assert_eq!(broker.connect().create_topic("t", 1, &configs), 0));
+        put_back(root.path(), &["qstate"], |_, shell| {
+            upload(root.path(), shell, "a\nb\n");
+            shell.run("topic alter t --config=remote.segment.ms=3600000", 0);
+            shell.feed(local, "produce t", 0);
+        });
+        repair(root.path());
+        put_back(root.path(), &[], |_, shell| {
+            upload(root.path(), shell, "new\n");
+            assert_eq!(shell.run("consume t --from-beginning --exit-at-end", 0), format!("a\nb\n{local}new\n"));
+        });
     }
 }
 

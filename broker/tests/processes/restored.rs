@@ -233,7 +233,7 @@ fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_on
     copy.logged("not registering: another broker refuses this data directory");
     let Err(copy) = copy.within(std::time::Duration::from_secs(4)) else { panic!("the copy serves clients") };
     let disk = millrace_storage::RealDisk::open_read_only(&joined.directory(3)).expect("opens");
-    let stored = millrace_server::life::entering::preview(&(std::sync::Arc::new(disk) as _)).expect("metadata");
+    let stored = millrace_node::journals::preview(&(std::sync::Arc::new(disk) as _)).expect("metadata");
     let is_restored = |broker: &millrace_metadata::Broker| millrace_types::restoration_of(broker.incarnation) > 0;
     assert!(!stored.brokers().values().any(is_restored), "the copy has registered in its own metadata log");
 

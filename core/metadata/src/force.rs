@@ -26,6 +26,8 @@ pub struct ForceOrder {
     pub survivors: Vec<BrokerId>,
     /// For a split log: the broker whose history is kept.
     pub history_of: Option<BrokerId>,
+    /// Whether retention and compaction go on. Otherwise they are turned off, since a lost entry may have changed them.
+    pub keeps_deleting: bool,
 }
 
 /// The result of [`crate::Command::Force`].
@@ -41,6 +43,8 @@ pub enum ForceResult {
         kept_epoch: u64,
         /// The first acceptors of the generation.
         acceptors: Vec<BrokerId>,
+        /// A sentence for each topic whose retention or compaction is turned off.
+        held: Vec<String>,
     },
     /// Nothing has changed.
     Refused(ForceRefusal),

@@ -180,6 +180,12 @@ impl Image {
         &self.brokers
     }
 
+    /// The broker that is registered with `directory`.
+    #[must_use]
+    pub fn broker_on(&self, directory: DirectoryId) -> Option<&Broker> {
+        self.brokers.values().find(|broker| broker.directory == directory)
+    }
+
     /// The broker `id`.
     #[must_use]
     pub fn broker(&self, id: BrokerId) -> Option<&Broker> {

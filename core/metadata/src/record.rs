@@ -30,8 +30,8 @@ use crate::membership::{Membership, MembershipChange};
 use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
 pub use error::ReplayError;
-pub use recreate::{LostTopic, RecreatedTopic, Traces};
-pub use salvage::{apply_remains, hold_deletions};
+pub use recreate::{LostTopic, RecreatedTopic, Traces, recall_tiering};
+pub use salvage::{apply_remains, hold_deletions, skip_numbers};
 
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use millrace_node::journals::{IDENTITY_FILE, IdentityFault, preview};
 use millrace_server::config::Config;
 use millrace_server::error::chain;
-use millrace_server::life::entering::preview;
-use millrace_server::life::identity::{self, IDENTITY_FILE, IdentityFault};
+use millrace_server::life::identity;
 use millrace_storage::joining::{self, Affiliation};
 use millrace_storage::small_files::{replace_identity, set_unreadable_aside, stored_identity};
 use millrace_storage::{DataDirError, Disk, LockedDir, OverlayDisk, Severity};

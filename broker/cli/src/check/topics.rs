@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::config::NODE_ID;
-use millrace_metadata::{LostTopic, Traces, hold_deletions, snapshot_records};
+use millrace_metadata::{LostTopic, Traces, hold_deletions, recall_tiering, snapshot_records};
 use millrace_server::config::Config;
 use millrace_storage::{DataDir, Severity, first_key, list_logs, partition_dir};
 use millrace_types::{BrokerId, TopicId, TopicPartition};
@@ -53,6 +53,11 @@ pub(super) fn recreate(
     let broker = *opened.image.brokers().keys().next().ok_or("the metadata have no broker")?;
     for (id, lost) in lost_topics(data_dir, opened, &logs)? {
         report.topics.extend(traces.recreate(&mut opened.image, broker, id, &lost)?);
+    }
+    for (log, state) in opened.wal.partitions() {
+        if recall_tiering(&mut opened.image, log.topic, state.tier.tiered.folder)? {
+            report.repair(&partition_dir(log), "turns tiering on again for its topic, since the store has its records");
+        }
     }
     let held = hold_deletions(&mut opened.image, |id| report.topics.iter().any(|topic| topic.id == id))?;
     held.into_iter().for_each(|sentence| report.lose(sentence));

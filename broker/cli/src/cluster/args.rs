@@ -181,4 +181,7 @@ pub(super) struct ForceArgs {
     /// Accept that changes of topics, settings, users and ACLs are lost.
     #[arg(long, requires = "survivors")]
     pub(super) accept_loss: bool,
+    /// Let retention and compaction go on by the last known settings. Use it only if nobody has changed them lately.
+    #[arg(long, requires = "accept_loss")]
+    pub(super) keep_deleting: bool,
 }

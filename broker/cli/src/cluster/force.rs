@@ -15,14 +15,19 @@ pub(super) fn run(flags: &AdminFlags, args: &ForceArgs) -> Result<(), CliError> 
     if !args.accept_loss {
         return Err(CliError::with_code(EXIT_REFUSED, confirmation(&logs)));
     }
-    let order = json!({"survivors": args.survivors, "history_of": args.history_of, "accept_loss": true});
+    let order = json!({
+        "survivors": args.survivors, "history_of": args.history_of,
+        "accept_loss": true, "keep_deleting": args.keep_deleting,
+    });
     let forced: Value = flags.ask("POST", "cluster/force", Some(&order))?;
     print(flags.json, &forced, || {
-        format!(
+        let summary = format!(
             "forced generation {} of the metadata log: it keeps the changes up to epoch {}, and brokers {} are its \
              acceptors",
             forced["generation"], forced["kept_epoch"], forced["acceptors"]
-        )
+        );
+        let held = forced["held"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        [summary].into_iter().chain(held.map(str::to_owned)).collect::<Vec<_>>()
     })
 }
 
@@ -51,7 +56,8 @@ fn confirmation(logs: &[Value]) -> String {
         ("the lost brokers have", "")
     };
     format!(
-        "changes of topics, settings, users and ACLs that only {holder} are lost permanently, and an earlier \
-         retention or cleanup policy may then delete records; confirm with --survivors {survivors}{history} --accept-loss"
+        "changes of topics, settings, users and ACLs that only {holder} are lost permanently, so retention and \
+         compaction are turned off in each topic unless you add --keep-deleting; confirm with --survivors \
+         {survivors}{history} --accept-loss"
     )
 }

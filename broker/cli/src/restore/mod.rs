@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use clap::{Args, Subcommand};
 use millrace_metadata::config::LOG_DIR;
+use millrace_node::journals::preview;
 use millrace_server::config::{self, Config, Flags};
-use millrace_server::life::entering::preview;
 use millrace_storage::restored::{self, Evidence};
 use millrace_storage::{DataDir, Disk, RealDisk, SET_ASIDE_DIR, SetAside};
 use serde_json::json;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_client::{ConsumerRecord, Header};
+use millrace_node::journals::preview;
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, RecordIter};
-use millrace_server::life::entering::preview;
 use millrace_storage::{Disk, METADATA_DIR, RealDisk, SetAside, parse_partition_dir};
 use millrace_types::{Offset, ProducerId, TransactionOutcome};
 

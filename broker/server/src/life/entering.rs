@@ -10,13 +10,12 @@
 //! | was removed by healing | joins again | joins again |
 //! | any other | starts | starts |
 
-use std::sync::Arc;
-
 use millrace_cluster::Contact;
 use millrace_cluster::join::{Binding, JoinOptions, SoleBroker, SoleBrokerDecision};
 use millrace_metadata::config::CLUSTER_ID;
 use millrace_metadata::membership::Founder;
-use millrace_metadata::{Broker, BrokerRole, Image, LocalState, Replay};
+use millrace_metadata::{Broker, BrokerRole, Image};
+use millrace_node::journals::preview;
 use millrace_storage::joining::{self, Affiliation, CoFounder, Joined, Unformatted};
 use millrace_storage::restored::Evidence;
 use millrace_storage::{DataDir, DataDirError, Disk, Identity, LockedDir, NewIdentity, list_logs, metadata_remains};
@@ -68,7 +67,7 @@ pub(super) async fn enter(
     let image = identity.as_ref().filter(|_| config.members.is_none()).and(stored);
     let own = identity.as_ref().zip(image.as_ref());
     let is_removed = is_removed || own.is_some_and(|(it, image)| image.membership().has_removed(it.directory_id));
-    let mut registered = own.and_then(|(identity, image)| registration(image, identity.directory_id));
+    let mut registered = own.and_then(|(identity, image)| image.broker_on(identity.directory_id));
     let port = peer_port::bind(config, bound, registered.and_then(|own| Some(own.peer.as_ref()?.port)))?;
     let mut contacts = Vec::new();
     let mut role = registered.map(|own| own.role);
@@ -106,22 +105,6 @@ pub(super) async fn enter(
     }
     let role = config.peering.role.map(MemberRole::of_log).or(role);
     Ok(JoinedDirectory { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
-}
-
-/// Replays what is left of the metadata journal, without changing it. Returns `None` after an error, which startup
-/// reports later.
-pub fn preview(disk: &Arc<dyn Disk>) -> Option<Image> {
-    let has_logs = !list_logs(&**disk).is_ok_and(|logs| logs.is_empty());
-    let records = metadata_remains(&**disk, DirectoryId::from_u128(0)).ok()?.records;
-    let mut replay = Replay::new(LocalState::default());
-    records.iter().try_for_each(|record| replay.feed(record)).ok()?;
-    // An empty metadata journal although partition logs exist means that the journal was lost. Return `None` in that
-    // case, so that the directory is not mistaken for that of an empty cluster.
-    Some(replay.restore().ok()?.chosen()).filter(|image| image.epoch() > 0 || !has_logs)
-}
-
-fn registration(image: &Image, directory: DirectoryId) -> Option<&Broker> {
-    image.brokers().values().find(|broker| broker.directory == directory)
 }
 
 /// Abandons this directory's cluster if the broker founded it alone and it has no topics (membership J9).

@@ -3,8 +3,6 @@
 //! A generation begins as one snapshot whose epoch lies above all that the given-up history can reach. So a crash
 //! leaves all of it or nothing, and the other brokers load it as they load any snapshot.
 
-use std::sync::Arc;
-
 use millrace_mutation::mutation;
 
 use crate::acceptor_choice::acceptor_count;
@@ -13,12 +11,11 @@ use crate::ballot::Value;
 use crate::broker::Broker;
 use crate::command::Command;
 use crate::entry::Change;
-use crate::force::{ForceRefusal, ForceResult, GENERATION_EPOCHS, SKIPPED_NUMBERS, generation_of};
+use crate::force::{ForceRefusal, ForceResult, GENERATION_EPOCHS, generation_of};
 use crate::identity::{Acceptor, Proposer};
 use crate::image::Image;
-use crate::membership::Feature;
 use crate::outcome::CommandResult;
-use crate::record::snapshot_records;
+use crate::record::{hold_deletions, skip_numbers, snapshot_records};
 
 use super::core::Log;
 use super::event::{Event, HaltReason};
@@ -112,12 +109,14 @@ impl Log {
     }
 
     /// Replaces the journal by the first state of the next generation, and answers `ticket` when that is durable.
-    pub(super) fn begin_generation(&mut self, ticket: u64, accepted: Option<Value>) {
-        let forced = self.forced_image(accepted).and_then(|(kept, image)| {
+    pub(super) fn begin_generation(&mut self, ticket: u64, accepted: Option<Value>, keeps_deleting: bool) {
+        let forced = self.forced_image(accepted).and_then(|(kept, mut image)| {
+            let held = hold_deletions(&mut image, |_| !keeps_deleting).ok()?;
+            image.epoch = first_epoch_after(&image);
             let records = snapshot_records(&image).ok()?;
-            Some((kept, image, records))
+            Some((kept, image, records, held))
         });
-        let Some((kept_epoch, image, records)) = forced else {
+        let Some((kept_epoch, image, records, held)) = forced else {
             return self.answer_survey(ticket, ForceResult::Refused(ForceRefusal::NotHere));
         };
         if self.is_split() {
@@ -126,12 +125,12 @@ impl Log {
         let (epoch, generation) = (image.epoch(), image.generation());
         let acceptors = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
         self.install(image, records);
-        let results = vec![CommandResult::Force(ForceResult::Forced { generation, kept_epoch, acceptors })];
+        let results = vec![CommandResult::Force(ForceResult::Forced { generation, kept_epoch, acceptors, held })];
         self.pending_answers.push_back(PendingAnswer { epoch, origin: Origin::Local(ticket), results });
         self.start_write();
     }
 
-    /// Returns the last kept epoch, and the first state of the next generation. Returns `None` if the `accepted` entry
+    /// Returns the last kept epoch, and the state with the survivors as acceptors. Returns `None` if the `accepted` entry
     /// leaves no survivor registered.
     fn forced_image(&mut self, accepted: Option<Value>) -> Option<(u64, Image)> {
         let mut image = self.durable.clone();
@@ -139,7 +138,7 @@ impl Log {
             apply_encoded(&mut image, &value).ok()?;
         }
         let kept_epoch = image.epoch();
-        skip_numbers(&mut image);
+        skip_numbers(&mut image, 1);
         let mut changes = Vec::new();
         let mut acceptors: Vec<Acceptor> = Vec::new();
         for process in self.survivors() {
@@ -157,7 +156,6 @@ impl Log {
         changes.push(Change::SetAcceptors { acceptors });
         // The entry names this process, so two forced states of one generation differ in their hashes.
         apply_encoded(&mut image, &self.encode(changes).1?).ok()?;
-        image.epoch = first_epoch_after(&image);
         Some((kept_epoch, image))
     }
 }
@@ -166,14 +164,4 @@ impl Log {
 #[mutation(ForceWithoutLeap => image.epoch())]
 fn first_epoch_after(image: &Image) -> u64 {
     (image.generation() + 1) * GENERATION_EPOCHS
-}
-
-/// Skips the numbers from which brokers derive producer ids, as far as the lost entries may have given them out.
-#[mutation(ForceRepeatsNumbers)]
-fn skip_numbers(image: &mut Image) {
-    Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += SKIPPED_NUMBERS);
-    // Release 0.1.0 reserves no ranges, and cannot read their count.
-    if image.membership().supports(Feature::DynamicMembership) {
-        Arc::make_mut(&mut image.membership).producer_id_ranges += SKIPPED_NUMBERS;
-    }
 }

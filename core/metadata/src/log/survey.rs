@@ -98,7 +98,8 @@ impl Log {
             Some(Err(refusal)) => return self.answer_survey(survey.ticket, ForceResult::Refused(refusal)),
             Some(Ok(())) => {
                 let accepted = self.accepted_by(&survey.reports);
-                return self.begin_generation(survey.ticket, accepted);
+                let keeps_deleting = survey.order.is_some_and(|order| order.keeps_deleting);
+                return self.begin_generation(survey.ticket, accepted, keeps_deleting);
             }
         }
         if survey.ask_at <= self.now {

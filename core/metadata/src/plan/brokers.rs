@@ -172,7 +172,7 @@ fn admit(image: &Image, applicant: Applicant) -> CommandPlan {
 /// the same id (membership J3).
 #[mutation(AdmitTwice => None)]
 fn id_of(image: &Image, directory: DirectoryId) -> Option<BrokerId> {
-    let registered = image.brokers().values().find(|broker| broker.directory == directory).map(|broker| broker.id);
+    let registered = image.broker_on(directory).map(|broker| broker.id);
     let admitted = || image.membership().admitted.iter().find(|(_, one)| one.directory == directory).map(|(id, _)| *id);
     registered.or_else(admitted)
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_types::{BrokerId, DirectoryId, FolderId, TopicId};
 
-use super::{EntryBody, PartBody, Record, apply_remains};
+use super::{EntryBody, PartBody, Record, apply_remains, skip_numbers};
 use crate::apply::{ApplyError, apply};
 use crate::broker::{Broker, BrokerRole};
 use crate::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, is_tiered};
@@ -45,6 +45,8 @@ pub struct RecreatedTopic {
 /// The remains of earlier files of the metadata journal.
 #[derive(Debug, Default)]
 pub struct Traces {
+    /// The number of files. Each repair adds the ones that it replaces.
+    files: u64,
     records: Vec<Vec<u8>>,
     topics: BTreeMap<TopicId, TopicRecord>,
     /// The names in bytes that may be corrupt.
@@ -55,6 +57,7 @@ pub struct Traces {
 impl Traces {
     /// Adds a file with its `bytes` and its intact `records`. Later files must be added later.
     pub fn add<'a>(&mut self, bytes: &[u8], records: impl IntoIterator<Item = &'a [u8]>) {
+        self.files += 1;
         self.names.extend((0..bytes.len()).filter_map(|at| named_topic(&bytes[at..])));
         for record in records {
             let Ok(Record::Entry(EntryBody { changes, .. }) | Record::Part(PartBody { changes, .. })) =
@@ -109,6 +112,7 @@ impl Traces {
         let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
         apply(image, &Entry::new(vec![genesis, Change::RegisterBroker(registration), level]))?;
         apply_remains(image, self.records.iter().map(Vec::as_slice));
+        skip_numbers(image, self.files + 1);
         Ok(())
     }
 
@@ -151,16 +155,39 @@ impl Traces {
             overrides.insert(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned());
         }
         // The store has the records that have left the disk, so the topic must keep its folder.
-        let folder = (lost.folder > 0 && is_tiered(&overrides)).then(|| {
-            let path = format!("{}{id}-{}/", cluster_folder(image.cluster_id()), lost.folder);
-            let folder = Some(Box::new(Folder { id: lost.folder, path, is_restored: false }));
-            Change::Tiering(TieringChange::SetTopic(id, TieringRecord { folder, gone_folder: 0, first_generation: 0 }))
-        });
+        let folder = (lost.folder > 0 && is_tiered(&overrides)).then(|| set_folder(image, id, lost.folder));
         let partitions = lost.partitions.max(intact.map_or(1, |topic| topic.partitions.len()));
         let record = TopicRecord { id, name: name.clone(), partitions: assignments(partitions), overrides };
         apply(image, &Entry::new([Change::CreateTopic(record)].into_iter().chain(folder).collect()))?;
         Ok(Some(RecreatedTopic { id, name, partitions, has_settings: intact.is_some() || is_own }))
     }
+}
+
+/// Turns tiering on again, if a log of the topic `id` has records in a later `folder` than `image` knows. Returns
+/// whether it has.
+///
+/// # Errors
+/// An entry cannot be encoded.
+pub fn recall_tiering(image: &mut Image, id: TopicId, folder: FolderId) -> Result<bool, ApplyError> {
+    let Some(topic) = image.topic_by_id(id) else { return Ok(false) };
+    if folder <= topic.tiering.folder.as_ref().map_or(topic.tiering.gone_folder, |known| known.id) {
+        return Ok(false);
+    }
+    let mut overrides = topic.overrides.clone();
+    overrides.insert(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned());
+    let changes = vec![Change::SetTopicConfig { id, overrides }, set_folder(image, id, folder)];
+    apply(image, &Entry::new(changes))?;
+    // A folder is named after an epoch, and the topic's next one must be greater.
+    image.epoch = image.epoch.max(folder);
+    Ok(true)
+}
+
+fn set_folder(image: &Image, id: TopicId, folder: FolderId) -> Change {
+    let path = format!("{}{id}-{folder}/", cluster_folder(image.cluster_id()));
+    let folder = Some(Box::new(Folder { id: folder, path, is_restored: false }));
+    let known = image.topic_by_id(id).map(|topic| (topic.tiering.gone_folder, topic.first_generation));
+    let (gone_folder, first_generation) = known.unwrap_or_default();
+    Change::Tiering(TieringChange::SetTopic(id, TieringRecord { folder, gone_folder, first_generation }))
 }
 
 /// Reads the id and the name of a topic, if `bytes` begin with them as a `CreateTopic` has them.

@@ -1,14 +1,18 @@
 //! Goes on behind a lost record of the journal, for a broker that has nobody to fetch that record from.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_types::TopicId;
 
 use super::Record;
 use crate::apply::{ApplyError, apply, apply_change, apply_encoded};
 use crate::config::{MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS};
 use crate::entry::{Change, Entry};
+use crate::force::SKIPPED_NUMBERS;
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::name::{SCHEMAS, is_internal};
 use crate::topic::Topic;
 
@@ -49,6 +53,17 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
         former.join(", ")
     );
     Some((Change::SetTopicConfig { id: topic.id, overrides }, sentence))
+}
+
+/// Skips the numbers from which brokers derive producer ids, as far as lost entries may have given them out. `losses`
+/// counts this loss, and the earlier ones whose skips `image` may lack.
+#[mutation(ForceRepeatsNumbers)]
+pub fn skip_numbers(image: &mut Image, losses: u64) {
+    Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += losses * SKIPPED_NUMBERS);
+    // Release 0.1.0 reserves no ranges, and cannot read their count.
+    if image.membership().supports(Feature::DynamicMembership) {
+        Arc::make_mut(&mut image.membership).producer_id_ranges += losses * SKIPPED_NUMBERS;
+    }
 }
 
 /// Applies those entries among `records` that follow `image` and still fit to it. Returns how many did.

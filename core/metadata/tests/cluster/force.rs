@@ -28,7 +28,7 @@ impl World {
 
     fn order(&mut self, at: usize, survivors: &[usize]) {
         let survivors = survivors.iter().map(|host| self.hosts[*host].id).collect();
-        let command = Command::Force(Some(ForceOrder { survivors, history_of: None }));
+        let command = Command::Force(Some(ForceOrder { survivors, history_of: None, keeps_deleting: false }));
         self.ask(at, self.history.next_ticket(), String::new(), command);
     }
 

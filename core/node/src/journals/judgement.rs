@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{ApplyError, EntryError, Image, LocalState, Replay, ReplayError};
-use millrace_metadata::{apply_remains, hold_deletions, snapshot_records};
+use millrace_metadata::{apply_remains, hold_deletions, skip_numbers, snapshot_records};
 use millrace_mutation::mutation;
 use millrace_storage::restored::{self, Evidence};
 use millrace_storage::wal::{SalvagedWal, WalError};
@@ -73,7 +73,7 @@ struct Left {
     wal: SalvagedWal,
     /// The metadata after the salvage.
     image: Image,
-    /// Whether `image` has entries from behind a lost one, or has `held` topics.
+    /// Whether `image` differs from the replay of the records before the first lost one.
     is_merged: bool,
     /// A sentence for each topic whose retention or compaction the salvage turns off.
     held: Vec<String>,
@@ -94,7 +94,8 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     let salvaged = SalvagedWal::of(&wal)?;
     // A note can be put back together with its journal. Only peers would notice that by themselves.
     let has_no_peer = !lists_others && salvaged.peers().is_empty();
-    let may_lag = has_no_peer || salvaged.may_note_lag(dir.was_clean(), dir.boot_id());
+    let is_note_exact = !salvaged.may_note_lag(dir.was_clean(), dir.boot_id());
+    let may_lag = has_no_peer || !is_note_exact;
     if !may_lag && [&wal, &metadata].iter().all(|journal| journal.fault.is_none() && journal.is_noted) {
         return Ok(Judgement { wal, metadata, left: None });
     }
@@ -105,7 +106,17 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     if (may_lag || !wal.is_noted)
         && let Some(why) = left.against_wal(dir, &wal)
     {
+        // One file has the notes of both journals, so the other note is as old.
+        let is_put_back = wal.is_noted && wal.fault.is_none() && is_note_exact;
+        if has_no_peer && is_put_back && left.registered(dir) <= left.wal.incarnation() {
+            metadata.condemn("the journal is as old as the write-ahead log, which is stale");
+        }
         wal.condemn(why);
+    }
+    // A standalone broker registers each start before it runs a replica.
+    let is_standalone = has_no_peer && left.image.brokers().len() == 1 && dir.identity().joined.is_none();
+    if is_standalone && left.has_unregistered_start(dir) && left.wal.has_voted() {
+        metadata.condemn("the broker has run since the last start that the journal has");
     }
     if (!metadata.is_noted || (has_no_peer && left.has_unregistered_start(dir)))
         && let Some(why) = left.against_metadata(metadata.exists)
@@ -119,7 +130,8 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
         left.is_merged = apply_remains(&mut left.image, metadata.later.iter().map(|record| &**record)) > 0;
         if !metadata.is_whole {
             left.held = hold_deletions(&mut left.image, |_| true)?;
-            left.is_merged |= !left.held.is_empty();
+            skip_numbers(&mut left.image, 1);
+            left.is_merged |= left.image.epoch() > 0;
         }
     }
     Ok(Judgement { wal, metadata, left: Some(left) })
@@ -128,8 +140,7 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
 impl Left {
     /// The incarnation with which the metadata have registered this directory; 0 for none.
     fn registered(&self, dir: &DataDir) -> Incarnation {
-        let own = self.image.brokers().values().find(|broker| broker.directory == dir.identity().directory_id);
-        own.map_or(0, |own| own.incarnation)
+        self.image.broker_on(dir.identity().directory_id).map_or(0, |own| own.incarnation)
     }
 
     /// Whether the write-ahead log has a later start than the metadata, and no salvage or restore explains that.
@@ -239,7 +250,7 @@ impl Judgement {
         if !self.wal.is_whole {
             losses.push(
                 "The write-ahead log is rebuilt from the segments, which keep all their records. Records that were \
-                 deleted last may return, and a partition without a segment may begin at an earlier offset."
+                 deleted last may return, and a partition without any file may begin at an earlier offset."
                     .to_owned(),
             );
         }

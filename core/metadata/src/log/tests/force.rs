@@ -21,7 +21,7 @@ fn notices(mutation: Mutation, holds: fn() -> bool) {
 
 fn order(survivors: &[i32], history_of: Option<i32>) -> Command {
     let survivors = survivors.iter().copied().map(BrokerId).collect();
-    Command::Force(Some(ForceOrder { survivors, history_of: history_of.map(BrokerId) }))
+    Command::Force(Some(ForceOrder { survivors, history_of: history_of.map(BrokerId), keeps_deleting: false }))
 }
 
 /// Sends an order to broker `at`. Returns the new generation.
@@ -77,6 +77,21 @@ fn a_survivor_continues_alone_and_the_acceptors_grow_again() {
     assert_eq!(fleet.acceptors(5), [3, 4, 5]);
     lose(&mut fleet, &[3, 4]);
     assert_eq!(force(&mut fleet, 5, &[5], None), Ok(2));
+}
+
+#[test]
+fn a_forced_log_deletes_by_its_last_known_retention_only_on_request() {
+    for (keeps_deleting, retention_ms) in [(false, -1), (true, 604_800_000)] {
+        let mut fleet = Fleet::grown(3);
+        fleet.ask(1, create("t"));
+        lose(&mut fleet, &[1, 2]);
+        let order = ForceOrder { survivors: vec![BrokerId(3)], history_of: None, keeps_deleting };
+        let result = fleet.ask(3, Command::Force(Some(order)));
+        let CommandResult::Force(ForceResult::Forced { held, .. }) = result else { panic!("{result:?}") };
+        assert_eq!(held.concat().contains("retention.ms=604800000"), !keeps_deleting);
+        start(&mut fleet, &[3]);
+        assert_eq!(fleet.image(3).topic("t").unwrap().settings.retention_ms, retention_ms);
+    }
 }
 
 #[test]
