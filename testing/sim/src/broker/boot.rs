@@ -13,12 +13,13 @@ use millrace_metadata::log::{Member, Members};
 use millrace_metadata::membership::{Feature, Founder};
 use millrace_metadata::{Broker, BrokerRole, Endpoint, Image, LocalState, PeerAddress};
 use millrace_node::host::{Context, HostedMetadata, HostedSessions, StoredHardState};
-use millrace_node::journals::judge;
+use millrace_node::journals::{IdentityFault, judge, judge_identity, preview};
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions, Orphans};
 use millrace_node::{FrontState, Settings};
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_replica::SendBudget;
 use millrace_storage::joining::{CoFounder, Joined};
+use millrace_storage::small_files::{replace_identity, set_unreadable_aside};
 use millrace_storage::wal::{ProcessStart, ReportedStart, SeenStart, Wal};
 use millrace_storage::{
     DataDir, Disk, DiskError, Journal, JournalOptions, NewIdentity, SharedJournalOptions, SimDisk, list_logs,
@@ -84,7 +85,7 @@ pub struct Start<'a> {
     pub contacts: Vec<Contact>,
     /// The disk.
     pub disk: &'a SimDisk,
-    /// Whether the simulator has damaged a journal on the disk.
+    /// Whether the simulator has damaged a file on the disk.
     pub is_damaged: bool,
     /// Identifies the current boot of the machine.
     pub boot_id: String,
@@ -165,6 +166,9 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let disk: Arc<dyn Disk> = Arc::new(start.disk.clone());
     let uuid = Uuid::from_u64_pair(start.rng.number(), start.rng.number());
     let new = NewIdentity { directory_id: DirectoryId(uuid), cluster_id: start.cluster.id.to_owned() };
+    if start.is_damaged {
+        heal_small_files(&start, &disk, new.clone()).map_err(|error| error.to_string())?;
+    }
     let data_dir = DataDir::open_on(disk, new, start.boot_id.clone()).map_err(|error| error.to_string())?;
     let options = JournalOptions {
         room: start.journal_room,
@@ -213,6 +217,16 @@ pub fn start(mut start: Start<'_>) -> Result<Process, String> {
     let tier_sizes = start.tiered.map(|own| own.sizes).unwrap_or_default();
     let services = Services::new(context, storage, start.segment_divisor, tier_sizes, start.security);
     Ok(Process::new(start.number, data_dir, orphans, services, HostedMetadata::new(core, remembered), sessions))
+}
+
+/// Does what a start does, and what `millrace repair` does for a wrong bit in the format version.
+fn heal_small_files(start: &Start<'_>, disk: &Arc<dyn Disk>, new: NewIdentity) -> Result<(), DiskError> {
+    set_unreadable_aside(&**disk)?;
+    let listed = (*start.entry == Entry::File).then_some(start.cluster.id);
+    match judge_identity(&**disk, preview(disk).as_ref(), listed, new) {
+        Some(IdentityFault { derived: Some(identity), .. }) => replace_identity(&**disk, &identity).map(drop),
+        _ => Ok(()),
+    }
 }
 
 /// Salvages damaged journals. No run has a fault that would need an operator.

@@ -1,8 +1,10 @@
-//! Damages the write-ahead log, the metadata journal and the small files of a machine while it is down (rule W10).
+//! Damages the write-ahead log, the metadata journal and the other files without records while their machine is down
+//! (rule W10).
 //!
 //! One machine may lose any part of them, again and again. The others get only single wrong bits, which cost nothing.
 //! So a majority keeps all promises, and the usual checkers demand that nothing acknowledged is lost.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, SimDisk, WAL_DIR};
@@ -61,12 +63,16 @@ impl World {
             _ => METADATA_DIR,
         };
         let (disk, draw) = (self.brokers[at].disk.clone(), self.fault_rng.number());
+        let others = if is_victim && self.fault_rng.chance(40) { other_files(&disk) } else { BTreeMap::new() };
+        // The kind is drawn first, since index files outnumber all others.
+        let kind = others.values().nth(self.fault_rng.number() as usize % others.len().max(1));
+        let place = kind.map_or_else(|| Path::new(place), |files| &files[draw as usize % files.len()]);
         // A power loss during the next start must not undo the damage, nor lower a note.
         disk.write_back_all();
-        let injected = inject(&disk, Path::new(place), damage, draw);
+        let injected = inject(&disk, place, damage, draw);
         disk.write_back_all();
         let broker = self.brokers[at].broker;
-        self.trace.line(self.micros(), format_args!("damage {damage:?} of {place} on {broker}: {injected:?}"));
+        self.trace.line(self.micros(), format_args!("damage {damage:?} of {place:?} on {broker}: {injected:?}"));
         let machine = &mut self.brokers[at];
         machine.is_damaged = true;
         if let Some(key) = machine.key.filter(|_| is_victim) {
@@ -75,6 +81,22 @@ impl World {
             self.ghosts.values_mut().for_each(|ghost| drop(ghost.held.remove(&key)));
         }
     }
+}
+
+/// Lists every file but the journals and the segments, by its name without digits.
+fn other_files(disk: &SimDisk) -> BTreeMap<String, Vec<PathBuf>> {
+    let (mut folders, mut kinds) = (vec![PathBuf::new()], BTreeMap::<_, Vec<_>>::new());
+    while let Some(folder) = folders.pop() {
+        for entry in disk.list(&folder).unwrap_or_default() {
+            let path = folder.join(&entry.name);
+            if entry.is_dir {
+                folders.push(path);
+            } else if path.extension().is_none_or(|kind| kind != "log" && kind != "journal") {
+                kinds.entry(entry.name.replace(char::is_numeric, "")).or_default().push(path);
+            }
+        }
+    }
+    kinds
 }
 
 /// Damages the file `place`, or the newest journal in that folder. Returns the first byte that it has hit.
