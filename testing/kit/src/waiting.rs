@@ -23,7 +23,8 @@ pub fn poll<T>(timeout: Duration, interval: Duration, mut condition: impl FnMut(
 /// otherwise take the processors from the brokers.
 pub fn until<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let soon = poll(Duration::from_millis(100), Duration::from_millis(1), &mut condition);
-    soon.or_else(|| poll(DEADLINE, Duration::from_millis(20), condition)).unwrap_or_else(|| panic!("{what}: not within {DEADLINE:?}"))
+    soon.or_else(|| poll(DEADLINE, Duration::from_millis(20), condition))
+        .unwrap_or_else(|| panic!("{what}: not within {DEADLINE:?}"))
 }
 
 /// Waits for the end of a process.
