@@ -74,7 +74,7 @@ fn refuse_and_salvage(directory: &Path) {
     let unused = NewIdentity { directory_id: DirectoryId::from_u128(0), cluster_id: String::new() };
     let dir = DataDir::open(directory, unused).expect("opens");
     let judgement = millrace_node::journals::judge(&dir, &BrokerConfig::default(), false).expect("judged");
-    judgement.salvage(&dir, &JournalOptions::default()).expect("salvaged");
+    judgement.salvage(&dir, &JournalOptions::default(), 0).expect("salvaged");
 }
 
 #[test]
@@ -158,19 +158,42 @@ fn a_founder_without_its_metadata_gets_them_back_from_the_broker_that_has_joined
     assert_eq!(values(&both[0], "t"), ["kept"]);
 }
 
+/// Starts `count` brokers whose topic `t` has the records a to d only in `store`, and a fifth one on their disks.
+fn with_uploads(count: usize, store: &Path) -> (Joined, Shell) {
+    let url = format!("remote.store.url={}", store.display());
+    let joined = Joined::start(count, &[&url, "log.retention.check.interval.ms=100"]);
+    joined.await_acceptors(count);
+    let shell = Shell(joined.bootstrap());
+    let configs = "--config=local.retention.bytes=0 --config=file.delete.delay.ms=0 --config=remote.segment.ms=1000";
+    shell.run(&format!("topic create t --replication-factor={count} --config=remote.storage.enable=true {configs}"), 0);
+    shell.feed("a\nb\nc\nd\n", "produce t", 0);
+    let has_segment = || {
+        let files = files_below(&joined.directory(count).join("topics"));
+        files.iter().any(|path| path.extension().is_some_and(|kind| kind == "log"))
+    };
+    until("the upload", || (!has_segment()).then_some(()));
+    shell.run("topic alter t --config=remote.segment.ms=3600000", 0);
+    shell.feed("local\n", "produce t", 0);
+    (joined, shell)
+}
+
+#[test]
+fn a_replica_that_has_lost_both_journals_deletes_no_uploaded_record() {
+    let store = tempdir().expect("a directory");
+    let (mut joined, shell) = with_uploads(3, store.path());
+    joined.take(3).kill();
+    ["qstate", "metadata"].iter().for_each(|name| fs::remove_dir_all(joined.directory(3).join(name)).expect("removed"));
+    joined.run(3, &[1], &[]);
+    let moved = || shell.command("cluster move t 0 --leader=3").output().expect("it runs").status.success();
+    until("it leads", || moved().then_some(()));
+    assert_eq!(values(joined.broker(3), "t"), ["a", "b", "c", "d", "local"]);
+}
+
 #[test]
 fn a_tiered_log_that_has_forgotten_its_epochs_gets_a_new_replica() {
     let store = tempdir().expect("a directory");
-    let url = format!("remote.store.url={}", store.path().display());
-    let mut joined = Joined::start(1, &[&url, "log.retention.check.interval.ms=100"]);
-    let (shell, logs) = (Shell(joined.bootstrap()), joined.directory(1).join("topics"));
-    let configs = "--config=local.retention.bytes=0 --config=file.delete.delay.ms=0 --config=remote.segment.ms=1000";
-    shell.run(&format!("topic create t --config=remote.storage.enable=true {configs}"), 0);
-    ["a", "b", "c", "d"].into_iter().for_each(|value| write(&[joined.broker(1)], "t", value));
-    let is_segment = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
-    until("the upload", || (!files_below(&logs).iter().any(is_segment)).then_some(()));
-    shell.run("topic alter t --config=remote.segment.ms=3600000", 0);
-    write(&[joined.broker(1)], "t", "local");
+    let (mut joined, shell) = with_uploads(1, store.path());
+    let logs = joined.directory(1).join("topics");
     joined.take(1).kill();
     fs::remove_dir_all(joined.directory(1).join("qstate")).expect("removed");
     refuse_and_salvage(&joined.directory(1));

@@ -188,7 +188,7 @@ fn journals_that_are_put_back_with_their_notes_cost_no_record() {
 }
 
 #[test]
-fn no_producer_id_is_given_again_after_a_loss_of_both_journals() {
+fn no_producer_id_is_given_again_after_a_repair() {
     let new_id = |broker: &Broker| {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         until("an id", || Some(broker.connect().call(&request, 4).producer_id.0).filter(|id| *id >= 0))
@@ -205,9 +205,15 @@ fn no_producer_id_is_given_again_after_a_loss_of_both_journals() {
             }
         };
         start_thrice();
-        fs::write(&journal, front).and_then(|()| fs::remove_dir_all(root.path().join("qstate"))).expect("damaged");
-        repair(root.path());
-        start_thrice();
+        for loses_wal in [false, false, true] {
+            fs::remove_dir_all(root.path().join("metadata")).expect("removed");
+            fs::create_dir(root.path().join("metadata")).and_then(|()| fs::write(&journal, &front)).expect("written");
+            if loses_wal {
+                fs::remove_dir_all(root.path().join("qstate")).expect("removed");
+            }
+            assert_eq!(offline("repair", root.path(), &["--accept-loss"]).0, 0);
+            start_thrice();
+        }
     }
 }
 
@@ -279,7 +285,28 @@ fn uploaded_records_of_forgotten_epochs_are_served_and_the_uploads_go_on() {
             upload(root.path(), shell, "new\n");
             assert_eq!(shell.run("consume t --from-beginning --exit-at-end", 0), format!("a\nb\n{local}new\n"));
         });
+        ["qstate", "metadata"].iter().for_each(|name| fs::remove_dir_all(root.path().join(name)).expect("removed"));
+        assert!(repair(root.path())["losses"].to_string().contains("`millrace restore --from"));
     }
+}
+
+#[test]
+fn a_restore_point_after_a_repair_is_the_newest() {
+    let root = stopped(&["orders"], |broker| {
+        let shell = Shell(broker.address.to_string());
+        shell.run("topic alter orders --config=remote.storage.enable=true", 0);
+        shell.run("backup create", 0);
+    });
+    let is_point = |path: &PathBuf| path.to_string_lossy().contains("/points/0");
+    let newest = || files_below(&root.path().join("remote")).into_iter().rfind(is_point).expect("a point");
+    put_back(root.path(), &["metadata"], |broker, shell| {
+        (0..10).for_each(|number| assert_eq!(broker.connect().create_topic(&format!("t{number}"), 1, &[]), 0));
+        shell.run("backup create", 0);
+    });
+    let before = newest();
+    repair(root.path());
+    put_back(root.path(), &[], |_, shell| drop(shell.run("backup create", 0)));
+    assert_ne!(newest(), before);
 }
 
 #[test]

@@ -31,7 +31,8 @@ use crate::tiering::{TieringChange, TieringRecord, TopicTiering};
 
 pub use error::ReplayError;
 pub use recreate::{LostTopic, RecreatedTopic, Traces, recall_tiering};
-pub use salvage::{apply_remains, hold_deletions, skip_numbers};
+pub(crate) use salvage::skip_numbers;
+pub use salvage::{apply_remains, hold_deletions, skip_epochs, skip_own_numbers};
 
 /// The snapshot format version. A reader refuses any other version.
 const FORMAT: u16 = 1;

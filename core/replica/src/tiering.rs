@@ -128,6 +128,11 @@ impl Tiering {
     pub(crate) fn settle(&mut self, now: Now, state: &mut State, is_corrupt: bool, out: &mut Vec<ReplicaEffect>) {
         let (log, known) = (state.log.stored(), state.log.tier_state());
         let has_remote = known.local_start > log.log_start();
+        if known.tiered.folder == TierState::UNKNOWN_FOLDER {
+            // The directory counts as restored, so its replicas run only on current metadata (rule W10). Folder 0 is gone.
+            let folder = log.config().tier.as_ref().map_or(0, |tier| tier.folder);
+            return state.log.write_tier_state(TierState { tiered: Tiered { folder, ..known.tiered }, ..known }, out);
+        }
         let settings = log.config().tier.clone().filter(|tier| !has_remote || tier.folder == known.tiered.folder);
         self.deadline = Instant::NEVER;
         let is_over = |(folder, epoch)| folder <= log.config().gone_folder || epoch != state.raft.epoch();

@@ -28,8 +28,6 @@ pub struct JournalRemains {
     pub is_noted: bool,
     /// How many of the last `records` lie beyond the note, if the journal is intact.
     pub unnoted: usize,
-    /// How many of the last `records` follow the snapshot, if the journal is intact.
-    pub appended: usize,
     /// The records of a state that the journal once had.
     pub records: Vec<Bytes>,
     /// The intact records behind the first one that is lost.
@@ -55,7 +53,6 @@ impl JournalRemains {
             is_whole: true,
             is_noted: noted.is_some(),
             unnoted: 0,
-            appended: 0,
             records: Vec::new(),
             later: Vec::new(),
             generation: newest.max(noted.map(|end| end.generation)).unwrap_or(0),
@@ -89,7 +86,6 @@ impl JournalRemains {
                 let beyond = noted.filter(|end| end.generation == generation).map(|end| end.sequence);
                 let beyond = beyond.and_then(|from| usize::try_from(found.scan.next_sequence.checked_sub(from)?).ok());
                 self.unnoted = beyond.unwrap_or(usize::MAX).min(found.scan.records.len());
-                self.appended = usize::try_from(found.report(generation).tail_records).unwrap_or(0);
                 self.records = found.scan.records;
                 return Ok(());
             }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use millrace_types::DirectoryId;
+use millrace_types::{DirectoryId, Incarnation};
 
 use super::identity::{self, IDENTITY, Identity, JOURNALED_VERSION, VERSION};
 use super::joining::{self, JOINING, JoiningFile, REMOVED, RemovedFile};
@@ -66,6 +66,22 @@ pub fn may_be_wrong_bit(found: u64) -> bool {
 #[must_use]
 pub fn noted_id(disk: &dyn Disk) -> Option<DirectoryId> {
     identity::load::<Origin>(disk, ORIGIN, VERSION).ok()?.map(|origin| origin.directory_id)
+}
+
+/// Notes that the metadata have durably registered the start `incarnation`.
+///
+/// # Errors
+/// The disk fails or is full.
+pub fn note_registration(disk: &dyn Disk, incarnation: Incarnation) -> Result<(), DataDirError> {
+    let Some(mut origin) = identity::load::<Origin>(disk, ORIGIN, VERSION)? else { return Ok(()) };
+    origin.registered = Some(incarnation);
+    Ok(identity::write(disk, ORIGIN, &origin)?)
+}
+
+/// Returns the incarnation of the last [`note_registration`], if it can be read.
+#[must_use]
+pub fn noted_registration(disk: &dyn Disk) -> Option<Incarnation> {
+    identity::load::<Origin>(disk, ORIGIN, VERSION).ok()??.registered
 }
 
 /// Durably replaces the identity, and returns the copy of the original. The next start takes the directory for a

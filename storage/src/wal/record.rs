@@ -136,6 +136,9 @@ pub struct TierState {
 }
 
 impl TierState {
+    /// The folder of a rebuilt state whose topic may be tiered. The replica replaces it once it has the metadata.
+    pub const UNKNOWN_FOLDER: millrace_types::FolderId = i64::MAX.cast_unsigned();
+
     /// The state after a truncation to `to`. The store does not have the records that are appended there next.
     pub(crate) fn truncated(self, to: Offset) -> Self {
         let tiered = Tiered { offset: self.tiered.offset.min(to), ..self.tiered };

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use millrace_types::{BrokerId, DirectoryId, Incarnation, TopicPartition};
 
-use super::codec::decode_all;
 use super::log::{WalError, encode, replay};
 use super::record::{ProcessStart, Record};
 use super::state::{HardState, State};
@@ -20,7 +19,6 @@ pub struct SalvagedWal {
     latest: State,
     /// Whether a process has started without noting the end of the log.
     has_unnoted_start: bool,
-    has_voted: bool,
 }
 
 impl SalvagedWal {
@@ -38,12 +36,7 @@ impl SalvagedWal {
         latest.starts.sort_by_key(|start| start.incarnation);
         latest.starts.dedup_by_key(|start| start.incarnation);
         let unnoted = &remains.records[remains.records.len().saturating_sub(remains.unnoted)..];
-        let appended = remains.records.iter().rev().take(remains.appended).filter_map(|bytes| decode_all(bytes).ok());
-        let has_voted = appended
-            .flat_map(|records| records.into_iter().rev())
-            .take_while(|record| !matches!(record, Record::ProcessStart(_)))
-            .any(|record| matches!(record, Record::Vote { voted_for: Some(_), .. }));
-        Ok(Self { exact, latest, has_voted, has_unnoted_start: !replay(&remains.file, unnoted)?.starts.is_empty() })
+        Ok(Self { exact, latest, has_unnoted_start: !replay(&remains.file, unnoted)?.starts.is_empty() })
     }
 
     /// Whether the note of the log's end may lack a flush. An earlier release leaves it behind, and so does a power
@@ -52,12 +45,6 @@ impl SalvagedWal {
     pub fn may_note_lag(&self, was_clean: bool, boot_id: &str) -> bool {
         let is_same_boot = self.latest.starts.last().is_some_and(|last| last.boot_id == boot_id);
         self.has_unnoted_start || !(was_clean || is_same_boot)
-    }
-
-    /// Whether a replica is known to have voted since the last start.
-    #[must_use]
-    pub const fn has_voted(&self) -> bool {
-        self.has_voted
     }
 
     /// The partitions with a state.

@@ -121,7 +121,7 @@ fn salvage(config: &Config, data_dir: &DataDir, report: &mut Report) -> Result<b
         );
     }
     judgement.losses().into_iter().for_each(|loss| report.lose(loss));
-    report.originals.extend(judgement.salvage(data_dir, &JournalOptions::default())?);
+    report.originals.extend(judgement.salvage(data_dir, &JournalOptions::default(), Clock::start().now().wall)?);
     Ok(judgement.needs_operator())
 }
 

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::config::NODE_ID;
-use millrace_metadata::{LostTopic, Traces, hold_deletions, recall_tiering, snapshot_records};
+use millrace_metadata::{LostTopic, Traces, hold_deletions, recall_tiering, skip_epochs, snapshot_records};
+use millrace_server::clock::Clock;
 use millrace_server::config::Config;
+use millrace_storage::wal::{HardState, TierState};
 use millrace_storage::{DataDir, Severity, first_key, list_logs, partition_dir};
-use millrace_types::{BrokerId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, FolderId, TopicId, TopicPartition};
 
 use super::Failure;
 use super::journals::Opened;
@@ -41,7 +43,7 @@ pub(super) fn recreate(
     let stateless: Vec<_> = unknown.into_iter().filter(|log| opened.wal.partition(*log).is_none()).collect();
     opened.wal.write(&data_dir.states_of(&stateless)?)?;
     opened.wal.flush()?;
-    let (mut traces, before) = (Traces::default(), opened.image.hash());
+    let mut traces = Traces::default();
     data_dir.earlier_metadata(|bytes, records| traces.add(bytes, records.iter().map(|record| &**record)))?;
     let identity = data_dir.identity();
     if opened.image.epoch() == 0 {
@@ -55,17 +57,36 @@ pub(super) fn recreate(
         report.topics.extend(traces.recreate(&mut opened.image, broker, id, &lost)?);
     }
     for (log, state) in opened.wal.partitions() {
-        if recall_tiering(&mut opened.image, log.topic, state.tier.tiered.folder)? {
+        if recall_tiering(&mut opened.image, log.topic, folder_of(state))? {
             report.repair(&partition_dir(log), "turns tiering on again for its topic, since the store has its records");
         }
     }
     let held = hold_deletions(&mut opened.image, |id| report.topics.iter().any(|topic| topic.id == id))?;
     held.into_iter().for_each(|sentence| report.lose(sentence));
-    if opened.image.hash() != before {
-        let records = snapshot_records(&opened.image)?;
-        opened.metadata.snapshot(&records.iter().map(Vec::as_slice).collect::<Vec<_>>())?;
+    name_lost_folders(opened, report);
+    skip_epochs(&mut opened.image, Clock::start().now().wall, opened.wal.starts().current.incarnation);
+    let records = snapshot_records(&opened.image)?;
+    Ok(opened.metadata.snapshot(&records.iter().map(Vec::as_slice).collect::<Vec<_>>())?)
+}
+
+fn folder_of(state: &HardState) -> FolderId {
+    Some(state.tier.tiered.folder).filter(|folder| *folder != TierState::UNKNOWN_FOLDER).unwrap_or(0)
+}
+
+/// Reports the recreated topics that may have earlier records in a folder of the store which no file names.
+fn name_lost_folders(opened: &Opened, report: &mut Report) {
+    let lacks_front = |(log, state): &(TopicPartition, &HardState)| {
+        let folder = opened.image.topic_by_id(log.topic).and_then(|topic| topic.tiering.folder.as_ref());
+        (state.log_start > Some(0) || state.tier.local_start > 0) && folder.is_none_or(|own| own.id != folder_of(state))
+    };
+    let ids: BTreeSet<TopicId> = opened.wal.partitions().filter(lacks_front).map(|(log, _)| log.topic).collect();
+    for topic in report.topics.clone().iter().filter(|topic| ids.contains(&topic.id)) {
+        report.lose(format!(
+            "{} has only the records on this disk. If it was tiered, the earlier ones stay in the store: run `millrace \
+             restore --from STORE` on a new broker instead, and do not start this one.",
+            topic.name
+        ));
     }
-    Ok(())
 }
 
 fn is_unknown(opened: &Opened, partition: TopicPartition) -> bool {
@@ -86,7 +107,7 @@ fn lost_topics(
         let topic = topics.entry(partition.topic).or_default();
         topic.partitions = topic.partitions.max(usize::try_from(partition.partition)? + 1);
         topic.has_log |= logs.contains(&partition);
-        topic.folder = topic.folder.max(state.tier.tiered.folder);
+        topic.folder = topic.folder.max(folder_of(state));
         topic.first_keys.extend(first_key(&**data_dir.disk(), partition)?.map(|key| key.to_vec()));
     }
     Ok(topics)

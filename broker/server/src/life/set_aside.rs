@@ -60,7 +60,7 @@ async fn drop_removed_logs(shared: &ServerState) {
     observed.drop_unknown_logs(&removed.await.unwrap_or_default());
 }
 
-async fn on_disk<T: Send + 'static>(
+pub(super) async fn on_disk<T: Send + 'static>(
     storage: &StorageState,
     read: impl FnOnce(&dyn Disk) -> T + Send + 'static,
 ) -> Option<T> {

@@ -204,6 +204,7 @@ impl OpenedBroker {
             () = led(shared, config, &running.data_dir, is_restored, needs_acceptance) => {}
             () = shared.life.until_expelled() => {}
         }
+        super::journals::note_own_registration(shared).await;
         let banner = banner::text(config, running.data_dir.identity(), &addresses(&listeners), http, peer.as_ref());
         let may_serve = shared.life.removal_reason().is_none();
         running.accepting = listeners.into_iter().filter(|_| may_serve).flat_map(|one| one.accept(shared)).collect();

@@ -138,7 +138,7 @@ impl Log {
             apply_encoded(&mut image, &value).ok()?;
         }
         let kept_epoch = image.epoch();
-        skip_numbers(&mut image, 1);
+        skip_numbers(&mut image);
         let mut changes = Vec::new();
         let mut acceptors: Vec<Acceptor> = Vec::new();
         for process in self.survivors() {

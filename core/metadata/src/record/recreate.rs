@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_types::{BrokerId, DirectoryId, FolderId, TopicId};
 
-use super::{EntryBody, PartBody, Record, apply_remains, skip_numbers};
+use super::{EntryBody, PartBody, Record, apply_remains, skip_own_numbers};
 use crate::apply::{ApplyError, apply};
 use crate::broker::{Broker, BrokerRole};
 use crate::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, is_tiered};
@@ -15,6 +15,9 @@ use crate::name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name
 use crate::plan::internal_configs;
 use crate::tiering::{Folder, TieringChange, TieringRecord, cluster_folder};
 use crate::topic::Assignment;
+
+/// The folder of a restored topic. It is that of another cluster, so no other file tells its path.
+const RESTORED_FOLDER: FolderId = 1;
 
 /// A topic that the metadata lack, wholly or in some partitions, as the other files describe it.
 #[derive(Debug, Default)]
@@ -45,8 +48,6 @@ pub struct RecreatedTopic {
 /// The remains of earlier files of the metadata journal.
 #[derive(Debug, Default)]
 pub struct Traces {
-    /// The number of files. Each repair adds the ones that it replaces.
-    files: u64,
     records: Vec<Vec<u8>>,
     topics: BTreeMap<TopicId, TopicRecord>,
     /// The names in bytes that may be corrupt.
@@ -57,7 +58,6 @@ pub struct Traces {
 impl Traces {
     /// Adds a file with its `bytes` and its intact `records`. Later files must be added later.
     pub fn add<'a>(&mut self, bytes: &[u8], records: impl IntoIterator<Item = &'a [u8]>) {
-        self.files += 1;
         self.names.extend((0..bytes.len()).filter_map(|at| named_topic(&bytes[at..])));
         for record in records {
             let Ok(Record::Entry(EntryBody { changes, .. }) | Record::Part(PartBody { changes, .. })) =
@@ -112,7 +112,7 @@ impl Traces {
         let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
         apply(image, &Entry::new(vec![genesis, Change::RegisterBroker(registration), level]))?;
         apply_remains(image, self.records.iter().map(Vec::as_slice));
-        skip_numbers(image, self.files + 1);
+        skip_own_numbers(image);
         Ok(())
     }
 
@@ -151,11 +151,17 @@ impl Traces {
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
                 .into(),
         };
-        if intact.is_none() && lost.folder > 0 {
+        if lost.folder == RESTORED_FOLDER {
+            overrides.remove(REMOTE_STORAGE_ENABLE.name);
+        } else if intact.is_none() && lost.folder > 0 {
             overrides.insert(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned());
         }
         // The store has the records that have left the disk, so the topic must keep its folder.
         let folder = (lost.folder > 0 && is_tiered(&overrides)).then(|| set_folder(image, id, lost.folder));
+        let given_up = TieringRecord { folder: None, gone_folder: RESTORED_FOLDER, first_generation: 0 };
+        let given_up =
+            (lost.folder == RESTORED_FOLDER).then_some(Change::Tiering(TieringChange::SetTopic(id, given_up)));
+        let folder = folder.or(given_up);
         let partitions = lost.partitions.max(intact.map_or(1, |topic| topic.partitions.len()));
         let record = TopicRecord { id, name: name.clone(), partitions: assignments(partitions), overrides };
         apply(image, &Entry::new([Change::CreateTopic(record)].into_iter().chain(folder).collect()))?;

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::TopicId;
+use millrace_types::{Incarnation, START_BITS, Timestamp, TopicId};
 
 use super::Record;
 use crate::apply::{ApplyError, apply, apply_change, apply_encoded};
+use crate::broker::Broker;
 use crate::config::{MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS};
 use crate::entry::{Change, Entry};
-use crate::force::SKIPPED_NUMBERS;
+use crate::force::{GENERATION_EPOCHS, SKIPPED_NUMBERS};
 use crate::image::Image;
 use crate::membership::Feature;
 use crate::name::{SCHEMAS, is_internal};
@@ -55,15 +56,34 @@ fn held(topic: &Topic) -> Option<(Change, String)> {
     Some((Change::SetTopicConfig { id: topic.id, overrides }, sentence))
 }
 
-/// Skips the numbers from which brokers derive producer ids, as far as lost entries may have given them out. `losses`
-/// counts this loss, and the earlier ones whose skips `image` may lack.
+/// Skips the numbers from which brokers derive producer ids, as far as lost entries may have given them out.
 #[mutation(ForceRepeatsNumbers)]
-pub fn skip_numbers(image: &mut Image, losses: u64) {
-    Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += losses * SKIPPED_NUMBERS);
+pub(crate) fn skip_numbers(image: &mut Image) {
+    Arc::make_mut(&mut image.starts).values_mut().for_each(|start| *start += SKIPPED_NUMBERS);
     // Release 0.1.0 reserves no ranges, and cannot read their count.
     if image.membership().supports(Feature::DynamicMembership) {
-        Arc::make_mut(&mut image.membership).producer_id_ranges += losses * SKIPPED_NUMBERS;
+        Arc::make_mut(&mut image.membership).producer_id_ranges += SKIPPED_NUMBERS;
     }
+}
+
+/// Skips those numbers for the only broker. If the number of its start follows its incarnation, it stays: the
+/// write-ahead log then knows the lost starts, whereas a second loss would repeat a skip.
+pub fn skip_own_numbers(image: &mut Image) {
+    let follows = |one: &Broker| image.start_of(one.id) <= Some((one.incarnation % (1 << START_BITS)).max(1));
+    let kept = image.brokers().values().all(follows).then(|| Arc::clone(&image.starts));
+    skip_numbers(image);
+    kept.into_iter().for_each(|starts| image.starts = starts);
+}
+
+/// Raises the epoch above those of the lost entries, since backups and restore points are ordered by it. The time and the
+/// broker's `incarnation` keep that order even if the last leap is lost too.
+pub fn skip_epochs(image: &mut Image, now: Timestamp, incarnation: Incarnation) {
+    const YEAR_2026: Timestamp = 1_767_225_600_000;
+    /// This leaves a tenth of the generation's epochs.
+    const MAX_LEAP: u64 = GENERATION_EPOCHS / 10 * 9;
+    let seconds = u64::try_from((now - YEAR_2026) / 1_000).unwrap_or(0);
+    let leap = (seconds + incarnation % (1 << START_BITS) * 64).min(MAX_LEAP);
+    image.epoch = image.epoch.max(image.generation() * GENERATION_EPOCHS + leap);
 }
 
 /// Applies those entries among `records` that follow `image` and still fit to it. Returns how many did.

@@ -7,14 +7,15 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{ApplyError, EntryError, Image, LocalState, Replay, ReplayError};
-use millrace_metadata::{apply_remains, hold_deletions, skip_numbers, snapshot_records};
+use millrace_metadata::{apply_remains, hold_deletions, skip_own_numbers, snapshot_records};
 use millrace_mutation::mutation;
 use millrace_storage::restored::{self, Evidence};
-use millrace_storage::wal::{SalvagedWal, WalError};
+use millrace_storage::small_files::noted_registration;
+use millrace_storage::wal::{SalvagedWal, TierState, WalError};
 use millrace_storage::{
     DataDir, DiskError, JournalError, JournalOptions, JournalRemains, PartitionFacts, list_logs, metadata_remains,
 };
-use millrace_types::{Incarnation, TopicPartition, generation_of, restoration_of};
+use millrace_types::{Incarnation, Timestamp, TopicPartition, generation_of, restoration_of};
 use thiserror::Error;
 
 /// Why the journals cannot be judged or salvaged: the disk fails or is full, or a later release has written them.
@@ -113,10 +114,12 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
         }
         wal.condemn(why);
     }
-    // A standalone broker registers each start before it runs a replica.
-    let is_standalone = has_no_peer && left.image.brokers().len() == 1 && dir.identity().joined.is_none();
-    if is_standalone && left.has_unregistered_start(dir) && left.wal.has_voted() {
-        metadata.condemn("the broker has run since the last start that the journal has");
+    // A start alone proves nothing: a broker also serves if its disk refuses the registration.
+    if has_no_peer
+        && left.has_unregistered_start(dir)
+        && noted_registration(&**dir.disk()) == Some(left.wal.incarnation())
+    {
+        metadata.condemn("the journal lacks the registration of the last start");
     }
     if (!metadata.is_noted || (has_no_peer && left.has_unregistered_start(dir)))
         && let Some(why) = left.against_metadata(metadata.exists)
@@ -130,7 +133,7 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
         left.is_merged = apply_remains(&mut left.image, metadata.later.iter().map(|record| &**record)) > 0;
         if !metadata.is_whole {
             left.held = hold_deletions(&mut left.image, |_| true)?;
-            skip_numbers(&mut left.image, 1);
+            skip_own_numbers(&mut left.image);
             left.is_merged |= left.image.epoch() > 0;
         }
     }
@@ -206,6 +209,27 @@ impl Left {
             || (image.epoch() == 0 && (lists_others || has_joined))
     }
 
+    /// The incarnation above which a rebuilt write-ahead log goes on. The only broker derives its producer ids from it,
+    /// so it skips the starts that are lost. The time makes two salvages of one state differ.
+    fn last_possible_start(&self, dir: &DataDir, now: Timestamp) -> Incarnation {
+        const SKIPPED_STARTS: u64 = 2_048;
+        let skipped = SKIPPED_STARTS + now.unsigned_abs() % SKIPPED_STARTS;
+        self.registered(dir).max(self.wal.incarnation()) + if self.has_others { 0 } else { skipped }
+    }
+
+    /// The facts by which a partition's state is rebuilt. If the metadata may lack that its topic is tiered, its first
+    /// segment must not become its log start: the leader would follow that deletion (R21), also in the store.
+    fn assumed_facts(&self, partition: TopicPartition, has_all_metadata: bool) -> PartitionFacts {
+        let noted = self.wal.partition(partition).map(|state| state.tier.tiered.folder).filter(|folder| *folder > 0);
+        let known = self.facts(partition);
+        let facts = known.unwrap_or(PartitionFacts { is_compacted: false, folder: noted, is_alone: !self.has_others });
+        match (has_all_metadata && known.is_some(), self.has_others) {
+            (true, _) => facts,
+            (false, true) => PartitionFacts { folder: Some(TierState::UNKNOWN_FOLDER), ..facts },
+            (false, false) => PartitionFacts { folder: facts.folder.max(noted), ..facts },
+        }
+    }
+
     fn facts(&self, partition: TopicPartition) -> Option<PartitionFacts> {
         let topic = self.image.topic_by_id(partition.topic)?;
         Some(PartitionFacts {
@@ -250,7 +274,8 @@ impl Judgement {
         if !self.wal.is_whole {
             losses.push(
                 "The write-ahead log is rebuilt from the segments, which keep all their records. Records that were \
-                 deleted last may return, and a partition without any file may begin at an earlier offset."
+                 deleted last may return, and a partition without any file may begin at an earlier offset. \
+                 A tiered one without a segment may skip offsets."
                     .to_owned(),
             );
         }
@@ -271,8 +296,14 @@ impl Judgement {
     ///
     /// # Errors
     /// The disk fails or is full. After that or after a crash, [`judge`] finds what is still to do.
-    pub fn salvage(&self, dir: &DataDir, options: &JournalOptions) -> Result<Vec<PathBuf>, SalvageError> {
+    pub fn salvage(
+        &self,
+        dir: &DataDir,
+        options: &JournalOptions,
+        now: Timestamp,
+    ) -> Result<Vec<PathBuf>, SalvageError> {
         let Some(left) = &self.left else { return Ok(Vec::new()) };
+        let was_marked = dir.restored()?.is_some();
         if !self.is_lossless() {
             mark(dir, if left.has_others { Evidence::DamagedJournal } else { Evidence::Declared })?;
         }
@@ -290,7 +321,8 @@ impl Judgement {
             let records = if self.wal.is_whole {
                 self.wal.records.clone()
             } else {
-                dir.rebuild_wal(&left.wal, left.registered(dir), &|partition| left.facts(partition))?
+                let facts = |partition| Some(left.assumed_facts(partition, self.metadata.is_whole && !was_marked));
+                dir.rebuild_wal(&left.wal, left.last_possible_start(dir, now), &facts)?
             };
             copies.extend(dir.replace_journal(&self.wal, &records, options).map_err(WalError::from)?);
         }

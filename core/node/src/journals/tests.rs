@@ -134,7 +134,7 @@ fn salvage_keeps_the_log(brokers: i32, name: &str, how: Damage, is_noted: bool) 
     let is_alone = brokers == 1 || (name, how) == ("metadata", Damage::Removal);
     assert_eq!(judgement.needs_operator(), is_alone && !is_lossless, "{case}");
     assert_eq!(judgement.losses().is_empty(), !judgement.needs_operator(), "{case}");
-    assert_eq!(judgement.salvage(&dir, &options()).unwrap().len(), usize::from(how != Damage::Removal), "{case}");
+    assert_eq!(judgement.salvage(&dir, &options(), 0).unwrap().len(), usize::from(how != Damage::Removal), "{case}");
     for _start in 0..2 {
         assert_eq!(judged(&dir).damages(), [], "{case}");
         let (wal, (_, records, _)) = (dir.open_wal(options(), 2, 9).unwrap(), dir.open_metadata(options()).unwrap());
@@ -176,9 +176,9 @@ fn a_power_loss_during_a_salvage_never_leaves_a_journal_that_passes_for_intact()
         disk.write_back_all();
         let dir = open(&disk);
         disk.set_power_off_after(Some(changes));
-        let _interrupted = judged(&dir).salvage(&dir, &options());
+        let _interrupted = judged(&dir).salvage(&dir, &options(), 0);
         let dir = open(&disk.crash(millrace_storage::CrashKind::Power));
-        judged(&dir).salvage(&dir, &options()).unwrap();
+        judged(&dir).salvage(&dir, &options(), 0).unwrap();
         let wal = dir.open_wal(options(), 2, 9).unwrap();
         assert!(restoration_of(wal.starts().current.incarnation) > 0, "after {changes} changes");
         assert_eq!(wal.partition(LOG).unwrap().epochs, [(1, 0), (2, 1)], "after {changes} changes");
@@ -213,7 +213,7 @@ fn a_rebuilt_log_has_an_epoch_below_its_start() {
         disk.remove_file(&path(0)).unwrap();
         damage(&disk, "qstate", Damage::Removal);
         let dir = open(&disk);
-        judged(&dir).salvage(&dir, &options()).unwrap();
+        judged(&dir).salvage(&dir, &options(), 0).unwrap();
         assert_eq!(dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().epochs, epochs);
     }
 }
@@ -223,8 +223,8 @@ fn a_start_that_two_generations_have_is_listed_once() {
     let disk = stopped(3);
     damage(&disk, "qstate", Damage::Bit);
     let dir = open(&disk);
-    judged(&dir).salvage(&dir, &options()).unwrap();
+    judged(&dir).salvage(&dir, &options(), 0).unwrap();
     disk.open(Path::new("qstate/qstate-00000000000000000002.journal"), 0).unwrap().zero(2 * BLOCK..3 * BLOCK).unwrap();
-    assert!(!judged(&dir).salvage(&dir, &options()).unwrap().is_empty());
+    assert!(!judged(&dir).salvage(&dir, &options(), 0).unwrap().is_empty());
     assert_eq!(dir.open_wal(options(), 2, 9).unwrap().starts().earlier.len(), 1);
 }

@@ -236,7 +236,10 @@ fn heal(start: &Start<'_>, data_dir: &DataDir, options: &JournalOptions) -> Resu
     match judgement.damages().first() {
         Some(damage) if !start.is_damaged => Err(format!("nothing has damaged {damage}")),
         Some(damage) if judgement.needs_operator() => Err(format!("no other broker is known to heal {damage}")),
-        _ => judgement.salvage(data_dir, options).map(drop).map_err(|error| error.to_string()),
+        _ => judgement
+            .salvage(data_dir, options, start.number.cast_signed())
+            .map(drop)
+            .map_err(|error| error.to_string()),
     }
 }
 
