@@ -44,12 +44,11 @@ pub fn knows(ghost: &Ghost, mirror: &Mirror) -> bool {
 }
 
 /// Checks the start offsets of a replica's last two epochs. A state that is rebuilt from the segments cannot tell
-/// where an epoch has begun among the deleted records, so such epochs are skipped if one `may_be_rebuilt`.
+/// where an epoch has begun among the records that have left the disk, so epochs below `known_from` are skipped.
 ///
 /// # Errors
 /// An epoch begins at a different offset on another replica.
-pub fn check_epochs(ghost: &mut Ghost, raft: &Raft, may_be_rebuilt: bool) -> Result<(), String> {
-    let known_from = if may_be_rebuilt { raft.status().log_start } else { 0 };
+pub fn check_epochs(ghost: &mut Ghost, raft: &Raft, known_from: Offset) -> Result<(), String> {
     for marker in raft.epochs().rev().take(2).filter(|marker| marker.epoch > 0 && marker.start >= known_from) {
         let start = *ghost.starts.entry(marker.epoch).or_insert(marker.start);
         if start != marker.start {

@@ -120,7 +120,9 @@ impl World {
         ghost.record_acknowledged(process.key(), mirror, &status);
         let is_known = !is_corrupted || matching::knows(ghost, mirror);
         let followed = added.and_then(|added| matching::check(ghost, mirror, &added));
-        let begins = matching::check_epochs(ghost, raft, self.options.cluster.replaced == Some(Replaced::Journals));
+        let may_be_rebuilt = self.options.cluster.replaced == Some(Replaced::Journals);
+        let known_from = if may_be_rebuilt { status.log_start.max(view.log.local_start()) } else { 0 };
+        let begins = matching::check_epochs(ghost, raft, known_from);
         let marked = if has_started { markers::check(raft, view.log.log_end()) } else { Ok(()) };
         let state = raft.check().map_err(|broken| format!("{} does not hold: {status:?}", broken.0));
         // Skip the log checks if a failed or corrupt disk cannot return the batches that were in the log.
