@@ -134,6 +134,11 @@ pub(super) fn open(disk: &dyn Disk, names: &Names, generation: u64) -> Result<Op
     // The bytes that fail the second check are dirty, so they stay. Each round therefore ends the journal earlier.
     let found = loop {
         let found = read(disk, names, generation)?;
+        // A file that was cut in the padding of its last frame has lost no record.
+        let end = found.beyond.end.unwrap_or(found.scan.end);
+        if end > found.file.len() {
+            found.file.allocate(end)?;
+        }
         found.zero_tail()?;
         if found.rewrite()? {
             break found;
