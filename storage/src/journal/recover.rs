@@ -280,8 +280,8 @@ impl TailScan {
         let mut beyond = Self { durable: 0, end: None };
         let tag = tag(generation).to_le_bytes();
         let start = usize::try_from(from).unwrap_or(usize::MAX).min(bytes.len());
-        for (position, chunk) in (from..).step_by(8).zip(bytes[start..].chunks(8)) {
-            if !chunk.starts_with(&tag) {
+        for (position, word) in (from..).step_by(8).zip(bytes[start..].as_chunks::<8>().0) {
+            if word.first_chunk() != Some(&tag) {
                 continue;
             }
             if let Some(frame) = Frame::decode(bytes, generation, position) {

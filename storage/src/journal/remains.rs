@@ -212,8 +212,8 @@ impl Found {
     fn first_from(bytes: &[u8], generation: u64, position: u64) -> Option<Self> {
         Self::at(bytes, generation, position).or_else(|| {
             let tag = tag(generation).to_le_bytes();
-            let words = (position..).step_by(8).zip(bytes.get(usize::try_from(position).ok()?..)?.chunks_exact(8));
-            let mut tagged = words.filter(|(_, word)| word.starts_with(&tag));
+            let words = (position..).step_by(8).zip(bytes.get(usize::try_from(position).ok()?..)?.as_chunks::<8>().0);
+            let mut tagged = words.filter(|(_, word)| word.first_chunk() == Some(&tag));
             let (next, _) = tagged.find(|(at, _)| Frame::decode(bytes, generation, *at).is_some())?;
             Self::at(bytes, generation, next)
         })

@@ -161,8 +161,8 @@ pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Sound
     })?;
     let (tag, mut end) = (tag(generation).to_le_bytes(), HEADER_LEN);
     let next_after = |end: u64| {
-        let words = (end..).step_by(8).zip(bytes.get(end as usize..)?.chunks_exact(8));
-        let mut tagged = words.filter(|(_, word)| word.starts_with(&tag));
+        let words = (end..).step_by(8).zip(bytes.get(end as usize..)?.as_chunks::<8>().0);
+        let mut tagged = words.filter(|(_, word)| word.first_chunk() == Some(&tag));
         tagged.find_map(|(position, _)| Some((position, Frame::decode(&bytes, generation, position)?)))
     };
     loop {
