@@ -1,7 +1,9 @@
 //! A log's part in transactions: it appends markers, and publishes which transactions are open and which are aborted.
 
 use millrace_protocol::{BatchError, BatchHeader, BatchLimits, ValidBatches, marker_batch};
-use millrace_types::{LeaderEpoch, Marker, Now, Offset, TransactionFlow, TransactionOutcome, VerificationToken};
+use millrace_types::{
+    LeaderEpoch, Marker, Now, Offset, SKIPPED_EPOCHS, TransactionFlow, TransactionOutcome, VerificationToken,
+};
 
 use super::{Appended, Log};
 use crate::error::AppendError;
@@ -22,7 +24,11 @@ impl Log {
     /// See [`AppendError`].
     pub fn append_marker(&mut self, marker: Marker, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
         self.check_leads(epoch)?;
-        match self.producers.check_marker(marker)? {
+        let precedes_restore = |offset| {
+            let began = self.published.epochs.read().epoch_at(offset).unwrap_or(0);
+            i64::from(epoch) - i64::from(began) >= SKIPPED_EPOCHS
+        };
+        match self.producers.check_marker(marker, precedes_restore)? {
             MarkerCheck::Written(offset) => {
                 Ok(Appended { base_offset: offset, last_offset: offset, log_append_time: -1, duplicate: true })
             }

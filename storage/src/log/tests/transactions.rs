@@ -109,6 +109,9 @@ fn a_coordinator_that_has_lost_records_repeats_no_decision() {
     verified(&mut log, (7, 0));
     assert_eq!([5, 10].map(|at| end(&mut log, commit(2, at))), [Err(ErrorCode::InvalidProducerEpoch); 2]);
     assert_eq!(end(&mut log, commit(2_000, 10)), Ok(true), "a recovered log uses its offsets again");
+    verified(&mut log, (7, 0));
+    assert!(log.append_marker(commit(4_000, 10), 2_000, now(0)).is_err(), "both logs were repaired since it began");
+    assert!(log.append_marker(commit(4_000, 11), 2_000, now(0)).is_ok());
 }
 
 fn a_former_coordinator_is_fenced() {
