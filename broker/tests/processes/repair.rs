@@ -205,7 +205,7 @@ fn no_producer_id_is_given_again_after_a_repair() {
             }
         };
         start_thrice();
-        for loses_wal in [false, false, true] {
+        for loses_wal in [false, false, true, true] {
             fs::remove_dir_all(root.path().join("metadata")).expect("removed");
             fs::create_dir(root.path().join("metadata")).and_then(|()| fs::write(&journal, &front)).expect("written");
             if loses_wal {
@@ -271,19 +271,21 @@ fn uploaded_records_of_forgotten_epochs_are_served_and_the_uploads_go_on() {
         let is_segment = |path: &PathBuf| path.extension().is_some_and(|kind| kind == "log");
         until("the upload", || (!files_below(&root.join("topics")).iter().any(is_segment)).then_some(()));
     };
-    for local in ["", "local\n"] {
+    for (uploaded, local) in [("a\nb\n", ""), ("a\n", "local\n")] {
         let configs =
             [("remote.storage.enable", "true"), ("local.retention.bytes", "0"), ("file.delete.delay.ms", "0")];
         let root = stopped(&[], |broker| assert_eq!(broker.connect().create_topic("t", 1, &configs), 0));
-        put_back(root.path(), &["qstate"], |_, shell| {
-            upload(root.path(), shell, "a\nb\n");
+        let early = contents(&root.path().join("qstate"));
+        put_back(root.path(), &[], |_, shell| {
+            upload(root.path(), shell, uploaded);
             shell.run("topic alter t --config=remote.segment.ms=3600000", 0);
-            shell.feed(local, "produce t", 0);
         });
+        put_back(root.path(), &[], |_, shell| drop(shell.feed(local, "produce t", 0)));
+        early.iter().for_each(|(path, bytes)| fs::write(path, bytes).expect("written"));
         repair(root.path());
         put_back(root.path(), &[], |_, shell| {
             upload(root.path(), shell, "new\n");
-            assert_eq!(shell.run("consume t --from-beginning --exit-at-end", 0), format!("a\nb\n{local}new\n"));
+            assert_eq!(shell.run("consume t --from-beginning --exit-at-end", 0), format!("{uploaded}{local}new\n"));
         });
         ["qstate", "metadata"].iter().for_each(|name| fs::remove_dir_all(root.path().join(name)).expect("removed"));
         assert!(repair(root.path())["losses"].to_string().contains("`millrace restore --from"));

@@ -141,9 +141,7 @@ impl BothTiers<'_> {
         let restored_in = if tier.is_restored { millrace_types::restore_epoch(topic.first_generation) } else { 0 };
         let Downloads { awaited, retry } = self.downloads;
         let awaited = awaited.get_or_insert_default();
-        // A rebuilt write-ahead log has only guessed where its first epoch begins (rule W10).
-        let is_guessed = |offset| offset > log.log_start() && log.epoch_at(offset - 1).is_none();
-        let (consumer, epoch_at) = (self.consumer, &|offset| log.epoch_at(offset).filter(|_| !is_guessed(offset)));
+        let (consumer, epoch_at) = (self.consumer, &|offset| log.epoch_at(offset));
         read(&RemoteLog { consumer, partition, folder, restored_in, offsets, tiered, epoch_at }).map_err(|miss| {
             awaited.extend(miss.awaited);
             *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));

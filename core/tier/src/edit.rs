@@ -51,12 +51,18 @@ pub(crate) fn divergence(manifest: &Manifest, epochs: &[EpochMark], from: Offset
     let at = |marks: &[EpochMark], offset| marks[..marks.partition_point(|mark| mark.start <= offset)].last().copied();
     let differs = |offset: &Offset| match (at(&manifest.epochs, *offset), at(epochs, *offset)) {
         (Some(a), Some(b)) => a.epoch != b.epoch || (a.nonce != b.nonce && a.nonce != 0 && b.nonce != 0),
-        (a, b) => a != b,
+        // A log whose write-ahead log was rebuilt knows no epoch below its segments (rule W10).
+        _ => false,
     };
-    // A log whose write-ahead log was rebuilt knows no epoch below its segments, and has only guessed where the first
-    // one begins (rule W10). Its manifests have the same epochs.
-    let guessed = [&manifest.epochs[..], epochs].into_iter().filter_map(|marks| Some(marks.first()?.start));
-    let from = guessed.filter(|start| *start > from).max().map_or(from, |start| start + 1);
     let starts = manifest.epochs.iter().chain(epochs).map(|mark| mark.start.max(from));
     starts.filter(|offset| *offset < manifest.end()).filter(differs).min()
+}
+
+/// Completes the `epochs` of a log by those that only the manifest knows, since the log's state was rebuilt (rule W10).
+pub(crate) fn with_forgotten(manifest: &Manifest, epochs: Vec<EpochMark>) -> Vec<EpochMark> {
+    let Some(&first) = epochs.first().filter(|first| first.start > manifest.log_start) else { return epochs };
+    let is_earlier = |mark: &EpochMark| mark.epoch <= first.epoch && mark.start < first.start;
+    let mut all: Vec<_> = manifest.epochs.iter().copied().take_while(is_earlier).chain(epochs).collect();
+    all.dedup_by_key(|mark| mark.epoch);
+    all
 }

@@ -18,7 +18,7 @@ use crate::wal::{CompactionState, HardState, Record, SalvagedWal, TierState, Vot
 /// The properties of a partition in the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PartitionFacts {
-    /// Whether its topic is compacted.
+    /// Whether its topic may be compacted.
     pub is_compacted: bool,
     /// The folder of its topic in the store, if it is tiered.
     pub folder: Option<FolderId>,
@@ -34,6 +34,8 @@ struct Segments {
     end: Offset,
     /// Compaction has relied on no record from this offset on.
     untouched: Offset,
+    /// The end of the last offsets that lack a record, or 0.
+    thinned: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
@@ -70,17 +72,18 @@ impl Segments {
         Self { first: offset, end: offset, ..Self::default() }
     }
 
-    /// Reads the segments of a log, and flushes them. Returns `None` if it has none.
-    fn read(disk: &Arc<dyn Disk>, tp: TopicPartition) -> Result<Option<Self>, DiskError> {
+    /// Reads the segments of a log, and flushes them. Returns `None` if it has none. An index file stands in for its
+    /// segment, unless the log `may_be_compacted`.
+    fn read(disk: &Arc<dyn Disk>, tp: TopicPartition, may_be_compacted: bool) -> Result<Option<Self>, DiskError> {
         let dir = partition_dir(tp);
         let bases = offsets_of(&**disk, &dir, FileKind::Log)?;
         let Some((&first, &last)) = bases.first().zip(bases.last()) else { return Ok(None) };
-        let mut found = Self { first, end: first, untouched: last, epochs: Vec::new() };
+        let mut found = Self { first, end: first, untouched: last, ..Self::default() };
         let any_batch = RecoveryInput { flushed: Some(Offset::MAX), ..RecoveryInput::default() };
         for (at, &base) in bases.iter().enumerate() {
             let file = open(&**disk, &dir, base)?;
             file.flush()?;
-            let summary = index_file_head(disk, &dir, base).map(|head| head.summary);
+            let summary = index_file_head(disk, &dir, base).map(|head| head.summary).filter(|_| !may_be_compacted);
             if let Some(sealed) = summary.filter(|it| it.base == base && Some(&it.next) == bases.get(at + 1)) {
                 sealed.epochs.iter().for_each(|(epoch, start)| found.begin(*epoch, *start));
                 found.end = found.end.max(sealed.next);
@@ -88,11 +91,16 @@ impl Segments {
             }
             let bytes = read_around_errors(&file, 0..u64::MAX)?;
             for run in salvage(&bytes, base, &any_batch) {
+                // Corrupt bytes may hide that records were removed.
+                if run.offsets.start > found.end {
+                    found.thinned = run.offsets.start;
+                }
                 for walked in Walk::new(&bytes[run.positions.clone()]) {
                     found.begin(walked.header.leader_epoch, walked.header.base_offset);
                     // A restart makes the last file the active segment, even if it is compacted.
                     if walked.header.records <= walked.header.last_offset_delta {
                         found.untouched = found.untouched.max(run.offsets.end);
+                        found.thinned = walked.header.last_offset() + 1;
                     }
                 }
                 found.end = found.end.max(run.offsets.end);
@@ -117,12 +125,6 @@ impl Segments {
         let is_earlier = |(epoch, start): &(LeaderEpoch, Offset)| is_same_log && *epoch <= own && *start < self.first;
         let mut all = Self { epochs: exact.epochs.iter().copied().filter(is_earlier).collect(), ..Self::default() };
         self.epochs.iter().for_each(|(epoch, start)| all.begin(*epoch, *start));
-        // A follower can only be reset to a log that has an epoch below its start (rule R6). The lowest one is safe.
-        match all.epochs.first_mut() {
-            Some((_, start)) if self.first > 0 => *start = (*start).min(self.first - 1),
-            None if self.first > 0 => all.epochs.push((1, self.first - 1)),
-            _ => {}
-        }
         all.epochs
     }
 }
@@ -138,7 +140,9 @@ pub(super) fn rebuild(
     let none = HardState::default();
     let (known, exact) = (wal.partition(tp).unwrap_or(&none), wal.exact(tp).unwrap_or(&none));
     let start = RecoveryInput::from_state(known, false).local_start();
-    let mut found = Segments::read(disk, tp)?;
+    let may_be_compacted =
+        facts.is_some_and(|facts| facts.is_compacted) || known.compacted != CompactionState::default();
+    let mut found = Segments::read(disk, tp, may_be_compacted)?;
     // Other replicas tell where a log without a segment ends. So does the store, to a log without an epoch (rule B22).
     if found.is_none() && facts.is_some_and(|facts| facts.is_alone && (facts.folder.is_none() || known.epoch > 0)) {
         // The producers are saved at the end of a segment before it is removed.
@@ -148,10 +152,12 @@ pub(super) fn rebuild(
     // A start removes the log of a witness, so an outdated role must not stay.
     let is_witness = |voter: &Voter| voter.directory == me && voter.role == VoterRole::Witness;
     let configuration = known.configuration.clone().filter(|it| found.is_none() || !it.voters.iter().any(is_witness));
-    let led = found.as_ref().and_then(|found| found.epochs_after(exact).pop()).map_or(0, |last| last.0);
-    let mut epoch = known.epoch.max(led);
-    // An only voter skips the epochs that it may have led (rule R22). The start does that where a configuration tells.
-    if epoch > 0 && configuration.is_none() && facts.is_some_and(|facts| facts.is_alone) {
+    let epochs = found.as_ref().map_or_else(Vec::new, |found| found.epochs_after(exact));
+    let has_records = found.as_ref().is_some_and(|found| found.first > 0);
+    let mut epoch = known.epoch.max(epochs.last().map_or(has_records.into(), |last| last.0));
+    // An only voter skips the epochs that it may have led (rule R22). The start does that only for a state with a
+    // configuration and an epoch marker.
+    if epoch > 0 && (configuration.is_none() || epochs.is_empty()) && facts.is_some_and(|facts| facts.is_alone) {
         epoch = epoch.saturating_add(LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0));
     }
     let mut records = vec![Record::Vote { tp, epoch, voted_for: known.voted_for.filter(|_| epoch == known.epoch) }];
@@ -166,7 +172,7 @@ pub(super) fn rebuild(
         records.extend(nonce.map(|nonce| Record::EpochNonce { tp, epoch, nonce: *nonce }));
     }
     records.extend(starts(tp, known, found.first, facts));
-    records.extend(compaction(known, &found, facts).map(|state| Record::Compacted { tp, state }));
+    records.extend(compaction(known, &found).filter(|_| may_be_compacted).map(|state| Record::Compacted { tp, state }));
     records.extend((found.end > 0).then_some(Record::Flushed { tp, upto: found.end }));
     Ok(records)
 }
@@ -182,12 +188,12 @@ fn starts(tp: TopicPartition, known: &HardState, first: Offset, facts: Option<Pa
     (offset > 0).then_some(Record::LogStart { tp, offset }).into_iter().chain(tiers).collect()
 }
 
-/// Assumes that compaction has removed all that it could have. Followers then copy more than they need, and never
-/// miss a tombstone.
-fn compaction(known: &HardState, found: &Segments, facts: Option<PartitionFacts>) -> Option<CompactionState> {
+/// Assumes that each removed record was a tombstone, so that followers never miss one. The purged offset must not be
+/// higher: followers below it drop their logs, which is safe only because removed records were committed.
+fn compaction(known: &HardState, found: &Segments) -> Option<CompactionState> {
     let (old, none) = (known.compacted, CompactionState::default());
-    let may_be_compacted = facts.is_some_and(|facts| facts.is_compacted) || old != none;
-    let upto = if may_be_compacted && found.untouched > found.first { found.untouched.min(found.end) } else { 0 };
-    let (cleaned, compared, purged) = (old.cleaned.min(found.end), old.compared.max(upto), old.purged.max(upto));
+    let upto = if found.thinned > 0 { found.untouched.max(found.thinned).min(found.end) } else { 0 };
+    let (cleaned, compared, purged) =
+        (old.cleaned.min(found.end), old.compared.max(upto), old.purged.max(found.thinned));
     Some(CompactionState { cleaned, compared, purged, horizon: old.horizon, copied: None }).filter(|new| *new != none)
 }

@@ -61,7 +61,10 @@ pub(super) struct Origin {
     born: Option<Duration>,
     /// The incarnation of the last start that the only broker is known to have registered in its metadata.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) registered: Option<millrace_types::Incarnation>,
+    pub(super) registered: Option<Incarnation>,
+    /// The number that the metadata gave that start, from which it derived its producer ids.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) start_number: Option<u64>,
 }
 
 /// Durably marks the directory as restored.
@@ -95,9 +98,9 @@ pub(super) fn notice_copy(root: &Path, disk: &dyn Disk, directory_id: DirectoryI
     let file = fs::metadata(root.join(IDENTITY)).map_err(|error| DiskError::io(Path::new(IDENTITY), "stat", error))?;
     let born = file.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
     let noted: Option<Origin> = identity::load(disk, ORIGIN, VERSION).unwrap_or_default();
-    let registered =
-        noted.as_ref().filter(|noted| noted.directory_id == directory_id).and_then(|noted| noted.registered);
-    let found = Origin { format_version: VERSION, directory_id, inode: file.ino(), born, registered };
+    let own = noted.as_ref().filter(|noted| noted.directory_id == directory_id);
+    let (registered, start_number) = own.map_or((None, None), |own| (own.registered, own.start_number));
+    let found = Origin { format_version: VERSION, directory_id, inode: file.ino(), born, registered, start_number };
     let is_other = noted.as_ref().is_some_and(|noted| noted.directory_id == directory_id && !noted.is_file_of(&found));
     if (is_other || has_copied_journal(root)) && marked(disk)?.is_none() {
         mark(disk, Evidence::Copied)?;

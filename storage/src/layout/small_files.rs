@@ -68,13 +68,13 @@ pub fn noted_id(disk: &dyn Disk) -> Option<DirectoryId> {
     identity::load::<Origin>(disk, ORIGIN, VERSION).ok()?.map(|origin| origin.directory_id)
 }
 
-/// Notes that the metadata have durably registered the start `incarnation`.
+/// Notes that the metadata have durably registered the start `incarnation`, under `number`.
 ///
 /// # Errors
 /// The disk fails or is full.
-pub fn note_registration(disk: &dyn Disk, incarnation: Incarnation) -> Result<(), DataDirError> {
+pub fn note_registration(disk: &dyn Disk, incarnation: Incarnation, number: u64) -> Result<(), DataDirError> {
     let Some(mut origin) = identity::load::<Origin>(disk, ORIGIN, VERSION)? else { return Ok(()) };
-    origin.registered = Some(incarnation);
+    (origin.registered, origin.start_number) = (Some(incarnation), Some(number));
     Ok(identity::write(disk, ORIGIN, &origin)?)
 }
 
@@ -82,6 +82,12 @@ pub fn note_registration(disk: &dyn Disk, incarnation: Incarnation) -> Result<()
 #[must_use]
 pub fn noted_registration(disk: &dyn Disk) -> Option<Incarnation> {
     identity::load::<Origin>(disk, ORIGIN, VERSION).ok()??.registered
+}
+
+/// Returns the number of the last [`note_registration`], or 0 if it cannot be read.
+#[must_use]
+pub fn noted_start_number(disk: &dyn Disk) -> u64 {
+    identity::load::<Origin>(disk, ORIGIN, VERSION).ok().flatten().and_then(|origin| origin.start_number).unwrap_or(0)
 }
 
 /// Durably replaces the identity, and returns the copy of the original. The next start takes the directory for a

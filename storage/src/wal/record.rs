@@ -139,6 +139,12 @@ impl TierState {
     /// The folder of a rebuilt state whose topic may be tiered. The replica replaces it once it has the metadata.
     pub const UNKNOWN_FOLDER: millrace_types::FolderId = i64::MAX.cast_unsigned();
 
+    /// The folder with the log's records, or 0 if none is known.
+    #[must_use]
+    pub const fn known_folder(self) -> millrace_types::FolderId {
+        if self.tiered.folder == Self::UNKNOWN_FOLDER { 0 } else { self.tiered.folder }
+    }
+
     /// The state after a truncation to `to`. The store does not have the records that are appended there next.
     pub(crate) fn truncated(self, to: Offset) -> Self {
         let tiered = Tiered { offset: self.tiered.offset.min(to), ..self.tiered };

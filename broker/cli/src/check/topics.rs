@@ -3,12 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::config::NODE_ID;
-use millrace_metadata::{LostTopic, Traces, hold_deletions, recall_tiering, skip_epochs, snapshot_records};
+use millrace_metadata::{
+    LostTopic, Traces, hold_deletions, recall_tiering, skip_epochs, skip_own_numbers, snapshot_records,
+};
 use millrace_server::clock::Clock;
 use millrace_server::config::Config;
-use millrace_storage::wal::{HardState, TierState};
+use millrace_storage::small_files::noted_start_number;
+use millrace_storage::wal::HardState;
 use millrace_storage::{DataDir, Severity, first_key, list_logs, partition_dir};
-use millrace_types::{BrokerId, FolderId, TopicId, TopicPartition};
+use millrace_types::{BrokerId, TopicId, TopicPartition};
 
 use super::Failure;
 use super::journals::Opened;
@@ -51,13 +54,14 @@ pub(super) fn recreate(
         let configured = i32::try_from(config.broker.get(NODE_ID)).map_or(BrokerId(1), BrokerId);
         let (cluster, broker) = (identity.cluster_id.clone(), voted.unwrap_or(configured));
         traces.found_again(&mut opened.image, cluster, broker, identity.directory_id)?;
+        skip_own_numbers(&mut opened.image, noted_start_number(&**data_dir.disk()));
     }
     let broker = *opened.image.brokers().keys().next().ok_or("the metadata have no broker")?;
     for (id, lost) in lost_topics(data_dir, opened, &logs)? {
         report.topics.extend(traces.recreate(&mut opened.image, broker, id, &lost)?);
     }
     for (log, state) in opened.wal.partitions() {
-        if recall_tiering(&mut opened.image, log.topic, folder_of(state))? {
+        if recall_tiering(&mut opened.image, log.topic, state.tier.known_folder())? {
             report.repair(&partition_dir(log), "turns tiering on again for its topic, since the store has its records");
         }
     }
@@ -69,15 +73,12 @@ pub(super) fn recreate(
     Ok(opened.metadata.snapshot(&records.iter().map(Vec::as_slice).collect::<Vec<_>>())?)
 }
 
-fn folder_of(state: &HardState) -> FolderId {
-    Some(state.tier.tiered.folder).filter(|folder| *folder != TierState::UNKNOWN_FOLDER).unwrap_or(0)
-}
-
 /// Reports the recreated topics that may have earlier records in a folder of the store which no file names.
 fn name_lost_folders(opened: &Opened, report: &mut Report) {
     let lacks_front = |(log, state): &(TopicPartition, &HardState)| {
         let folder = opened.image.topic_by_id(log.topic).and_then(|topic| topic.tiering.folder.as_ref());
-        (state.log_start > Some(0) || state.tier.local_start > 0) && folder.is_none_or(|own| own.id != folder_of(state))
+        (state.log_start > Some(0) || state.tier.local_start > 0)
+            && folder.is_none_or(|own| own.id != state.tier.known_folder())
     };
     let ids: BTreeSet<TopicId> = opened.wal.partitions().filter(lacks_front).map(|(log, _)| log.topic).collect();
     for topic in report.topics.clone().iter().filter(|topic| ids.contains(&topic.id)) {
@@ -107,7 +108,7 @@ fn lost_topics(
         let topic = topics.entry(partition.topic).or_default();
         topic.partitions = topic.partitions.max(usize::try_from(partition.partition)? + 1);
         topic.has_log |= logs.contains(&partition);
-        topic.folder = topic.folder.max(folder_of(state));
+        topic.folder = topic.folder.max(state.tier.known_folder());
         topic.first_keys.extend(first_key(&**data_dir.disk(), partition)?.map(|key| key.to_vec()));
     }
     Ok(topics)

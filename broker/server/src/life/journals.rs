@@ -40,7 +40,9 @@ pub(super) fn heal(config: &Config, data_dir: &DataDir) -> Result<(), StartError
 pub(super) async fn note_own_registration(shared: &ServerState) {
     let (image, incarnation) = (shared.node.directory.image(), shared.node.settings.incarnation);
     if image.brokers().values().map(|broker| broker.incarnation).eq([incarnation])
-        && let Some(Err(error)) = on_disk(&shared.storage, move |disk| note_registration(disk, incarnation)).await
+        && let Some(number) = image.brokers().keys().find_map(|id| image.start_of(*id))
+        && let Some(Err(error)) =
+            on_disk(&shared.storage, move |disk| note_registration(disk, incarnation, number)).await
     {
         tracing::warn!(%error, "cannot note the registration of this start");
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use millrace_types::{BrokerId, DirectoryId, FolderId, TopicId};
 
-use super::{EntryBody, PartBody, Record, apply_remains, skip_own_numbers};
+use super::{EntryBody, PartBody, Record, apply_remains};
 use crate::apply::{ApplyError, apply};
 use crate::broker::{Broker, BrokerRole};
 use crate::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE, RETENTION_BYTES, RETENTION_MS, is_tiered};
@@ -112,7 +112,6 @@ impl Traces {
         let level = Change::Membership(MembershipChange::SetFeature(FEATURE_LEVEL));
         apply(image, &Entry::new(vec![genesis, Change::RegisterBroker(registration), level]))?;
         apply_remains(image, self.records.iter().map(Vec::as_slice));
-        skip_own_numbers(image);
         Ok(())
     }
 

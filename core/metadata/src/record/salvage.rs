@@ -8,7 +8,6 @@ use millrace_types::{Incarnation, START_BITS, Timestamp, TopicId};
 
 use super::Record;
 use crate::apply::{ApplyError, apply, apply_change, apply_encoded};
-use crate::broker::Broker;
 use crate::config::{MAX_COMPACTION_LAG_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS};
 use crate::entry::{Change, Entry};
 use crate::force::{GENERATION_EPOCHS, SKIPPED_NUMBERS};
@@ -66,13 +65,23 @@ pub(crate) fn skip_numbers(image: &mut Image) {
     }
 }
 
-/// Skips those numbers for the only broker. If the number of its start follows its incarnation, it stays: the
-/// write-ahead log then knows the lost starts, whereas a second loss would repeat a skip.
-pub fn skip_own_numbers(image: &mut Image) {
-    let follows = |one: &Broker| image.start_of(one.id) <= Some((one.incarnation % (1 << START_BITS)).max(1));
-    let kept = image.brokers().values().all(follows).then(|| Arc::clone(&image.starts));
+/// Skips those numbers for the only broker, whose last start is `noted` to have had this number.
+///
+/// A fixed skip would repeat itself after a second loss. So the number of the start goes on from the note or the
+/// incarnation, and the skip of the reserved ranges grows with the lost starts.
+pub fn skip_own_numbers(image: &mut Image, noted: u64) {
+    /// One start would have to give out 134 million ids to exceed this.
+    const RANGES_PER_START: u64 = 8;
+    let Some(own) = image.brokers().values().next() else { return };
+    let (id, start) = (own.id, image.start_of(own.id).unwrap_or(0));
+    let is_told = noted > start || start <= (own.incarnation % (1 << START_BITS)).max(1);
     skip_numbers(image);
-    kept.into_iter().for_each(|starts| image.starts = starts);
+    if is_told {
+        Arc::make_mut(&mut image.starts).insert(id, start.max(noted));
+    }
+    if image.membership().supports(Feature::DynamicMembership) {
+        Arc::make_mut(&mut image.membership).producer_id_ranges += noted.saturating_sub(start) * RANGES_PER_START;
+    }
 }
 
 /// Raises the epoch above those of the lost entries, since backups and restore points are ordered by it. The time and the

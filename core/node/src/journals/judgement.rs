@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::{ApplyError, EntryError, Image, LocalState, Replay, ReplayError};
-use millrace_metadata::{apply_remains, hold_deletions, skip_own_numbers, snapshot_records};
+use millrace_metadata::{
+    apply_remains, hold_deletions, recall_tiering, skip_epochs, skip_own_numbers, snapshot_records,
+};
 use millrace_mutation::mutation;
 use millrace_storage::restored::{self, Evidence};
-use millrace_storage::small_files::noted_registration;
+use millrace_storage::small_files::{noted_registration, noted_start_number};
 use millrace_storage::wal::{SalvagedWal, TierState, WalError};
 use millrace_storage::{
     DataDir, DiskError, JournalError, JournalOptions, JournalRemains, PartitionFacts, list_logs, metadata_remains,
@@ -133,7 +135,11 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
         left.is_merged = apply_remains(&mut left.image, metadata.later.iter().map(|record| &**record)) > 0;
         if !metadata.is_whole {
             left.held = hold_deletions(&mut left.image, |_| true)?;
-            skip_own_numbers(&mut left.image);
+            skip_own_numbers(&mut left.image, noted_start_number(&**dir.disk()));
+            for log in left.wal.partitions() {
+                let folder = left.wal.partition(log).map_or(0, |state| state.tier.known_folder());
+                recall_tiering(&mut left.image, log.topic, folder)?;
+            }
             left.is_merged |= left.image.epoch() > 0;
         }
     }
@@ -214,18 +220,23 @@ impl Left {
     fn last_possible_start(&self, dir: &DataDir, now: Timestamp) -> Incarnation {
         const SKIPPED_STARTS: u64 = 2_048;
         let skipped = SKIPPED_STARTS + now.unsigned_abs() % SKIPPED_STARTS;
-        self.registered(dir).max(self.wal.incarnation()) + if self.has_others { 0 } else { skipped }
+        self.last_known_start(dir) + if self.has_others { 0 } else { skipped }
+    }
+
+    fn last_known_start(&self, dir: &DataDir) -> Incarnation {
+        self.registered(dir).max(self.wal.incarnation()).max(noted_registration(&**dir.disk()).unwrap_or(0))
     }
 
     /// The facts by which a partition's state is rebuilt. If the metadata may lack that its topic is tiered, its first
-    /// segment must not become its log start: the leader would follow that deletion (R21), also in the store.
+    /// segment must not become its log start: the leader would follow that deletion (R21), also in the store. They may
+    /// also lack that it is compacted, and its followers must miss no tombstone.
     fn assumed_facts(&self, partition: TopicPartition, has_all_metadata: bool) -> PartitionFacts {
         let noted = self.wal.partition(partition).map(|state| state.tier.tiered.folder).filter(|folder| *folder > 0);
         let known = self.facts(partition);
         let facts = known.unwrap_or(PartitionFacts { is_compacted: false, folder: noted, is_alone: !self.has_others });
         match (has_all_metadata && known.is_some(), self.has_others) {
             (true, _) => facts,
-            (false, true) => PartitionFacts { folder: Some(TierState::UNKNOWN_FOLDER), ..facts },
+            (false, true) => PartitionFacts { folder: Some(TierState::UNKNOWN_FOLDER), is_compacted: true, ..facts },
             (false, false) => PartitionFacts { folder: facts.folder.max(noted), ..facts },
         }
     }
@@ -311,7 +322,9 @@ impl Judgement {
         // The metadata go first, since a rebuilt write-ahead log would count as evidence against them.
         if self.metadata.fault.is_some() {
             let records = if left.is_merged {
-                snapshot_records(&left.image)?.into_iter().map(Bytes::from).collect()
+                let mut image = left.image.clone();
+                skip_epochs(&mut image, now, left.last_known_start(dir));
+                snapshot_records(&image)?.into_iter().map(Bytes::from).collect()
             } else {
                 self.metadata.records.clone()
             };

@@ -10,12 +10,13 @@ use millrace_metadata::{
 };
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_raft::ReplicaKey;
-use millrace_storage::wal::Record;
+use millrace_storage::small_files::note_registration;
+use millrace_storage::wal::{Record, TierState};
 use millrace_storage::{
     DataDir, Disk, FaultPlan, JOURNAL_ENDS, JournalOptions, Log, LogConfig, NewIdentity, RecoveryInput, SimDisk,
     partition_dir,
 };
-use millrace_types::{BrokerId, DirectoryId, Now, TopicId, TopicPartition, restoration_of};
+use millrace_types::{BrokerId, DirectoryId, Now, Tiered, TopicId, TopicPartition, restoration_of};
 
 use super::{Judgement, judge};
 use crate::metadata_core::Orphans;
@@ -203,8 +204,8 @@ fn a_note_that_a_power_loss_has_set_back_hides_no_lost_epoch() {
 }
 
 #[test]
-fn a_rebuilt_log_has_an_epoch_below_its_start() {
-    for (first, epochs) in [(1, [(2, 0)]), (2, [(1, 1)])] {
+fn a_rebuilt_log_guesses_no_epoch_below_its_segments() {
+    for (first, epochs) in [(1, &[(2, 1)][..]), (2, &[])] {
         let disk = stopped(3);
         let path = |base: i64| partition_dir(LOG).join(format!("{base:020}.log"));
         let size = BatchBuilder::new(5, Codec::None).push(None, Some(b"value")).build().unwrap().len() as u64;
@@ -227,4 +228,45 @@ fn a_start_that_two_generations_have_is_listed_once() {
     disk.open(Path::new("qstate/qstate-00000000000000000002.journal"), 0).unwrap().zero(2 * BLOCK..3 * BLOCK).unwrap();
     assert!(!judged(&dir).salvage(&dir, &options(), 0).unwrap().is_empty());
     assert_eq!(dir.open_wal(options(), 2, 9).unwrap().starts().earlier.len(), 1);
+}
+
+#[test]
+fn the_salvage_of_the_only_broker_takes_its_numbers_from_the_other_files() {
+    let disk = stopped(1);
+    let dir = open(&disk);
+    let tp = TopicPartition::new(TopicId(uuid::Uuid::from_u128(1)), 0);
+    let state = TierState { tiered: Tiered { folder: 500, offset: 1 }, local_start: 1 };
+    let mut wal = dir.open_wal(options(), 2, 9).unwrap();
+    wal.write(&[Record::Tiered { tp, state }]).unwrap();
+    wal.flush().unwrap();
+    let origin = format!(r#"{{"format_version":1,"directory_id":"{}","inode":1,"born":null}}"#, ME.directory);
+    let size = origin.len() as u64;
+    disk.create(Path::new("origin.json"), size, size).unwrap().write_at(0, &[origin.as_bytes()]).unwrap();
+    note_registration(&disk, 9_000, 12_000).unwrap();
+    ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::MiddleBlock));
+    judged(&dir).salvage(&dir, &options(), 0).unwrap();
+    // A repair may be interrupted here.
+    let mut replay = Replay::new(LocalState::default());
+    dir.open_metadata(options()).unwrap().1.iter().for_each(|record| replay.feed(record).unwrap());
+    let image = replay.finish().unwrap();
+    assert_eq!(image.topic("t1").unwrap().tiering.folder.as_ref().map(|folder| folder.id), Some(500));
+    assert_eq!(image.start_of(ME.broker), Some(12_000));
+    assert!(image.epoch() > 9_000, "{}", image.epoch());
+    assert!(dir.open_wal_alone(options(), 3, 9).unwrap().starts().current.incarnation > 9_000);
+}
+
+#[test]
+fn a_log_whose_topic_is_forgotten_may_lack_tombstones_up_to_its_last_gap() {
+    let disk = stopped(3);
+    let mut batch = BatchBuilder::new(5, Codec::None).push(None, Some(b"value")).build().unwrap().to_vec();
+    batch[12..16].copy_from_slice(&2_i32.to_be_bytes());
+    for base in [3_i64, 4] {
+        batch[..8].copy_from_slice(&base.to_be_bytes());
+        let file = disk.create(&partition_dir(LOG).join(format!("{base:020}.log")), BLOCK, BLOCK).unwrap();
+        file.write_at(0, &[&batch]).unwrap();
+    }
+    ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::LastBlock));
+    let dir = open(&disk);
+    judged(&dir).salvage(&dir, &options(), 0).unwrap();
+    assert_eq!(dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().compacted.purged, 3);
 }

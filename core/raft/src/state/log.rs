@@ -286,15 +286,18 @@ impl Log {
     /// (rule R6).
     ///
     /// While the log start offset is 0, the divergence check is always possible, since every log begins with epoch 0 at
-    /// offset 0.
+    /// offset 0. The exception is a log that has forgotten the epochs of its records in the store.
     pub(crate) fn has_deleted_after(&self, request: &FetchRequest) -> bool {
-        // A tiered log whose write-ahead log was rebuilt knows no epoch below its start (rule W10). So its reset leaves a
+        // A log whose write-ahead log was rebuilt knows no epoch below its start (rule W10). So its reset leaves a
         // log without epochs, and another reset would do the same.
         let is_reset = || {
             request.position == Position { epoch: 0, offset: self.start }
                 && self.epochs.newest_below(self.start).is_none()
         };
-        let is_incomparable = self.start > 0 && self.shared_epoch(request).is_none() && !is_reset();
+        let has_forgotten =
+            || self.epochs.starts().next().is_some_and(|first| (1..=self.tiers().local_start).contains(&first.start));
+        let is_incomparable =
+            (self.start > 0 || has_forgotten()) && self.shared_epoch(request).is_none() && !is_reset();
         request.position.offset < self.start || is_incomparable
     }
 
