@@ -274,6 +274,17 @@ impl Options {
         options
     }
 
+    /// Sets the options that follow from the number of the seed, since a draw would change the runs of stored seeds.
+    pub(crate) fn vary(&mut self, seed: u64, profile: Profile, kinds: Kinds) {
+        self.choose_old_level(seed);
+        self.restore.iter_mut().for_each(|own| own.has_slow_points = seed % 10 == 9);
+        if profile == Profile::Journals && seed % 4 == 3 {
+            let rng = &mut SeededRng::new(!seed);
+            self.draw_tiered(rng, kinds);
+            self.damage_journals(rng);
+        }
+    }
+
     /// Adds passing failures to half of the runs that have failed flushes or full disks. It draws from a copy of the
     /// generator, so that the other runs stay as they are.
     fn fail_in_passing(&mut self, mut rng: SeededRng) {

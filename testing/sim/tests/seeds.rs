@@ -274,9 +274,9 @@ fn reach_every_case(profile: Profile) {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for profile in [Profile::Single, Profile::Drawn, Profile::Brokers(5), Profile::Moving(5), Profile::Membership] {
-        for seed in [3, 4] {
-            assert_eq!(run(seed, profile), run(seed, profile));
-        }
-        assert_ne!(run(3, profile).trace, run(4, profile).trace);
+        let runs = || [3, 4].map(|seed| run(seed, profile));
+        let first = runs();
+        assert_eq!(first, runs());
+        assert_ne!(first[0].trace, first[1].trace);
     }
 }

@@ -32,6 +32,12 @@ impl Options {
         self.send_gap = 2_000 * self.safety_ms / self.records;
     }
 
+    /// Whether states are rebuilt from segments. They overestimate the compaction, and lack the earliest epochs (W10).
+    #[must_use]
+    pub fn rebuilds_states(&self) -> bool {
+        self.cluster.replaced == Some(super::Replaced::Journals)
+    }
+
     /// Whether the run corrupts the logs of replicated partitions.
     #[must_use]
     pub const fn corrupts_replicas(&self) -> bool {

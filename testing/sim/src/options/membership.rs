@@ -111,9 +111,8 @@ impl MembershipOptions {
 }
 
 impl Options {
-    /// Chooses the level from which the cluster is upgraded. It follows from the seed, since a draw would change the
-    /// runs of all stored seeds.
-    pub(crate) fn choose_old_level(&mut self, seed: u64) {
+    /// Chooses the level from which the cluster is upgraded.
+    pub(super) fn choose_old_level(&mut self, seed: u64) {
         let upgrade = self.membership.as_mut().filter(|own| own.origin == Origin::OldRelease);
         if let Some(own) = upgrade.filter(|_| seed >= FIRST_SEED_OF_ALL_LEVELS) {
             own.old_level = u16::try_from(seed % u64::from(FEATURE_LEVEL)).unwrap_or(0);

@@ -19,6 +19,8 @@ pub struct RestoreOptions {
     pub listing_percent: u64,
     /// The percentage of transaction markers that are held back.
     pub slow_marker_percent: u64,
+    /// Whether the applications take whole steps between the measurements of one point.
+    pub has_slow_points: bool,
 }
 
 impl RestoreOptions {
@@ -79,6 +81,7 @@ impl Options {
             gap: rng.pick(&[20_000, 60_000]),
             listing_percent: if is_calm { 0 } else { rng.pick(&[0, 5, 20]) },
             slow_marker_percent: rng.pick(&[0, 30]),
+            has_slow_points: false,
         });
     }
 }

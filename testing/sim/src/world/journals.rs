@@ -83,7 +83,7 @@ impl World {
     }
 }
 
-/// Lists every file but the journals and the segments, by its name without digits.
+/// Lists every file but the journals and the segments, also the staged ones, by its name without digits.
 fn other_files(disk: &SimDisk) -> BTreeMap<String, Vec<PathBuf>> {
     let (mut folders, mut kinds) = (vec![PathBuf::new()], BTreeMap::<_, Vec<_>>::new());
     while let Some(folder) = folders.pop() {
@@ -91,7 +91,7 @@ fn other_files(disk: &SimDisk) -> BTreeMap<String, Vec<PathBuf>> {
             let path = folder.join(&entry.name);
             if entry.is_dir {
                 folders.push(path);
-            } else if path.extension().is_none_or(|kind| kind != "log" && kind != "journal") {
+            } else if !entry.name.split('.').any(|kind| kind == "log" || kind == "journal") {
                 kinds.entry(entry.name.replace(char::is_numeric, "")).or_default().push(path);
             }
         }

@@ -34,7 +34,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub fn run(seed: u64, profile: Profile, kinds: Kinds, print: bool) -> Report {
     let mut rng = SeededRng::new(seed);
     let mut options = Options::draw(&mut rng.split(), profile, kinds);
-    options.choose_old_level(seed);
+    options.vary(seed, profile, kinds);
     let mut world = World::new(seed, rng, options, Trace::new(print));
     world.prepare();
     world.prepare_restore();

@@ -31,11 +31,13 @@ pub(super) struct Broker {
     host: Host,
     /// The first true time at which the clock has shown each value.
     moments: RefCell<BTreeMap<Timestamp, Micros>>,
+    /// The longest pause before a command. A point reads the latest metadata between its measurements.
+    pause: Option<Micros>,
 }
 
 impl Broker {
     pub(super) fn new(host: &Host) -> Self {
-        Self { host: host.clone(), moments: RefCell::default() }
+        Self { host: host.clone(), moments: RefCell::default(), pause: None }
     }
 
     /// Notes that the point at `path` must have all that was acknowledged before its time.
@@ -83,7 +85,12 @@ impl millrace_backup::Host for Broker {
     }
 
     fn command(&self, command: Command) -> Boxed<'_, CommandResult> {
-        Box::pin(self.host.submit(command))
+        Box::pin(async {
+            if let Some(longest) = self.pause {
+                self.host.handle.pause(longest).await;
+            }
+            self.host.submit(command).await
+        })
     }
 
     fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
@@ -126,8 +133,8 @@ impl World {
     /// Starts the jobs of the new process on machine `at`.
     pub(in crate::world) fn start_backups(&self, at: usize) {
         let Some(host) = self.host(at) else { return };
-        if self.options.restore.is_some() {
-            let broker = Broker::new(&host);
+        if let Some(own) = self.options.restore {
+            let broker = Broker { pause: own.has_slow_points.then_some(2 * own.gap), ..Broker::new(&host) };
             host.spawn(async move { millrace_backup::run(&broker).await });
         } else {
             host.directory.store().allow_purges(None);
