@@ -129,6 +129,9 @@ impl State {
         // A log that is opened again has no high watermark yet, as after a restart (rule R28).
         let may_fall = may_fall || (before.has_failed && self.lifecycle.phase() != Phase::Failed);
         let before = before.log.high_watermark;
+        // Logs cannot be compared in the store if one has forgotten those epochs, so the follower is reset (rule W10).
+        let has_forgotten = before <= log.local_start() || raft.epochs().next().is_none();
+        let may_fall = may_fall || (is_truncating && log.config().tier.is_some() && has_forgotten);
         debug_assert!(before <= high_watermark || may_fall, "the high watermark falls: {before} <= {high_watermark}");
         debug_assert!(flushed <= end, "flushed <= log end: {flushed} <= {end}");
         if is_running {

@@ -44,12 +44,13 @@ pub fn knows(ghost: &Ghost, mirror: &Mirror) -> bool {
 }
 
 /// Checks the start offsets of a replica's last two epochs. A state that is rebuilt from the segments cannot tell
-/// where an epoch has begun among the records that have left the disk, so epochs below `known_from` are skipped.
+/// where its first epoch has begun, nor can its copies. So that epoch is skipped if the state `may_be_rebuilt`.
 ///
 /// # Errors
 /// An epoch begins at a different offset on another replica.
-pub fn check_epochs(ghost: &mut Ghost, raft: &Raft, known_from: Offset) -> Result<(), String> {
-    for marker in raft.epochs().rev().take(2).filter(|marker| marker.epoch > 0 && marker.start >= known_from) {
+pub fn check_epochs(ghost: &mut Ghost, raft: &Raft, may_be_rebuilt: bool) -> Result<(), String> {
+    let unsure = raft.epochs().next().filter(|_| may_be_rebuilt).map_or(0, |first| first.epoch);
+    for marker in raft.epochs().rev().take(2).filter(|marker| marker.epoch > unsure) {
         let start = *ghost.starts.entry(marker.epoch).or_insert(marker.start);
         if start != marker.start {
             return Err(format!("epoch {} begins at {start} and at {}", marker.epoch, marker.start));

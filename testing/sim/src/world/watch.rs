@@ -14,7 +14,6 @@ use crate::ghost::Mirror;
 use crate::invariant::copies::{self, Copies};
 use crate::invariant::{calm, completeness, election, kept, markers, matching, monotonic, recovering, unanimous};
 use crate::observed::{Part, Violation};
-use crate::options::Replaced;
 use crate::workload::group_partition;
 
 /// After the faults end, a partition with a live majority may lack a leader for at most this many microseconds.
@@ -120,9 +119,7 @@ impl World {
         ghost.record_acknowledged(process.key(), mirror, &status);
         let is_known = !is_corrupted || matching::knows(ghost, mirror);
         let followed = added.and_then(|added| matching::check(ghost, mirror, &added));
-        let may_be_rebuilt = self.options.cluster.replaced == Some(Replaced::Journals);
-        let known_from = if may_be_rebuilt { status.log_start.max(view.log.local_start()) } else { 0 };
-        let begins = matching::check_epochs(ghost, raft, known_from);
+        let begins = matching::check_epochs(ghost, raft, self.options.rebuilds_states());
         let marked = if has_started { markers::check(raft, view.log.log_end()) } else { Ok(()) };
         let state = raft.check().map_err(|broken| format!("{} does not hold: {status:?}", broken.0));
         // Skip the log checks if a failed or corrupt disk cannot return the batches that were in the log.

@@ -175,17 +175,20 @@ impl World {
             }
             let was_always_tiered = self.options.tiered.is_some_and(|own| !own.toggles);
             let uploaded = ledger
-                .filter(|ledger| was_always_tiered && ledger.losses == 0)
+                .filter(|ledger| was_always_tiered && ledger.losses == 0 && !self.options.rebuilds_states())
                 .map(|ledger| ledger.start.max(store_state.stored.tiered).max(store_state.stored.outdated));
             if let Some(uploaded) = uploaded.filter(|uploaded| compared > *uploaded) {
                 found.push(("stored", Err(format!("it compacts below {compared}, but only {uploaded} is tiered"))));
             }
         }
         let is_committed = is_valid && log.high_watermark() == end && view.readable_end() == Offset::MAX;
-        if let Some(ledger) = ledger.filter(|ledger| is_committed && end <= ledger.end && local > start)
+        if let Some(ledger) =
+            ledger.filter(|ledger| is_committed && end <= ledger.end && local > start.max(ledger.start))
             && std::mem::replace(&mut seen.checked, local) != local
         {
-            found.push(("tail", tail::check(ledger, end, &process.producers(partition), |at| log.epoch_at(at))));
+            let forgotten = |at| ledger.entries.get(&at).filter(|_| at < local && self.options.rebuilds_states());
+            let epoch_at = |at| log.epoch_at(at).or_else(|| Some(forgotten(at)?.batch.epoch));
+            found.push(("tail", tail::check(ledger, end, &process.producers(partition), epoch_at)));
         }
         for (invariant, result) in found {
             self.judge(invariant, partition, result.map_err(|text| format!("on {who}: {text}")));
