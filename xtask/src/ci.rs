@@ -51,7 +51,7 @@ fn checks(root: &Path, skip_tests: bool) -> Result<(), String> {
     }
     step("licences, bans and sources", || licences::run(root))?;
     step("generated documents", || docs::run(root, true))?;
-    if skip_tests { Ok(()) } else { step("fresh seeds", || seeds::few(root)) }
+    if skip_tests { Ok(()) } else { step("fresh seeds", || seeds::few(root, None)) }
 }
 
 /// Runs the checks that need no compiler.

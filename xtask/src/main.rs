@@ -58,7 +58,11 @@ enum Command {
     /// Say whether this commit can be released, or what is missing. Runs only the pins of failures, and cargo-deny.
     ReleaseCheck(release::Options),
     /// Simulate a few hundred seeds that depend on the commit. `ci` includes this.
-    FreshSeeds,
+    FreshSeeds {
+        /// Run this many seeds of each kind instead.
+        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+        seeds: Option<u64>,
+    },
     /// Check the form of the sources: file heads, sizes, banned calls, dependency lists, paths in documents.
     Tidy,
     /// Check the Python, JavaScript and shell files. Installs the pinned linters into target/checks.
@@ -93,7 +97,7 @@ fn main() -> ExitCode {
         Command::Candidate(options) => stages::run(&root, &options),
         Command::Acceptance(options) => stages::run(&root, &options),
         Command::ReleaseCheck(options) => release::run(&root, &options),
-        Command::FreshSeeds => seeds::few(&root),
+        Command::FreshSeeds { seeds } => seeds::few(&root, seeds),
         Command::Tidy => tidy::run(&root),
         Command::Lint => ci::lint(&root),
         Command::Licences => licences::run(&root),

@@ -89,12 +89,13 @@ pub(crate) fn repeated(command: &str) -> Option<&str> {
     command.strip_prefix(RUN)?.strip_suffix("--trace").map(str::trim)
 }
 
-/// Runs the gate's seeds. The next commit has others, so a failure goes to the list of open failures.
-pub(crate) fn few(root: &Path) -> Result<(), String> {
+/// Runs the gate's seeds, or `count` of each kind. The next commit has others, so a failure goes to the list of open
+/// failures.
+pub(crate) fn few(root: &Path, count: Option<u64>) -> Result<(), String> {
     let simulator = Programs::build(root)?.binary("millrace-sim")?;
     let (commit, first) = (git::head(root)?, first_seed(root)?);
     let sweep = |kind: &Kind| {
-        let Err(failed) = kind.sweep(&simulator, first, kind.in_gate) else { return Ok(()) };
+        let Err(failed) = kind.sweep(&simulator, first, count.unwrap_or(kind.in_gate)) else { return Ok(()) };
         let step = format!("seeds {}", kind.name());
         all_passed(failed.failures(&step, &commit, false).iter().map(|failure| failure.record(root)))?;
         Err(step)
