@@ -16,6 +16,8 @@ use crate::error::LogError;
 pub enum Activity {
     /// The recovery of the log: at a start, at its creation, or at a reopening.
     Opening,
+    /// Creating or opening the file for an append.
+    OpenForAppend,
     /// A write of records.
     Append,
     /// Opening a file with records that are to be flushed.
@@ -36,8 +38,9 @@ pub enum Activity {
 
 impl Activity {
     /// All values.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Opening,
+        Self::OpenForAppend,
         Self::Append,
         Self::OpenForFlush,
         Self::Flush,
@@ -51,6 +54,7 @@ impl Activity {
     const fn text(self) -> &'static str {
         match self {
             Self::Opening => "the log cannot be opened",
+            Self::OpenForAppend => "a segment cannot be created or opened",
             Self::Append => "a write failed",
             Self::OpenForFlush => "a file cannot be opened for its flush",
             Self::Flush => "a flush failed",
@@ -95,6 +99,7 @@ impl Failure {
             // A full disk leaves the write-ahead log as it was. Any other error closes it for all partitions.
             Activity::WriteAheadLog => disk.is_full(),
             Activity::Opening
+            | Activity::OpenForAppend
             | Activity::OpenForFlush
             | Activity::Truncation
             | Activity::Swap

@@ -35,7 +35,7 @@ use millrace_mutation::mutation;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::conditional::KeyedBatch;
 use millrace_storage::{
-    Activity, AppendError, Appended, DiskError, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob,
+    Activity, AppendError, Appended, DiskError, Failure, FlushWork, Log, LogConfig, Prepared, Recovery, StorageJob,
 };
 use millrace_types::{Instant, LeaderEpoch, Marker, Now, Offset, VerificationToken};
 
@@ -188,13 +188,19 @@ impl LogWriter {
         is_appended
     }
 
-    /// Returns `LogFailed` if the append failed during the write, which poisons the log. Returns `Ok` for a failure
-    /// before the write, such as too many open files, which leaves the log unchanged.
+    /// Returns `LogFailed` if the append failed during the write, which poisons the log, or if its segment cannot be
+    /// opened twice in a row. Returns `Ok` for a shortage, such as too many open files, which leaves the log unchanged.
     pub(crate) fn append_failed(&mut self, error: &AppendError) -> Result<(), LogFailed> {
         match error {
             AppendError::Storage(disk) if self.log.is_poisoned() => {
                 tracing::error!(partition = %self.log.partition(), error = %disk, "a write or flush failed");
                 Err(LogFailed)
+            }
+            AppendError::Storage(disk)
+                if !disk.is_shortage() && Failure::new(Activity::OpenForAppend, disk.clone()).is_passing() =>
+            {
+                let is_repeated = std::mem::replace(&mut self.health.lacks_segment, true);
+                if is_repeated { Err(self.fail(Activity::OpenForAppend, disk)) } else { Ok(()) }
             }
             _ => Ok(()),
         }

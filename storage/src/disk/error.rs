@@ -77,7 +77,8 @@ impl DiskError {
     }
 
     /// Whether the process lacks descriptors or memory, which says nothing about the file.
-    pub(crate) fn is_shortage(&self) -> bool {
+    #[must_use]
+    pub fn is_shortage(&self) -> bool {
         match self {
             Self::Io { source, .. } => source.kind() == io::ErrorKind::OutOfMemory,
             other => matches!(other, Self::NoDescriptor { .. }),

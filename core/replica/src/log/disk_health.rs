@@ -29,6 +29,8 @@ pub(super) struct DiskHealth {
     flush: PendingIo,
     write: PendingIo,
     hangs: bool,
+    /// Whether the last append could not open its segment.
+    pub(super) lacks_segment: bool,
     no_space: Option<NoSpace>,
     /// The follower's most recent backoff after a failed append.
     pause: Duration,
@@ -69,6 +71,7 @@ impl PendingIo {
 impl DiskHealth {
     /// An append has succeeded.
     pub(super) const fn appended(&mut self) {
+        self.lacks_segment = false;
         self.pause = Duration::ZERO;
         if let Some(no_space) = &mut self.no_space {
             no_space.took = true;

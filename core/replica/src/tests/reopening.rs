@@ -43,6 +43,7 @@ fn every_failure_passes_or_lasts_as_it_is_classed() {
         let can_pass = match activity {
             Activity::Append | Activity::Flush => false,
             Activity::Opening
+            | Activity::OpenForAppend
             | Activity::OpenForFlush
             | Activity::WriteAheadLog
             | Activity::Truncation
@@ -99,6 +100,22 @@ fn a_failed_truncation_is_finished_by_attempts_that_back_off() {
         "the pauses are 100, 200, 400, 800 and 1,600 ms"
     );
     rejoins(&mut cluster, old);
+}
+
+#[test]
+fn a_leader_that_cannot_create_a_segment_gives_way() {
+    let mut cluster = Cluster::led(5, 3, small_segments(), 1);
+    let old = cluster.leader().expect("a leader");
+    (0..100).for_each(|_| cluster.nodes[old].storage.disk.inject(Fault::new(Operation::Create, 1).on(".log")));
+    for _ in 0..2 {
+        cluster.produce(old, batch(&["refused"]), Acks::All, Instant::NEVER);
+    }
+    assert_eq!(failure(&cluster, old), Some((Activity::OpenForAppend, true)));
+    cluster.run_until("another leader", |cluster| cluster.leader().is_some_and(|at| at != old));
+    cluster.nodes[old].storage.disk.withdraw(Operation::Create);
+    await_leader(&mut cluster);
+    assert_eq!(write(&mut cluster, 0), 0);
+    await_reopening(&mut cluster, old);
 }
 
 #[test]
