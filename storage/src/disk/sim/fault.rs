@@ -77,14 +77,21 @@ pub struct Fault {
     pub(super) operation: Operation,
     nth: u64,
     path: String,
-    full: bool,
+    effect: FaultEffect,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum FaultEffect {
+    Io,
+    Full,
+    NoDescriptor,
 }
 
 impl Fault {
     /// Creates a fault that fails the `nth` call of `operation` with an I/O error, on any path. 1 means the next call.
     #[must_use]
     pub fn new(operation: Operation, nth: u64) -> Self {
-        Self { operation, nth, path: String::new(), full: false }
+        Self { operation, nth, path: String::new(), effect: FaultEffect::Io }
     }
 
     /// Limits the fault to calls whose path contains `text`.
@@ -97,7 +104,14 @@ impl Fault {
     /// Makes the call fail as if the disk were full.
     #[must_use]
     pub fn full(mut self) -> Self {
-        self.full = true;
+        self.effect = FaultEffect::Full;
+        self
+    }
+
+    /// Makes the call fail as if the process had no file descriptor left.
+    #[must_use]
+    pub fn without_descriptors(mut self) -> Self {
+        self.effect = FaultEffect::NoDescriptor;
         self
     }
 
@@ -110,10 +124,11 @@ impl Fault {
         if self.nth > 0 {
             return None;
         }
-        if self.full {
-            return Some(DiskError::Full { path: path.to_owned() });
-        }
-        Some(failure(operation, path, "injected fault"))
+        Some(match self.effect {
+            FaultEffect::Io => failure(operation, path, "injected fault"),
+            FaultEffect::Full => DiskError::Full { path: path.to_owned() },
+            FaultEffect::NoDescriptor => DiskError::NoDescriptor { path: path.to_owned() },
+        })
     }
 
     pub(super) fn is_spent(&self) -> bool {

@@ -41,6 +41,17 @@ fn without_any_space_the_start_goes_on_and_the_logs_wait() {
 }
 
 #[test]
+fn without_descriptors_the_logs_wait_too() {
+    let (guarded, expected) = lost_growth();
+    (0..100).for_each(|_| guarded.sim.inject(Fault::new(Operation::Open, 1).on(".log").without_descriptors()));
+    let rig = Rig::start(guarded.sim).unwrap();
+    assert!(matches!(rig.open(1), Err(LogError::Disk(error)) if error.is_shortage()));
+    rig.disk.withdraw(Operation::Open);
+    assert_eq!([0, 1].map(|at| batches(&rig.open(at).unwrap())), expected[..]);
+    assert!(rig.files().is_empty() && rig.journal.failed().is_empty());
+}
+
+#[test]
 fn a_log_that_opens_before_its_replay_is_noticed() {
     let scenario = without_any_space_the_start_goes_on_and_the_logs_wait;
     assert_noticed("a_log_that_opens_before_its_replay_is_noticed", &[(Mutation::OpenBeforeReplay, scenario)]);
