@@ -90,7 +90,8 @@ pub(super) fn segments(check: &mut LogCheck, known: &RecoveryInput, recovery: &R
             .iter()
             .chain(&recovery.corrupt_segments)
             .any(|corruption| corruption.file == segment.file);
-        if segment.next < due && !reported {
+        // A segment whose removal has failed may end below the local start.
+        if segment.next.max(known.local_start()) < due && !reported {
             check.findings.push(Finding {
                 severity: Severity::Corruption,
                 file: segment.file.clone(),
