@@ -10,13 +10,11 @@ use millrace_replica::DiskSpace;
 use millrace_storage::{DataDir, Disk, StorageJob};
 
 use super::majority;
+use super::reserve::SPACE_INTERVAL;
 use super::tier_watch::TierWatch;
 use crate::metrics::{SHARE_SESSIONS, gauge_value};
 use crate::repeated_log;
 use crate::state::ServerState;
-
-/// How often the free disk space is read. Copies rely on the figure to keep the reserve of the disk.
-pub(super) const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the file descriptors are divided anew.
 const DESCRIPTORS_INTERVAL: Duration = Duration::from_secs(10);

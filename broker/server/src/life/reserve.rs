@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use millrace_storage::{Reserve, StorageJob};
 
-use super::janitor::SPACE_INTERVAL;
 use crate::state::ServerState;
+
+/// How often the free disk space is read. Copies rely on the figure to keep the reserve of the disk.
+pub(super) const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How often the logs are counted while the disk has room. The reserve counts their growth in between.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
