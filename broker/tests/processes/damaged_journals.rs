@@ -13,7 +13,7 @@ use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::joined::Joined;
 use crate::common::shell::Shell;
 use crate::common::{Broker, Starting, command, program, until};
-use crate::repair::files_below;
+use crate::repair::{files_below, offline};
 
 const TOPIC: SharedTopic<'static> = SharedTopic { name: "t", partitions: 1, configs: &[("min.insync.replicas", "2")] };
 
@@ -156,6 +156,33 @@ fn a_founder_without_its_metadata_gets_them_back_from_the_broker_that_has_joined
     founder.logged("not serving clients: a restored data directory");
     let both = [founder, joined.begin(2, &[], &[])].map(Starting::ready);
     assert_eq!(values(&both[0], "t"), ["kept"]);
+}
+
+#[test]
+fn a_segment_that_is_lost_with_the_write_ahead_log_is_no_deletion() {
+    let mut joined = Joined::start(3, &[]);
+    joined.await_acceptors(3);
+    let (shell, directory) = (Shell(joined.bootstrap()), joined.directory(3));
+    let lead = |id: usize| {
+        let moved = || shell.command(&format!("cluster move t 0 --leader={id}")).output().expect("it runs");
+        until("it leads", || moved().status.success().then_some(()));
+    };
+    shell.run("topic create t --replication-factor=3 --config=segment.ms=1", 0);
+    for (id, line) in (1..).zip(["a\n", "b\n", "c\n"]) {
+        lead(id);
+        shell.feed(line, "produce t", 0);
+    }
+    for lost in [&["0.log"][..], &["1.log"], &["0.log", "0.index"]] {
+        assert!(joined.take(3).stop().success());
+        fs::remove_dir_all(directory.join("qstate")).expect("removed");
+        let log = &files(&directory.join("topics"))[0];
+        lost.iter().for_each(|name| fs::remove_file(log.join("0".repeat(19) + name)).expect(name));
+        joined.run(3, &[1], &[]);
+        lead(3);
+        assert_eq!(values(joined.broker(3), "t"), ["a", "b", "c"], "{lost:?}");
+    }
+    assert!(joined.take(3).stop().success());
+    assert_eq!(offline("check", &directory, &[]).1["findings"], serde_json::json!([]));
 }
 
 /// Starts `count` brokers whose topic `t` has the records a to d only in `store`, and a fifth one on their disks.

@@ -122,6 +122,60 @@ fn corrupt_records_are_named_and_given_up_and_their_segment_is_kept() {
 }
 
 #[test]
+fn without_the_write_ahead_log_a_corrupt_last_batch_is_no_torn_tail() {
+    let root = stopped(&["orders"], |_| {});
+    fs::remove_dir_all(root.path().join("qstate")).expect("removed");
+    change(&only(&root.path().join("topics"), "log"), |bytes| {
+        let at = position(bytes, "<2>") + 200;
+        bytes[at] ^= 1;
+    });
+    let report = repair(root.path());
+    assert!(report["losses"].to_string().contains("offsets 2 to 2") && report["originals"] != json!([]), "{report}");
+    assert_eq!(Broker::start(root.path(), &[]).connect().produce("orders", 0, &["new"]), Ok(3));
+}
+
+#[test]
+fn an_emptied_log_keeps_its_deletion_and_its_epochs_across_repairs() {
+    let root = stopped(&["orders"], |_| {});
+    let segment = only(&root.path().join("topics"), "log");
+    put_back(root.path(), &[], |_, shell| {
+        shell.run("topic alter orders --config=remote.storage.enable=true --config=file.delete.delay.ms=0", 0);
+        shell.run("backup create", 0);
+        shell.run("topic delete-records orders --partition=0 --before=3", 0);
+        shell.run("backup create", 0);
+        until("the segment is removed", || (!segment.exists()).then_some(()));
+    });
+    let mut last = 0;
+    for _ in 0..2 {
+        fs::remove_dir_all(root.path().join("qstate")).expect("removed");
+        repair(root.path());
+        put_back(root.path(), &[], |broker, shell| {
+            shell.run("backup create", 0);
+            assert_eq!(shell.run("consume orders --from-beginning --exit-at-end", 0), "");
+            let epoch = broker.connect().metadata("orders").partitions[0].leader_epoch;
+            assert!(std::mem::replace(&mut last, epoch) < epoch);
+        });
+    }
+}
+
+#[test]
+fn a_log_that_came_from_the_store_gets_a_leader_after_a_repair() {
+    let root = stopped(&["orders"], |broker| {
+        let shell = Shell(broker.address.to_string());
+        shell.run("topic alter orders --config=remote.storage.enable=true", 0);
+        shell.run("backup create", 0);
+    });
+    fs::remove_dir_all(root.path().join("topics")).expect("removed");
+    for _ in 0..2 {
+        fs::remove_dir_all(root.path().join("qstate")).expect("removed");
+        assert_eq!(offline("repair", root.path(), &["--accept-loss"]).0, 0);
+        let broker = Broker::start(root.path(), &[]);
+        assert!(until("a leader", || broker.connect().produce("orders", 0, &["new"]).ok()) > 1 << 30);
+        broker.kill();
+    }
+}
+
+#[test]
 fn the_id_of_a_lost_schema_is_not_given_again() {
     let (root, settings) = (tempdir().expect("a directory"), ["schema.registry.enable=true"]);
     let register = |broker: &Broker, name: &str| {

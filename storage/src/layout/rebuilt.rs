@@ -7,13 +7,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{DirectoryId, FolderId, LeaderEpoch, Offset, SKIPPED_EPOCHS, Tiered, TopicPartition};
+use millrace_protocol::BatchHeader;
+use millrace_types::{
+    BrokerId, DirectoryId, FolderId, LeaderEpoch, Offset, SKIPPED_EPOCHS, Tiered, TopicPartition, generation_of,
+    restore_epoch,
+};
 
 use super::names::partition_dir;
 use crate::disk::{Disk, DiskError, FileRef, ReadAhead, read_around_errors};
 use crate::recovery::{RecoveryInput, salvage};
+use crate::segment::offset_notes::noted_start;
 use crate::segment::{FileKind, FileWalk, Walk, file_name, index_file_head, parse_file_name};
-use crate::wal::{CompactionState, HardState, Record, SalvagedWal, TierState, Voter, VoterRole};
+use crate::wal::{CompactionState, Configuration, HardState, Record, SalvagedWal, TierState, Voter, VoterRole};
 
 /// The properties of a partition in the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +29,8 @@ pub struct PartitionFacts {
     pub folder: Option<FolderId>,
     /// Whether it has no other voter.
     pub is_alone: bool,
+    /// Its only voter, unless that is unknown or its configuration may have the cut of an adoption.
+    pub only_voter: Option<BrokerId>,
 }
 
 /// The contents of a log's segments.
@@ -32,6 +39,8 @@ struct Segments {
     first: Offset,
     /// The offset after the last intact batch. Bad bytes below it count as corruption, so that nothing is truncated.
     end: Offset,
+    /// The offset up to which the bad bytes behind that batch seem to have had records, or 0.
+    damaged_end: Offset,
     /// Compaction has relied on no record from this offset on.
     untouched: Offset,
     /// The end of the last offsets that lack a record, or 0.
@@ -67,6 +76,13 @@ pub(super) fn last_epoch(disk: &dyn Disk, tp: TopicPartition, from: Offset) -> R
     Ok(epoch)
 }
 
+/// The number of records that the bad bytes `rest` seem to have had; `None` if they are only zeros.
+fn damaged_records(rest: &[u8]) -> Option<Offset> {
+    // No checksum vouches for the header, so two of its fields must agree.
+    let header = BatchHeader::parse(rest).ok().filter(|it| it.records > 0 && it.records - 1 == it.last_offset_delta);
+    rest.iter().any(|byte| *byte != 0).then(|| header.map_or(1, |header| header.records.into()))
+}
+
 impl Segments {
     fn empty_at(offset: Offset) -> Self {
         Self { first: offset, end: offset, ..Self::default() }
@@ -76,21 +92,24 @@ impl Segments {
     /// segment, unless the log `may_be_compacted`.
     fn read(disk: &Arc<dyn Disk>, tp: TopicPartition, may_be_compacted: bool) -> Result<Option<Self>, DiskError> {
         let dir = partition_dir(tp);
-        let bases = offsets_of(&**disk, &dir, FileKind::Log)?;
-        let Some((&first, &last)) = bases.first().zip(bases.last()) else { return Ok(None) };
+        let logs = offsets_of(&**disk, &dir, FileKind::Log)?;
+        let Some((&first, &last)) = logs.first().zip(logs.last()) else { return Ok(None) };
         let mut found = Self { first, end: first, untouched: last, ..Self::default() };
         let any_batch = RecoveryInput { flushed: Some(Offset::MAX), ..RecoveryInput::default() };
-        for (at, &base) in bases.iter().enumerate() {
+        for (at, &base) in logs.iter().enumerate() {
             let file = open(&**disk, &dir, base)?;
             file.flush()?;
             let summary = index_file_head(disk, &dir, base).map(|head| head.summary).filter(|_| !may_be_compacted);
-            if let Some(sealed) = summary.filter(|it| it.base == base && Some(&it.next) == bases.get(at + 1)) {
+            if let Some(sealed) = summary.filter(|it| it.base == base && Some(&it.next) == logs.get(at + 1)) {
                 sealed.epochs.iter().for_each(|(epoch, start)| found.begin(*epoch, *start));
                 found.end = found.end.max(sealed.next);
                 continue;
             }
             let bytes = read_around_errors(&file, 0..u64::MAX)?;
-            for run in salvage(&bytes, base, &any_batch) {
+            let runs = salvage(&bytes, base, &any_batch);
+            let (position, next) = runs.last().map_or((0, base), |run| (run.positions.end, run.offsets.end));
+            found.damaged_end = damaged_records(&bytes[position..]).map_or(0, |count| next + count);
+            for run in runs {
                 // Corrupt bytes may hide that records were removed.
                 if run.offsets.start > found.end {
                     found.thinned = run.offsets.start;
@@ -143,11 +162,17 @@ pub(super) fn rebuild(
     let may_be_compacted =
         facts.is_some_and(|facts| facts.is_compacted) || known.compacted != CompactionState::default();
     let mut found = Segments::read(disk, tp, may_be_compacted)?;
-    // Other replicas tell where a log without a segment ends. So does the store, to a log without an epoch (rule B22).
-    if found.is_none() && facts.is_some_and(|facts| facts.is_alone && (facts.folder.is_none() || known.epoch > 0)) {
-        // The producers are saved at the end of a segment before it is removed.
-        let end = offsets_of(&**disk, &partition_dir(tp), FileKind::Snapshot)?.pop();
-        found = end.filter(|end| *end > start).map(Segments::empty_at);
+    let (dir, is_alone) = (partition_dir(tp), facts.is_some_and(|facts| facts.is_alone));
+    let noted = noted_start(disk, &dir);
+    // The producers are saved at a stop, and at the end of a segment before it is removed.
+    let saved_end = offsets_of(&**disk, &dir, FileKind::Snapshot)?.pop().unwrap_or(0);
+    if found.is_none() {
+        if let Some((end, epoch)) = noted.filter(|(end, epoch)| *epoch > 0 && *end >= start.max(saved_end)) {
+            found = Some(Segments { epochs: vec![(epoch, end)], ..Segments::empty_at(end) });
+        } else if is_alone && (facts.is_some_and(|facts| facts.folder.is_none()) || known.epoch > 0) {
+            // Otherwise other replicas tell where the log ends. So does the store, to a log without an epoch (B22).
+            found = (saved_end > start).then(|| Segments::empty_at(saved_end));
+        }
     }
     // A start removes the log of a witness, so an outdated role must not stay.
     let is_witness = |voter: &Voter| voter.directory == me && voter.role == VoterRole::Witness;
@@ -157,11 +182,14 @@ pub(super) fn rebuild(
     let mut epoch = known.epoch.max(epochs.last().map_or(has_records.into(), |last| last.0));
     // An only voter skips the epochs that it may have led (rule R22). The start does that only for a state with a
     // configuration and an epoch marker.
-    if epoch > 0 && (configuration.is_none() || epochs.is_empty()) && facts.is_some_and(|facts| facts.is_alone) {
+    if epoch > 0 && (configuration.is_none() || epochs.is_empty()) && is_alone {
         epoch = epoch.saturating_add(LeaderEpoch::try_from(SKIPPED_EPOCHS).unwrap_or(0));
     }
     let mut records = vec![Record::Vote { tp, epoch, voted_for: known.voted_for.filter(|_| epoch == known.epoch) }];
-    records.extend(configuration.map(|configuration| Record::Configuration { tp, configuration }));
+    let forced = facts.and_then(|facts| facts.only_voter).and_then(|broker| configuration_for(epoch, broker, me));
+    let forced =
+        forced.filter(|forced| configuration.as_ref().is_none_or(|known| known.generation < forced.generation));
+    records.extend(forced.or(configuration).map(|configuration| Record::Configuration { tp, configuration }));
     if found.is_none() && known.witness_end.is_some() {
         return Ok(records);
     }
@@ -171,10 +199,27 @@ pub(super) fn rebuild(
         let nonce = exact.nonces.get(&epoch).filter(|_| exact.epochs.contains(&(epoch, start)));
         records.extend(nonce.map(|nonce| Record::EpochNonce { tp, epoch, nonce: *nonce }));
     }
-    records.extend(starts(tp, known, found.first, facts));
+    // A leader would follow a higher start (R21). Below the true one, a missing segment is corruption and gets repaired.
+    let first = noted.map_or(found.first, |(noted, _)| found.first.min(noted.max(start)));
+    records.extend(starts(tp, known, first, facts));
     records.extend(compaction(known, &found).filter(|_| may_be_compacted).map(|state| Record::Compacted { tp, state }));
-    records.extend((found.end > 0).then_some(Record::Flushed { tp, upto: found.end }));
+    // The bad end of an only replica may have been acknowledged, so it must not pass for a torn tail.
+    let upto = if is_alone { found.end.max(found.damaged_end).max(saved_end) } else { found.end };
+    records.extend((upto > 0).then_some(Record::Flushed { tp, upto }));
     Ok(records)
+}
+
+/// The configuration in which an only voter can lead after `epoch`, if a force or a restore has raised its generation.
+fn configuration_for(epoch: LeaderEpoch, broker: BrokerId, directory: DirectoryId) -> Option<Configuration> {
+    let (generation, voter) =
+        (generation_of(epoch.saturating_add(1)), Voter { broker, directory, role: VoterRole::Data });
+    (generation > 0).then(|| Configuration {
+        generation,
+        epoch: restore_epoch(generation),
+        version: 1,
+        voters: vec![voter],
+        cut: None,
+    })
 }
 
 /// The records that begin the log at its `first` segment. A tiered log has its earlier records in the store.

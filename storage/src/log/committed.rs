@@ -1,18 +1,17 @@
-//! Remembers across a restart how far the log was known to be committed (rule R23).
+//! Remembers across a restart how far the log was known to be committed (rule R23), and where it began (W10).
 //!
-//! The file `committed` has the offset (8 bytes), the leader epoch of the record before it (4), and their CRC-32C (4).
-//! It is overwritten in the page cache and never flushed. So it is exact after a crash of the process, and at most as
-//! old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
+//! `committed` is overwritten in the page cache and never flushed. So it is exact after a crash of the process, and at
+//! most as old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
 
 use millrace_mutation::mutation;
-use millrace_protocol::crc32c;
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::Log;
 use crate::disk::{DiskError, FileRef};
+use crate::segment::offset_notes::{NOTE_LEN, decode, encode};
 use crate::segment::{COMMITTED, read_whole};
 
-const LEN: u64 = 16;
+const LEN: u64 = 2 * NOTE_LEN as u64;
 /// A disk is nearly full if less than one part in so many is free.
 const NEARLY_FULL: u64 = 10;
 
@@ -22,6 +21,8 @@ pub(super) struct Committed {
     pub(super) upto: Offset,
     /// The high watermark with which the log was opened, if it was taken from the file.
     restored: Offset,
+    /// The second note.
+    start: Option<(Offset, LeaderEpoch)>,
     file: Option<FileRef>,
 }
 
@@ -55,18 +56,28 @@ impl Log {
             return;
         }
         self.committed.upto = upto;
-        if let Err(error) = self.write_committed(upto) {
-            tracing::debug!(partition = %self.partition, %error, "cannot note the committed offset");
+        let epoch = self.published.epochs.read().epoch_at(upto - 1).unwrap_or(0);
+        self.write_note(0, upto, epoch);
+    }
+
+    /// Notes the local start if it has changed. Without the write-ahead log, only this tells a deleted segment from a
+    /// lost one.
+    pub fn note_start(&mut self) {
+        let start = self.local_start();
+        let epoch = if start == self.log_end() { self.latest_epoch } else { 0 };
+        let is_needed = start > 0 || self.committed.upto > 0 || self.committed.start.is_some();
+        if is_needed && self.committed.start != Some((start, epoch)) && self.is_readable() {
+            self.committed.start = Some((start, epoch));
+            self.write_note(NOTE_LEN as u64, start, epoch);
         }
     }
 
-    fn write_committed(&mut self, upto: Offset) -> Result<(), DiskError> {
-        let epoch = self.published.epochs.read().epoch_at(upto - 1).unwrap_or(0);
-        let mut bytes = [0; 12];
-        bytes[..8].copy_from_slice(&upto.to_le_bytes());
-        bytes[8..].copy_from_slice(&epoch.to_le_bytes());
-        let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok)?;
-        self.committed.file.insert(file).write_at(0, &[&bytes, &crc32c(&bytes).to_le_bytes()])
+    fn write_note(&mut self, position: u64, offset: Offset, epoch: LeaderEpoch) {
+        let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok);
+        let write = |file| self.committed.file.insert(file).write_at(position, &[&encode(offset, epoch)]);
+        if let Err(error) = file.and_then(write) {
+            tracing::debug!(partition = %self.partition, %error, "cannot note an offset");
+        }
     }
 
     fn open_committed(&self) -> Result<FileRef, DiskError> {
@@ -84,6 +95,7 @@ impl Log {
     #[mutation(ForgetCommitted)]
     pub(super) fn restore_committed(&mut self) {
         let bytes = read_whole(&self.home.disk, &self.home.dir.join(COMMITTED)).unwrap_or_default();
+        self.committed.start = bytes.get(NOTE_LEN..).and_then(decode);
         let Some((upto, epoch)) = decode(&bytes) else { return };
         let kept = upto.min(self.log_end());
         let Some(found) = self.published.epochs.read().epoch_at(kept.saturating_sub(1)) else { return };
@@ -92,11 +104,4 @@ impl Log {
             self.committed.upto = kept;
         }
     }
-}
-
-fn decode(bytes: &[u8]) -> Option<(Offset, LeaderEpoch)> {
-    let (fields, sum) = bytes.split_first_chunk::<12>()?;
-    let (upto, epoch) =
-        (Offset::from_le_bytes(*fields.first_chunk()?), LeaderEpoch::from_le_bytes(*fields.last_chunk()?));
-    (*sum == crc32c(fields).to_le_bytes()).then_some((upto, epoch))
 }

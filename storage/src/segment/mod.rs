@@ -7,6 +7,7 @@ mod durable;
 mod file;
 mod home;
 mod names;
+pub(crate) mod offset_notes;
 mod open;
 mod read;
 mod retire;

@@ -17,7 +17,7 @@ use millrace_storage::wal::{SalvagedWal, TierState, WalError};
 use millrace_storage::{
     DataDir, DiskError, JournalError, JournalOptions, JournalRemains, PartitionFacts, list_logs, metadata_remains,
 };
-use millrace_types::{Incarnation, Timestamp, TopicPartition, generation_of, restoration_of};
+use millrace_types::{BrokerId, Incarnation, Timestamp, TopicPartition, generation_of, restoration_of};
 use thiserror::Error;
 
 /// Why the journals cannot be judged or salvaged: the disk fails or is full, or a later release has written them.
@@ -82,6 +82,8 @@ struct Left {
     held: Vec<String>,
     logs: BTreeSet<TopicPartition>,
     has_others: bool,
+    /// The id with which the metadata have registered this directory.
+    me: Option<BrokerId>,
 }
 
 /// Reads both journals of `dir`, and changes nothing. It must run before either is opened.
@@ -105,7 +107,8 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     let mut replay = Replay::new(LocalState { config: config.clone(), ..LocalState::default() });
     metadata.records.iter().try_for_each(|record| replay.feed(record))?;
     let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
-    let mut left = Left { wal: salvaged, image, is_merged: false, held: Vec::new(), logs, has_others: false };
+    let me = image.broker_on(dir.identity().directory_id).map(|own| own.id);
+    let mut left = Left { wal: salvaged, image, is_merged: false, held: Vec::new(), logs, has_others: false, me };
     if (may_lag || !wal.is_noted)
         && let Some(why) = left.against_wal(dir, &wal)
     {
@@ -233,20 +236,32 @@ impl Left {
     fn assumed_facts(&self, partition: TopicPartition, has_all_metadata: bool) -> PartitionFacts {
         let noted = self.wal.partition(partition).map(|state| state.tier.tiered.folder).filter(|folder| *folder > 0);
         let known = self.facts(partition);
-        let facts = known.unwrap_or(PartitionFacts { is_compacted: false, folder: noted, is_alone: !self.has_others });
+        let facts = known.unwrap_or(PartitionFacts {
+            is_compacted: false,
+            folder: noted,
+            is_alone: !self.has_others,
+            only_voter: None,
+        });
         match (has_all_metadata && known.is_some(), self.has_others) {
             (true, _) => facts,
-            (false, true) => PartitionFacts { folder: Some(TierState::UNKNOWN_FOLDER), is_compacted: true, ..facts },
+            (false, true) => PartitionFacts {
+                folder: Some(TierState::UNKNOWN_FOLDER),
+                is_compacted: true,
+                only_voter: None,
+                ..facts
+            },
             (false, false) => PartitionFacts { folder: facts.folder.max(noted), ..facts },
         }
     }
 
     fn facts(&self, partition: TopicPartition) -> Option<PartitionFacts> {
         let topic = self.image.topic_by_id(partition.topic)?;
+        let brokers: Vec<_> = topic.assignment(partition.partition)?.involved().collect();
         Some(PartitionFacts {
             is_compacted: topic.settings.compact,
             folder: topic.tiering.folder.as_ref().map(|folder| folder.id),
-            is_alone: topic.assignment(partition.partition)?.involved().count() == 1,
+            is_alone: brokers.len() == 1,
+            only_voter: self.me.filter(|me| brokers == [*me] && topic.adopted.is_none()),
         })
     }
 }
@@ -284,9 +299,9 @@ impl Judgement {
         let mut losses = Vec::new();
         if !self.wal.is_whole {
             losses.push(
-                "The write-ahead log is rebuilt from the segments, which keep all their records. Records that were \
-                 deleted last may return, and a partition without any file may begin at an earlier offset. \
-                 A tiered one without a segment may skip offsets."
+                "The write-ahead log is rebuilt from the segments, which keep all their intact records. Records that \
+                 were deleted last may return, and a missing first or last segment may go unnoticed. A partition \
+                 without any file may begin at an earlier offset, or skip offsets if it is tiered."
                     .to_owned(),
             );
         }

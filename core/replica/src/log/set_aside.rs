@@ -32,6 +32,10 @@ impl LogWriter {
         self.log.note_committed(self.high_watermark());
     }
 
+    pub(crate) fn note_start(&mut self) {
+        self.log.note_start();
+    }
+
     /// Notes every flushed or acknowledged record as committed. A start may not have raised the high watermark yet.
     pub(crate) fn note_all_committed(&mut self) {
         self.log.note_committed(self.high_watermark().max(self.log.flushed_offset()));

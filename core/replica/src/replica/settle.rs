@@ -63,6 +63,7 @@ impl Replica {
                 let allowed = self.requests.deletable(wanted, &self.state);
                 self.state.log.retain_from(now, wanted, allowed, out);
             }
+            self.state.log.note_start();
             self.state.log.hurry(now);
         }
         if self.state.lifecycle.is_running() {

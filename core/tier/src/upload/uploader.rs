@@ -252,6 +252,8 @@ impl Uploader {
         }
         let (end, local_start) = (self.manifest.end().max(start), context.log.local_start());
         if end < local_start {
+            // A rebuilt state may have forgotten a deletion that the manifest records (rule W10).
+            self.raise_start(from.min(local_start), context, out);
             // Look again after a pause: the operator may put the manifest back, or give the records up.
             self.line.fail(TieringProblem::Gap(end, local_start));
             self.manifest = Manifest::default();
