@@ -12,9 +12,9 @@ use super::files::Files;
 use super::open::OpeningLog;
 use crate::corruption::Corruption;
 use crate::disk::DiskError;
-use crate::index::{Entry, Summary};
+use crate::index::{Entry, Summary, decode_index_file};
 use crate::producer_state::read_snapshot;
-use crate::segment::{Content, FileKind, Segment, SegmentDirectory, Walk, file_name, index_file_head};
+use crate::segment::{Content, FileKind, Segment, SegmentDirectory, Walk, file_name, index_file_head, read_whole};
 
 /// The batches at the end of a segment are copied for the check if they take at most this many bytes. Otherwise they
 /// are read through a mapping.
@@ -93,7 +93,11 @@ struct Ends {
 /// Checks both ends of a segment against its summary: the first batch header, and the batches from the last index entry
 /// on. Returns `None` on a mismatch or a disk error.
 fn both_ends(home: &SegmentDirectory, summary: &Summary, last: Option<Entry>) -> Option<Ends> {
-    check(home, summary, last).unwrap_or(None)
+    check(home, summary, last).unwrap_or(None).or_else(|| {
+        // The last entry was read without its checksum, so the index file may be at fault instead of the segment.
+        let index_file = read_whole(&home.disk, &home.dir.join(file_name(summary.base, FileKind::Index))).ok()?;
+        decode_index_file(&index_file).err().and_then(|_| check(home, summary, None).unwrap_or(None))
+    })
 }
 
 fn check(home: &SegmentDirectory, summary: &Summary, last: Option<Entry>) -> Result<Option<Ends>, DiskError> {
