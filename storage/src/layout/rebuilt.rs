@@ -179,7 +179,7 @@ pub(super) fn rebuild(
     let configuration = known.configuration.clone().filter(|it| found.is_none() || !it.voters.iter().any(is_witness));
     let epochs = found.as_ref().map_or_else(Vec::new, |found| found.epochs_after(exact));
     let has_records = found.as_ref().is_some_and(|found| found.first > 0);
-    let mut epoch = known.epoch.max(epochs.last().map_or(has_records.into(), |last| last.0));
+    let mut epoch = known.epoch.max(epochs.last().map_or_else(|| has_records.into(), |last| last.0));
     // An only voter skips the epochs that it may have led (rule R22). The start does that only for a state with a
     // configuration and an epoch marker.
     if epoch > 0 && (configuration.is_none() || epochs.is_empty()) && is_alone {
@@ -200,7 +200,8 @@ pub(super) fn rebuild(
         records.extend(nonce.map(|nonce| Record::EpochNonce { tp, epoch, nonce: *nonce }));
     }
     // A leader would follow a higher start (R21). Below the true one, a missing segment is corruption and gets repaired.
-    let first = noted.map_or(found.first, |(noted, _)| found.first.min(noted.max(start)));
+    // An only replica has nobody to ask, and after a power loss the note may lack a deletion.
+    let first = noted.filter(|_| !is_alone).map_or(found.first, |(noted, _)| found.first.min(noted.max(start)));
     records.extend(starts(tp, known, first, facts));
     records.extend(compaction(known, &found).filter(|_| may_be_compacted).map(|state| Record::Compacted { tp, state }));
     // The bad end of an only replica may have been acknowledged, so it must not pass for a torn tail.

@@ -83,7 +83,11 @@ impl Log {
     fn open_committed(&self) -> Result<FileRef, DiskError> {
         let path = self.home.dir.join(COMMITTED);
         let file = match self.home.disk.open(&path, 0) {
-            Err(error) if error.is_not_found() => self.home.disk.create(&path, LEN, LEN)?,
+            Err(error) if error.is_not_found() => {
+                // The copy of an emptied log has no folder yet.
+                self.home.disk.create_dir(&self.home.dir)?;
+                self.home.disk.create(&path, LEN, LEN)?
+            }
             file => file?,
         };
         file.allocate(LEN)?;

@@ -28,8 +28,9 @@ impl<'a> Epochs<'a> {
     #[mutation(AcceptAnyEpoch => true)]
     pub(crate) fn allow(&self, offset: Offset, epoch: LeaderEpoch) -> bool {
         let Some((known, latest)) = self.known.and_then(|known| Some((known, known.epoch?))) else { return true };
-        // The write-ahead log does not keep the epochs of deleted records, but none is above those that it keeps.
-        if offset < known.log_start.unwrap_or(0) {
+        // The write-ahead log does not keep the epochs of deleted records, nor does a rebuilt one have those of a lost
+        // first segment. But none is above those that it keeps.
+        if offset < known.log_start.unwrap_or(0).max(known.epochs.first().map_or(0, |first| first.1)) {
             return epoch <= known.epochs.first().map_or(latest, |first| first.0);
         }
         let after = known.epochs.partition_point(|(_, start)| *start <= offset);

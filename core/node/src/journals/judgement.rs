@@ -291,13 +291,13 @@ impl Judgement {
         self.left.as_ref().is_some_and(|left| left.has_others)
     }
 
-    /// Describes what a salvage would lose, in sentences for an operator. There are none unless it
-    /// [needs one](Judgement::needs_operator).
+    /// Describes what a salvage would lose, in sentences for an operator. There are none if other brokers have it all.
     #[must_use]
     pub fn losses(&self) -> Vec<String> {
-        let Some(left) = self.left.as_ref().filter(|_| self.needs_operator()) else { return Vec::new() };
+        let Some(left) = &self.left else { return Vec::new() };
         let mut losses = Vec::new();
-        if !self.wal.is_whole {
+        let is_alone = |log: &TopicPartition| left.facts(*log).is_some_and(|facts| facts.is_alone);
+        if !self.wal.is_whole && (!left.has_others || left.logs.iter().any(is_alone)) {
             losses.push(
                 "The write-ahead log is rebuilt from the segments, which keep all their intact records. Records that \
                  were deleted last may return, and a missing first or last segment may go unnoticed. A partition \
@@ -305,7 +305,7 @@ impl Judgement {
                     .to_owned(),
             );
         }
-        if !self.metadata.is_whole {
+        if !self.metadata.is_whole && !left.has_others {
             losses.push(format!(
                 "The metadata keep {} topics, at epoch {}. The changes in the lost records are undone: topics, settings, \
                  users and ACLs.",

@@ -134,7 +134,8 @@ fn salvage_keeps_the_log(brokers: i32, name: &str, how: Damage, is_noted: bool) 
     // Nothing else in this directory names the other brokers.
     let is_alone = brokers == 1 || (name, how) == ("metadata", Damage::Removal);
     assert_eq!(judgement.needs_operator(), is_alone && !is_lossless, "{case}");
-    assert_eq!(judgement.losses().is_empty(), !judgement.needs_operator(), "{case}");
+    // The log has no other replica.
+    assert_eq!(judgement.losses().is_empty(), is_lossless || (!is_alone && name == "metadata"), "{case}");
     assert_eq!(judgement.salvage(&dir, &options(), 0).unwrap().len(), usize::from(how != Damage::Removal), "{case}");
     for _start in 0..2 {
         assert_eq!(judged(&dir).damages(), [], "{case}");
@@ -269,4 +270,13 @@ fn a_log_whose_topic_is_forgotten_may_lack_tombstones_up_to_its_last_gap() {
     let dir = open(&disk);
     judged(&dir).salvage(&dir, &options(), 0).unwrap();
     assert_eq!(dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().compacted.purged, 3);
+}
+
+#[test]
+fn a_rebuilt_log_accepts_the_records_that_fill_its_lost_front() {
+    let dir = open(&stopped(3));
+    let known = RecoveryInput { flushed: Some(2), epoch: Some(2), epochs: vec![(2, 1)], ..RecoveryInput::default() };
+    let (log, recovery) =
+        Log::open(dir.disk(), &partition_dir(LOG), LOG, LogConfig::default(), &known, Now::default()).unwrap();
+    assert_eq!((log.log_end(), recovery.corruption.is_none()), (2, true));
 }
