@@ -54,12 +54,12 @@ pub fn stored_identity(disk: &dyn Disk) -> Result<Option<Identity>, DataDirError
     }
 }
 
-/// Whether one wrong bit explains that the identity has the unknown format version `found`. The next version counts as
-/// that of a later release.
+/// Whether one wrong bit explains that the identity has the unknown format version `found`. A later release may also
+/// explain it, so only an operator decides.
 #[must_use]
 pub fn may_be_wrong_bit(found: u64) -> bool {
     let is_near = |known: u64| (known ^ found).is_power_of_two();
-    found < 10 && found != identity::UNKNOWN_LOGS_VERSION + 1 && (VERSION..=identity::UNKNOWN_LOGS_VERSION).any(is_near)
+    found < 10 && (VERSION..=identity::UNKNOWN_LOGS_VERSION).any(is_near)
 }
 
 /// Returns the directory id that the last start has noted, if it can be read.
