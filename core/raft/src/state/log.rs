@@ -291,14 +291,22 @@ impl Log {
         // A log whose write-ahead log was rebuilt knows no epoch below its start (rule W10). So its reset leaves a
         // log without epochs, and another reset would do the same.
         let is_reset = || {
-            request.position == Position { epoch: 0, offset: self.start }
-                && self.epochs.newest_below(self.start).is_none()
+            let offset = self.reset_start(request);
+            request.position == Position { epoch: 0, offset } && self.epochs.newest_below(offset).is_none()
         };
-        let has_forgotten =
-            || self.epochs.starts().next().is_some_and(|first| (1..=self.tiers().local_start).contains(&first.start));
         let is_incomparable =
-            (self.start > 0 || has_forgotten()) && self.shared_epoch(request).is_none() && !is_reset();
+            (self.start > 0 || self.forgotten_end().is_some()) && self.shared_epoch(request).is_none() && !is_reset();
         request.position.offset < self.start || is_incomparable
+    }
+
+    /// The start of the first known epoch, if all earlier records have left the disk.
+    fn forgotten_end(&self) -> Option<Offset> {
+        Some(self.epochs.starts().next()?.start).filter(|start| (1..=self.tiers().local_start).contains(start))
+    }
+
+    /// The offset to which a follower is reset. A log that has forgotten epochs may have forgotten a deletion among them.
+    pub(crate) fn reset_start(&self, request: &FetchRequest) -> Offset {
+        if Some(request.log_start) <= self.forgotten_end() { self.start.max(request.log_start) } else { self.start }
     }
 
     /// Drops the suffix that diverges from the leader's log, and returns the new log position. `epoch` is the leader's

@@ -267,7 +267,7 @@ fn correction(log: &Log, request: &FetchRequest, needs_reset: bool) -> Option<Fe
             return Some(FetchBody::Diverging { epoch, end });
         }
     }
-    Some(reset(log, log.start()))
+    Some(reset(log, log.reset_start(request)))
 }
 
 fn reset(log: &Log, start: Offset) -> FetchBody {
