@@ -144,6 +144,15 @@ impl<'a> Frame<'a> {
         Self::of_head(head, payload).filter(|_| found == sum)
     }
 
+    /// Finds the intact frames from the position `from` on, with their positions.
+    pub(super) fn search(bytes: &'a [u8], generation: u64, from: u64) -> impl Iterator<Item = (u64, Self)> {
+        let tag = tag(generation).to_le_bytes();
+        let rest = usize::try_from(from).ok().and_then(|from| bytes.get(from..)).unwrap_or_default();
+        let words = (from..).step_by(8).zip(rest.as_chunks::<8>().0);
+        let tagged = words.filter(move |(_, word)| word.first_chunk() == Some(&tag));
+        tagged.filter_map(move |(position, _)| Some((position, Self::decode(bytes, generation, position)?)))
+    }
+
     /// Builds a frame from bytes whose checksum the caller verifies.
     pub(super) fn of_head(head: &[u8; FRAME_LEN], payload: &'a [u8]) -> Option<Self> {
         let fields = Reader::<LittleEndian>::new(&head[12..]).get("head");

@@ -278,16 +278,9 @@ struct TailScan {
 impl TailScan {
     fn search(bytes: &[u8], generation: u64, from: u64) -> Self {
         let mut beyond = Self { durable: 0, end: None };
-        let tag = tag(generation).to_le_bytes();
-        let start = usize::try_from(from).unwrap_or(usize::MAX).min(bytes.len());
-        for (position, word) in (from..).step_by(8).zip(bytes[start..].as_chunks::<8>().0) {
-            if word.first_chunk() != Some(&tag) {
-                continue;
-            }
-            if let Some(frame) = Frame::decode(bytes, generation, position) {
-                beyond.durable = beyond.durable.max(frame.durable);
-                beyond.end = Some(position + padded_len(frame.payload.len()));
-            }
+        for (position, frame) in Frame::search(bytes, generation, from) {
+            beyond.durable = beyond.durable.max(frame.durable);
+            beyond.end = Some(position + padded_len(frame.payload.len()));
         }
         beyond
     }

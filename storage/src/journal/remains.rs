@@ -9,7 +9,7 @@ use millrace_protocol::crc32c;
 use super::ends::{End, NotePlace};
 use super::error::{JournalError, JournalOptions};
 use super::file::write_snapshot;
-use super::frame::{Frame, HEADER_LEN, Header, Kind, corrected_frame, padded_len, tag};
+use super::frame::{Frame, HEADER_LEN, Header, Kind, corrected_frame, padded_len};
 use super::recover::{self, Names};
 use crate::disk::{Disk, DiskError, read_around_errors, unreadable_pages, write_durably};
 
@@ -211,10 +211,7 @@ impl Found {
     /// Returns the frame at `position`, or else the next intact one.
     fn first_from(bytes: &[u8], generation: u64, position: u64) -> Option<Self> {
         Self::at(bytes, generation, position).or_else(|| {
-            let tag = tag(generation).to_le_bytes();
-            let words = (position..).step_by(8).zip(bytes.get(usize::try_from(position).ok()?..)?.as_chunks::<8>().0);
-            let mut tagged = words.filter(|(_, word)| word.first_chunk() == Some(&tag));
-            let (next, _) = tagged.find(|(at, _)| Frame::decode(bytes, generation, *at).is_some())?;
+            let (next, _) = Frame::search(bytes, generation, position).next()?;
             Self::at(bytes, generation, next)
         })
     }

@@ -160,13 +160,8 @@ pub(crate) fn read_reused(file: &FileRef, mut each: impl FnMut(u64, &[u8], Sound
         BadHeader::Version(found) => JournalError::UnknownVersion { path, found, known: VERSION },
     })?;
     let (tag, mut end) = (tag(generation).to_le_bytes(), HEADER_LEN);
-    let next_after = |end: u64| {
-        let words = (end..).step_by(8).zip(bytes.get(end as usize..)?.as_chunks::<8>().0);
-        let mut tagged = words.filter(|(_, word)| word.first_chunk() == Some(&tag));
-        tagged.find_map(|(position, _)| Some((position, Frame::decode(&bytes, generation, position)?)))
-    };
     loop {
-        let next = next_after(end);
+        let next = Frame::search(&bytes, generation, end).next();
         while next.is_none_or(|(position, _)| position > end)
             && let Some(record) = corrected(&bytes, generation, end)
         {
