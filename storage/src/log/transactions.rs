@@ -25,7 +25,9 @@ impl Log {
     pub fn append_marker(&mut self, marker: Marker, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
         self.check_leads(epoch)?;
         let precedes_restore = |offset| {
-            let began = self.published.epochs.read().epoch_at(offset).unwrap_or(0);
+            // The epoch of a deleted record is forgotten, but it is not above the first one that is known.
+            let epochs = self.published.epochs.read();
+            let began = epochs.epoch_at(offset).or_else(|| Some(epochs.entries().first()?.0)).unwrap_or(epoch);
             i64::from(epoch) - i64::from(began) >= SKIPPED_EPOCHS
         };
         match self.producers.check_marker(marker, precedes_restore)? {
