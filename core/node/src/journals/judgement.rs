@@ -78,8 +78,8 @@ struct Left {
     image: Image,
     /// Whether `image` differs from the replay of the records before the first lost one.
     is_merged: bool,
-    /// A sentence for each topic whose retention or compaction the salvage turns off.
-    held: Vec<String>,
+    /// A sentence for each topic whose settings the salvage changes.
+    changed: Vec<String>,
     logs: BTreeSet<TopicPartition>,
     has_others: bool,
     /// The id with which the metadata have registered this directory.
@@ -108,7 +108,7 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     metadata.records.iter().try_for_each(|record| replay.feed(record))?;
     let (image, logs) = (replay.restore()?.chosen(), list_logs(&**dir.disk())?);
     let me = image.broker_on(dir.identity().directory_id).map(|own| own.id);
-    let mut left = Left { wal: salvaged, image, is_merged: false, held: Vec::new(), logs, has_others: false, me };
+    let mut left = Left { wal: salvaged, image, is_merged: false, changed: Vec::new(), logs, has_others: false, me };
     if (may_lag || !wal.is_noted)
         && let Some(why) = left.against_wal(dir, &wal)
     {
@@ -137,11 +137,17 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
     if !left.has_others {
         left.is_merged = apply_remains(&mut left.image, metadata.later.iter().map(|record| &**record)) > 0;
         if !metadata.is_whole {
-            left.held = hold_deletions(&mut left.image, |_| true)?;
+            left.changed = hold_deletions(&mut left.image, |_| true)?;
             skip_own_numbers(&mut left.image, noted_start_number(&**dir.disk()));
             for log in left.wal.partitions() {
                 let folder = left.wal.partition(log).map_or(0, |state| state.tier.known_folder());
-                recall_tiering(&mut left.image, log.topic, folder)?;
+                if recall_tiering(&mut left.image, log.topic, folder)?
+                    && let Some(topic) = left.image.topic_by_id(log.topic)
+                {
+                    let name = &topic.name;
+                    left.changed
+                        .push(format!("Tiering is turned on again for `{name}`, since the store has its records."));
+                }
             }
             left.is_merged |= left.image.epoch() > 0;
         }
@@ -312,7 +318,7 @@ impl Judgement {
                 left.image.topic_count(),
                 left.image.epoch()
             ));
-            losses.extend(left.held.iter().cloned());
+            losses.extend(left.changed.iter().cloned());
         }
         losses
     }
