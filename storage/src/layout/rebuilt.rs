@@ -16,7 +16,7 @@ use millrace_types::{
 use super::names::partition_dir;
 use crate::disk::{Disk, DiskError, FileRef, ReadAhead, read_around_errors};
 use crate::recovery::{RecoveryInput, salvage};
-use crate::segment::offset_notes::noted_start;
+use crate::segment::offset_notes::NotedStart;
 use crate::segment::{FileKind, FileWalk, Walk, file_name, index_file_head, parse_file_name};
 use crate::wal::{CompactionState, Configuration, HardState, Record, SalvagedWal, TierState, Voter, VoterRole};
 
@@ -89,7 +89,7 @@ impl Segments {
     }
 
     /// Reads the segments of a log, and flushes them. Returns `None` if it has none. An index file stands in for its
-    /// segment, unless the log `may_be_compacted`.
+    /// segment. If the log `may_be_compacted`, it supplies only the epochs.
     fn read(disk: &Arc<dyn Disk>, tp: TopicPartition, may_be_compacted: bool) -> Result<Option<Self>, DiskError> {
         let dir = partition_dir(tp);
         let logs = offsets_of(&**disk, &dir, FileKind::Log)?;
@@ -99,9 +99,10 @@ impl Segments {
         for (at, &base) in logs.iter().enumerate() {
             let file = open(&**disk, &dir, base)?;
             file.flush()?;
-            let summary = index_file_head(disk, &dir, base).map(|head| head.summary).filter(|_| !may_be_compacted);
-            if let Some(sealed) = summary.filter(|it| it.base == base && Some(&it.next) == logs.get(at + 1)) {
-                sealed.epochs.iter().for_each(|(epoch, start)| found.begin(*epoch, *start));
+            let summary = index_file_head(disk, &dir, base).map(|head| head.summary);
+            let sealed = summary.filter(|it| it.base == base && Some(&it.next) == logs.get(at + 1));
+            sealed.iter().flat_map(|sealed| &sealed.epochs).for_each(|(epoch, start)| found.begin(*epoch, *start));
+            if let Some(sealed) = sealed.filter(|_| !may_be_compacted) {
                 found.end = found.end.max(sealed.next);
                 continue;
             }
@@ -163,11 +164,12 @@ pub(super) fn rebuild(
         facts.is_some_and(|facts| facts.is_compacted) || known.compacted != CompactionState::default();
     let mut found = Segments::read(disk, tp, may_be_compacted)?;
     let (dir, is_alone) = (partition_dir(tp), facts.is_some_and(|facts| facts.is_alone));
-    let noted = noted_start(disk, &dir);
+    let noted = NotedStart::read(disk, &dir);
     // The producers are saved at a stop, and at the end of a segment before it is removed.
     let saved_end = offsets_of(&**disk, &dir, FileKind::Snapshot)?.pop().unwrap_or(0);
     if found.is_none() {
-        if let Some((end, epoch)) = noted.filter(|(end, epoch)| *epoch > 0 && *end >= start.max(saved_end)) {
+        let emptied = noted.filter(|noted| noted.epoch > 0 && noted.local_start >= start.max(saved_end));
+        if let Some(NotedStart { local_start: end, epoch, .. }) = emptied {
             found = Some(Segments { epochs: vec![(epoch, end)], ..Segments::empty_at(end) });
         } else if is_alone && (facts.is_some_and(|facts| facts.folder.is_none()) || known.epoch > 0) {
             // Otherwise other replicas tell where the log ends. So does the store, to a log without an epoch (B22).
@@ -193,7 +195,9 @@ pub(super) fn rebuild(
     if found.is_none() && known.witness_end.is_some() {
         return Ok(records);
     }
-    let found = found.unwrap_or_else(|| Segments::empty_at(start));
+    // The snapshot at the local start is gone after a later skip to the tail. The leader then sends its own (B8).
+    let start_of_empty = if is_alone || saved_end == start { start } else { known.log_start.unwrap_or(0) };
+    let found = found.unwrap_or_else(|| Segments::empty_at(start_of_empty));
     for (epoch, start) in found.epochs_after(exact) {
         records.push(Record::Epoch { tp, epoch, start });
         let nonce = exact.nonces.get(&epoch).filter(|_| exact.epochs.contains(&(epoch, start)));
@@ -201,8 +205,10 @@ pub(super) fn rebuild(
     }
     // A leader would follow a higher start (R21). Below the true one, a missing segment is corruption and gets repaired.
     // An only replica has nobody to ask, and after a power loss the note may lack a deletion.
-    let first = noted.filter(|_| !is_alone).map_or(found.first, |(noted, _)| found.first.min(noted.max(start)));
-    records.extend(starts(tp, known, first, facts));
+    let recorded = noted.map_or(0, |noted| noted.local_start).max(start);
+    let first = if facts.is_some_and(|facts| !facts.is_alone) { found.first.min(recorded) } else { found.first };
+    let deleted = noted.map(|noted| noted.log_start).filter(|start| *start <= found.end).max(known.log_start);
+    records.extend(starts(tp, known, deleted.unwrap_or(0), first, facts));
     records.extend(compaction(known, &found).filter(|_| may_be_compacted).map(|state| Record::Compacted { tp, state }));
     // The bad end of an only replica may have been acknowledged, so it must not pass for a torn tail.
     let upto = if is_alone { found.end.max(found.damaged_end).max(saved_end) } else { found.end };
@@ -223,10 +229,17 @@ fn configuration_for(epoch: LeaderEpoch, broker: BrokerId, directory: DirectoryI
     })
 }
 
-/// The records that begin the log at its `first` segment. A tiered log has its earlier records in the store.
-fn starts(tp: TopicPartition, known: &HardState, first: Offset, facts: Option<PartitionFacts>) -> Vec<Record> {
+/// The records that begin the log at its `first` segment, or after the `deleted` records. A tiered log has its earlier
+/// records in the store.
+fn starts(
+    tp: TopicPartition,
+    known: &HardState,
+    deleted: Offset,
+    first: Offset,
+    facts: Option<PartitionFacts>,
+) -> Vec<Record> {
     let folder = facts.map_or_else(|| Some(known.tier.tiered.folder).filter(|id| *id > 0), |facts| facts.folder);
-    let offset = known.log_start.unwrap_or(0).max(if folder.is_some() { 0 } else { first });
+    let offset = deleted.max(if folder.is_some() { 0 } else { first });
     let tiers = folder.filter(|_| first > offset).map(|folder| Record::Tiered {
         tp,
         state: TierState { tiered: Tiered { folder, offset: first }, local_start: first },

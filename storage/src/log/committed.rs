@@ -4,14 +4,14 @@
 //! most as old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
 
 use millrace_mutation::mutation;
-use millrace_types::{LeaderEpoch, Offset};
+use millrace_types::Offset;
 
 use super::Log;
 use crate::disk::{DiskError, FileRef};
-use crate::segment::offset_notes::{NOTE_LEN, decode, encode};
+use crate::segment::offset_notes::{NOTE_LEN, NotedStart, decode, encode};
 use crate::segment::{COMMITTED, read_whole};
 
-const LEN: u64 = 2 * NOTE_LEN as u64;
+const LEN: u64 = 3 * NOTE_LEN as u64;
 /// A disk is nearly full if less than one part in so many is free.
 const NEARLY_FULL: u64 = 10;
 
@@ -21,8 +21,9 @@ pub(super) struct Committed {
     pub(super) upto: Offset,
     /// The high watermark with which the log was opened, if it was taken from the file.
     restored: Offset,
-    /// The second note.
-    start: Option<(Offset, LeaderEpoch)>,
+    start: Option<NotedStart>,
+    /// Whether the file lacks `start`, because its write has failed.
+    lacks_start: bool,
     file: Option<FileRef>,
 }
 
@@ -57,27 +58,31 @@ impl Log {
         }
         self.committed.upto = upto;
         let epoch = self.published.epochs.read().epoch_at(upto - 1).unwrap_or(0);
-        self.write_note(0, upto, epoch);
+        if self.write_notes(0, &encode(upto, epoch)) && self.committed.lacks_start {
+            self.committed.start = None;
+        }
     }
 
-    /// Notes the local start if it has changed. Without the write-ahead log, only this tells a deleted segment from a
-    /// lost one.
+    /// Notes where the log begins, if that has changed. Without the write-ahead log, only this tells a deleted segment
+    /// from a lost one.
     pub fn note_start(&mut self) {
-        let start = self.local_start();
-        let epoch = if start == self.log_end() { self.latest_epoch } else { 0 };
-        let is_needed = start > 0 || self.committed.upto > 0 || self.committed.start.is_some();
-        if is_needed && self.committed.start != Some((start, epoch)) && self.is_readable() {
-            self.committed.start = Some((start, epoch));
-            self.write_note(NOTE_LEN as u64, start, epoch);
+        let local_start = self.local_start();
+        let epoch = if local_start == self.log_end() { self.latest_epoch } else { 0 };
+        let start = NotedStart { local_start, epoch, log_start: self.log_start() };
+        let is_needed = local_start > 0 || self.committed.start.is_some() || self.committed.lacks_start;
+        if is_needed && self.committed.start != Some(start) && self.is_readable() {
+            self.committed.start = Some(start);
+            self.committed.lacks_start = !self.write_notes(NOTE_LEN as u64, &start.encode());
         }
     }
 
-    fn write_note(&mut self, position: u64, offset: Offset, epoch: LeaderEpoch) {
+    /// Returns whether the write has succeeded.
+    fn write_notes(&mut self, position: u64, notes: &[u8]) -> bool {
         let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok);
-        let write = |file| self.committed.file.insert(file).write_at(position, &[&encode(offset, epoch)]);
-        if let Err(error) = file.and_then(write) {
-            tracing::debug!(partition = %self.partition, %error, "cannot note an offset");
-        }
+        let written = file.and_then(|file| self.committed.file.insert(file).write_at(position, &[notes]));
+        written
+            .inspect_err(|error| tracing::debug!(partition = %self.partition, %error, "cannot note an offset"))
+            .is_ok()
     }
 
     fn open_committed(&self) -> Result<FileRef, DiskError> {
@@ -99,7 +104,7 @@ impl Log {
     #[mutation(ForgetCommitted)]
     pub(super) fn restore_committed(&mut self) {
         let bytes = read_whole(&self.home.disk, &self.home.dir.join(COMMITTED)).unwrap_or_default();
-        self.committed.start = bytes.get(NOTE_LEN..).and_then(decode);
+        self.committed.start = NotedStart::of_file(&bytes);
         let Some((upto, epoch)) = decode(&bytes) else { return };
         let kept = upto.min(self.log_end());
         let Some(found) = self.published.epochs.read().epoch_at(kept.saturating_sub(1)) else { return };

@@ -1,7 +1,7 @@
-//! The two notes in the file `committed`. Each has an offset (8 bytes), an epoch (4), and their CRC-32C (4).
+//! The three notes in the file `committed`. Each has an offset (8 bytes), an epoch (4), and their CRC-32C (4).
 //!
 //! The first is the committed offset, with the epoch of the record before it. The second is the local start, with the
-//! latest epoch if the log has no local record, or else 0.
+//! latest epoch if the log has no local record, or else 0. The third is the log start offset, with epoch 0.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,9 +15,28 @@ use crate::disk::Disk;
 
 pub(crate) const NOTE_LEN: usize = 16;
 
-/// Returns the second note of the log in `dir`.
-pub(crate) fn noted_start(disk: &Arc<dyn Disk>, dir: &Path) -> Option<(Offset, LeaderEpoch)> {
-    decode(read_whole(disk, &dir.join(COMMITTED)).ok()?.get(NOTE_LEN..)?)
+/// The second and the third note.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NotedStart {
+    pub(crate) local_start: Offset,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) log_start: Offset,
+}
+
+impl NotedStart {
+    pub(crate) fn read(disk: &Arc<dyn Disk>, dir: &Path) -> Option<Self> {
+        Self::of_file(&read_whole(disk, &dir.join(COMMITTED)).ok()?)
+    }
+
+    pub(crate) fn of_file(bytes: &[u8]) -> Option<Self> {
+        let (local_start, epoch) = decode(bytes.get(NOTE_LEN..)?)?;
+        let log_start = bytes.get(2 * NOTE_LEN..).and_then(decode).map_or(0, |(offset, _)| offset);
+        Some(Self { local_start, epoch, log_start })
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [encode(self.local_start, self.epoch), encode(self.log_start, 0)].concat()
+    }
 }
 
 pub(crate) fn encode(offset: Offset, epoch: LeaderEpoch) -> [u8; NOTE_LEN] {

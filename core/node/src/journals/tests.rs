@@ -280,3 +280,22 @@ fn a_rebuilt_log_accepts_the_records_that_fill_its_lost_front() {
         Log::open(dir.disk(), &partition_dir(LOG), LOG, LogConfig::default(), &known, Now::default()).unwrap();
     assert_eq!((log.log_end(), recovery.corruption.is_none()), (2, true));
 }
+
+#[test]
+fn a_rebuilt_replica_deletes_what_it_has_noted_and_nothing_else() {
+    for (deleted, loses_front) in [(0, true), (1, false)] {
+        let disk = stopped(3);
+        let (dir, path) = (open(&disk), |base: i64| partition_dir(LOG).join(format!("{base:020}.log")));
+        let known = RecoveryInput { log_start: Some(deleted), ..RecoveryInput::default() };
+        let log = Log::open(dir.disk(), &partition_dir(LOG), LOG, LogConfig::default(), &known, Now::default());
+        log.unwrap().0.note_start();
+        if loses_front {
+            disk.remove_file(&path(0)).unwrap();
+            disk.create(&path(2), BLOCK, BLOCK).unwrap();
+        }
+        ["qstate", "metadata"].into_iter().for_each(|name| damage(&disk, name, Damage::LastBlock));
+        judged(&dir).salvage(&dir, &options(), 0).unwrap();
+        let state = dir.open_wal(options(), 2, 9).unwrap().partition(LOG).unwrap().clone();
+        assert_eq!((state.log_start.unwrap_or(0), state.tier.local_start, state.flushed), (deleted, 0, Some(2)));
+    }
+}
