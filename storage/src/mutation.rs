@@ -128,6 +128,8 @@ pub enum Mutation {
     FreeBeforeUse,
     /// The files of deleted segments are removed before their producers are saved (rule H6).
     RemoveBeforeSnapshot,
+    /// The producer snapshot at the local start has no copy (rule B6).
+    SingleStartSnapshot,
     /// A segment that has lost its deleted front lists no aborted transactions (rule H6).
     ShrinkForgetsAborted,
     /// A log is opened although the replay of its entries waits for space (rule H7).

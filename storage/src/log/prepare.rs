@@ -15,7 +15,7 @@ use super::allocation::{Allocation, GrowthRate, SOON, WRITE_BACK, give_space_bac
 use super::roll::{GROWTH_MAX, grown};
 use crate::disk::{DiskError, FileRef};
 use crate::flusher::StorageJob;
-use crate::producer_state::{ProducerState, encode_snapshot};
+use crate::producer_state::{ProducerState, copy_start_snapshot, encode_snapshot};
 use crate::segment::{FileKind, Segment, SegmentDirectory, file_name, write_whole};
 
 /// A sealed segment to finish: truncate its file to the used length, write its index file and the producer
@@ -76,6 +76,16 @@ impl SnapshotTurn {
     pub(super) fn write(&self, home: &SegmentDirectory, offset: Offset, bytes: &[u8]) -> Result<(), DiskError> {
         let generation = self.0.generation.lock();
         if *generation == self.1 { write_snapshot(home, offset, bytes) } else { Ok(()) }
+    }
+
+    /// Copies the snapshot at the next local start, under the same condition. Then syncs the directory.
+    pub(super) fn copy(&self, home: &SegmentDirectory, offset: Offset) -> Result<(), DiskError> {
+        let generation = self.0.generation.lock();
+        if *generation == self.1 {
+            copy_start_snapshot(home, offset);
+        }
+        drop(generation);
+        home.disk.sync_dir(&home.dir)
     }
 
     /// Finishes the segments that are sealed by now. Their producers are then saved, and their files may go (rule H6).

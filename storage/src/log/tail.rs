@@ -76,7 +76,7 @@ impl SnapshotJob {
             let mut bases = segments.iter().map(|segment| segment.base());
             offset = bases.rfind(|base| earlier.contains(base) && read_snapshot(home, *base).is_some()).ok_or(error)?;
         }
-        home.disk.sync_dir(&home.dir)?;
+        self.turn.copy(home, offset)?;
         Ok(offset)
     }
 
@@ -106,7 +106,8 @@ impl TailJob {
         decode_snapshot(self.offset, &self.snapshot).map_err(|error| LogError::Layout(error.to_string()))?;
         disk.create_dir(dir)?;
         dir.ancestors().skip(1).try_for_each(|ancestor| disk.sync_dir(ancestor))?;
-        if let Err(error) = self.turn.write(&self.home, self.offset, &self.bytes()) {
+        let written = self.turn.write(&self.home, self.offset, &self.bytes());
+        if let Err(error) = written.and_then(|()| self.turn.copy(&self.home, self.offset)) {
             remove_snapshot(&self.home, self.offset)?;
             return Err(error.into());
         }

@@ -8,7 +8,7 @@ use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
-use crate::segment::{COMMITTED, FileKind, SPARE, SegmentDirectory, file_name, parse_file_name};
+use crate::segment::{COMMITTED, FileKind, SPARE, START_SNAPSHOT, SegmentDirectory, file_name, parse_file_name};
 use crate::swap::is_staged;
 
 /// The offsets parsed from the directory's file names, by kind of file. Files with other names are left alone.
@@ -39,7 +39,7 @@ impl Files {
                 Some((offset, FileKind::Index)) => drop(files.indexes.insert(offset)),
                 Some((offset, FileKind::Snapshot)) => drop(files.snapshots.insert(offset)),
                 None if is_temporary(&entry.name) => home.disk.remove_if_there(&home.dir.join(&entry.name))?,
-                None if entry.name == COMMITTED => {}
+                None if [COMMITTED, START_SNAPSHOT].contains(&&*entry.name) => {}
                 None => {
                     tracing::warn!(dir = %home.dir.display(), name = entry.name, "unknown file in a partition's directory");
                 }
@@ -60,7 +60,8 @@ impl Files {
 }
 
 fn is_temporary(name: &str) -> bool {
-    name == SPARE || is_staged(name) || name.strip_suffix(".tmp").is_some_and(|name| parse_file_name(name).is_some())
+    let is_known = |name| name == START_SNAPSHOT || parse_file_name(name).is_some();
+    name == SPARE || is_staged(name) || name.strip_suffix(".tmp").is_some_and(is_known)
 }
 
 /// Removes the file of a segment and its index file.

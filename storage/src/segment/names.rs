@@ -29,6 +29,9 @@ pub(crate) const SPARE: &str = "next.tmp";
 /// The file that notes how far the log is committed.
 pub(crate) const COMMITTED: &str = "committed";
 
+/// The second copy of the producer snapshot at the local start of a tiered log.
+pub(crate) const START_SNAPSHOT: &str = "start-snapshot";
+
 /// Builds a file name: `offset` padded to twenty digits, so that names sort by offset, plus the extension for `kind`.
 pub(crate) fn file_name(offset: Offset, kind: FileKind) -> String {
     format!("{offset:020}.{}", kind.extension())

@@ -36,7 +36,7 @@ const fn active(name: &'static str, topic: &'static str, state: State) -> Kind {
 
 const OTHER_ID: &str = r#""format_version": 1, "directory_id": "00000000-0000-0000-0000-000000000007""#;
 
-pub(super) const KINDS: [Kind; 27] = [
+pub(super) const KINDS: [Kind; 28] = [
     kind("metadata journal", "metadata/metadata-#.journal", State::Stopped),
     kind("write-ahead log", "qstate/qstate-#.journal", State::Stopped),
     kind("shared journal", "journal/#.journal", State::Killed),
@@ -47,6 +47,7 @@ pub(super) const KINDS: [Kind; 27] = [
     active("keys", "store", State::Stopped),
     kind("index file", "topics/#/#.index", State::Stopped),
     kind("producer snapshot", "topics/#/#.snapshot", State::Stopped),
+    kind("start snapshot", "topics/#/start-snapshot", State::Planted(copy_snapshot)),
     kind("high watermark", "topics/#/committed", State::Stopped),
     kind("swap note", "topics/#/exchange", State::Planted(begin_swap)),
     kind(
@@ -106,6 +107,11 @@ fn begin_swap(files: &mut Files, log: &Path) {
     }
     let note = [&b"MRX1"[..], &[1, 0, end, 0].map(i64::to_be_bytes).concat()].concat();
     files.add(log.join("exchange"), &[&note[..], &crc32c(&note).to_be_bytes()].concat());
+}
+
+fn copy_snapshot(files: &mut Files, log: &Path) {
+    let bytes = files.0[&log.join(format!("{:020}.snapshot", first_segment(files, log).1))].bytes();
+    files.add(log.join("start-snapshot"), &bytes);
 }
 
 fn set_aside(files: &mut Files, log: &Path) {

@@ -1,6 +1,7 @@
 //! The deletion of old records, by retention and by `DeleteRecords`.
 
 use super::*;
+use crate::mutation::{Mutation, assert_noticed};
 
 #[test]
 fn retention_by_size_and_time_deletes_whole_segments_below_the_high_watermark() {
@@ -91,4 +92,42 @@ fn on_a_full_disk_uploaded_segments_can_go_up_to_an_earlier_snapshot() {
     assert_eq!(secure(3, None), Some(3));
     assert_eq!(secure(9, Some(0)), Some(3));
     assert_eq!(secure(9, None), Some(9));
+}
+
+#[test]
+fn a_tiered_log_keeps_its_producers_if_either_snapshot_at_its_local_start_is_damaged() {
+    let damages: [fn(&SimDisk, &Path) -> Result<(), crate::DiskError>; 4] = [
+        |disk, path| disk.flip_bit(path, 30, 1),
+        |disk, path| disk.open(path, 0)?.zero(0..40),
+        |disk, path| disk.open(path, 0)?.truncate(40),
+        |disk, path| disk.remove_file(path),
+    ];
+    let (leader, follower) = (sim(), sim());
+    let mut log = open_log(&leader, config());
+    let batch = BatchBuilder::new(WALL, Codec::None).producer(7, 0, 0).push(None, Some(b"v")).build().expect("builds");
+    log.append(ValidBatches::check(batch, &BatchLimits::default(), WALL).expect("valid"), 1, now(0)).expect("appends");
+    log.seal(now(0));
+    log.append(valid(10, WALL), 1, now(0)).expect("appends");
+    log.snapshot_at(1).secure().expect("is durable");
+    let snapshot = log.snapshot_at(1).read().expect("is intact");
+    open_log(&follower, config()).store_tail(1, snapshot).run().expect("is durable");
+    let tier = crate::wal::TierState { local_start: 1, ..Default::default() };
+    let known = RecoveryInput { tier, clean: true, ..RecoveryInput::default() };
+    for (disk, damage) in [&leader, &follower].into_iter().flat_map(|disk| damages.map(|damage| (disk, damage))) {
+        for name in ["00000000000000000001.snapshot", "start-snapshot"] {
+            damage(disk, &Path::new(DIR).join(name)).expect("exists");
+            assert_eq!(open_known(disk, config(), &known).0.producers().count(), 1, "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_missing_copy_of_the_snapshot_is_noticed() {
+    assert_noticed(
+        "a_missing_copy_of_the_snapshot_is_noticed",
+        &[(
+            Mutation::SingleStartSnapshot,
+            a_tiered_log_keeps_its_producers_if_either_snapshot_at_its_local_start_is_damaged,
+        )],
+    );
 }

@@ -10,6 +10,10 @@ const REPAIR: Catcher = Test("storage/src/repair/tests.rs: broken_rules_of_a_rep
 pub(super) const STORAGE: &[(Storage, Catcher)] = &[
     (Storage::IgnoreJournalEnd, Simulator),
     (Storage::TrustStaleEpochs, Simulator),
+    (
+        Storage::SingleStartSnapshot,
+        Test("storage/src/log/tests/deletion.rs: a_missing_copy_of_the_snapshot_is_noticed"),
+    ),
     (Storage::RepairWithoutOriginals, REPAIR),
     (Storage::RepairWithoutMarkers, REPAIR),
 ];

@@ -11,7 +11,6 @@ use millrace_storage::{Disk, DiskError, JOURNAL_ENDS, METADATA_DIR, SimDisk, WAL
 
 use super::replace::Replacement;
 use super::{Phase, World};
-use crate::options::Replaced;
 
 const BLOCK: u64 = 4_096;
 
@@ -47,7 +46,7 @@ impl World {
     /// Sometimes damages a file of machine `at`, whose process has just ended.
     pub(super) fn maybe_damage_journals(&mut self, at: usize) {
         use Damage::{Bit, FirstBlock, LastBlock, LostFolder, MiddleBlock, Removal, Truncation};
-        if self.options.cluster.replaced != Some(Replaced::Journals) || self.phase != Phase::Safety {
+        if !self.options.rebuilds_states() || self.phase != Phase::Safety {
             return;
         }
         let is_victim = matches!(self.replacement, Replacement::Damaged(victim) if victim == at);
