@@ -329,7 +329,8 @@ impl Observer for SimHost<'_, '_> {
                 self.port.note(format_args!("{partition} opened {}..{} {recovery:?}", log.log_start(), log.log_end()));
                 let damaged = recovery.corruption.is_some() || !recovery.corrupt_segments.is_empty();
                 let (end, suffix_lost) = (log.log_end(), recovery.suffix_lost);
-                self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged });
+                let lacks_front = recovery.corruption.is_some() && end == log.local_start();
+                self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged, lacks_front });
             }
             Err(failure) => {
                 self.port.note(format_args!("{partition}: {failure}"));
@@ -343,7 +344,8 @@ impl Observer for SimHost<'_, '_> {
         let Some(PartitionView { partition, log, .. }) = view else { return };
         let (partition, end) = (*partition, log.log_end());
         self.port.note(format_args!("{partition} opened again, end {end}, suffix_lost={suffix_lost}"));
-        self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged: log.is_corrupt() });
+        let damaged = log.is_corrupt();
+        self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged, lacks_front: false });
     }
 
     fn log_left_unflushed(&mut self) {
