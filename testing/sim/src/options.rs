@@ -282,6 +282,9 @@ impl Options {
             let rng = &mut SeededRng::new(!seed);
             self.draw_tiered(rng, kinds);
             self.damage_journals(rng);
+            // These runs are longer. A manifest without pages would outgrow the smallest cache, which no broker accepts.
+            let unpaged = self.tiered.iter_mut().filter(|own| own.sizes.page > 100);
+            unpaged.for_each(|own| own.cache_bytes = own.cache_bytes.max(64 << 10));
         }
     }
 
