@@ -329,8 +329,7 @@ impl Observer for SimHost<'_, '_> {
                 self.port.note(format_args!("{partition} opened {}..{} {recovery:?}", log.log_start(), log.log_end()));
                 let damaged = recovery.corruption.is_some() || !recovery.corrupt_segments.is_empty();
                 let (end, suffix_lost) = (log.log_end(), recovery.suffix_lost);
-                let lacks_front = recovery.corruption.is_some() && end == log.local_start();
-                self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged, lacks_front });
+                self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged });
             }
             Err(failure) => {
                 self.port.note(format_args!("{partition}: {failure}"));
@@ -344,8 +343,7 @@ impl Observer for SimHost<'_, '_> {
         let Some(PartitionView { partition, log, .. }) = view else { return };
         let (partition, end) = (*partition, log.log_end());
         self.port.note(format_args!("{partition} opened again, end {end}, suffix_lost={suffix_lost}"));
-        let damaged = log.is_corrupt();
-        self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged, lacks_front: false });
+        self.port.notices.push(Notice::Opened { partition, end, suffix_lost, damaged: log.is_corrupt() });
     }
 
     fn log_left_unflushed(&mut self) {

@@ -58,8 +58,6 @@ pub enum Notice {
         suffix_lost: bool,
         /// Whether recovery has found corruption.
         damaged: bool,
-        /// Whether the log is empty up to that corruption.
-        lacks_front: bool,
     },
     /// A log could not be opened.
     Offline {

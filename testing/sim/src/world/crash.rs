@@ -185,13 +185,8 @@ impl World {
     /// Passes a notice from the process to the checkers.
     pub(super) fn notice(&mut self, at: usize, notice: &Notice) {
         match notice {
-            Notice::Opened { partition, end, suffix_lost, damaged: reported_corrupt, lacks_front } => {
+            Notice::Opened { partition, end, suffix_lost, damaged: reported_corrupt } => {
                 let machine = &mut self.brokers[at];
-                // A machine that has lost every record of a deletion must take the missing segment for corrupt (W10).
-                let is_victim = machine.key.is_some_and(|key| self.gone.contains(&key));
-                if *lacks_front && is_victim && self.options.rebuilds_states() {
-                    machine.corrupted.insert(*partition);
-                }
                 machine.watermarks.forget(*partition);
                 let boot = machine.boot;
                 let before = machine.opened_in.insert(*partition, boot);
