@@ -71,7 +71,10 @@ impl Site {
     }
 
     pub(super) fn command(&self, place: usize) -> Command {
-        self.places.command(place, &[], &[])
+        let mut command = self.places.command(place, &[], &[]);
+        // The walk starts hundreds of short processes, and the kernel would zero huge pages for each.
+        command.env("MIMALLOC_ALLOW_THP", "0");
+        command
     }
 
     /// The directory with the damage.
