@@ -176,6 +176,23 @@ fn a_log_that_came_from_the_store_gets_a_leader_after_a_repair() {
 }
 
 #[test]
+fn an_uploaded_log_without_a_segment_and_without_notes_is_not_corrupt() {
+    let root = stopped(&["orders"], |_| {});
+    let segment = only(&root.path().join("topics"), "log");
+    put_back(root.path(), &[], |_, shell| {
+        let tiering = "topic alter orders --config=remote.storage.enable=true --config=local.retention.bytes=0";
+        shell.run(&format!("{tiering} --config=remote.segment.ms=1000 --config=file.delete.delay.ms=0"), 0);
+        until("the segment is removed", || (!segment.exists()).then_some(()));
+    });
+    fs::remove_dir_all(root.path().join("qstate")).expect("removed");
+    fs::remove_file(segment.with_file_name("committed")).expect("removed");
+    repair(root.path());
+    let broker = Broker::start(root.path(), &[]);
+    let read = Shell(broker.address.to_string()).run("consume orders --from-beginning --exit-at-end", 0);
+    assert_eq!(read.lines().collect::<Vec<_>>(), [0, 1, 2].map(value));
+}
+
+#[test]
 fn the_id_of_a_lost_schema_is_not_given_again() {
     let (root, settings) = (tempdir().expect("a directory"), ["schema.registry.enable=true"]);
     let register = |broker: &Broker, name: &str| {

@@ -9,8 +9,8 @@ use millrace_types::Offset;
 use super::segment::{SegmentScan, scan_segment};
 use super::{Finding, LogCheck, Severity};
 use crate::disk::{Disk, DiskError};
-use crate::producer_state::decode_snapshot;
-use crate::segment::{FileKind, file_name, parse_file_name, read_whole};
+use crate::producer_state::{decode_snapshot, is_snapshot, read_start_snapshot};
+use crate::segment::{FileKind, START_SNAPSHOT, file_name, parse_file_name, read_whole};
 
 /// The files of a partition directory, grouped by the kind that their names indicate.
 #[derive(Debug, Default)]
@@ -64,6 +64,7 @@ impl Files {
             what,
             next_start: next_start.to_owned(),
         };
+        let (mut has_corrupt, mut has_intact) = (false, false);
         for snapshot in self.snapshots.range(..=check.end) {
             let name = file_name(*snapshot, FileKind::Snapshot);
             // A listed snapshot may be gone by now. The check has run recovery, which removes the snapshots of records
@@ -75,12 +76,39 @@ impl Files {
             if let Err(error) = decode_snapshot(*snapshot, &bytes) {
                 let next_start = "takes the producers from an older snapshot or from the records";
                 check.findings.push(recovery(&name, error.to_string(), next_start));
+                has_corrupt = true;
+            } else {
+                has_intact = true;
             }
         }
+        check.forgets_producers = has_corrupt && !has_intact && !self.logs.contains(&0);
         for (name, len) in &self.unfinished {
             let what = format!("a file of {len} bytes that was not written to its end");
             check.findings.push(recovery(name, what, "removes it"));
         }
         Ok(())
     }
+}
+
+/// Reports damage of one of the two snapshots at the local `start`. It must run before the log opens, which repairs that.
+pub(super) fn judge_start_snapshot(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    start: Offset,
+) -> Result<Option<Finding>, DiskError> {
+    let (original, copy) = (dir.join(file_name(start, FileKind::Snapshot)), dir.join(START_SNAPSHOT));
+    let is_intact = read_whole(disk, &original).is_ok_and(|bytes| is_snapshot(start, &bytes));
+    let damaged = match read_start_snapshot(disk, dir)? {
+        Some((offset, _)) => (offset == start && !is_intact).then_some(original),
+        // Releases up to 0.1.3 write no copy.
+        None => (is_intact && disk.open(&copy, 0).is_ok()).then_some(copy),
+    };
+    Ok(damaged.map(|file| Finding {
+        severity: Severity::Recovery,
+        file,
+        position: None,
+        offset: None,
+        what: "one of the two copies of a producer snapshot is corrupt or missing".to_owned(),
+        next_start: "writes it again from the other".to_owned(),
+    }))
 }

@@ -15,8 +15,8 @@ use crate::disk::Disk;
 use crate::error::LogError;
 use crate::log::Log;
 use crate::recovery::RecoveryInput;
-use crate::swap::{NOTE, finish_interrupted};
-use files::Files;
+use crate::swap::{NOTE, finish_interrupted, finish_without_note};
+use files::{Files, judge_start_snapshot};
 
 /// How bad a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,6 +57,8 @@ pub struct LogCheck {
     pub bytes: u64,
     /// The findings, grouped by kind of file and sorted by file name.
     pub findings: Vec<Finding>,
+    /// Whether a corrupt snapshot was the only trace of the producers below the first segment.
+    pub forgets_producers: bool,
 }
 
 /// Reads every file of the log in `dir`, runs recovery, and returns the findings.
@@ -76,16 +78,18 @@ pub fn check_log(
     now: Now,
 ) -> Result<LogCheck, LogError> {
     let home = config.home(disk, dir, tp);
-    let was_interrupted = finish_interrupted(&home)?;
+    let was_interrupted = finish_interrupted(&home)? || finish_without_note(&home, known)?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.local_start())?;
+    let start_snapshot = judge_start_snapshot(disk, dir, known.local_start())?.filter(|_| known.tier.local_start > 0);
     let (log, recovery) = Log::open(disk, dir, tp, config.clone(), known, now)?;
     let mut check = LogCheck {
         start: log.log_start(),
         end: log.log_end(),
         segments: segments.len(),
         bytes: segments.iter().map(|segment| segment.position).sum(),
-        findings: Vec::new(),
+        findings: Vec::from_iter(start_snapshot),
+        forgets_producers: false,
     };
     check.findings.extend(was_interrupted.then(|| Finding {
         severity: Severity::Recovery,

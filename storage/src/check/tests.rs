@@ -191,3 +191,18 @@ fn corrupt_snapshots_and_unfinished_files_cost_nothing() {
     let found: Vec<_> = check.findings.iter().map(|finding| (finding.severity, finding.file.clone())).collect();
     assert_eq!(found, [(Severity::Recovery, snapshot), (Severity::Recovery, file(99, "index.tmp"))]);
 }
+
+#[test]
+fn each_snapshot_at_the_local_start_is_checked_and_the_loss_of_both_is_named() {
+    let (disk, mut known) = written();
+    known.tier.local_start = 9;
+    assert_eq!(check(&disk, &known).findings, []);
+    let both = [file(9, "snapshot"), Path::new(DIR).join("start-snapshot")];
+    for path in &both {
+        disk.flip_bit(path, 30, 0).unwrap();
+        let found = check(&disk, &known);
+        assert_eq!((found.forgets_producers, &only(found).file), (false, path));
+    }
+    both.iter().for_each(|path| disk.flip_bit(path, 30, 0).unwrap());
+    assert!(check(&disk, &known).forgets_producers);
+}

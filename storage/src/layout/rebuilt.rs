@@ -15,6 +15,7 @@ use millrace_types::{
 
 use super::names::partition_dir;
 use crate::disk::{Disk, DiskError, FileRef, ReadAhead, read_around_errors};
+use crate::producer_state::read_start_snapshot;
 use crate::recovery::{RecoveryInput, salvage};
 use crate::segment::offset_notes::NotedStart;
 use crate::segment::{FileKind, FileWalk, Walk, file_name, index_file_head, parse_file_name};
@@ -195,6 +196,8 @@ pub(super) fn rebuild(
     if found.is_none() && known.witness_end.is_some() {
         return Ok(records);
     }
+    // The bad end of an only replica may have been acknowledged, so it must not pass for a torn tail.
+    let lost_end = found.as_ref().filter(|_| is_alone).map_or(0, |found| found.damaged_end.max(saved_end));
     // The snapshot at the local start is gone after a later skip to the tail. The leader then sends its own (B8).
     let start_of_empty = if is_alone || saved_end == start { start } else { known.log_start.unwrap_or(0) };
     let found = found.unwrap_or_else(|| Segments::empty_at(start_of_empty));
@@ -205,13 +208,15 @@ pub(super) fn rebuild(
     }
     // A leader would follow a higher start (R21). Below the true one, a missing segment is corruption and gets repaired.
     // An only replica has nobody to ask, and after a power loss the note may lack a deletion.
-    let recorded = noted.map_or(0, |noted| noted.local_start).max(start);
+    // The copy of a snapshot is durable before the uploaded segments below it go.
+    let is_tiered = facts.is_some_and(|facts| facts.folder.is_some());
+    let uploaded = read_start_snapshot(disk, &dir)?.filter(|_| is_tiered).map_or(0, |(offset, _)| offset);
+    let recorded = noted.map_or(0, |noted| noted.local_start).max(start).max(uploaded);
     let first = if facts.is_some_and(|facts| !facts.is_alone) { found.first.min(recorded) } else { found.first };
     let deleted = noted.map(|noted| noted.log_start).filter(|start| *start <= found.end).max(known.log_start);
     records.extend(starts(tp, known, deleted.unwrap_or(0), first, facts));
     records.extend(compaction(known, &found).filter(|_| may_be_compacted).map(|state| Record::Compacted { tp, state }));
-    // The bad end of an only replica may have been acknowledged, so it must not pass for a torn tail.
-    let upto = if is_alone { found.end.max(found.damaged_end).max(saved_end) } else { found.end };
+    let upto = found.end.max(lost_end);
     records.extend((upto > 0).then_some(Record::Flushed { tp, upto }));
     Ok(records)
 }

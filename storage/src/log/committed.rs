@@ -23,7 +23,7 @@ pub(super) struct Committed {
     restored: Offset,
     start: Option<NotedStart>,
     /// Whether the file lacks `start`, because its write has failed.
-    lacks_start: bool,
+    pub(super) lacks_start: bool,
     file: Option<FileRef>,
 }
 
@@ -58,9 +58,7 @@ impl Log {
         }
         self.committed.upto = upto;
         let epoch = self.published.epochs.read().epoch_at(upto - 1).unwrap_or(0);
-        if self.write_notes(0, &encode(upto, epoch)) && self.committed.lacks_start {
-            self.committed.start = None;
-        }
+        self.write_notes(0, &encode(upto, epoch));
     }
 
     /// Notes where the log begins, if that has changed. Without the write-ahead log, only this tells a deleted segment
@@ -69,9 +67,16 @@ impl Log {
         let local_start = self.local_start();
         let epoch = if local_start == self.log_end() { self.latest_epoch } else { 0 };
         let start = NotedStart { local_start, epoch, log_start: self.log_start() };
-        let is_needed = local_start > 0 || self.committed.start.is_some() || self.committed.lacks_start;
+        let is_needed = local_start > 0 || self.committed.start.is_some();
         if is_needed && self.committed.start != Some(start) && self.is_readable() {
             self.committed.start = Some(start);
+            self.committed.lacks_start = !self.write_notes(NOTE_LEN as u64, &start.encode());
+        }
+    }
+
+    /// Repeats a failed write of [`Log::note_start`].
+    pub(super) fn note_start_again(&mut self) {
+        if let Some(start) = self.committed.start.filter(|_| self.committed.lacks_start) {
             self.committed.lacks_start = !self.write_notes(NOTE_LEN as u64, &start.encode());
         }
     }

@@ -21,7 +21,7 @@ use crate::flush_work::FlushWork;
 use crate::recovery::{Checksums, Opened, Recovery, RecoveryInput, open};
 use crate::segment::SegmentDirectory;
 use crate::segment_lock::SegmentLock;
-use crate::swap::finish_interrupted;
+use crate::swap::{finish_interrupted, finish_without_note};
 use crate::view::PublishedLog;
 
 impl Log {
@@ -44,8 +44,13 @@ impl Log {
         let home = config.home(disk, dir, partition);
         release_earlier(&home)?;
         finish_interrupted(&home)?;
+        finish_without_note(&home, known)?;
         let opened = open(&home, partition, &config, known, Checksums::Doubtful, now)?;
-        Self::of(home, config, PublishedLog::empty(), opened, known, now)
+        let (log, recovery) = Self::of(home, config, PublishedLog::empty(), opened, known, now)?;
+        if known.tier.local_start > 0 {
+            log.ahead.snapshot_turn().copy(&log.home, Some(known.local_start()));
+        }
+        Ok((log, recovery))
     }
 
     /// Continues with the result of another recovery. The views of the log show that from now on.

@@ -15,7 +15,7 @@ use super::allocation::{Allocation, GrowthRate, SOON, WRITE_BACK, give_space_bac
 use super::roll::{GROWTH_MAX, grown};
 use crate::disk::{DiskError, FileRef};
 use crate::flusher::StorageJob;
-use crate::producer_state::{ProducerState, copy_start_snapshot, encode_snapshot};
+use crate::producer_state::{ProducerState, encode_snapshot, keep_start_snapshot};
 use crate::segment::{FileKind, Segment, SegmentDirectory, file_name, write_whole};
 
 /// A sealed segment to finish: truncate its file to the used length, write its index file and the producer
@@ -33,6 +33,8 @@ struct Backlog {
     seals: Mutex<Vec<Seal>>,
     /// The newest producer snapshot for which the disk had no space, with its generation and offset.
     postponed: Mutex<Option<(u64, Offset, Vec<u8>)>>,
+    /// The local start whose producer snapshot could not be kept twice.
+    uncopied: Mutex<Option<Offset>>,
     /// Counts truncations. A job holds this lock while it writes files, and skips work that was queued under an older
     /// count. It therefore writes no index file or producer snapshot for truncated records.
     generation: Mutex<u64>,
@@ -78,14 +80,17 @@ impl SnapshotTurn {
         if *generation == self.1 { write_snapshot(home, offset, bytes) } else { Ok(()) }
     }
 
-    /// Copies the snapshot at the next local start, under the same condition. Then syncs the directory.
-    pub(super) fn copy(&self, home: &SegmentDirectory, offset: Offset) -> Result<(), DiskError> {
+    /// Keeps the snapshot at a local start twice, under the same condition. `None` repeats a failed attempt. A failure
+    /// is no error, because a full disk must still drop its uploaded segments.
+    pub(super) fn copy(&self, home: &SegmentDirectory, offset: Option<Offset>) {
         let generation = self.0.generation.lock();
-        if *generation == self.1 {
-            copy_start_snapshot(home, offset);
+        let failed = *self.0.uncopied.lock();
+        let Some(offset) = offset.or(failed).filter(|_| *generation == self.1) else { return };
+        let kept = unless_deleted(home, keep_start_snapshot(home, offset));
+        if let (Err(error), None) = (&kept, failed) {
+            tracing::warn!(%error, "cannot copy the producer snapshot at the local start; will retry");
         }
-        drop(generation);
-        home.disk.sync_dir(&home.dir)
+        *self.0.uncopied.lock() = kept.is_err().then_some(offset);
     }
 
     /// Finishes the segments that are sealed by now. Their producers are then saved, and their files may go (rule H6).
@@ -98,6 +103,11 @@ impl SnapshotTurn {
 impl BackgroundWork {
     pub(super) fn snapshot_turn(&self) -> SnapshotTurn {
         SnapshotTurn(self.backlog.clone(), self.generation)
+    }
+
+    /// Whether [`SnapshotTurn::copy`] has failed.
+    pub(super) fn lacks_copy(&self) -> bool {
+        self.backlog.uncopied.lock().is_some()
     }
 
     /// Creates the state and queues `unfinished`, the sealed segments that recovery found without a usable index file.

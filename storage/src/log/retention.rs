@@ -16,6 +16,8 @@ use crate::wal;
 const CHECK_MAX: Duration = Duration::from_secs(300);
 /// Minimum interval between two checks for expired producers.
 const CHECK_MIN: Duration = Duration::from_secs(1);
+/// The pause after a failed write of a file that only guards against damage.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// The result of a log's periodic maintenance: the work that the caller still has to do.
 #[derive(Debug, Default)]
@@ -37,6 +39,8 @@ impl Log {
         let mut maintenance = Maintenance { jobs: self.due_removals(now.instant), ..Maintenance::default() };
         if self.is_readable() {
             self.producers.expire(now.wall, self.config.producer_expiration_ms);
+            maintenance.jobs.extend(self.copy_again());
+            self.note_start_again();
             maintenance.next = self.next_check(now);
         }
         maintenance
@@ -134,14 +138,15 @@ impl Log {
         self.config.retention_ms >= 0 && (is_hollow || now.saturating_sub(newest(segment)) > self.config.retention_ms)
     }
 
-    /// When the next files can be removed, or the next producer expires.
+    /// When the next files can be removed, the next producer expires, or a failed write is repeated.
     fn next_check(&self, now: Now) -> Option<Instant> {
         let removal = self.removal.next_due();
         let expiry = self.producers.next_expiry(self.config.producer_expiration_ms).map(|due| {
             let wait = Duration::from_millis(u64::try_from(due.saturating_sub(now.wall)).unwrap_or(0));
             now.instant.after(wait.clamp(CHECK_MIN, CHECK_MAX))
         });
-        removal.into_iter().chain(expiry).min()
+        let retry = (self.ahead.lacks_copy() || self.committed.lacks_start).then(|| now.instant.after(RETRY));
+        removal.into_iter().chain(expiry).chain(retry).min()
     }
 }
 

@@ -7,6 +7,7 @@ use millrace_types::Offset;
 use super::Log;
 use super::prepare::SnapshotTurn;
 use crate::error::LogError;
+use crate::flusher::StorageJob;
 use crate::producer_state::{decode_snapshot, encode_snapshot, list_snapshots, read_snapshot, rebuild, replay_start};
 use crate::recovery::remove_snapshot;
 use crate::segment::SegmentDirectory;
@@ -46,6 +47,14 @@ impl Log {
         }
     }
 
+    /// Returns the job that repeats a failed copy of the snapshot at the local start.
+    pub(super) fn copy_again(&self) -> Option<StorageJob> {
+        (self.ahead.lacks_copy() && !self.is_disk_full()).then(|| {
+            let (home, turn) = (self.home.clone(), self.ahead.snapshot_turn());
+            StorageJob::new("copy the producer snapshot", move || turn.copy(&home, None))
+        })
+    }
+
     /// Returns the job that stores the `snapshot` at `offset`, for [`Log::skip_to`].
     #[must_use]
     pub fn store_tail(&self, offset: Offset, snapshot: Bytes) -> TailJob {
@@ -76,7 +85,8 @@ impl SnapshotJob {
             let mut bases = segments.iter().map(|segment| segment.base());
             offset = bases.rfind(|base| earlier.contains(base) && read_snapshot(home, *base).is_some()).ok_or(error)?;
         }
-        self.turn.copy(home, offset)?;
+        home.disk.sync_dir(&home.dir)?;
+        self.turn.copy(home, Some(offset));
         Ok(offset)
     }
 
@@ -106,11 +116,11 @@ impl TailJob {
         decode_snapshot(self.offset, &self.snapshot).map_err(|error| LogError::Layout(error.to_string()))?;
         disk.create_dir(dir)?;
         dir.ancestors().skip(1).try_for_each(|ancestor| disk.sync_dir(ancestor))?;
-        let written = self.turn.write(&self.home, self.offset, &self.bytes());
-        if let Err(error) = written.and_then(|()| self.turn.copy(&self.home, self.offset)) {
+        if let Err(error) = self.turn.write(&self.home, self.offset, &self.bytes()) {
             remove_snapshot(&self.home, self.offset)?;
             return Err(error.into());
         }
+        self.turn.copy(&self.home, Some(self.offset));
         Ok(())
     }
 

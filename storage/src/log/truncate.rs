@@ -14,7 +14,7 @@ use crate::failure::Activity;
 use crate::producer_state::{ProducerState, list_snapshots, rebuild};
 use crate::recovery::{Producers, flush_truncated, sync_removed, zero_from};
 use crate::recovery::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
-use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
+use crate::segment::{Content, FileKind, START_SNAPSHOT, Segment, SegmentDirectory, file_name};
 use crate::segment_lock::SegmentLock;
 use crate::wal;
 
@@ -318,6 +318,9 @@ impl TruncationJob {
         self.release()?;
         // After a reset the earlier producer state is unknown, so all producer snapshots are removed.
         let snapshots_above = if matches!(self.truncation.kind, Kind::Reset(_)) { -1 } else { to };
+        if snapshots_above < 0 {
+            self.home.disk.remove_if_there(&self.home.dir.join(START_SNAPSHOT))?;
+        }
         if let Some(known) = &self.known {
             remove_snapshots_above(&self.home, snapshots_above)?;
             remove_segments_but(&self.home, known)?;

@@ -23,7 +23,7 @@ use entry::Entry;
 pub(crate) use rebuild::{find_aborted, list_snapshots, read_snapshot, rebuild, replay_start};
 pub use snapshot::is_snapshot;
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
-pub(crate) use start_snapshot::{copy_start_snapshot, restore_start_snapshot};
+pub(crate) use start_snapshot::{keep_start_snapshot, read_start_snapshot};
 pub use summary::ProducerSummary;
 pub use transaction::OpenTransaction;
 pub(crate) use transaction::{MarkerCheck, Transition};

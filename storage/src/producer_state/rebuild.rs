@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::Offset;
 
-use super::{ProducerState, Transition, decode_snapshot};
+use super::{ProducerState, Transition, decode_snapshot, read_start_snapshot};
 use crate::aborted::AbortedList;
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Segment, SegmentDirectory, file_name, parse_file_name, read_whole};
@@ -49,7 +49,20 @@ pub(crate) fn replay_start(
 ) -> Result<(ProducerState, Offset), DiskError> {
     let first = segments.first().map_or(0, |segment| segment.base());
     let snapshots = snapshots.iter().copied().rev().filter(|offset| (first..=upto).contains(offset));
-    newest_snapshot(home, snapshots, markers_from)
+    let (state, from) = newest_snapshot(home, snapshots, markers_from)?;
+    if from < first
+        && let Some((offset, copy)) = read_start_snapshot(&home.disk, &home.dir)?
+        && (first..=upto).contains(&offset)
+        && let Ok(state) = decode_snapshot(offset, &copy)
+        && !may_lack_marker(&state, offset, markers_from)
+    {
+        return Ok((state, offset));
+    }
+    Ok((state, from))
+}
+
+fn may_lack_marker(state: &ProducerState, offset: Offset, markers_from: Offset) -> bool {
+    offset < markers_from && state.open_transactions().next().is_some()
 }
 
 /// Finds the aborted transactions of the segments that recovery has scanned, by a replay from the producer state at the
@@ -107,10 +120,11 @@ fn replay(
     Ok(aborted)
 }
 
-/// The snapshot at `offset`, unless it is missing or corrupt.
+/// The snapshot at `offset` or its copy, unless both are missing or corrupt.
 pub(crate) fn read_snapshot(home: &SegmentDirectory, offset: Offset) -> Option<Bytes> {
     let path = home.dir.join(file_name(offset, FileKind::Snapshot));
-    read_whole(&home.disk, &path).ok().filter(|bytes| decode_snapshot(offset, bytes).is_ok())
+    let copy = || Some(read_start_snapshot(&home.disk, &home.dir).ok()?.filter(|copy| copy.0 == offset)?.1);
+    read_whole(&home.disk, &path).ok().filter(|bytes| decode_snapshot(offset, bytes).is_ok()).or_else(copy)
 }
 
 /// The offsets of all producer snapshots of a log, sorted.
@@ -132,7 +146,7 @@ fn newest_snapshot(
     for offset in newest_first {
         let path = home.dir.join(file_name(offset, FileKind::Snapshot));
         match read_whole(&home.disk, &path).map(|bytes| decode_snapshot(offset, &bytes)) {
-            Ok(Ok(state)) if offset < markers_from && state.open_transactions().next().is_some() => {}
+            Ok(Ok(state)) if may_lack_marker(&state, offset, markers_from) => {}
             Ok(Ok(state)) => return Ok((state, offset)),
             Ok(Err(error)) => tracing::warn!(path = %path.display(), %error, "skipping an invalid producer snapshot"),
             // The file is sound, and may be the only trace of a producer.

@@ -112,6 +112,11 @@ pub fn is_snapshot(offset: Offset, bytes: &[u8]) -> bool {
     decode_snapshot(offset, bytes).is_ok()
 }
 
+/// The offset of the snapshot in `bytes`, if that is intact.
+pub(super) fn offset_of(bytes: &[u8]) -> Option<Offset> {
+    Some(Offset::from_be_bytes(*bytes.get(8..)?.first_chunk()?)).filter(|offset| is_snapshot(*offset, bytes))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,41 +1,41 @@
 //! Keeps the producer snapshot at the local start twice. The records before it are only in the store, so no replay can
 //! replace it (rule B6).
 
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::Offset;
 
-use super::{is_snapshot, read_snapshot};
-use crate::disk::DiskError;
+use super::read_snapshot;
+use super::snapshot::offset_of;
+use crate::disk::{Disk, DiskError};
 use crate::segment::{FileKind, START_SNAPSHOT, SegmentDirectory, file_name, read_whole, write_whole};
 
-/// Copies the snapshot at `offset`, unless it has a copy. The caller syncs the directory.
+/// Returns the copy in `dir` with its offset, unless it is missing or corrupt.
 ///
-/// A failure is only logged, because a full disk must still be able to drop its uploaded segments.
-#[mutation(SingleStartSnapshot)]
-pub(crate) fn copy_start_snapshot(home: &SegmentDirectory, offset: Offset) {
-    let copy = read_whole(&home.disk, &home.dir.join(START_SNAPSHOT)).ok();
-    if let Some(snapshot) = read_snapshot(home, offset).filter(|snapshot| Some(snapshot) != copy.as_ref())
-        && let Err(error) = write_whole(&home.disk, &home.dir, START_SNAPSHOT, &snapshot)
-    {
-        tracing::warn!(%error, "cannot copy the producer snapshot at the local start");
+/// # Errors
+/// The process lacks descriptors or memory.
+pub(crate) fn read_start_snapshot(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Option<(Offset, Bytes)>, DiskError> {
+    match read_whole(disk, &dir.join(START_SNAPSHOT)) {
+        Err(error) if error.is_shortage() => Err(error),
+        read => Ok(read.ok().and_then(|bytes| Some((offset_of(&bytes)?, bytes)))),
     }
 }
 
-/// Restores the snapshot at the local start `offset` or its copy, if only the other one is intact.
+/// Durably writes the snapshot at `offset` or its copy, if only the other one is intact.
 ///
 /// # Errors
-/// The snapshot cannot be restored now.
-pub(crate) fn restore_start_snapshot(home: &SegmentDirectory, offset: Offset) -> Result<(), DiskError> {
-    let copy = read_whole(&home.disk, &home.dir.join(START_SNAPSHOT));
-    match (read_snapshot(home, offset), copy) {
-        (Some(snapshot), Ok(copy)) if snapshot == copy => return Ok(()),
-        (Some(_), _) => copy_start_snapshot(home, offset),
-        (None, Ok(copy)) if is_snapshot(offset, &copy) => {
-            tracing::warn!(dir = %home.dir.display(), offset, "a producer snapshot is restored from its copy");
-            write_whole(&home.disk, &home.dir, &file_name(offset, FileKind::Snapshot), &copy)?;
+/// The disk fails or is full.
+#[mutation(SingleStartSnapshot => Ok(()))]
+pub(crate) fn keep_start_snapshot(home: &SegmentDirectory, offset: Offset) -> Result<(), DiskError> {
+    let Some(snapshot) = read_snapshot(home, offset) else { return Ok(()) };
+    for name in [&file_name(offset, FileKind::Snapshot), START_SNAPSHOT] {
+        if !read_whole(&home.disk, &home.dir.join(name)).is_ok_and(|bytes| bytes == snapshot) {
+            write_whole(&home.disk, &home.dir, name, &snapshot)?;
+            home.disk.sync_dir(&home.dir)?;
         }
-        (None, Err(error)) if error.is_shortage() => return Err(error),
-        (None, _) => return Ok(()),
     }
-    home.disk.sync_dir(&home.dir)
+    Ok(())
 }

@@ -19,7 +19,7 @@ use crate::corruption::Corruption;
 use crate::disk::{DiskError, ReadAhead, read_around_errors};
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
-use crate::producer_state::{ProducerState, find_aborted, rebuild, restore_start_snapshot};
+use crate::producer_state::{ProducerState, find_aborted, rebuild};
 use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
 use crate::wal;
 
@@ -72,9 +72,6 @@ pub(crate) fn open(
     checksums: Checksums,
     now: Now,
 ) -> Result<Opened, LogError> {
-    if known.tier.local_start > known.log_start.unwrap_or(0) {
-        restore_start_snapshot(home, known.tier.local_start)?;
-    }
     let mut known = Cow::Borrowed(known);
     for _ in 0..MAX_SCANS {
         if let Some(opened) = try_open(home, partition, config, &known, checksums, now)? {

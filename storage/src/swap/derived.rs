@@ -1,22 +1,60 @@
-//! Derives a corrupt swap note from the files of its log.
+//! Derives a corrupt or lost swap note from the files of its log.
 //!
-//! The note exists, so the new files were complete. Each new segment ends where the next one begins, or where the
+//! The note has existed, so the new files were complete. Each new segment ends where the next one begins, or where the
 //! replaced offsets end. So the obsolete segments are exactly those that begin inside another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_types::Offset;
 
-use super::note::Note;
+use super::note::{Note, parse_staged};
 use crate::disk::{DiskError, read_around_errors};
-use crate::segment::{FileKind, SegmentDirectory, intact_prefix, parse_file_name};
+use crate::recovery::RecoveryInput;
+use crate::segment::{FileKind, SegmentDirectory, file_name, index_file_head, intact_prefix, parse_file_name};
+use crate::wal::CompactionState;
+
+/// Finishes a swap of a compacted log whose note was lost after its first rename. Returns whether there was one.
+///
+/// # Errors
+/// The disk fails.
+pub(crate) fn finish_without_note(home: &SegmentDirectory, known: &RecoveryInput) -> Result<bool, DiskError> {
+    if known.compacted == CompactionState::default() || !has_renamed(home, known.local_start())? {
+        return Ok(false);
+    }
+    derive(home)?.map_or(Ok(false), |note| note.carry_out(home).map(|()| true))
+}
+
+/// Whether an intact segment above `start` overlaps the next one, or fits only to a staged file.
+fn has_renamed(home: &SegmentDirectory, start: Offset) -> Result<bool, DiskError> {
+    let entries = match home.disk.list(&home.dir) {
+        Err(error) if error.is_not_found() => return Ok(false),
+        entries => entries?,
+    };
+    let staged: BTreeSet<_> = entries.iter().filter_map(|entry| Some(parse_staged(&entry.name)?.0)).collect();
+    let named = entries.iter().filter_map(|entry| Some((parse_file_name(&entry.name)?, entry.len)));
+    let segments: Vec<_> = named.filter(|((_, kind), _)| *kind == FileKind::Log).collect();
+    for &[((base, _), len), ((next, _), _)] in segments.array_windows() {
+        let indexed = index_file_head(&home.disk, &home.dir, base).map(|head| (head.summary.next, head.summary.used));
+        if next <= start || indexed == Some((next, len)) {
+            continue;
+        }
+        let file = home.disk.open(&home.dir.join(file_name(base, FileKind::Log)), 0)?;
+        let (intact, end) = intact_prefix(&read_around_errors(&file, 0..u64::MAX)?, base);
+        let has = |base, kind| staged.contains(&(base, kind));
+        let has_old_index = indexed.is_some() && end == next && has(base, FileKind::Index);
+        let fits_staged = !has(base, FileKind::Log) && (has_old_index || (end < next && has(end, FileKind::Log)));
+        if intact as u64 == len && (end > next || fits_staged) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
 
 /// Returns a note that has the effect of the corrupt one, or `None` if the files do not show it.
 pub(super) fn derive(home: &SegmentDirectory) -> Result<Option<Note>, DiskError> {
     let (mut segments, mut staged, mut ids) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
     for entry in home.disk.list(&home.dir)? {
-        let parts = entry.name.strip_suffix(".tmp").and_then(|name| name.rsplit_once('.'));
-        let of_swap = parts.and_then(|(name, id)| Some((parse_file_name(name)?, id.parse::<u64>().ok()?)));
+        let of_swap = parse_staged(&entry.name);
         ids.extend(of_swap.map(|(_, id)| id));
         match (of_swap, parse_file_name(&entry.name)) {
             (Some(((base, FileKind::Log), _)), _) => drop(staged.insert(base, entry.name)),

@@ -26,8 +26,13 @@ pub(super) fn staged_path(home: &SegmentDirectory, id: u64, base: Offset, kind: 
 
 /// Whether `name` is that of a temporary file of a swap.
 pub(crate) fn is_staged(name: &str) -> bool {
-    let parts = name.strip_suffix(".tmp").and_then(|name| name.rsplit_once('.'));
-    name == UNCOMMITTED || parts.is_some_and(|(name, id)| parse_file_name(name).is_some() && id.parse::<u64>().is_ok())
+    name == UNCOMMITTED || parse_staged(name).is_some()
+}
+
+/// Returns the base offset and the kind of a staged file, and the id of its swap.
+pub(super) fn parse_staged(name: &str) -> Option<((Offset, FileKind), u64)> {
+    let (name, id) = name.strip_suffix(".tmp")?.rsplit_once('.')?;
+    Some((parse_file_name(name)?, id.parse().ok()?))
 }
 
 /// Describes a swap completely enough to finish it after a crash.

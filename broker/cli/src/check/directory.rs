@@ -63,6 +63,8 @@ fn walk(
     logs::check_set_aside(&data_dir, &opened.image, report)?;
     if is_unclean && has_recovered_all {
         report.repair(Path::new("clean"), "flushes all logs, as a clean stop does");
+    } else if is_unclean {
+        report.left.push("the last process did not stop cleanly; the next start recovers its logs".to_owned());
     }
     if data_dir.was_clean() || has_recovered_all {
         data_dir.mark_clean()?;

@@ -98,7 +98,13 @@ impl<'a> Checked<'a> {
         let (dir, now, first) = (partition_dir(self.partition), Clock::start().now(), report.findings.len());
         let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk::new(Arc::clone(self.disk)));
         match check_log(&overlay, &dir, self.partition, &self.config, &self.known, now) {
-            Ok(found) => report.add_log(found),
+            Ok(found) => {
+                if found.forgets_producers {
+                    let what = "forgets the producers without a local record, and may accept their last batches again";
+                    report.lose(format!("The log {} {what}.", dir.display()));
+                }
+                report.add_log(found);
+            }
             Err(error) => report.add(Severity::Corruption, &dir, error.to_string(), "leaves the partition offline"),
         }
         let found = &report.findings[first..];
@@ -122,7 +128,9 @@ impl<'a> Checked<'a> {
             return Ok(false);
         }
         plan.iter().for_each(|plan| self.describe(plan, report));
-        derived.iter().for_each(|file| report.repair(file, "removes it, since the records give its contents"));
+        derived
+            .iter()
+            .for_each(|file| report.repair(file, "removes it, and derives its contents from the other files"));
         if self.is_sole && has_findings {
             report.repair(&dir, "recovers the log, as a start does");
         }

@@ -64,7 +64,8 @@ pub(crate) fn run(args: &RepairArgs) -> CliResult {
         CliError::new(format!("the repair has stopped: {}\n  {advice}", chain(&*error)))
     })?;
     let kept = done.originals.iter().map(|copy| format!("original: {}", root.join(copy).display()));
-    let summary = format!("{} is repaired; start its broker", root.display());
+    let extent = if done.left.is_empty() { "" } else { " as far as this command can" };
+    let summary = format!("{} is repaired{extent}; start its broker", root.display());
     Ok(print(args.json, &document(&done, true), || kept.chain([summary]).collect::<Vec<_>>())?)
 }
 

@@ -89,6 +89,23 @@ fn a_swap_is_finished_at_any_point_although_its_note_is_corrupt() {
 }
 
 #[test]
+fn a_swap_loses_nothing_at_any_point_although_its_note_is_lost() {
+    let (note, mut lost) = (std::path::Path::new(super::rig::DIR).join("exchange"), 0);
+    for changes in 0..80 {
+        let mut rig = prepared(changes);
+        let before = rig.shape();
+        rig.disk.set_power_off_after(Some(changes));
+        rig.pass();
+        rig.disk = rig.disk.crash(CrashKind::Process);
+        if rig.disk.remove_file(&note).is_ok() {
+            check_recovered(rig.crashed(CrashKind::Process), &before);
+            lost += 1;
+        }
+    }
+    assert!(lost > 3, "{lost}");
+}
+
+#[test]
 fn any_failed_disk_call_leaves_the_log_readable() {
     use Operation::{Create, Flush, List, Open, Read, Remove, Rename, SyncDir, Write};
     for operation in [Create, Open, List, Rename, Remove, SyncDir, Write, Read, Flush] {

@@ -110,12 +110,15 @@ fn a_tiered_log_keeps_its_producers_if_either_snapshot_at_its_local_start_is_dam
     log.append(valid(10, WALL), 1, now(0)).expect("appends");
     log.snapshot_at(1).secure().expect("is durable");
     let snapshot = log.snapshot_at(1).read().expect("is intact");
-    open_log(&follower, config()).store_tail(1, snapshot).run().expect("is durable");
+    open_log(&follower, config()).store_tail(1, snapshot.clone()).run().expect("is durable");
+    assert!([&leader, &follower].iter().all(|disk| names(disk).contains(&"start-snapshot".to_owned())));
     let tier = crate::wal::TierState { local_start: 1, ..Default::default() };
     let known = RecoveryInput { tier, clean: true, ..RecoveryInput::default() };
     for (disk, damage) in [&leader, &follower].into_iter().flat_map(|disk| damages.map(|damage| (disk, damage))) {
         for name in ["00000000000000000001.snapshot", "start-snapshot"] {
+            let running = open_known(disk, config(), &known).0;
             damage(disk, &Path::new(DIR).join(name)).expect("exists");
+            assert_eq!(running.snapshot_at(1).read().expect("is intact"), snapshot, "{name}");
             assert_eq!(open_known(disk, config(), &known).0.producers().count(), 1, "{name}");
         }
     }
@@ -130,4 +133,27 @@ fn a_missing_copy_of_the_snapshot_is_noticed() {
             a_tiered_log_keeps_its_producers_if_either_snapshot_at_its_local_start_is_damaged,
         )],
     );
+}
+
+#[test]
+fn the_copy_and_the_notes_of_the_start_are_written_once_the_disk_has_space() {
+    let disk = sim();
+    let mut log = open_log(&disk, config());
+    for _ in 0..4 {
+        log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+    }
+    log.prepare().into_iter().for_each(|job| log.prepared(job.run()));
+    disk.set_capacity(Some(0));
+    log.snapshot_at(3).secure().expect("exists");
+    log.raise_start(3, now(0).instant);
+    log.note_start();
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let written = || {
+        let copy = crate::producer_state::read_start_snapshot(&shared, Path::new(DIR)).expect("reads");
+        (copy.is_some(), crate::segment::offset_notes::NotedStart::read(&shared, Path::new(DIR)).is_some())
+    };
+    assert_eq!(written(), (false, false));
+    disk.set_capacity(None);
+    log.tidy(now(5)).jobs.into_iter().for_each(crate::StorageJob::run);
+    assert_eq!(written(), (true, true));
 }
