@@ -78,7 +78,8 @@ pub fn check_log(
     now: Now,
 ) -> Result<LogCheck, LogError> {
     let home = config.home(disk, dir, tp);
-    let was_interrupted = finish_interrupted(&home)? || finish_without_note(&home, known)?;
+    let was_interrupted =
+        finish_interrupted(&home)? || finish_without_note(&home, known.compacted, known.local_start())?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.local_start())?;
     let start_snapshot = judge_start_snapshot(disk, dir, known.local_start())?.filter(|_| known.tier.local_start > 0);

@@ -1,7 +1,7 @@
 //! Remembers across a restart how far the log was known to be committed (rule R23), and where it began (W10).
 //!
-//! `committed` is overwritten in the page cache and never flushed. So it is exact after a crash of the process, and at
-//! most as old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
+//! `committed` is overwritten in the page cache and hardly ever flushed. So it is exact after a crash of the process,
+//! and at most as old as the kernel's write-back after a power loss. No vote or acknowledgement relies on it.
 
 use millrace_mutation::mutation;
 use millrace_types::Offset;
@@ -24,6 +24,8 @@ pub(super) struct Committed {
     start: Option<NotedStart>,
     /// Whether the file lacks `start`, because its write has failed.
     pub(super) lacks_start: bool,
+    /// Whether the disk may have a deletion that a forced recovery has taken back. Only that is worth a flush.
+    is_too_high: bool,
     file: Option<FileRef>,
 }
 
@@ -69,15 +71,20 @@ impl Log {
         let start = NotedStart { local_start, epoch, log_start: self.log_start() };
         let is_needed = local_start > 0 || self.committed.start.is_some();
         if is_needed && self.committed.start != Some(start) && self.is_readable() {
-            self.committed.start = Some(start);
-            self.committed.lacks_start = !self.write_notes(NOTE_LEN as u64, &start.encode());
+            let before = self.committed.start.replace(start);
+            self.committed.is_too_high |= before.is_some_and(|before| before.log_start > start.log_start);
+            self.committed.lacks_start = true;
+            self.write_start();
         }
     }
 
-    /// Repeats a failed write of [`Log::note_start`].
-    pub(super) fn note_start_again(&mut self) {
+    /// Writes the notes of the start, unless the file has them.
+    pub(super) fn write_start(&mut self) {
         if let Some(start) = self.committed.start.filter(|_| self.committed.lacks_start) {
-            self.committed.lacks_start = !self.write_notes(NOTE_LEN as u64, &start.encode());
+            let is_written = self.write_notes(NOTE_LEN as u64, &start.encode());
+            let Committed { file, lacks_start, is_too_high, .. } = &mut self.committed;
+            *is_too_high = *is_too_high && !(is_written && file.as_ref().is_some_and(|file| file.flush().is_ok()));
+            *lacks_start = !is_written || *is_too_high;
         }
     }
 

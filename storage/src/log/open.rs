@@ -44,7 +44,7 @@ impl Log {
         let home = config.home(disk, dir, partition);
         release_earlier(&home)?;
         finish_interrupted(&home)?;
-        finish_without_note(&home, known)?;
+        finish_without_note(&home, known.compacted, known.local_start())?;
         let opened = open(&home, partition, &config, known, Checksums::Doubtful, now)?;
         let (log, recovery) = Self::of(home, config, PublishedLog::empty(), opened, known, now)?;
         if known.tier.local_start > 0 {

@@ -40,7 +40,7 @@ impl Log {
         if self.is_readable() {
             self.producers.expire(now.wall, self.config.producer_expiration_ms);
             maintenance.jobs.extend(self.copy_again());
-            self.note_start_again();
+            self.write_start();
             maintenance.next = self.next_check(now);
         }
         maintenance

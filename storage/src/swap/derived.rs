@@ -9,16 +9,20 @@ use millrace_types::Offset;
 
 use super::note::{Note, parse_staged};
 use crate::disk::{DiskError, read_around_errors};
-use crate::recovery::RecoveryInput;
 use crate::segment::{FileKind, SegmentDirectory, file_name, index_file_head, intact_prefix, parse_file_name};
 use crate::wal::CompactionState;
 
 /// Finishes a swap of a compacted log whose note was lost after its first rename. Returns whether there was one.
+/// `start` is the local start.
 ///
 /// # Errors
 /// The disk fails.
-pub(crate) fn finish_without_note(home: &SegmentDirectory, known: &RecoveryInput) -> Result<bool, DiskError> {
-    if known.compacted == CompactionState::default() || !has_renamed(home, known.local_start())? {
+pub(crate) fn finish_without_note(
+    home: &SegmentDirectory,
+    compacted: CompactionState,
+    start: Offset,
+) -> Result<bool, DiskError> {
+    if compacted == CompactionState::default() || !has_renamed(home, start)? {
         return Ok(false);
     }
     derive(home)?.map_or(Ok(false), |note| note.carry_out(home).map(|()| true))

@@ -96,7 +96,8 @@ fn on_a_full_disk_uploaded_segments_can_go_up_to_an_earlier_snapshot() {
 
 #[test]
 fn a_tiered_log_keeps_its_producers_if_either_snapshot_at_its_local_start_is_damaged() {
-    let damages: [fn(&SimDisk, &Path) -> Result<(), crate::DiskError>; 4] = [
+    type Damage = fn(&SimDisk, &Path) -> Result<(), crate::DiskError>;
+    let damages: [Damage; 4] = [
         |disk, path| disk.flip_bit(path, 30, 1),
         |disk, path| disk.open(path, 0)?.zero(0..40),
         |disk, path| disk.open(path, 0)?.truncate(40),
@@ -156,4 +157,18 @@ fn the_copy_and_the_notes_of_the_start_are_written_once_the_disk_has_space() {
     disk.set_capacity(None);
     log.tidy(now(5)).jobs.into_iter().for_each(crate::StorageJob::run);
     assert_eq!(written(), (true, true));
+}
+
+#[test]
+fn the_note_of_the_log_start_is_flushed_only_when_it_falls() {
+    let disk = sim();
+    let mut log = open_log(&disk, config());
+    let flushes = [5, 9, 2, 3].map(|start| {
+        let reset = log.reset_to(start, None).expect("plans");
+        log.apply_truncation(reset).expect("resets");
+        let before = disk.calls(crate::disk::Operation::Flush);
+        log.note_start();
+        disk.calls(crate::disk::Operation::Flush) - before
+    });
+    assert_eq!(flushes, [0, 0, 1, 0]);
 }
