@@ -15,7 +15,7 @@ use crate::disk::Disk;
 use crate::error::LogError;
 use crate::log::Log;
 use crate::recovery::RecoveryInput;
-use crate::swap::{NOTE, finish_interrupted, finish_without_note};
+use crate::swap::{NOTE, finish_interrupted};
 use files::{Files, judge_start_snapshot};
 
 /// How bad a finding is.
@@ -78,8 +78,7 @@ pub fn check_log(
     now: Now,
 ) -> Result<LogCheck, LogError> {
     let home = config.home(disk, dir, tp);
-    let was_interrupted =
-        finish_interrupted(&home)? || finish_without_note(&home, known.compacted, known.local_start())?;
+    let was_interrupted = finish_interrupted(&home, known.compacted, known.local_start())?;
     let files = Files::list(disk, dir)?;
     let segments = files.scan(disk, dir, known.local_start())?;
     let start_snapshot = judge_start_snapshot(disk, dir, known.local_start())?.filter(|_| known.tier.local_start > 0);

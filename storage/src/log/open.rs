@@ -21,7 +21,7 @@ use crate::flush_work::FlushWork;
 use crate::recovery::{Checksums, Opened, Recovery, RecoveryInput, open};
 use crate::segment::SegmentDirectory;
 use crate::segment_lock::SegmentLock;
-use crate::swap::{finish_interrupted, finish_without_note};
+use crate::swap::finish_interrupted;
 use crate::view::PublishedLog;
 
 impl Log {
@@ -43,8 +43,7 @@ impl Log {
     ) -> Result<(Self, Recovery), LogError> {
         let home = config.home(disk, dir, partition);
         release_earlier(&home)?;
-        finish_interrupted(&home)?;
-        finish_without_note(&home, known.compacted, known.local_start())?;
+        finish_interrupted(&home, known.compacted, known.local_start())?;
         let opened = open(&home, partition, &config, known, Checksums::Doubtful, now)?;
         let (log, recovery) = Self::of(home, config, PublishedLog::empty(), opened, known, now)?;
         if known.tier.local_start > 0 {

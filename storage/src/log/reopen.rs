@@ -93,7 +93,7 @@ impl ReopenJob {
     fn recover(&self) -> Result<Opened, LogError> {
         let home = &self.home;
         home.release(Offset::MAX)?;
-        finish_interrupted(home)?;
+        finish_interrupted(home, self.known.compacted, self.known.local_start())?;
         // The failed work may have renamed or removed files without making that durable.
         match home.disk.sync_dir(&home.dir) {
             Err(error) if !error.is_not_found() => return Err(error.into()),

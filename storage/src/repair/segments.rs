@@ -36,6 +36,7 @@ pub struct LogRepair {
     /// The first offset of each such transaction for whose marker the lost offsets have no room.
     pub undecided: Vec<Offset>,
     tp: TopicPartition,
+    known: RecoveryInput,
     /// The new segments by their base offsets.
     segments: Vec<(Offset, Vec<Bytes>)>,
 }
@@ -81,7 +82,14 @@ impl LogRepair {
         let first = bases.iter().copied().rfind(|base| *base <= start).unwrap_or(start);
         bases.retain(|base| *base > start);
         bases.insert(0, first);
-        let repair = Self { lost: Vec::new(), aborted: Vec::new(), undecided: Vec::new(), tp, segments: Vec::new() };
+        let repair = Self {
+            lost: Vec::new(),
+            aborted: Vec::new(),
+            undecided: Vec::new(),
+            tp,
+            known: known.clone(),
+            segments: Vec::new(),
+        };
         let mut planner = Planner { known, now, epoch: 0, open: BTreeMap::new(), repair };
         for (at, base) in bases.iter().enumerate().filter(|(_, base)| Some(**base) < known.flushed) {
             planner.segment(*base..bases.get(at + 1).copied().unwrap_or(Offset::MAX), &read(disk, tp, *base)?);
@@ -102,7 +110,11 @@ impl LogRepair {
     pub fn apply(&self, disk: &Arc<dyn Disk>) -> Result<Vec<PathBuf>, DiskError> {
         let Some((first, _)) = self.segments.first() else { return Ok(Vec::new()) };
         let dir = partition_dir(self.tp);
-        finish_interrupted(&LogConfig::default().home(disk, &dir, self.tp))?;
+        finish_interrupted(
+            &LogConfig::default().home(disk, &dir, self.tp),
+            self.known.compacted,
+            self.known.local_start(),
+        )?;
         let disk = &**disk;
         let originals = self.keep_originals(disk)?;
         self.lost.iter().try_for_each(|lost| lost.note(disk))?;

@@ -17,7 +17,7 @@ use crate::wal::CompactionState;
 ///
 /// # Errors
 /// The disk fails.
-pub(crate) fn finish_without_note(
+pub(super) fn finish_without_note(
     home: &SegmentDirectory,
     compacted: CompactionState,
     start: Offset,

@@ -21,7 +21,6 @@ use crate::disk::DiskError;
 use crate::segment::{Content, Segment};
 use crate::segment_lock::Permit;
 
-pub(crate) use derived::finish_without_note;
 pub(crate) use note::{NOTE, finish_interrupted, is_staged};
 pub(crate) use writer::WRITE_BUFFER;
 use writer::Writer;

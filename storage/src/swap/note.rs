@@ -12,6 +12,7 @@ use millrace_types::field::{BigEndian, Reader, Writer};
 
 use crate::disk::DiskError;
 use crate::segment::{FileKind, SegmentDirectory, file_name, parse_file_name, read_whole};
+use crate::wal::CompactionState;
 
 /// The name of the note in a partition's directory.
 pub(crate) const NOTE: &str = "exchange";
@@ -105,13 +106,18 @@ impl Note {
 }
 
 /// Finishes the swap that a crash has interrupted in `home`, if there is one. Returns whether there was.
+/// The compaction state and the local `start` tell where to look for a swap that has lost its note.
 ///
 /// # Errors
 /// The disk fails, or both the note and the segments are corrupt, so that old and new ones cannot be told apart.
-pub(crate) fn finish_interrupted(home: &SegmentDirectory) -> Result<bool, DiskError> {
+pub(crate) fn finish_interrupted(
+    home: &SegmentDirectory,
+    compacted: CompactionState,
+    start: Offset,
+) -> Result<bool, DiskError> {
     let path = home.dir.join(NOTE);
     let bytes = match read_whole(&home.disk, &path) {
-        Err(error) if error.is_not_found() => return Ok(false),
+        Err(error) if error.is_not_found() => return super::derived::finish_without_note(home, compacted, start),
         bytes => bytes?,
     };
     let why = || std::io::Error::new(std::io::ErrorKind::InvalidData, "the exchange note is corrupt");

@@ -67,7 +67,7 @@ fn a_crash_during_the_recovery_of_a_swap_loses_nothing() {
         rig.disk.set_power_off_after(Some(changes));
         let disk = std::sync::Arc::new(rig.disk.clone()) as _;
         let home = rig.log.config().home(&disk, super::rig::DIR.as_ref(), rig.log.partition());
-        drop(crate::swap::finish_interrupted(&home));
+        drop(crate::swap::finish_interrupted(&home, rig.log.compaction_state(), 0));
         (0..3).for_each(|_| check_recovered(rig.crashed(CrashKind::Power), COMPACTED));
     }
 }
