@@ -37,6 +37,8 @@ pub enum ResignReason {
     TooManyRecover,
     /// The disk hangs or has failed.
     Disk,
+    /// The broker is degraded, and its records stay uncommitted (rule V6).
+    NoCommit,
     /// Leadership was handed over.
     HandedOver,
     /// The host is about to stop the replica.
@@ -53,6 +55,7 @@ impl ResignReason {
             Self::NoMajority => "too few voters are reachable",
             Self::TooManyRecover => "too many voters may have lost records",
             Self::Disk => "the disk hangs or has failed",
+            Self::NoCommit => "the broker is degraded and cannot commit",
             Self::HandedOver => "handed over",
             Self::Stopped => "the replica stops",
             Self::Superseded => "there is a later epoch",

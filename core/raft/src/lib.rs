@@ -81,6 +81,7 @@
 #![forbid(unsafe_code)]
 
 mod compacted;
+mod conditions;
 mod configuration;
 mod counters;
 mod effect;
@@ -109,6 +110,7 @@ mod vote_requests;
 mod voting;
 
 pub use compacted::{Compacted, Prefix};
+pub use conditions::{BrokerSpeed, Conditions};
 pub use configuration::{Change, Configuration, ConfigurationId, Voter, VoterRole};
 pub use counters::{Counters, ElectionReason, ResignReason};
 pub use effect::{Effect, Record};

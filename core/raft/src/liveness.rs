@@ -1,9 +1,12 @@
-//! Reacts to other replicas that become reachable or unreachable, restart, or are reported as the leader (rules R12,
-//! R16).
+//! Reacts to other replicas that become reachable or unreachable, restart, turn slow, or are reported as the leader
+//! (rules R12, R16, V2).
+
+use std::sync::Arc;
 
 use millrace_mutation::mutation;
 use millrace_types::{BrokerId, Instant, LeaderEpoch};
 
+use crate::conditions::Conditions;
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
 use crate::raft::Raft;
@@ -87,6 +90,29 @@ impl Raft {
         {
             unattached.restart_wait();
         }
+    }
+
+    /// Takes the host's latest measurements. They may make [`Raft::deadline`] due at once.
+    pub fn set_conditions(&mut self, now: Instant, conditions: Arc<Conditions>) {
+        let is_led = matches!(self.role, Role::Leader(_) | Role::Follower(_));
+        let timeout = (!is_led).then(|| self.state.election_timeout());
+        let verdict = conditions.verdict();
+        let mut is_due =
+            self.state.conditions.replace(conditions).map(|it| it.verdict()).unwrap_or_default() != verdict;
+        // A wait that was chosen for hanging disks must not outlast the hang.
+        if timeout.is_some_and(|before| before > 2 * self.state.election_timeout()) {
+            self.role.limit_wait(now.after(self.state.election_timeout()));
+            is_due = true;
+        }
+        if is_due && self.state.takes_part() {
+            self.deadline = now;
+        }
+    }
+
+    /// Whether the other voters could elect a leader, and commit, on sound disks (rule V2).
+    #[must_use]
+    pub fn has_fitter_majority(&self) -> bool {
+        self.state.has_fitter_majority()
     }
 
     /// Handles another broker's hint that `leader` leads `epoch`.

@@ -62,6 +62,18 @@ pub enum Mutation {
     PauseForAnyReplica,
     /// R26: one pause of the commit follows the other.
     PauseWithoutRest,
+    /// V2: timers ignore the measured round trips and flushes.
+    FixedTimers,
+    /// V2: a leader whose disk hangs resigns although all disks are slow.
+    ResignWithoutSuccessor,
+    /// V3: a follower that trails the others stays in sync.
+    KeepStraggler,
+    /// V4: a straggler leaves the in-sync set although too few replicas remain.
+    DropNeededStraggler,
+    /// V6: a drained broker keeps leading.
+    LeadDegraded,
+    /// V6: a drained leader that can neither commit nor hand over keeps leading.
+    LeadWithoutCommit,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
     /// R9: the high watermark does not wait for `min.insync.replicas` copies.
@@ -264,6 +276,12 @@ impl Mutation {
         Self::OutrunNewcomer,
         Self::PauseForAnyReplica,
         Self::PauseWithoutRest,
+        Self::FixedTimers,
+        Self::ResignWithoutSuccessor,
+        Self::KeepStraggler,
+        Self::DropNeededStraggler,
+        Self::LeadDegraded,
+        Self::LeadWithoutCommit,
         Self::ForgetRecoveryTruncation,
         Self::PassMajority,
         Self::PassCopies,

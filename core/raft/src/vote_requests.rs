@@ -104,7 +104,7 @@ impl Raft {
         let Some(rank) = preceding.filter(|key| self.state.is_reachable(**key)).count().checked_sub(1) else {
             return self.campaign(now, Some(from.key), out);
         };
-        let delay = self.state.settings().election_timeout + self.state.delay_of_rank(rank);
+        let delay = self.state.first_timeout() + self.state.delay_of_rank(rank);
         if let Role::Unattached(unattached) = &mut self.role {
             unattached.campaign_at(now.after(delay));
         }

@@ -147,6 +147,7 @@ impl Raft {
     /// log is more recent, or it is the preferred leader of a new partition.
     fn campaign_instead(&mut self, now: Instant, other: ReplicaKey, out: &mut Vec<Effect>) {
         match self.role {
+            Role::Unattached(_) if self.state.stands_back() => {}
             Role::Unattached(_) if self.state.may_campaign() && !self.state.election.has_open_election() => {
                 self.campaign(now, None, out);
             }

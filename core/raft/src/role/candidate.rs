@@ -11,7 +11,7 @@ use crate::state::State;
 pub(crate) struct Candidate {
     votes: Votes,
     /// The deadline of the election.
-    until: Instant,
+    pub(super) until: Instant,
 }
 
 impl Candidate {

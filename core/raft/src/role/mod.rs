@@ -12,7 +12,7 @@
 //! | candidate | leader | it has enough votes (Raft 5.2) |
 //! | candidate | unattached | it sees a later epoch, or another leader of its own; too many voters deny; its time is up |
 //! | leader | unattached | it sees a later epoch; an operator has forced a configuration |
-//! | leader | resigned | it reaches no majority; its disk hangs or has failed; it hands over |
+//! | leader | resigned | it reaches no majority; its disk hangs or has failed; it hands over; it is degraded |
 //! | resigned | unattached | its pause is over; it sees a later epoch |
 //!
 //! All other pairs are illegal. `Raft::transition` is the one place where the role changes, and checks them.
@@ -26,6 +26,8 @@ mod unattached;
 mod votes;
 
 use millrace_mutation::mutation;
+
+use millrace_types::Instant;
 
 pub(crate) use candidate::Candidate;
 pub(crate) use follower::learn_offsets;
@@ -80,6 +82,17 @@ impl Role {
             Self::Candidate(_) => RoleKind::Candidate,
             Self::Leader(_) => RoleKind::Leader,
             Self::Resigned(_) => RoleKind::Resigned,
+        }
+    }
+
+    /// Shortens a wait for an election that would end after `latest`.
+    pub(crate) fn limit_wait(&mut self, latest: Instant) {
+        match self {
+            Self::Unattached(unattached) => unattached.limit_wait(latest),
+            Self::Prospective(Prospective { until, .. })
+            | Self::Candidate(Candidate { until, .. })
+            | Self::Resigned(Resigned { until }) => *until = latest.min(*until),
+            Self::Follower(_) | Self::Leader(_) => {}
         }
     }
 

@@ -13,7 +13,7 @@ pub(crate) struct Prospective {
     /// A leader that one of the voters has reported as still reachable.
     leader: Option<ReplicaKey>,
     /// The deadline of the pre-vote round.
-    until: Instant,
+    pub(super) until: Instant,
 }
 
 impl Prospective {

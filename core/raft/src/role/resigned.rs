@@ -8,7 +8,7 @@ use crate::state::State;
 #[derive(Debug, Clone)]
 pub(crate) struct Resigned {
     /// When the resigned leader may start an election again.
-    until: Instant,
+    pub(super) until: Instant,
 }
 
 impl Resigned {

@@ -53,6 +53,11 @@ impl Unattached {
         });
     }
 
+    /// Restarts the election delay if it would end after `latest`, unless the host holds the election back.
+    pub(super) fn limit_wait(&mut self, latest: Instant) {
+        self.campaign_at.take_if(|at| latest < *at && *at != Instant::NEVER);
+    }
+
     /// Restarts the election delay.
     pub(crate) const fn restart_wait(&mut self) {
         self.campaign_at = None;

@@ -82,7 +82,8 @@ impl State {
     /// partition is not new, or if this replica is the preferred leader itself.
     #[mutation(HurryFirstElection => None)]
     pub(crate) fn first_to_lead(&self) -> Option<ReplicaKey> {
-        self.preferred_leader().filter(|first| *first != self.me.key && self.is_new_partition())
+        self.preferred_leader()
+            .filter(|first| *first != self.me.key && self.is_new_partition() && !self.is_drained(*first))
     }
 
     /// Returns how long to wait before starting an election. The delays of the reachable voters are staggered in
@@ -93,11 +94,12 @@ impl State {
             return Duration::ZERO;
         }
         let (head_start, is_first_awaited) = match self.first_to_lead() {
-            Some(first) if self.is_reachable(first) => (self.settings.election_timeout * 2, true),
+            _ if self.stands_back() => (self.first_timeout() * 2, false),
+            Some(first) if self.is_reachable(first) => (self.first_timeout() * 2, true),
             Some(_) => (self.settings.jitter, false),
             None => (Duration::ZERO, false),
         };
-        let asks = |key: &ReplicaKey| is_first_awaited || self.is_reachable(*key);
+        let asks = |key: &ReplicaKey| (is_first_awaited || self.is_reachable(*key)) && !self.is_drained(*key);
         let rank = self.configuration().data_voters().filter(asks).take_while(|key| *key != self.me.key).count();
         head_start + self.delay_of_rank(rank)
     }
@@ -105,7 +107,7 @@ impl State {
     /// The election delay of a voter that has `rank` other voters ahead of it.
     pub(crate) fn delay_of_rank(&mut self, rank: usize) -> Duration {
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
-        self.settings.rank_delay * rank + self.random.delay_below(self.settings.jitter)
+        (self.settings.rank_delay + 2 * self.majority_time()) * rank + self.random.delay_below(self.settings.jitter)
     }
 
     /// Builds a vote request, or a pre-vote request if `pre` is set. `transfer` is the leader that named this replica
@@ -115,9 +117,14 @@ impl State {
         VoteRequest { epoch, pre, transfer, position, configuration }
     }
 
+    /// How long an election may take if none has failed before it.
+    pub(crate) fn first_timeout(&self) -> Duration {
+        self.settings.election_timeout + 3 * self.majority_time()
+    }
+
     /// How long an election may take.
     pub(crate) fn election_timeout(&self) -> Duration {
-        self.election.timeout(self.settings.election_timeout)
+        self.election.timeout(self.settings.election_timeout) + 3 * self.majority_time()
     }
 
     /// Returns the backoff after a lost election. Its random part keeps two candidates from colliding again (Raft 5.2),

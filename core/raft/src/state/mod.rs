@@ -11,8 +11,11 @@ mod recovery;
 mod restored;
 mod send;
 mod sessions;
+mod speeds;
 mod volatile;
 mod writes;
+
+use std::sync::Arc;
 
 use millrace_types::{LeaderEpoch, Random};
 
@@ -22,6 +25,7 @@ pub use restored::Restored;
 pub(crate) use sessions::Fence;
 pub(crate) use writes::Continuation;
 
+use crate::conditions::Conditions;
 use crate::counters::Counters;
 use crate::effect::{Effect, Record};
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -51,6 +55,8 @@ pub(crate) struct State {
     is_ineligible: bool,
     /// The number of the last stream that this process has asked for.
     streams: u32,
+    /// `None` if the host measures nothing.
+    pub(crate) conditions: Option<Arc<Conditions>>,
     pub(crate) election: ElectionState,
     pub(crate) log: Log,
     pub(crate) copying: CompactionState,
@@ -76,6 +82,7 @@ impl State {
             violation: None,
             is_ineligible: false,
             streams: 0,
+            conditions: None,
             election: ElectionState::new(epoch, found.voted_for.filter(|_| epoch == found.epoch)),
             log,
             copying: CompactionState::default(),

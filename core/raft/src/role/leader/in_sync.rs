@@ -38,7 +38,7 @@ impl InSync {
             members.insert(key, InSyncKind::Provisional);
         }
         members.insert(state.key(), InSyncKind::Full);
-        Self { members, provisional_until: now.after(state.settings().provisional), expected: BTreeMap::new() }
+        Self { members, provisional_until: now.after(state.proving_time()), expected: BTreeMap::new() }
     }
 
     /// All in-sync replicas, including provisional ones that have not acknowledged the leader's epoch yet.
@@ -160,17 +160,17 @@ impl Leader {
             return false;
         }
         let progress = self.progress.get(&key);
-        let lags = || progress.is_some_and(|progress| progress.lag_deadline(state.settings().lag_max) <= now);
+        let lags = || progress.is_some_and(|progress| progress.lag_deadline(state.lag_max()) <= now);
         let is_voter = state.configuration().is_data_voter(key);
         let is_out =
             !is_voter || is_unreachable(key, state) || self.in_sync.is_unproven(key, now) || recovers(progress);
-        is_out || lags()
+        is_out || lags() || self.excludes(key, state)
     }
 
     fn joins(&self, key: ReplicaKey, state: &State) -> bool {
         let Some(progress) = self.progress.get(&key).filter(|progress| !progress.is_recovering()) else { return false };
         let Some(matched) = progress.matched() else { return false };
-        if !state.sessions.is_up(key) {
+        if !state.sessions.is_up(key) || self.excludes(key, state) {
             return false;
         }
         // A provisional member needs no offset check, because the leader has counted it as in sync since the epoch
@@ -199,10 +199,14 @@ impl Leader {
         Some(matched) >= self.sent_to_witness
     }
 
-    /// The next time at which a replica may have to leave the in-sync set.
+    /// The next time at which a replica may have to leave the in-sync set, or a straggler may return.
     pub(super) fn in_sync_deadline(&self, state: &State) -> Instant {
-        let lag_max = state.settings().lag_max;
+        let lag_max = state.lag_max();
+        let trailing = self.progress.values().map(|progress| progress.trailing.deadline());
         let members = self.in_sync.members().filter_map(|key| self.progress.get(&key));
-        members.map(|progress| progress.lag_deadline(lag_max)).fold(self.in_sync.deadline(), Instant::min)
+        members
+            .map(|progress| progress.lag_deadline(lag_max))
+            .chain(trailing)
+            .fold(self.in_sync.deadline(), Instant::min)
     }
 }

@@ -6,6 +6,7 @@ mod compaction;
 mod confirmation;
 mod deletions;
 mod fetches;
+mod give_way;
 mod in_sync;
 mod members;
 mod newcomers;
@@ -15,6 +16,7 @@ mod probes;
 mod progress;
 mod quorum;
 mod settle;
+mod stragglers;
 mod stream;
 mod transfer;
 mod watermark;
@@ -67,6 +69,7 @@ pub(crate) struct Leader {
     /// The voters that elected this leader, with their incarnations. Empty unless the election was unanimous.
     electors: BTreeMap<ReplicaKey, Incarnation>,
     transfer: Option<Transfer>,
+    giving_way: Option<give_way::GivingWay>,
     /// When to resend `BeginEpoch` to members that are not fetching.
     announce_at: Instant,
     /// The announcements since the last fetch.
@@ -107,6 +110,7 @@ impl Leader {
             sent_to_witness: None,
             electors,
             transfer: None,
+            giving_way: None,
             announce_at: now,
             unanswered: 0,
         }

@@ -88,8 +88,7 @@ impl Leader {
         if let Some(pause) = self.pauses.running.take_if(|pause| pause.until <= now) {
             self.pauses.rest_until = now.after(rest_after(now.since(pause.since)));
         }
-        let (until, has_outsider) =
-            (now.after(state.settings().provisional), self.progress.len() >= self.in_sync.len());
+        let (until, has_outsider) = (now.after(state.proving_time()), self.progress.len() >= self.in_sync.len());
         if let Some(commit) = self.commit.filter(|_| has_outsider) {
             for (_, progress) in self.progress.iter_mut() {
                 progress.pace.settle(now, progress.matched(), (commit, until));
@@ -123,6 +122,7 @@ impl Leader {
         let behind = self.progress.iter().filter(move |(key, progress)| {
             progress.matched().is_some_and(|matched| matched < target)
                 && (progress.pace.is_kept() || self.in_sync.contains(**key))
+                && !self.excludes(**key, state)
         });
         let keys = behind.map(|(key, _)| *key);
         keys.filter(|key| members.is_member(*key) && !members.is_witness(*key) && state.sessions.is_up(*key))

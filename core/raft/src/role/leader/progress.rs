@@ -6,6 +6,7 @@ use millrace_mutation::mutation;
 use millrace_types::{Incarnation, Instant, LeaderEpoch, Offset};
 
 use super::pause::PauseTrial;
+use super::stragglers::Trailing;
 use super::stream::Stream;
 use crate::configuration::ConfigurationId;
 use crate::message::FetchRequest;
@@ -48,6 +49,7 @@ pub(crate) struct Progress {
     /// Set while responses may follow each other without a fetch; never while a fetch waits.
     stream: Option<Stream>,
     pub(super) pace: PauseTrial,
+    pub(super) trailing: Trailing,
     /// The numbers of its first and its latest fetch, among all that the leader has got.
     fetches: (u64, u64),
     /// The last probe that it has answered.
@@ -70,6 +72,7 @@ impl Progress {
             is_waiting: false,
             stream: None,
             pace: PauseTrial::default(),
+            trailing: Trailing::default(),
             fetches: (first_fetch, first_fetch),
             probed: 0,
             lag: None,

@@ -14,6 +14,7 @@ impl Leader {
         if self.quorum_deadline(state) <= now {
             return Some(Resignation { why: ResignReason::NoMajority, successor: None });
         }
+        self.time_followers(now, state);
         self.settle_pause(now, state);
         self.update_commit(state);
         if self.cannot_commit(state) {
@@ -34,12 +35,13 @@ impl Leader {
         self.announce(now, state, out);
         self.ask_for_confirmation(state, out);
         self.probe(now, state, out);
-        self.settle_transfer(now, state, out)
+        self.give_way(now, state).or_else(|| self.settle_transfer(now, state, out))
     }
 
     /// The leader's next timeout.
     pub(crate) fn deadline(&self, state: &State) -> Instant {
         let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
+        let transfer = transfer.min(self.giving_way.map_or(Instant::NEVER, |it| it.deadline));
         let members = self.in_sync_deadline(state).min(self.awaited.deadline(state)).min(self.probes.deadline());
         let delays = self.news.deadline().min(self.pauses.deadline());
         self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at).min(delays)

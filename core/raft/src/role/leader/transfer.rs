@@ -23,10 +23,15 @@ impl Leader {
     /// Starts a leadership transfer. The leader refuses records until the successor has caught up or the transfer times
     /// out. Returns whether the transfer is allowed.
     pub(crate) fn begin_transfer(&mut self, now: Instant, to: ReplicaKey, state: &State) -> bool {
+        let measured = 3 * (state.speed(to).distance + state.usual_flush());
+        self.transfer_until(now.after(state.settings().transfer_timeout + measured), to, state)
+    }
+
+    pub(super) fn transfer_until(&mut self, until: Instant, to: ReplicaKey, state: &State) -> bool {
         let is_ready = to != state.key() && state.configuration().is_data_voter(to) && self.in_sync.contains(to);
         let may_begin = is_ready && self.is_fit(to) && self.transfer.is_none() && !state.members.is_changing();
         if may_begin {
-            self.transfer = Some(Transfer { to, until: now.after(state.settings().transfer_timeout) });
+            self.transfer = Some(Transfer { to, until });
         }
         may_begin
     }
@@ -75,7 +80,7 @@ impl Leader {
         let others = state.configuration().data_voters().filter(|key| *key != state.key());
         let in_sync: Vec<ReplicaKey> = self.in_sync.full().collect();
         let mut successors: Vec<ReplicaKey> = others.filter(|key| in_sync.contains(key) && self.is_fit(*key)).collect();
-        successors.sort_by_key(|key| Reverse(self.match_of(*key, state)));
+        successors.sort_by_key(|key| (state.is_drained(*key), Reverse(self.match_of(*key, state))));
         successors
     }
 
@@ -86,7 +91,7 @@ impl Leader {
         let is_other = |key: &ReplicaKey| *key != state.key() && Some(*key) != chosen;
         let others = self.in_sync.members().filter(|key| is_other(key) && state.configuration().is_data_voter(*key));
         let mut others: Vec<ReplicaKey> = others.collect();
-        others.sort_by_key(|key| Reverse(held(key)));
+        others.sort_by_key(|key| (state.is_drained(*key), Reverse(held(key))));
         chosen.into_iter().chain(others).collect()
     }
 }

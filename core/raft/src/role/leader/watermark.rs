@@ -114,6 +114,6 @@ impl State {
 }
 
 /// Returns how many copies a record needs: `min.insync.replicas`, capped at the number of data voters as in Kafka.
-fn copies_needed(state: &State) -> usize {
+pub(super) fn copies_needed(state: &State) -> usize {
     state.settings().min_in_sync.min(state.configuration().data_voters().count()).max(1)
 }

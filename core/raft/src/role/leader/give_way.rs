@@ -1,0 +1,57 @@
+//! Ends the leadership of a replica whose broker is drained because it is degraded (rule V6).
+
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{Instant, Offset};
+
+use super::{Leader, Resignation};
+use crate::counters::ResignReason;
+use crate::state::State;
+
+/// A new leader keeps its place for this long. It may have been chosen to complete a change of the members.
+const MIN_TERM: Duration = Duration::from_secs(2);
+/// The time for a handover, and for a commit.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The attempts of a drained leader to give way.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GivingWay {
+    hand_over_at: Instant,
+    /// An earlier log end offset that is not committed yet, and when it is overdue.
+    uncommitted: Option<(Offset, Instant)>,
+    pub(super) deadline: Instant,
+}
+
+impl Leader {
+    /// Begins a handover if one is due. Returns a resignation if the leader cannot even commit.
+    #[mutation(LeadDegraded => None)]
+    pub(super) fn give_way(&mut self, now: Instant, state: &State) -> Option<Resignation> {
+        let earlier = self.giving_way.take();
+        if !state.is_drained(state.key()) {
+            return None;
+        }
+        let timeout = TIMEOUT + 4 * state.usual_flush();
+        let mut hand_over_at = earlier.map_or_else(|| self.since.after(MIN_TERM), |it| it.hand_over_at);
+        if hand_over_at <= now
+            && let Some(to) = self.successors(state).first()
+            && self.transfer_until(now.after(timeout), *to, state)
+        {
+            // A handover stops the appends, so one that keeps failing must leave most of the time to them.
+            hand_over_at = now.after(4 * timeout);
+        }
+        let awaited = earlier.and_then(|it| it.uncommitted).into_iter().chain([(state.log.end(), now.after(timeout))]);
+        let uncommitted = awaited.into_iter().find(|(end, _)| self.commit < Some(*end));
+        let overdue_at = uncommitted.map_or(Instant::NEVER, |(_, at)| at);
+        let deadline = [hand_over_at, overdue_at].into_iter().filter(|at| *at > now).min().unwrap_or(Instant::NEVER);
+        self.giving_way = Some(GivingWay { hand_over_at, uncommitted, deadline });
+        (overdue_at <= now && state.is_slow(state.key()) && self.others_can_elect(state))
+            .then_some(Resignation { why: ResignReason::NoCommit, successor: None })
+    }
+
+    #[mutation(LeadWithoutCommit => false)]
+    fn others_can_elect(&self, state: &State) -> bool {
+        let is_able = |key: &_| self.progress.get(key).is_none_or(|one| !one.is_recovering() && !one.is_ineligible());
+        state.other_voters().filter(is_able).count() >= state.configuration().majority()
+    }
+}

@@ -1,0 +1,124 @@
+//! Keeps a follower out of the in-sync set while it trails the others, and they suffice (rules V3, V4).
+
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{Instant, Offset};
+
+use super::Leader;
+use super::watermark::copies_needed;
+use crate::identity::ReplicaKey;
+use crate::quorum::nth_largest;
+use crate::settings::AckPolicy;
+use crate::state::State;
+
+/// A follower may always hold a record this much later than the others.
+const MIN_ALLOWANCE: Duration = Duration::from_millis(100);
+/// The sum of the delays beyond the allowance at which a follower is a straggler.
+const MAX_EXCESS: Duration = Duration::from_secs(1);
+/// How long a straggler must keep pace before it returns. Each relapse doubles that, at most [`MAX_RELAPSES`] times.
+const PROBATION: Duration = Duration::from_secs(5);
+const MAX_RELAPSES: u8 = 6;
+/// A follower that trails again after this long has no relapse.
+const MEMORY: Duration = Duration::from_secs(600);
+
+/// Times how much later than the others a follower holds records, for one offset at a time.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Trailing {
+    /// An offset that the follower lacks, and since when the others hold it.
+    awaited: Option<(Offset, Instant)>,
+    excess: Duration,
+    is_straggler: bool,
+    relapses: u8,
+    /// The end of the last probation, or [`Instant::ZERO`].
+    returns_at: Instant,
+    /// When the wait for `awaited` makes the follower a straggler.
+    leaves_at: Instant,
+}
+
+impl Trailing {
+    fn settle(&mut self, now: Instant, matched: Option<Offset>, allowance: impl FnOnce() -> Duration) {
+        if let Some((offset, since)) = self.awaited {
+            let waited = now.since(since);
+            let allowance = if waited > MIN_ALLOWANCE { allowance() } else { MIN_ALLOWANCE };
+            let excess = (self.excess + waited).saturating_sub(allowance);
+            self.leaves_at = since.after(allowance + MAX_EXCESS.saturating_sub(self.excess));
+            if excess >= MAX_EXCESS && !self.is_straggler {
+                let is_relapse = self.returns_at != Instant::ZERO && now < self.returns_at.after(MEMORY);
+                self.relapses = if is_relapse { MAX_RELAPSES.min(self.relapses + 1) } else { 0 };
+                self.is_straggler = true;
+            }
+            if self.is_straggler && waited > allowance {
+                self.returns_at = now.after(PROBATION * (1 << self.relapses));
+            }
+            if matched >= Some(offset) {
+                (self.awaited, self.excess) = (None, if self.is_straggler { Duration::ZERO } else { excess });
+            }
+        }
+        self.is_straggler &= now < self.returns_at;
+    }
+
+    fn begin(&mut self, now: Instant, offset: Offset) {
+        self.awaited = Some((offset, now));
+        self.leaves_at = now.after(MIN_ALLOWANCE + MAX_EXCESS.saturating_sub(self.excess));
+    }
+
+    pub(super) const fn deadline(&self) -> Instant {
+        match self.awaited {
+            _ if self.is_straggler => self.returns_at,
+            Some(_) => self.leaves_at,
+            None => Instant::NEVER,
+        }
+    }
+}
+
+impl Leader {
+    /// Times the in-sync followers, and the stragglers. A replica that catches up after an absence is neither.
+    pub(super) fn time_followers(&mut self, now: Instant, state: &State) {
+        if state.conditions.is_none() {
+            return;
+        }
+        let end = state.log.end();
+        let is_behind = self.progress.values().any(|one| one.matched() < Some(end));
+        let held = state.configuration().data_voters().filter_map(|key| self.match_of(key, state));
+        let by_enough = if is_behind { nth_largest(held, replicas_needed(state)) } else { None };
+        for (key, progress) in self.progress.iter_mut() {
+            let (matched, trailing) = (progress.matched(), &mut progress.trailing);
+            trailing.settle(now, matched, || MIN_ALLOWANCE + 2 * state.speed(*key).distance + 4 * state.usual_flush());
+            if !state.sessions.is_up(*key) || !(trailing.is_straggler || self.in_sync.is_full(*key)) {
+                trailing.awaited = None;
+            } else if let Some(offset) = by_enough.filter(|_| trailing.awaited.is_none() && matched < by_enough) {
+                trailing.begin(now, offset);
+            }
+        }
+    }
+
+    fn is_straggler(&self, key: ReplicaKey, state: &State) -> bool {
+        state.is_slow(key) || self.progress.get(&key).is_some_and(|progress| progress.trailing.is_straggler)
+    }
+
+    /// Whether the follower has to stay out of the in-sync set. A drained leader excludes none: its own links may be
+    /// the cause, and it needs a successor.
+    #[mutation(KeepStraggler => false)]
+    pub(super) fn excludes(&self, key: ReplicaKey, state: &State) -> bool {
+        let members = state.configuration();
+        let has_witness = || members.members().any(|key| members.is_witness(key));
+        self.is_straggler(key, state)
+            && (state.settings().ack_policy == AckPolicy::InSync || has_witness())
+            && !state.is_drained(state.key())
+            && self.has_enough_without_stragglers(state)
+    }
+
+    #[mutation(DropNeededStraggler => true)]
+    fn has_enough_without_stragglers(&self, state: &State) -> bool {
+        let sound = self.in_sync.members().filter(|key| state.is_reachable(*key) && !self.is_straggler(*key, state));
+        sound.count() >= replicas_needed(state)
+    }
+}
+
+/// The number of data replicas that an acknowledgement needs in any case.
+fn replicas_needed(state: &State) -> usize {
+    let members = state.configuration();
+    let witnesses = state.other_voters().filter(|key| members.is_witness(*key) && !state.is_slow(*key)).count();
+    copies_needed(state).max(members.majority().saturating_sub(witnesses))
+}
