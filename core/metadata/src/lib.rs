@@ -63,7 +63,7 @@ pub use identity::{Acceptor, Proposal, Proposer};
 pub use image::{ClientMetrics, GroupConfigs, Image, LocalState};
 pub use name::{CONSUMER_OFFSETS, SCHEMAS, TRANSACTION_STATE, check_topic_name, is_internal, is_reserved};
 pub use outcome::{CommandResult, CreatedTopic, DeletedTopic, ItemError, Outcome};
-pub use placement::{Placement, place};
+pub use placement::{Placement, fatal_rack, place};
 pub use plan::{
     CommandPlan, CopiedSettings, OmittedSetting, SettingsCopier, check_end, check_link, kinds, outdated_brokers, plan,
 };

@@ -18,6 +18,8 @@ pub struct Placement {
     pub partitions: i32,
     /// Number of replicas of each partition. It is limited by the number of brokers.
     pub replication_factor: i16,
+    /// The topic's `min.insync.replicas`, which limits the replicas on unreachable brokers.
+    pub min_in_sync: i64,
     /// Selects the broker at which the round-robin starts, so that different topics get different preferred leaders.
     pub seed: u64,
 }
@@ -28,15 +30,16 @@ pub struct Placement {
 /// partition's followers go on the brokers after its leader. The gap between leader and followers grows by one with
 /// each trip around the ring.
 ///
-/// An unreachable broker gets a replica only if too few brokers are reachable, and is then listed last so that it is
-/// not the preferred leader. A partition with an even number of replicas gets a witness if a broker can host one. The
-/// result is deterministic.
+/// An unreachable broker gets a replica only if too few brokers are reachable, or if that spreads a partition over the
+/// racks and leaves it writable. It is listed last so that it is not the preferred leader. A partition with an even
+/// number of replicas gets a witness if a broker can host one. The result is deterministic.
 #[must_use]
 pub fn place(image: &Image, placement: Placement) -> Vec<Assignment> {
     let wanted = usize::try_from(placement.replication_factor).unwrap_or(0);
     let candidates = || image.staying_brokers().filter(|broker| may_hold_replicas(broker));
     let reachable = by_alternating_racks(candidates().filter(|broker| !is_avoided(image, broker.id)));
     let order = if reachable.len() < wanted { by_alternating_racks(candidates()) } else { reachable };
+    let absent = by_alternating_racks(candidates().filter(|broker| is_avoided(image, broker.id)));
     let witnesses = Witnesses::of(image);
     let brokers = order.len();
     let replicas = wanted.min(brokers);
@@ -51,12 +54,57 @@ pub fn place(image: &Image, placement: Placement) -> Vec<Assignment> {
             chosen.push(follower(&order, leader, shift, &chosen));
         }
         chosen.sort_by_key(|id| is_avoided(image, *id));
-        witnesses.beside(chosen, start + number)
+        let turn = start + number;
+        (0..absent.len()).fold(witnesses.beside(chosen, turn), |placed, step| {
+            spread_to(image, &placed.replicas, absent[(turn + step) % absent.len()].0)
+                .map(|spread| witnesses.beside(spread, turn))
+                .filter(|spread| is_writable(image, spread, placement.min_in_sync))
+                .unwrap_or(placed)
+        })
     };
     if brokers == 0 || replicas == 0 {
         return Vec::new();
     }
     (first..first + count).map(assignment).collect()
+}
+
+/// Replaces a follower by the broker `absent`, if that spreads `replicas` more evenly over the racks.
+fn spread_to(image: &Image, replicas: &[BrokerId], absent: BrokerId) -> Option<Vec<BrokerId>> {
+    let crowd = |id| rack_of(image, id).map_or(0, |rack| count_in(image, rack, replicas.iter().copied()));
+    let crowded = replicas.iter().copied().skip(1).max_by_key(|id| crowd(*id))?;
+    let helps = !replicas.contains(&absent) && crowd(absent) + 1 < crowd(crowded);
+    helps.then(|| replicas.iter().copied().filter(|id| *id != crowded).chain([absent]).collect())
+}
+
+/// Whether the partition takes writes with `acks=all` before the unreachable brokers return.
+fn is_writable(image: &Image, assignment: &Assignment, min_in_sync: i64) -> bool {
+    let is_reachable = |id: &BrokerId| !image.is_unreachable(*id);
+    let in_sync = assignment.replicas.iter().copied().filter(is_reachable).count();
+    let has_majority = 2 * assignment.hosts().filter(is_reachable).count() > assignment.hosts().count();
+    has_majority && usize::try_from(min_in_sync).is_ok_and(|least| in_sync >= least)
+}
+
+/// The rack whose loss leaves the partition's target voters, including the witness, without a majority. `None` if the
+/// registered brokers have fewer than two racks, or the partition has fewer than three voters.
+#[must_use]
+pub fn fatal_rack<'a>(image: &'a Image, assignment: &Assignment) -> Option<&'a str> {
+    let rack = deciding_rack(image, assignment.target_replicas(), assignment.target_witness())?;
+    image.brokers().values().filter_map(|broker| broker.rack.as_deref()).any(|other| other != rack).then_some(rack)
+}
+
+/// The rack with at least half of three or more voters.
+fn deciding_rack<'a>(image: &'a Image, replicas: &[BrokerId], witness: Option<BrokerId>) -> Option<&'a str> {
+    let voters = || replicas.iter().copied().chain(witness);
+    let all = voters().count();
+    voters().filter_map(|id| rack_of(image, id)).find(|rack| all >= 3 && 2 * count_in(image, rack, voters()) >= all)
+}
+
+fn rack_of(image: &Image, broker: BrokerId) -> Option<&str> {
+    image.broker(broker)?.rack.as_deref()
+}
+
+fn count_in(image: &Image, rack: &str, brokers: impl Iterator<Item = BrokerId>) -> usize {
+    brokers.filter(|id| rack_of(image, *id) == Some(rack)).count()
 }
 
 /// Whether the broker may host replicas. A witness-only broker may not.
@@ -114,6 +162,21 @@ impl<'a> Witnesses<'a> {
         };
         needs_witness(replicas.len()).then(|| choose(&self.dedicated).or_else(|| choose(&self.others))).flatten()
     }
+
+    /// If the loss of one rack would stop the partition, chooses a broker for its `witness` with which it would not.
+    pub(crate) fn safer(
+        &self,
+        replicas: &[BrokerId],
+        witness: BrokerId,
+        taken: &[BrokerId],
+        turn: usize,
+    ) -> Option<BrokerId> {
+        deciding_rack(self.image, replicas, Some(witness))?;
+        let is_safe = |id| is_free(id, taken) && deciding_rack(self.image, replicas, Some(id)).is_none();
+        [&self.dedicated, &self.others].into_iter().find_map(|brokers| {
+            in_turn(&brokers.iter().copied().filter(|(id, _)| is_safe(*id)).collect::<Vec<_>>(), turn)
+        })
+    }
 }
 
 /// The brokers that hold witnesses and no replicas.
@@ -154,15 +217,15 @@ fn in_turn(brokers: &[RackedBroker<'_>], turn: usize) -> Option<BrokerId> {
 }
 
 /// Picks the broker for the next follower. The search through `order` starts after index `leader`, skips `shift`
-/// brokers, and takes the first broker that is not in `chosen`. A rack without a replica is preferred.
+/// brokers, and takes the first broker that is not in `chosen`. The rack with the fewest replicas is preferred.
 fn follower(order: &[RackedBroker<'_>], leader: usize, shift: usize, chosen: &[BrokerId]) -> BrokerId {
     let brokers = order.len();
     // List all brokers except the leader, rotated by `shift`, so that no shift can land on the leader.
     let ring = (0..brokers - 1).map(|step| order[(leader + 1 + (shift + step) % (brokers - 1)) % brokers]);
     let racks: Vec<Option<&str>> = order.iter().filter(|(id, _)| chosen.contains(id)).map(|(_, rack)| *rack).collect();
-    let free: Vec<RackedBroker<'_>> = ring.filter(|(id, _)| !chosen.contains(id)).collect();
-    let fresh = free.iter().find(|(_, rack)| rack.is_none() || !racks.contains(rack));
-    fresh.or_else(|| free.first()).map_or(order[leader].0, |(id, _)| *id)
+    let free = ring.filter(|(id, _)| !chosen.contains(id));
+    let best = free.min_by_key(|(_, rack)| racks.iter().filter(|other| rack.is_some() && *other == rack).count());
+    best.map_or(order[leader].0, |(id, _)| id)
 }
 
 /// The brokers in an order in which neighbours are on different racks, as far as possible.
@@ -189,7 +252,8 @@ mod tests {
         for brokers in 1..=7_i32 {
             let image = image(brokers, &[]);
             for factor in 1..=i16::try_from(brokers).unwrap() {
-                let wanted = Placement { first: 3, partitions: 42, replication_factor: factor, seed: 11 };
+                let wanted =
+                    Placement { first: 3, partitions: 42, replication_factor: factor, min_in_sync: 1, seed: 11 };
                 let placed = place(&image, wanted);
                 assert_eq!(placed.len(), 42);
                 let mut leads: BTreeMap<BrokerId, i32> = BTreeMap::new();
@@ -208,7 +272,9 @@ mod tests {
     #[test]
     fn unreachable_brokers_get_replicas_only_when_there_are_too_few_others() {
         let image = image(4, &[]).with_unreachable(BTreeSet::from([BrokerId(2)]));
-        let place = |factor| place(&image, Placement { first: 0, partitions: 12, replication_factor: factor, seed: 5 });
+        let place = |factor| {
+            place(&image, Placement { first: 0, partitions: 12, replication_factor: factor, min_in_sync: 1, seed: 5 })
+        };
         for factor in 1..=3 {
             assert!(place(factor).iter().all(|assignment| !assignment.replicas.contains(&BrokerId(2))), "{factor}");
         }
@@ -228,7 +294,9 @@ mod tests {
             Change::RegisterBroker(broker)
         };
         crate::apply(&mut image, &Entry::new((1..=6).map(racked).collect())).unwrap();
-        for assignment in place(&image, Placement { first: 0, partitions: 60, replication_factor: 3, seed: 5 }) {
+        for assignment in
+            place(&image, Placement { first: 0, partitions: 60, replication_factor: 3, min_in_sync: 1, seed: 5 })
+        {
             let racks: BTreeSet<_> = assignment.replicas.iter().map(|id| (id.0 - 1) / 2).collect();
             assert_eq!(racks.len(), 3, "{assignment:?}");
         }
@@ -243,7 +311,7 @@ mod tests {
     }
 
     fn placed(image: &Image, factor: i16) -> Vec<Assignment> {
-        place(image, Placement { first: 0, partitions: 12, replication_factor: factor, seed: 5 })
+        place(image, Placement { first: 0, partitions: 12, replication_factor: factor, min_in_sync: 1, seed: 5 })
     }
 
     #[test]
@@ -260,7 +328,9 @@ mod tests {
             assert_eq!(held.into_iter().collect::<Vec<_>>(), each);
         }
         assert_eq!(
-            place(&image, Placement { first: 0, partitions: 1, replication_factor: 9, seed: 0 })[0].replicas.len(),
+            place(&image, Placement { first: 0, partitions: 1, replication_factor: 9, min_in_sync: 1, seed: 0 })[0]
+                .replicas
+                .len(),
             3
         );
     }
@@ -312,6 +382,9 @@ mod tests {
     #[test]
     fn nothing_is_placed_without_brokers() {
         let image = image(0, &[]);
-        assert_eq!(place(&image, Placement { first: 0, partitions: 3, replication_factor: 1, seed: 0 }), []);
+        assert_eq!(
+            place(&image, Placement { first: 0, partitions: 3, replication_factor: 1, min_in_sync: 1, seed: 0 }),
+            []
+        );
     }
 }

@@ -205,6 +205,7 @@ fn earlier(at: Instant, by: Duration) -> Instant {
 fn still_due<'a>(context: OperationContext<'a>, step: &Move) -> Option<(TopicPartition, &'a Assignment)> {
     let partition = TopicPartition::new(step.topic, step.partition);
     let (_, known) = context.find(partition)?;
-    let moves_witness = known.target_witness().is_some_and(|id| context.image.membership().is_leaving(id));
+    let moves_witness = known.target_witness().is_some_and(|id| context.image.membership().is_leaving(id))
+        || millrace_metadata::moves::has_safer_witness(context.image, known, |id| context.is_reachable(id));
     (known.target_replicas() == step.from && (step.from != step.to || moves_witness)).then_some((partition, known))
 }

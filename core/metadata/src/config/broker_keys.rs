@@ -43,6 +43,8 @@ keys! {
         "Whether a Metadata request for an unknown topic may create the topic.");
     AUTO_LEADER_REBALANCE_ENABLE: bool = key("auto.leader.rebalance.enable", Kind::Boolean(true),
         "Whether a broker takes over the partitions of which it is the preferred leader.");
+    BROKER_DEGRADED_DRAIN_ENABLE: bool = dynamic("broker.degraded.drain.enable", Kind::Boolean(true),
+        "Whether a broker hands its leaderships over while its disk, links, clock or listener are much worse than its peers'.");
     BROKER_ID: i64 = key("broker.id", int(0, 1), "The broker's id in its cluster; 'node.id' takes precedence.");
     BROKER_LOST_TIMEOUT: i64 = dynamic("broker.lost.timeout", long(-1, 600_000),
         "Time for which a broker must be unreachable until its replicas move to other brokers and it is removed; -1 or 0 to disable. 'broker.lost.timeout.ms' takes precedence.")

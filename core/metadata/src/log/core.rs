@@ -16,6 +16,7 @@ use super::event::{Effect, Event, HaltReason};
 use super::maintenance_state::{CatchUp, Maintenance};
 use super::members::Members;
 use super::message::Message;
+use super::pace::Pace;
 use super::request::{Batch, Origin, PendingAnswer, Request, storage_failed, timed_out};
 use super::round::{Round, Stage};
 use super::sessions::Sessions;
@@ -58,6 +59,7 @@ pub struct Log {
     /// This acceptor's Paxos state (promised ballot, accepted entry) for the first slot that it has not seen decided.
     pub(super) cell: Option<AcceptorState>,
     pub(super) journal: Journal,
+    pub(super) pace: Pace,
     pub(super) sessions: Sessions,
     pub(super) queue: VecDeque<Request>,
     pub(super) batch: Option<Batch>,
@@ -119,6 +121,7 @@ impl Log {
             tail,
             journal: Journal::new(cell.clone(), unsnapshotted),
             cell,
+            pace: Pace::default(),
             sessions: Sessions::default(),
             queue: VecDeque::new(),
             batch: None,
@@ -177,11 +180,11 @@ impl Log {
     }
 
     /// Returns the highest epoch that this broker and all reachable brokers are known to have applied durably. Brokers
-    /// that are still fetching the log do not count.
+    /// that are still fetching the log do not count, nor do the `degraded` ones.
     #[must_use]
-    pub fn applied_everywhere(&self) -> u64 {
+    pub fn applied_everywhere(&self, degraded: &[BrokerId]) -> u64 {
         let own = self.durable.epoch();
-        self.sessions.least_applied().map_or(own, |least| least.min(own))
+        self.sessions.least_applied(degraded).map_or(own, |least| least.min(own))
     }
 
     /// Handles one event. The host must carry out the effects in the order in which they are added to `out`.
@@ -234,7 +237,7 @@ impl Log {
             self.answer_failure(Origin::Local(ticket), &self.without_majority("The change was not made."));
             return;
         }
-        let deadline = self.now.after(self.settings.commit_timeout);
+        let deadline = self.now.after(self.pace.commit_timeout(&self.settings));
         self.queue.push_back(Request { origin: Origin::Local(ticket), commands: vec![command], deadline });
     }
 
@@ -279,6 +282,7 @@ impl Log {
         }
         if self.halted.is_none() && self.started.is_some() {
             self.note_majority();
+            self.return_forwarded();
             self.catch_up();
             self.start_write();
         }

@@ -64,12 +64,23 @@ impl Log {
         }
         session.forwarded = session.forwarded.max(id);
         let room = self.queue.len() + commands.len() <= self.settings.max_queued;
-        if !room || commands.is_empty() || !self.is_registered() {
+        if !room || commands.is_empty() || !self.is_registered() || self.pace.delays_others(self.now, &self.settings) {
             self.send(from.broker, Message::Forwarded { id, outcome: None });
             return;
         }
         let deadline = self.now.after(self.settings.forward_timeout);
         self.queue.push_back(Request { origin: Origin::Forwarded { from, id, slot, number }, commands, deadline });
+    }
+
+    /// Gives queued commands back to their senders once this broker's disk turns out to be slow. No proposal of this
+    /// broker that can still be chosen holds a queued command.
+    pub(super) fn return_forwarded(&mut self) {
+        while self.pace.delays_others(self.now, &self.settings)
+            && let Some(at) = self.queue.iter().position(|request| matches!(request.origin, Origin::Forwarded { .. }))
+            && let Some(request) = self.queue.remove(at)
+        {
+            self.answer(request.origin, 0, Vec::new());
+        }
     }
 
     /// Whether the request's commands may be proposed in the next slot. Local commands always may. Forwarded commands

@@ -101,7 +101,7 @@ impl Log {
         }
         self.registering = true;
         self.register_at = millrace_types::Instant::ZERO;
-        let deadline = self.now.after(self.settings.commit_timeout);
+        let deadline = self.now.after(self.pace.commit_timeout(&self.settings));
         let commands = vec![Command::RegisterBroker(self.registration.clone())];
         self.queue.push_front(Request { origin: Origin::Registration, commands, deadline });
     }

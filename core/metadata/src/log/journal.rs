@@ -66,6 +66,7 @@ impl Log {
             self.out.push(Effect::Persist { token, records, snapshot });
         }
         self.journal.in_progress = Some(write);
+        self.pace.writing_since = Some(self.now);
     }
 
     /// Builds a snapshot of the image and the acceptor's ballots, covering all writes so far.
@@ -82,6 +83,8 @@ impl Log {
             return;
         }
         let Some(write) = self.journal.in_progress.take() else { return };
+        let began = self.pace.writing_since.take();
+        self.pace.note(began, self.now);
         if let Some(cell) = write.cell {
             self.journal.cell = cell;
         }
@@ -108,6 +111,7 @@ impl Log {
             return;
         }
         self.journal.pending.clear();
+        self.pace.writing_since = None;
         // If this broker is the only acceptor, the write was the decision, so the commands have definitely failed. With
         // several acceptors, the entry stays chosen and this broker will fetch it again. Then report a timeout, which
         // tells the client that the outcome is unknown.

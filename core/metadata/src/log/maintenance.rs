@@ -26,6 +26,9 @@ use super::request::{Origin, Request};
 /// plans it, or one that reaches fewer brokers.
 const RAISE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long the new replicas of an internal topic wait for an unreachable rack, so that a restart does not place them.
+const RACK_WAIT: Duration = Duration::from_secs(30);
+
 impl Log {
     /// Queues the next command that is due.
     pub(super) fn keep_up(&mut self) {
@@ -47,7 +50,7 @@ impl Log {
         if let Command::EnsureInternalTopic { name } = &command {
             self.maintenance.raised.insert(name.clone(), self.now);
         }
-        let deadline = self.now.after(self.settings.commit_timeout);
+        let deadline = self.now.after(self.pace.commit_timeout(&self.settings));
         self.queue.push_back(Request { origin: Origin::Maintenance, commands: vec![command], deadline });
     }
 
@@ -99,6 +102,10 @@ impl Log {
         let current: BTreeSet<BrokerId> = self.sessions.brokers().filter(is_current).chain([self.me.broker]).collect();
         let unreachable = image.acceptors().iter().map(|acceptor| acceptor.broker).filter(|id| !current.contains(id));
         keep_since(&mut self.maintenance.unreachable, unreachable, self.now);
+        let present = image.data_brokers().filter(|broker| current.contains(&broker.id));
+        let racks: BTreeSet<_> = present.filter_map(|broker| broker.rack.as_deref()).collect();
+        let lacks_rack = image.data_brokers().filter_map(|one| one.rack.as_deref()).any(|rack| !racks.contains(rack));
+        self.maintenance.rack_missing = lacks_rack.then(|| self.maintenance.rack_missing.unwrap_or(self.now));
         let is_dead = |since: &Instant| since.after(self.settings.acceptor_timeout) <= self.now;
         let dead = self.maintenance.unreachable.iter().filter(|(_, since)| is_dead(since)).map(|(id, _)| *id).collect();
         let listed = self.members.brokers().keys();
@@ -141,7 +148,8 @@ impl Log {
         let due = short_topics(image).into_iter().filter(is_due).map(|ShortTopic { name, .. }| {
             (self.maintenance.raised.get(name).map_or(self.now, |last| last.after(RAISE_INTERVAL)), name)
         });
-        due.min().map(|(at, name)| (at, Command::EnsureInternalTopic { name: name.to_owned() }))
+        let earliest = self.maintenance.rack_missing.map_or(Instant::ZERO, |since| since.after(RACK_WAIT));
+        due.min().map(|(at, name)| (at.max(earliest), Command::EnsureInternalTopic { name: name.to_owned() }))
     }
 
     fn stale_admission(&mut self) -> Option<(Instant, Command)> {

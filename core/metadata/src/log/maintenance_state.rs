@@ -20,6 +20,8 @@ pub(super) struct Maintenance {
     pub(super) upgraded: Option<Instant>,
     /// The desired set of acceptors if it differs from the current set, and the time since which it has been desired.
     pub(super) wanted: Option<(Vec<Acceptor>, Instant)>,
+    /// Since when a rack has had no reachable data broker.
+    pub(super) rack_missing: Option<Instant>,
     /// The unreachable acceptors, each with the time since which it has been unreachable.
     pub(super) unreachable: BTreeMap<BrokerId, Instant>,
     /// The brokers that have an id but have not registered yet, each with the time when it was first seen.

@@ -43,6 +43,7 @@ mod members;
 mod message;
 #[cfg(any(test, feature = "mutations"))]
 mod mutants;
+mod pace;
 mod proposer;
 mod request;
 mod restored;

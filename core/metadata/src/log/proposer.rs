@@ -126,6 +126,7 @@ impl Log {
             return;
         }
         let promises = std::mem::take(promises);
+        self.pace.note(self.round.began, self.now);
         let own = self.batch.as_ref().and_then(|batch| batch.value.clone());
         match entry_to_adopt(&promises).or(own) {
             Some(value) => self.start_accepting(ballot, value),
@@ -187,9 +188,9 @@ impl Log {
         let factor = 1 << self.round.backoffs.min(16);
         let usual = self.settings.backoff_min.saturating_mul(factor).min(self.settings.backoff_max);
         let lost = self.round.began.take().map_or(Duration::ZERO, |began| self.now.since(began));
-        let limit = usual.max(lost.saturating_mul(factor).min(self.settings.commit_timeout / 2));
+        let limit = usual.max(lost.saturating_mul(factor).min(self.pace.commit_timeout(&self.settings) / 2));
         self.round.backoffs += 1;
-        let delay = self.random.delay_below(limit).max(self.settings.backoff_min);
+        let delay = self.random.delay_below(limit).max(self.pace.least_backoff(&self.settings));
         self.round.nacks.clear();
         self.round.resend = None;
         self.round.stage = Stage::BackingOff { until: self.now.after(delay) };

@@ -123,9 +123,10 @@ impl Sessions {
         (farthest.1.reaches > epoch).then_some(*farthest.0)
     }
 
-    /// Returns the lowest durably applied epoch among the peers, ignoring those that are still catching up. Returns
-    /// `None` if no peer is left.
-    pub(super) fn least_applied(&self) -> Option<u64> {
-        self.live.values().filter(|session| session.is_awaited()).map(|session| session.applied.unwrap_or(0)).min()
+    /// Returns the lowest durably applied epoch among the peers, ignoring those that are still catching up or
+    /// `degraded`. Returns `None` if no peer is left.
+    pub(super) fn least_applied(&self, degraded: &[BrokerId]) -> Option<u64> {
+        let fit = self.live.values().filter(|session| !degraded.contains(&session.peer.broker));
+        fit.filter(|session| session.is_awaited()).map(|session| session.applied.unwrap_or(0)).min()
     }
 }

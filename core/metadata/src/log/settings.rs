@@ -14,7 +14,7 @@ pub struct Settings {
     pub resend: Duration,
     /// The maximum interval between the `Status` messages in which a broker reports its epoch to its peers.
     pub status: Duration,
-    /// How long a command waits for its decision.
+    /// How long a command waits for its decision, unless votes are slow.
     pub commit_timeout: Duration,
     /// How long the answer to forwarded commands may take.
     pub forward_timeout: Duration,

@@ -1,5 +1,6 @@
 //! Tests that drive a single metadata log and check its effects.
 
+mod degraded;
 mod fleet;
 mod force;
 mod membership;

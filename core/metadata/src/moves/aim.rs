@@ -6,6 +6,7 @@ use millrace_types::BrokerId;
 use crate::image::Image;
 use crate::membership::{Operation, OperationKind};
 use crate::name::holds_state;
+use crate::placement::{Witnesses, fatal_rack};
 use crate::topic::{Assignment, Topic};
 
 /// Returns the most replicas that a partition can have once the leaving brokers are gone. `replicas` lists the
@@ -44,6 +45,16 @@ pub(crate) fn successor_of(image: &Image, old: BrokerId) -> Option<&crate::Broke
         OperationKind::Replace { new, .. } if !image.membership().is_leaving(new) => image.broker(new),
         _ => None,
     }
+}
+
+/// Whether one rack's loss would stop a partition that is not moving, but not with its witness on another reachable
+/// broker.
+#[must_use]
+pub fn has_safer_witness(image: &Image, known: &Assignment, is_reachable: impl Fn(BrokerId) -> bool) -> bool {
+    let exposed = known.witness.filter(|_| known.reassignment.is_none() && fatal_rack(image, known).is_some());
+    let Some(witness) = exposed else { return false };
+    let taken: Vec<_> = image.brokers().keys().copied().filter(|id| !is_reachable(*id)).chain(known.hosts()).collect();
+    Witnesses::of(image).safer(&known.replicas, witness, &taken, 0).is_some()
 }
 
 /// Whether the operation cannot end before this partition has moved.

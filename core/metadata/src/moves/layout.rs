@@ -74,6 +74,8 @@ pub(super) struct Item {
     pub(super) partition: TopicPartition,
     /// The positions of its planned brokers in [`Layout::hosts`], the preferred leader first.
     pub(super) hosts: Vec<usize>,
+    /// The rack of its witness, if that stays and has one.
+    pub(super) witness_rack: Option<usize>,
     /// The load of one replica.
     pub(super) load: Load,
     /// Whether the item is in [`Layout::changed`].
@@ -171,9 +173,11 @@ impl Layout {
         bytes.max(rate)
     }
 
-    /// Whether one of `hosts` is in the rack of `host`.
-    #[mutation(LoseRack => false)]
-    pub(super) fn shares_rack(&self, host: usize, hosts: impl IntoIterator<Item = usize>) -> bool {
-        hosts.into_iter().any(|other| self.hosts[other].rack == self.hosts[host].rack)
+    /// How many of `hosts` are in the rack of `host`, and whether the witness of the partition `item` is.
+    #[mutation(LoseRack => (0, false))]
+    pub(super) fn crowd(&self, item: usize, host: usize, hosts: impl IntoIterator<Item = usize>) -> (usize, bool) {
+        let rack = self.hosts[host].rack;
+        let replicas = hosts.into_iter().filter(|other| self.hosts[*other].rack == rack).count();
+        (replicas, self.items[item].witness_rack == Some(rack))
     }
 }

@@ -142,15 +142,15 @@ fn share_that_fills(layout: &Layout, giver: usize, load: Load) -> f64 {
     if rate > bytes { shares.1 } else { shares.0 }
 }
 
-/// Whether moving the replica from `giver` to `receiver` is allowed and worthwhile. The partition must not end up in
-/// fewer racks.
+/// Whether moving the replica from `giver` to `receiver` is allowed and worthwhile. The replica must not end up in a
+/// more crowded rack.
 ///
 /// The move must clearly narrow the gap between the two brokers in the measure (bytes or write rate) in which `giver`
 /// is fuller. That gain must outweigh any loss in the other measure.
 fn may_move(layout: &Layout, item: usize, giver: usize, receiver: usize) -> bool {
     let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
     let others = || hosts.iter().copied().filter(|host| *host != giver);
-    if hosts.contains(&receiver) || (layout.shares_rack(receiver, others()) && !layout.shares_rack(giver, others())) {
+    if hosts.contains(&receiver) || layout.crowd(item, receiver, others()) > layout.crowd(item, giver, others()) {
         return false;
     }
     let loads = [layout.hosts[giver].load, layout.hosts[receiver].load, load];

@@ -15,7 +15,7 @@ mod tests;
 mod traffic;
 
 pub(crate) use self::aim::{capacity, may_lower, successor_of};
-pub use self::aim::{concerns, obstacle};
+pub use self::aim::{concerns, has_safer_witness, obstacle};
 pub use self::layout::{Load, REPLICA_BYTES};
 pub use self::planner::{Plan, PlannedMove, Planner, Space, UnreachableBrokers};
 pub use self::traffic::{MAX_MOVES_PER_BROKER, MAX_MOVES_PER_COMMAND, Traffic, moving};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use millrace_types::{BrokerId, TopicPartition};
 
-use super::aim::{capacity, concerns, least_replicas, may_lower, successor_of};
+use super::aim::{capacity, concerns, has_safer_witness, least_replicas, may_lower, successor_of};
 use super::layout::{Item, Layout, Load};
 use super::level::Balancer;
 use super::refill::{ReplicaNeed, refill, spread_leader, spread_racks};
@@ -150,7 +150,10 @@ impl Planner {
         let need = self.need(topic, partition, known, &hosts);
         if need.is_some() || (self.levels && known.reassignment.is_none()) {
             self.needs.extend(need);
-            self.layout.items.push(Item { partition, hosts, load, is_changed: false });
+            let has_rack = |id: &BrokerId| self.image.broker(*id).is_some_and(|broker| broker.rack.is_some());
+            let witness = known.target_witness().filter(|id| has_rack(id) && !self.moves_witness(known));
+            let witness_rack = witness.and_then(|id| self.layout.position(id)).map(|host| self.layout.hosts[host].rack);
+            self.layout.items.push(Item { partition, hosts, witness_rack, load, is_changed: false });
         }
         Phase::Read { topic: at, partition: number + 1 }
     }
@@ -178,13 +181,18 @@ impl Planner {
         });
         let going: Vec<_> = going.collect();
         let raised = if is_ours == Some(false) { 0 } else { least_replicas(image, self.operation.kind, topic) };
-        let loses_witness = known.target_witness().is_some_and(|id| image.membership().is_leaving(id));
-        if going.is_empty() && !loses_witness && hosts.len() >= raised {
+        if going.is_empty() && !self.moves_witness(known) && hosts.len() >= raised {
             return None;
         }
         let lowers = image.membership().operations.values().any(|one| may_lower(one.kind, topic));
         let least = if lowers { hosts.len().min(capacity(image, known.target_replicas())) } else { hosts.len() };
         Some(ReplicaNeed { item: self.layout.items.len(), going, wanted: least.max(raised), least })
+    }
+
+    /// Whether the witness needs another broker: its own leaves, or a rebalance can take it out of a fatal rack.
+    fn moves_witness(&self, known: &Assignment) -> bool {
+        known.target_witness().is_some_and(|id| self.image.membership().is_leaving(id))
+            || (self.levels && has_safer_witness(&self.image, known, |id| !self.absent.avoided.contains(&id)))
     }
 
     fn refill(&mut self, at: usize) -> Phase {
@@ -232,7 +240,7 @@ impl Planner {
         let Some(known) = self.own(item.partition) else { return Phase::Write(at + 1) };
         let from = known.target_replicas().to_vec();
         let to: Vec<BrokerId> = item.hosts.iter().map(|host| self.layout.hosts[*host].id).collect();
-        if from != to || known.target_witness().is_some_and(|id| self.image.membership().is_leaving(id)) {
+        if from != to || self.moves_witness(known) {
             let copies = to.iter().filter(|id| !known.replicas.contains(id)).count() as u64;
             let step = Move { topic: item.partition.topic, partition: item.partition.partition, from, to };
             self.plan.moves.push_back(PlannedMove { step, bytes: loads(item.partition).bytes.saturating_mul(copies) });

@@ -17,7 +17,7 @@ pub(super) struct ReplicaNeed {
 
 /// Gives the partition its new brokers. Returns `false` if it cannot get the wanted number.
 pub(super) fn refill(layout: &mut Layout, need: &ReplicaNeed) -> bool {
-    let (before, load) = (layout.items[need.item].hosts.clone(), layout.items[need.item].load);
+    let before = layout.items[need.item].hosts.clone();
     let mut places: Vec<Option<usize>> = before.iter().copied().map(Some).collect();
     for (rank, host) in before.iter().enumerate() {
         if let Some((_, named)) = need.going.iter().find(|(going, _)| going == host) {
@@ -28,7 +28,7 @@ pub(super) fn refill(layout: &mut Layout, need: &ReplicaNeed) -> bool {
     places.resize(places.len().max(need.wanted), None);
     for rank in 0..places.len() {
         if places[rank].is_none() {
-            places[rank] = receiver(layout, &places.iter().flatten().copied().collect::<Vec<_>>(), &before, load);
+            places[rank] = receiver(layout, &places.iter().flatten().copied().collect::<Vec<_>>(), &before, need.item);
         }
     }
     let mut hosts: Vec<usize> = places.into_iter().flatten().collect();
@@ -43,16 +43,17 @@ pub(super) fn refill(layout: &mut Layout, need: &ReplicaNeed) -> bool {
     is_complete
 }
 
-/// Chooses the broker for a new replica of a partition that is on `hosts`. Prefers a rack without a replica, then a
-/// broker with disk space, then the broker that would be least full after adding `load`. If no broker has space, a copy
+/// Chooses the broker for a new replica of a partition that is on `hosts`. Prefers the least crowded rack, then a
+/// broker with disk space, then the broker that would be least full after adding `item`. If no broker has space, a copy
 /// that waits on one of the brokers `before` stays there.
-fn receiver(layout: &Layout, hosts: &[usize], before: &[usize], load: Load) -> Option<usize> {
+fn receiver(layout: &Layout, hosts: &[usize], before: &[usize], item: usize) -> Option<usize> {
+    let load = layout.items[item].load;
     let rank = |host: usize| {
-        let is_crowded = layout.shares_rack(host, hosts.iter().copied());
+        let crowd = layout.crowd(item, host, hosts.iter().copied());
         let lacks_space = layout.hosts[host].room_after(load).is_none();
         let space = (lacks_space, lacks_space && !before.contains(&host));
         // Floats are not `Ord`, so compare their bits. For non-negative floats this gives the same order.
-        (is_crowded, space, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
+        (crowd, space, layout.fullness(host, load).to_bits(), layout.hosts[host].load.bytes)
     };
     layout.open().filter(|host| !hosts.contains(host)).min_by_key(|host| rank(*host))
 }
@@ -64,16 +65,15 @@ fn least_leading(layout: &Layout, hosts: &[usize]) -> Option<usize> {
     open.min_by_key(|rank| layout.hosts[hosts[*rank]].leads)
 }
 
-/// Moves replicas that share a rack to racks without a replica, as long as there are such racks.
+/// Moves replicas that share a rack with other voters to less crowded racks, as long as there are such racks.
 pub(super) fn spread_racks(layout: &mut Layout, item: usize) {
     loop {
-        let (hosts, load) = (&layout.items[item].hosts, layout.items[item].load);
-        let others = |host: usize| hosts.iter().copied().filter(move |other| *other != host);
-        let crowded = (0..hosts.len()).filter(|rank| layout.shares_rack(hosts[*rank], others(hosts[*rank])));
-        let Some(rank) = crowded.max_by_key(|rank| layout.fullness(hosts[*rank], Load::default()).to_bits()) else {
-            return;
-        };
-        let apart = receiver(layout, hosts, &[], load).filter(|host| !layout.shares_rack(*host, hosts.iter().copied()));
+        let hosts = &layout.items[item].hosts;
+        let crowd = |host: usize| layout.crowd(item, host, hosts.iter().copied().filter(|other| *other != host));
+        let urgency = |host: usize| (crowd(host), layout.fullness(host, Load::default()).to_bits());
+        let crowded = (0..hosts.len()).filter(|rank| crowd(hosts[*rank]) > (0, false));
+        let Some(rank) = crowded.max_by_key(|rank| urgency(hosts[*rank])) else { return };
+        let apart = receiver(layout, hosts, &[], item).filter(|host| crowd(*host) < crowd(hosts[rank]));
         let Some(apart) = apart else { return };
         let mut hosts = hosts.clone();
         hosts[rank] = apart;

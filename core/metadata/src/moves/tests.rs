@@ -29,7 +29,10 @@ impl Model {
         let mut model = Self { image: image(0, &[]), loads };
         racks.iter().for_each(|rack| model.add(*rack));
         let partitions = i32::try_from(model.loads.len()).unwrap();
-        model.put(place(&model.image, Placement { first: 0, partitions, replication_factor: replicas, seed: 0 }));
+        model.put(place(
+            &model.image,
+            Placement { first: 0, partitions, replication_factor: replicas, min_in_sync: 1, seed: 0 },
+        ));
         model
     }
 

@@ -112,6 +112,7 @@ fn placed(image: &Image, topic: &Topic, additional: usize) -> Result<Vec<Assignm
         first: topic.partition_count(),
         partitions: i32::try_from(additional).unwrap_or(i32::MAX),
         replication_factor: factor,
+        min_in_sync: topic.settings.min_insync_replicas.into(),
         seed: ByName::hash(&topic.name),
     };
     Ok(place(image, placement))

@@ -8,7 +8,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicId};
 use super::manual::{check_replicas, too_few_brokers};
 use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
-use crate::config::DEFAULT_REPLICATION_FACTOR;
+use crate::config::{DEFAULT_REPLICATION_FACTOR, MIN_INSYNC_REPLICAS};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::name::{check_topic_name, holds_state, is_reserved};
@@ -72,7 +72,7 @@ impl<'a> Draft<'a> {
         self.check_name(&topic.name)?;
         let overrides = configs(&topic, self.image)?;
         let partitions = if topic.assignments.is_empty() {
-            self.placed(&topic)?
+            self.placed(&topic, self.image.layers().of_topic(&overrides, MIN_INSYNC_REPLICAS))?
         } else {
             self.check_size(topic.assignments.len())?;
             manual(self.image, &topic)?
@@ -125,7 +125,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Places the replicas of a topic for which the client gave no manual assignment.
-    fn placed(&self, topic: &NewTopic) -> Result<Vec<Assignment>, ItemError> {
+    fn placed(&self, topic: &NewTopic, min_in_sync: i64) -> Result<Vec<Assignment>, ItemError> {
         let defaults = self.image.defaults();
         let factor = match topic.replication_factor {
             -1 => self.image.replication_factor(DEFAULT_REPLICATION_FACTOR),
@@ -149,7 +149,7 @@ impl<'a> Draft<'a> {
             return Err(too_few_brokers(factor, self.image));
         }
         let seed = ByName::hash(&topic.name);
-        Ok(place(self.image, Placement { first: 0, partitions, replication_factor: factor, seed }))
+        Ok(place(self.image, Placement { first: 0, partitions, replication_factor: factor, min_in_sync, seed }))
     }
 }
 

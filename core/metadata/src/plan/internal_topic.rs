@@ -8,7 +8,9 @@ use millrace_types::ErrorCode;
 use super::internal_config::{configs, fixed_configs};
 use super::reassignments::witness;
 use super::{CommandPlan, create_topics, manual, topic_config};
-use crate::config::{OFFSETS_TOPIC_REPLICATION_FACTOR, SEGMENT_BYTES, TRANSACTION_STATE_LOG_REPLICATION_FACTOR};
+use crate::config::{
+    MIN_INSYNC_REPLICAS, OFFSETS_TOPIC_REPLICATION_FACTOR, SEGMENT_BYTES, TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+};
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
 use crate::membership::{Feature, Move, Operation, OperationKind};
@@ -61,12 +63,13 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, name: &str) -> CommandPlan
         }
         (_, factor) => factor,
     };
-    let placement = Placement { first: 0, partitions: count, replication_factor: factor, seed: ByName::hash(name) };
     let overrides = match topic_config::check(name, configs(name, Some(defaults)), image) {
         Ok(overrides) => overrides,
         Err(error) => return CommandPlan { entry: None, result: CommandResult::Failed(error) },
     };
     let id = create_topics::fresh_id(image, ids);
+    let (min_in_sync, seed) = (image.layers().of_topic(&overrides, MIN_INSYNC_REPLICAS), ByName::hash(name));
+    let placement = Placement { first: 0, partitions: count, replication_factor: factor, min_in_sync, seed };
     let partitions = place(image, placement);
     let result = CommandResult::InternalTopic { id, partitions: count };
     let record = TopicRecord { id, name: name.to_owned(), partitions, overrides };

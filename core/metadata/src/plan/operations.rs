@@ -102,7 +102,8 @@ fn is_valid(image: &Image, topic: &Topic, Move { from, to, .. }: &Move) -> bool 
 }
 
 /// Chooses the broker for the partition's witness (its tie-breaking voter) after the move. Never picks a leaving
-/// broker. If the witness needs a new broker, prefers a reachable one.
+/// broker. If the witness needs a new broker, prefers a reachable one. It also leaves a rack whose loss would stop the
+/// partition, unless the operator has named its broker.
 fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment, step: &Move) -> Option<BrokerId> {
     let mut taken = step.to.clone();
     taken.extend(known.involved().filter(|id| known.has_replica(*id)));
@@ -112,8 +113,11 @@ fn staying_witness(image: &Image, witnesses: &Witnesses<'_>, known: &Assignment,
     let kept = staying.chain(named).find(|id| !taken.contains(id) && step.to.len().is_multiple_of(2));
     let turn = usize::try_from(step.partition).unwrap_or(0);
     let unreachable = image.brokers().keys().copied().filter(|id| image.is_unreachable(*id));
-    kept.or_else(|| witnesses.choose(&step.to, &taken.iter().copied().chain(unreachable).collect::<Vec<_>>(), turn))
-        .or_else(|| witnesses.choose(&step.to, &taken, turn))
+    let avoided: Vec<_> = taken.iter().copied().chain(unreachable).collect();
+    let choose = |except: &[BrokerId]| witnesses.choose(&step.to, except, turn);
+    let witness = kept.or_else(|| choose(&avoided)).or_else(|| choose(&taken))?;
+    let is_named = present().filter_map(|id| successor_of(image, id)).any(|broker| broker.id == witness);
+    witnesses.safer(&step.to, witness, &avoided, turn).filter(|_| !is_named).or(Some(witness))
 }
 
 /// Ends an operation that has reached its goal. If the operation removes a broker (decommission, replace or heal), that

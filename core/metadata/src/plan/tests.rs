@@ -9,6 +9,7 @@ mod delete_topics;
 mod kinds;
 mod later_release;
 mod operations;
+mod racks;
 mod reassignments;
 mod registration;
 mod schemas_topic;

@@ -158,3 +158,19 @@ fn an_outage_does_not_lengthen_the_backoff() {
         assert!(is_created, "seed {seed}:\n{}", world.trace.join("\n"));
     }
 }
+
+#[test]
+fn competing_commands_are_decided_with_flushes_of_seconds_or_far_apart() {
+    for (flush, delay) in [(2_000_000, 1_000), (5_000_000, 1_000), (1_000, 150_000)] {
+        let mut world = cluster(3);
+        (world.plan.disk, world.plan.delay, world.keeps_trace) = ((flush, flush), (delay, delay), false);
+        let vote = flush + 2 * delay;
+        world.create(0, "first");
+        world.pass(4 * vote);
+        (0..3).for_each(|host| world.create(host, &format!("t{host}")));
+        world.pass(30 * vote);
+        let topics = world.hosts[0].log.as_ref().map(|log| log.image().topic_count());
+        assert_eq!(topics, Some(4), "flushes of {flush} µs, delays of {delay} µs");
+        assert!(world.violation.is_none(), "{:?}", world.violation);
+    }
+}

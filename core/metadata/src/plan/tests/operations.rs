@@ -36,7 +36,7 @@ impl Cluster {
         }
     }
 
-    fn begin(&mut self, kind: OperationKind) -> Outcome<u64> {
+    pub(super) fn begin(&mut self, kind: OperationKind) -> Outcome<u64> {
         match self.operate(MembershipCommand::Begin { kind, bytes_per_second: None })? {
             MembershipResult::Begun(number) => Ok(number),
             other => panic!("{other:?}"),
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Executes all operations side by side, until they have ended.
-    fn execute(&mut self) {
+    pub(super) fn execute(&mut self) {
         for _ in 0..50 {
             for number in self.image.membership().operations.keys().copied().collect::<Vec<_>>() {
                 self.offer(number);
