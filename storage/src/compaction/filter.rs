@@ -191,7 +191,7 @@ impl Filter {
     /// applies to, and consumers that have read those records need time to reach it (compaction K8).
     #[mutation(PurgeInOnePass => offset < plan.removal_limit)]
     fn is_due(&self, header: &BatchHeader, offset: Offset, plan: &Plan) -> bool {
-        header.delete_horizon().is_some_and(|horizon| horizon <= self.now)
+        header.delete_horizon().is_some_and(|horizon| horizon <= self.now.saturating_sub(plan.clock_doubt))
             && header.last_offset() < plan.dirty.start
             && offset < plan.removal_limit
     }

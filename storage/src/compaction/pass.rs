@@ -79,6 +79,11 @@ impl Pass {
         Box::new(Self { cleaned: plan.dirty.start, plan, phase: Phase::Planned, ticket })
     }
 
+    /// Follows [`crate::Log::set_clock_doubt`], since the clock can jump between two steps.
+    pub const fn set_clock_doubt(&mut self, doubt: i64) {
+        self.plan.clock_doubt = doubt;
+    }
+
     /// Reads up to about 1 MiB, or swaps the files that are ready. `now` is the wall-clock time. This may block on
     /// disk I/O.
     #[must_use]
@@ -190,7 +195,7 @@ impl Rewriting {
             return Err(Stop::Corrupt(offset, "the producers cannot be replayed".to_owned()));
         }
         let mut producers = rebuild(home, &plan.segments, end, plan.max_producers, &snapshots, plan.markers_from)?;
-        producers.expire(now, plan.producer_expiration_ms);
+        producers.expire(now.saturating_sub(plan.clock_doubt), plan.producer_expiration_ms);
         let groups = plan.take_groups(mapped.end);
         Ok(Self {
             filter: Filter::new(map, mapped, producers.recent_offsets()),

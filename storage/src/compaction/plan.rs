@@ -90,6 +90,8 @@ pub(crate) struct Plan {
     stable: Offset,
     /// Tombstones and markers at or above this offset stay, because another replica has yet to fetch them.
     pub(crate) removal_limit: Offset,
+    /// The milliseconds by which the time of a step may be ahead (rule V10).
+    pub(crate) clock_doubt: i64,
     pub(super) segment_bytes: u64,
     /// If segments are also deleted by their age: the length of the periods within which they may be merged.
     period_ms: Option<i64>,
@@ -134,6 +136,7 @@ impl Plan {
             dirty: cleaned.max(start)..end,
             stable,
             removal_limit: 0,
+            clock_doubt: 0,
             segment_bytes,
             period_ms: (log_config.retention_ms >= 0).then_some(log_config.segment_ms.max(1)),
             max_decompressed: RecordIter::MAX_DECOMPRESSED.max(log_config.max_message_bytes),

@@ -37,7 +37,8 @@ impl Log {
     /// Whether a pass is worth running now. Tombstones and transaction markers at or above `removal_limit` must stay.
     #[must_use]
     pub fn is_compaction_due(&self, now: Now, removal_limit: Offset) -> bool {
-        self.plan(now, removal_limit).is_some_and(|plan| plan.is_due(&self.compacted, &self.backlog, now.wall))
+        let certain = self.certain(now.wall);
+        self.plan(now, removal_limit).is_some_and(|plan| plan.is_due(&self.compacted, &self.backlog, certain))
     }
 
     /// Begins a pass, once `ticket` has its turn. Returns `None` if no segment can be compacted now.
@@ -101,7 +102,8 @@ impl Log {
         }
         let (view, permit) = (self.view(), self.permit());
         let (cleaned, flushed) = (self.compacted.cleaned, self.flush.decided());
-        let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, flushed, now.wall)?;
+        let mut plan = Plan::new(self.partition, view, permit, &self.config, cleaned, flushed, self.certain(now.wall))?;
+        plan.clock_doubt = self.clock_doubt;
         plan.removal_limit = removal_limit;
         plan.markers_from = self.compacted.markers_from(self.log_start());
         Some(plan)

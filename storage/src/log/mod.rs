@@ -89,6 +89,8 @@ pub struct Log {
     committed: committed::Committed,
     /// See [`Log::removals`].
     removals: u64,
+    /// See [`Log::set_clock_doubt`].
+    clock_doubt: i64,
     corrupt_range: Option<Box<corrupt_range::CorruptRange>>,
 }
 

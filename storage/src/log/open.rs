@@ -66,7 +66,7 @@ impl Log {
         }
         let (log, recovery) = Self::of(home, self.config.clone(), self.published.clone(), opened, known, now)?;
         // The recovery may have finished a swap, so earlier reads no longer fit to later ones.
-        *self = Self { removals: (self.removals | 1) + 1, ..log };
+        *self = Self { removals: (self.removals | 1) + 1, clock_doubt: self.clock_doubt, ..log };
         Ok(recovery)
     }
 
@@ -133,6 +133,7 @@ impl Log {
             backlog: Backlog::of(&compacted),
             committed: Committed::default(),
             removals: 0,
+            clock_doubt: 0,
             corrupt_range,
         };
         log.restore_transactions();

@@ -33,12 +33,29 @@ pub struct Maintenance {
 }
 
 impl Log {
+    /// Sets the milliseconds by which the wall clock may be ahead. Nothing expires by that part of its age (rule V10).
+    pub const fn set_clock_doubt(&mut self, doubt: i64) {
+        self.clock_doubt = doubt;
+    }
+
+    /// See [`Log::set_clock_doubt`].
+    #[must_use]
+    pub const fn clock_doubt(&self) -> i64 {
+        self.clock_doubt
+    }
+
+    /// The time that has certainly been reached when the clock shows `wall`.
+    #[must_use]
+    pub fn certain(&self, wall: Timestamp) -> Timestamp {
+        wall.saturating_sub(self.clock_doubt).max(0)
+    }
+
     /// Forgets idle producers, and returns jobs that remove files of deleted segments. It does not apply retention.
     pub fn tidy(&mut self, now: Now) -> Maintenance {
         self.drop_below_start(now.instant);
         let mut maintenance = Maintenance { jobs: self.due_removals(now.instant), ..Maintenance::default() };
         if self.is_readable() {
-            self.producers.expire(now.wall, self.config.producer_expiration_ms);
+            self.producers.expire(self.certain(now.wall), self.config.producer_expiration_ms);
             maintenance.jobs.extend(self.copy_again());
             self.write_start();
             maintenance.next = self.next_check(now);
@@ -54,15 +71,15 @@ impl Log {
             return maintenance;
         }
         // Count and look up in one copy of the list, since a swap may merge segments in between.
-        let segments = self.segments();
-        let (deleted, surplus) = self.count_deleted(&segments, now.wall, high_watermark);
+        let (segments, certain) = (self.segments(), self.certain(now.wall));
+        let (deleted, surplus) = self.count_deleted(&segments, certain, high_watermark);
         if deleted == segments.len() {
             self.seal(now);
         }
         let first = segments.get(deleted);
         let whole = (deleted > 0).then(|| first.map_or_else(|| self.log_end(), |segment| segment.base()));
         let inside = first.filter(|_| self.is_disk_full() && high_watermark > self.log_start());
-        let inside = inside.and_then(|first| self.start_inside(first, surplus, now.wall, &mut maintenance.jobs));
+        let inside = inside.and_then(|first| self.start_inside(first, surplus, certain, &mut maintenance.jobs));
         if let Some(start) = whole.max(inside.map(|start| start.min(high_watermark))) {
             if start > self.log_start() {
                 maintenance.start = Some((start, wal::Record::LogStart { tp: self.partition, offset: start }));
@@ -142,7 +159,7 @@ impl Log {
     fn next_check(&self, now: Now) -> Option<Instant> {
         let removal = self.removal.next_due();
         let expiry = self.producers.next_expiry(self.config.producer_expiration_ms).map(|due| {
-            let wait = Duration::from_millis(u64::try_from(due.saturating_sub(now.wall)).unwrap_or(0));
+            let wait = Duration::from_millis(u64::try_from(due.saturating_sub(self.certain(now.wall))).unwrap_or(0));
             now.instant.after(wait.clamp(CHECK_MIN, CHECK_MAX))
         });
         let retry = (self.ahead.lacks_copy() || self.committed.lacks_start).then(|| now.instant.after(RETRY));
@@ -164,8 +181,32 @@ mod tests {
     use crate::config::LogConfig;
     use crate::flusher::StorageJob;
     use crate::log::Log;
-    use crate::log::tests::{WALL, config, flush, names, now, open_known, sim};
+    use crate::log::tests::{WALL, config, flush, names, now, open_known, open_log, sim};
     use crate::recovery::RecoveryInput;
+
+    #[test]
+    fn a_doubted_clock_expires_no_record_and_no_producer_but_the_size_limit_holds() {
+        for doubt in [100_000, i64::MAX] {
+            let config = LogConfig { retention_ms: 1000, producer_expiration_ms: 5000, ..config() };
+            let mut log = open_log(&sim(), config.clone());
+            for sequence in 0..4 {
+                let batch = BatchBuilder::new(WALL, Codec::None).producer(7, 0, sequence).push(None, Some(&[1; 3000]));
+                let batches = ValidBatches::check(batch.build().expect("builds"), &BatchLimits::default(), WALL);
+                log.append(batches.expect("valid"), 1, now(0)).expect("appends");
+            }
+            flush(&mut log);
+            let check =
+                |log: &mut Log| (log.maintain(now(100), 4).start.map(|(start, _)| start), log.producers().count());
+            log.set_clock_doubt(doubt);
+            assert_eq!(check(&mut log), (None, 1));
+            let next = log.tidy(now(100)).next.expect("the producer is checked again");
+            assert!((now(105).instant..=now(400).instant).contains(&next));
+            log.set_config(LogConfig { retention_bytes: 1, ..config });
+            assert_eq!(check(&mut log), (Some(3), 1));
+            log.set_clock_doubt(0);
+            assert_eq!(check(&mut log), (Some(4), 0));
+        }
+    }
 
     #[test]
     fn producer_snapshots_are_removed_when_no_start_needs_them() {

@@ -72,7 +72,7 @@ impl Log {
         let (mut start, mut surplus) = (self.local_start(), self.size_bytes().saturating_sub(most));
         for [segment, next] in segments.array_windows().take_while(|[_, next]| next.base() <= limit) {
             // The age counts from the seal at the latest, or a timestamp in the future would fill the disk.
-            let age = now.saturating_sub(newest(segment).min(next.opened_at()));
+            let age = self.certain(now).saturating_sub(newest(segment).min(next.opened_at()));
             // A full disk keeps less than the limit instead of more.
             let is_surplus = segment.used() <= surplus || (surplus > 0 && self.is_disk_full());
             let is_due = (0..age).contains(&settings.local_retention_ms) || is_surplus;

@@ -10,7 +10,7 @@ use crate::record::{OffsetMark, OffsetValue};
 use crate::state::GroupState;
 
 impl Group {
-    /// Deletes expired offsets, and the group if it has neither members nor offsets left.
+    /// Deletes the offsets that have expired by `now`, and the group if it has neither members nor offsets left.
     ///
     /// The retention of an offset begins
     /// - when the last member has left, if the group has had members;
@@ -18,7 +18,7 @@ impl Group {
     ///
     /// An offset that was committed with its own retention time expires after that time instead. Nothing expires during
     /// a rebalance. The retention of an imported offset begins only after the promotion of its topic (rule E10).
-    pub(crate) fn expire_offsets(&mut self, work: &mut GroupContext<'_>) {
+    pub(crate) fn expire_offsets(&mut self, now: Timestamp, work: &mut GroupContext<'_>) {
         let retention = Timestamp::try_from(work.config.offsets_retention.as_millis()).unwrap_or(Timestamp::MAX);
         let since = match (&self.protocol_type, self.state) {
             _ if self.consumer.is_some() => self.consumer().and_then(ConsumerGroup::empty_since),
@@ -28,7 +28,6 @@ impl Group {
             (Some(_), _) => return,
         };
         self.commit_imports(work);
-        let now = work.now.wall;
         let is_expired = |value: &OffsetValue| match (value.expire_timestamp, value.mark) {
             (Some(at), _) => now >= at,
             (None, Some(OffsetMark::Imported(_))) => false,

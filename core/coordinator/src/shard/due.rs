@@ -15,6 +15,11 @@ use crate::share::ShareGroups;
 const EXPIRY_GROUPS_PER_CALL: usize = 64;
 
 impl GroupShard {
+    /// Sets the milliseconds by which the wall clock may be ahead. Nothing expires by that part of its age (rule V10).
+    pub const fn set_clock_doubt(&mut self, doubt: i64) {
+        self.clock_doubt = doubt;
+    }
+
     /// Replaces `offsets.retention.minutes`, which follows the cluster's value.
     pub const fn set_offsets_retention(&mut self, retention: Duration) {
         self.config.offsets_retention = retention;
@@ -82,8 +87,9 @@ impl GroupShard {
             self.check_all_topic_ids(now, out);
             now.instant.after(self.config.offsets_retention_check_interval)
         };
+        let certain = now.wall.saturating_sub(self.clock_doubt);
         for id in groups {
-            self.with_group(now, &id, out, |group, work| group.expire_offsets(work));
+            self.with_group(now, &id, out, |group, work| group.expire_offsets(certain, work));
         }
         self.timers.set(Timer::Expiry, at);
     }

@@ -48,6 +48,8 @@ pub struct GroupShard {
     usage: Usage,
     /// The group at which the search for expired offsets continues.
     expiry_from: Option<Arc<str>>,
+    /// The milliseconds by which the wall clock may be ahead.
+    clock_doubt: i64,
     /// The newest epoch for which the imports were listed. An older import may add no offset (rule E10).
     listed_in: u64,
     transactions: transactions::Transactions,
@@ -69,6 +71,7 @@ impl GroupShard {
             timers: Timers::new(),
             usage: Usage::default(),
             expiry_from: None,
+            clock_doubt: 0,
             listed_in: 0,
             transactions: transactions::Transactions::default(),
             topic_ids: BTreeMap::new(),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use millrace_storage::Log;
-use millrace_types::{FolderId, LeaderEpoch, Now, Offset, TierSettings};
+use millrace_types::{FolderId, LeaderEpoch, Now, Offset, TierSettings, Timestamp};
 
 use super::pack::Pack;
 use crate::manifest::EpochMark;
@@ -46,4 +46,11 @@ pub enum UploadEffect {
     Pack(Ticket, Pack),
     /// Raise the log start offset.
     RaiseStart(Offset),
+}
+
+impl UploadContext<'_> {
+    /// The time by which objects expire (rule V10).
+    pub(super) fn certain(&self) -> Timestamp {
+        self.log.certain(self.now.wall)
+    }
 }

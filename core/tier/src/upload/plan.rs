@@ -66,7 +66,7 @@ fn stable_end(log: &Log) -> Offset {
 fn is_outgrown(manifest: &Manifest, bytes: u64, context: &UploadContext<'_>) -> bool {
     let compacted = context.log.compaction_state();
     let keeps_deleted = manifest.purged < compacted.purged;
-    (keeps_deleted && context.now.wall.saturating_sub(manifest.copied_at) >= DAY_MS)
+    (keeps_deleted && context.certain().saturating_sub(manifest.copied_at) >= DAY_MS)
         || (compacted.compared > 0 && bytes / 2 > context.log.size_bytes())
 }
 
@@ -83,7 +83,7 @@ pub(super) fn expired(manifest: &Manifest, context: &UploadContext<'_>, line: &m
         let newest = if entry.max_timestamp < 0 { entry.stored_at } else { entry.max_timestamp };
         let is_surplus = u64::from(entry.bytes) <= surplus;
         surplus = surplus.saturating_sub(entry.bytes.into());
-        is_surplus || (0..context.now.wall.saturating_sub(newest)).contains(&config.retention_ms)
+        is_surplus || (0..context.certain().saturating_sub(newest)).contains(&config.retention_ms)
     });
     Some(expired.collect())
 }

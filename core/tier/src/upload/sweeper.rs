@@ -73,7 +73,7 @@ impl Sweeper {
             return Some(());
         };
         if let Some(path) = sweep.paths.front() {
-            let spared = manifest.spared.filter(|(_, until)| context.now.wall < *until).map(|(name, _)| name);
+            let spared = manifest.spared.filter(|(_, until)| context.certain() < *until).map(|(name, _)| name);
             match Name::of(path).filter(|name| is_settled(*name, confirmed) && Some(*name) > spared) {
                 Some(name) if *path == line.partition_path.manifest(name) => {
                     let stays = is_anchored(manifest, name, true) || is_unexplained(manifest, name);

@@ -7,13 +7,16 @@ use millrace_storage::wal::HardState;
 use millrace_storage::{Disk, FaultPlan, Log, LogConfig, RecoveryInput, SimDisk, partition_dir};
 use millrace_types::{BrokerId, Instant, Now, TierSettings, TopicId, TopicPartition};
 
-use super::{UploadContext, UploadEffect, Uploader};
+use super::event::Ticket;
+use super::line::CallSequence;
+use super::{UploadContext, UploadEffect, Uploader, plan};
 use crate::MemoryStore;
+use crate::manifest::{Entry, Manifest};
+use crate::name::PartitionPath;
 use crate::point::{Extent, ManifestRequest, PointAnswer};
 
-#[test]
-fn two_takers_of_a_point_both_get_an_anchor_of_an_empty_partition() {
-    let settings = &TierSettings {
+fn settings() -> TierSettings {
+    TierSettings {
         folder: 1,
         path: "c/t/".to_owned(),
         is_restored: false,
@@ -23,27 +26,50 @@ fn two_takers_of_a_point_both_get_an_anchor_of_an_empty_partition() {
         local_retention_bytes: -1,
         segment_ms: i64::MAX,
         sweep_interval_ms: 1_000,
-    };
-    let at = |wall| Now { instant: Instant::ZERO, wall };
+    }
+}
+
+fn open(config: LogConfig) -> Log {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(0, FaultPlan::default()));
     let partition = TopicPartition::new(TopicId(uuid::Uuid::nil()), 0);
     let known = RecoveryInput::from_state(&HardState::default(), false);
-    let (log, _) = Log::open(&disk, &partition_dir(partition), partition, LogConfig::default(), &known, at(0)).unwrap();
+    Log::open(&disk, &partition_dir(partition), partition, config, &known, Now::default()).unwrap().0
+}
+
+fn context<'a>(wall: i64, log: &'a Log, settings: &'a TierSettings) -> UploadContext<'a> {
+    UploadContext {
+        now: Now { instant: Instant::ZERO, wall },
+        log,
+        settings,
+        epochs: &Vec::new,
+        deleted: 0,
+        recovered: 0,
+        is_compacting: false,
+        check_interval: Duration::from_secs(1),
+    }
+}
+
+#[test]
+fn a_doubted_clock_expires_no_object_but_the_size_limit_holds() {
+    let mut log = open(LogConfig { retention_ms: 10, retention_bytes: 200, ..LogConfig::default() });
+    let entries = [1, 2, 500].map(|max_timestamp| Entry { max_timestamp, bytes: 100, ..Entry::default() });
+    let manifest = Manifest { entries: entries.to_vec(), ..Manifest::default() };
+    let mut line = CallSequence::new(Ticket { folder: 1, epoch: 1, is_sweep: false }, PartitionPath::new("c/t/", 0));
+    for (doubt, count) in [(i64::MAX, 1), (500, 2), (0, 3)] {
+        log.set_clock_doubt(doubt);
+        assert_eq!(plan::expired(&manifest, &context(1_000, &log, &settings()), &mut line).unwrap().len(), count);
+    }
+}
+
+#[test]
+fn two_takers_of_a_point_both_get_an_anchor_of_an_empty_partition() {
+    let (settings, log) = (&settings(), open(LogConfig::default()));
     let (mut uploader, mut store) = (Uploader::new(settings, 0, 3), MemoryStore::default());
     let mut ask = |wall, taker| {
         let extent = Extent { broker: BrokerId(1), epoch: 3, start: 0, stable: 0, end: 0, last_epoch: None, tiered: 0 };
         let want = ManifestRequest { extent, needed: 0, published: Vec::new(), taker: BrokerId(taker) };
         let answer = uploader.anchor(Box::new(want));
-        let context = UploadContext {
-            now: at(wall),
-            log: &log,
-            settings,
-            epochs: &Vec::new,
-            deleted: 0,
-            recovered: 0,
-            is_compacting: false,
-            check_interval: Duration::from_secs(1),
-        };
+        let context = context(wall, &log, settings);
         let mut effects = Vec::new();
         uploader.advance(&context, &mut effects);
         while let Some(UploadEffect::Call(ticket, _, request)) = effects.pop() {

@@ -310,7 +310,7 @@ impl Uploader {
         } else {
             edit::keep(&self.manifest, start..Offset::MAX, &mut |page| self.line.page(page))?
         };
-        self.next.spared = self.manifest.spared.filter(|(_, until)| context.now.wall < *until);
+        self.next.spared = self.manifest.spared.filter(|(_, until)| context.certain() < *until);
         self.next.epochs = edit::with_forgotten(&self.next, (context.epochs)());
         let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), context)) };
         out.push(UploadEffect::Pack(self.line.ticket, pack));

@@ -136,6 +136,22 @@ fn a_tombstone_goes_in_a_later_pass_after_its_delay_and_below_the_removal_limit(
 }
 
 #[test]
+fn a_doubted_clock_ends_neither_the_minimum_lag_nor_the_delay_of_a_tombstone() {
+    let mut rig = Rig::new(1);
+    rig.configure(|_, compaction| compaction.min_lag_ms = DELAY);
+    rig.segment("a=1|a b=1|c=1");
+    for (held, compacted) in [("a=1|a b=1|c=1", "-|a b=1|c=1"), ("-|a b=1|c=1", "-|b=1|c=1")] {
+        rig.wall += 10 * DELAY;
+        for (doubt, shape) in [(i64::MAX, held), (10 * DELAY, held), (0, compacted)] {
+            rig.log.set_clock_doubt(doubt);
+            assert_eq!(rig.is_due(), doubt == 0);
+            rig.pass();
+            assert_eq!(rig.shape(), shape);
+        }
+    }
+}
+
+#[test]
 fn aborted_records_go_at_once_and_replace_nothing() {
     let mut rig = Rig::new(1);
     rig.segment("a=1");

@@ -1,6 +1,7 @@
 //! The deadlines of a shard: timeouts of transactions, expiry of idle ids, and the wait of parked requests.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_types::{ErrorCode, Instant, Now, TransactionFlow, TransactionOutcome};
 
@@ -17,13 +18,18 @@ const TIMERS_PER_CALL: usize = 256;
 /// The maximum number of parked requests of one id. In the new flow, each partition of a transaction may send one.
 const MAX_PARKED: usize = 1_024;
 
-/// A deadline of one transactional id.
+/// The interval at which a shard checks whether its clock is still in doubt.
+const DOUBT_CHECK: Duration = Duration::from_secs(10);
+
+/// A deadline of the shard.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
     /// The open transaction times out, or the idle id expires.
     State(Arc<str>),
     /// The oldest parked request has waited long enough.
     Parked(Arc<str>),
+    /// Some deadlines were set by a doubted clock, and may be too late.
+    Doubt,
 }
 
 /// A request that waits, with its token and the time at which it fails.
@@ -35,6 +41,11 @@ pub(super) struct ParkedRequest {
 }
 
 impl TransactionShard {
+    /// Sets the milliseconds by which the wall clock may be ahead. Nothing expires by that part of its age (rule V10).
+    pub const fn set_clock_doubt(&mut self, doubt: i64) {
+        self.clock_doubt = doubt;
+    }
+
     /// Starts the shard after its log has been replayed. Sets the deadlines, and sends the markers of every decided
     /// transaction again, because the log does not show which of them were written.
     pub fn loaded(&mut self, now: Now, out: &mut Out) {
@@ -63,20 +74,35 @@ impl TransactionShard {
             match self.timers.pop(now.instant) {
                 Some(Timer::State(id)) => self.time_out(now, &id, out),
                 Some(Timer::Parked(id)) => self.refuse_parked(now, id, out),
+                Some(Timer::Doubt) if self.clock_doubt > 0 => {
+                    self.timers.set(Timer::Doubt, now.instant.after(DOUBT_CHECK));
+                }
+                Some(Timer::Doubt) => self.schedule_idle(now),
                 None => break,
             }
+        }
+    }
+
+    /// Sets the deadlines again. An open transaction keeps its own, which is at most one timeout away.
+    fn schedule_idle(&mut self, now: Now) {
+        let idle = self.entries.iter().filter(|(_, stored)| stored.state != TransactionState::Ongoing);
+        for id in idle.map(|(id, _)| Arc::clone(id)).collect::<Vec<_>>() {
+            self.schedule(now, &id);
         }
     }
 
     /// Sets the deadline that follows from the state of `id`.
     pub(super) fn schedule(&mut self, now: Now, id: &Arc<str>) {
         let Some(stored) = self.entries.get(id) else { return };
-        let timer = Timer::State(Arc::clone(id));
+        if self.clock_doubt > 0 {
+            self.timers.set(Timer::Doubt, now.instant.after(DOUBT_CHECK));
+        }
+        let (timer, certain) = (Timer::State(Arc::clone(id)), now.wall.saturating_sub(self.clock_doubt));
         let left = match stored.state {
-            TransactionState::Ongoing => stored.time_to_timeout(now.wall),
+            TransactionState::Ongoing => stored.time_to_timeout(certain),
             TransactionState::Prepare(_) => return self.timers.cancel(&timer),
             TransactionState::Empty | TransactionState::Complete(_) => {
-                time_left(self.config.id_expiration, stored.updated, now.wall)
+                time_left(self.config.id_expiration, stored.updated, certain)
             }
         };
         self.timers.set(timer, now.instant.after(left));

@@ -93,7 +93,7 @@ impl TransactionShard {
     pub(super) fn expire_histories(&mut self, now: Now, out: &mut Out) {
         while let Some((updated, key)) = self.histories.by_age.first()
             && (self.histories.all.len() > self.config.max_histories
-                || time_left(self.config.id_expiration, *updated, now.wall).is_zero())
+                || time_left(self.config.id_expiration, *updated, now.wall.saturating_sub(self.clock_doubt)).is_zero())
         {
             let key = key.clone();
             self.histories.remove(&key);

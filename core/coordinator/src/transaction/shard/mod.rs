@@ -55,6 +55,8 @@ pub struct TransactionShard {
     paused_until: Option<Instant>,
     /// The time of the load, and the number of transactions whose markers have begun since.
     stamp: (u64, u64),
+    /// The milliseconds by which the wall clock may be ahead.
+    clock_doubt: i64,
 }
 
 impl TransactionShard {
@@ -79,6 +81,7 @@ impl TransactionShard {
             committed: (0, 0),
             paused_until: None,
             stamp: (0, 0),
+            clock_doubt: 0,
         }
     }
 
@@ -132,8 +135,13 @@ impl TransactionShard {
         }
         stored.updated = now.wall;
         self.push_record(id, Some(&stored), out);
+        // The wall clock may have jumped since an open transaction began, so its monotonic deadline stays.
+        let is_open = |one: &TransactionMetadata| one.state == TransactionState::Ongoing;
+        let keeps_deadline = is_open(&stored) && self.entries.get(id).is_some_and(is_open);
         self.apply(id, Some(stored));
-        self.schedule(now, id);
+        if !keeps_deadline {
+            self.schedule(now, id);
+        }
     }
 
     fn push_record(&mut self, id: &str, stored: Option<&TransactionMetadata>, out: &mut Out) {

@@ -176,6 +176,36 @@ fn a_clock_that_is_behind_delays_a_timeout_at_most_once() {
 }
 
 #[test]
+fn a_jump_of_the_clock_neither_shortens_nor_prolongs_a_transaction() {
+    for doubt in [3_600_000, i64::MAX] {
+        let mut host = Host::new();
+        let producer = host.begin(V1);
+        host.advance(1_000);
+        host.now.wall += 3_600_000;
+        host.shard.set_clock_doubt(doubt);
+        assert_eq!(host.ask(Add(partitions(producer, &[2], V1, 1))), Done);
+        host.advance(TIMEOUT_MS - 1_001);
+        assert_eq!(host.describe().state, Ongoing);
+        host.advance(1);
+        assert_eq!(host.describe().state, Prepare(Abort));
+    }
+}
+
+#[test]
+fn an_id_that_was_loaded_by_a_doubted_clock_expires_when_the_doubt_ends() {
+    let mut host = Host::new();
+    host.producer(init(None));
+    host.now.wall += 30 * 86_400_000;
+    host.shard.set_clock_doubt(i64::MAX);
+    host.act(TransactionShard::loaded);
+    host.advance(60_000);
+    assert_eq!(host.describe().state, Empty);
+    host.shard.set_clock_doubt(0);
+    host.advance(10_000);
+    assert_eq!(host.ask(Describe(ID.into())), Failed(ErrorCode::TransactionalIdNotFound));
+}
+
+#[test]
 fn an_idle_id_expires() {
     let mut host = Host::with_config(TransactionConfig { id_expiration: Duration::from_secs(1), ..Default::default() });
     let producer = host.begin(V1);
