@@ -120,6 +120,7 @@ async fn accept(listener: TcpListener, name: Arc<str>, security: ListenerSecurit
             Err(error) => {
                 // The process has no descriptor left, or the connection was reset before it was accepted.
                 tracing::warn!(%error, "cannot accept a client connection; retrying after a pause");
+                shared.node.directory.vitals().note_client(shared.clock.instant(), false);
                 tokio::time::sleep(PAUSE).await;
             }
         }
@@ -138,6 +139,9 @@ fn admit(
     let wanted = limits.max_connections().min(shared.clients.memory.connections());
     let possible = shared.clients.descriptors.clients;
     let permit = shared.clients.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
+    if !matches!(permit, Err(ExceededLimit::PerAddress)) {
+        shared.node.directory.vitals().note_client(shared.clock.instant(), permit.is_ok());
+    }
     let permit = match permit {
         Ok(permit) => permit,
         Err(exceeded) => {

@@ -25,6 +25,7 @@ pub use self::hints::{Hint, Hints};
 pub use self::leaderless::{ELECTION_WAIT, LeaderQuery, LeaderlessPartitions};
 pub use self::observed::{GossipState, GossipedLoad, Liveness, ObservedState, Progress};
 pub use self::space::size;
+use crate::vitals::{ClusterClock, Vitals};
 
 /// The leader of a partition, as far as this broker knows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub struct Directory {
     campaigns: Mutex<Campaigns>,
     contacts: Contacts,
     observed: ObservedState,
+    vitals: Arc<Vitals>,
+    clock: Arc<ClusterClock>,
     space: Arc<DiskSpace>,
     store: Arc<StoreHealth>,
     generation: Generation,
@@ -65,6 +68,8 @@ impl Directory {
             campaigns: Mutex::new(Campaigns::new(ELECTIONS)),
             contacts: Contacts::default(),
             observed: ObservedState::default(),
+            vitals: Arc::default(),
+            clock: Arc::default(),
             space: Arc::default(),
             store: Arc::default(),
             generation,
@@ -94,6 +99,23 @@ impl Directory {
     #[must_use]
     pub const fn observed(&self) -> &ObservedState {
         &self.observed
+    }
+
+    /// The measurements of disks and links, and the brokers that are degraded.
+    #[must_use]
+    pub const fn vitals(&self) -> &Arc<Vitals> {
+        &self.vitals
+    }
+
+    /// The cluster's time.
+    #[must_use]
+    pub const fn clock(&self) -> &Arc<ClusterClock> {
+        &self.clock
+    }
+
+    /// Outdates the cached Metadata responses after a change of the vitals.
+    pub(crate) fn vitals_changed(&self) {
+        self.generation.advance();
     }
 
     /// Whether this broker's remote store is that of the cluster.

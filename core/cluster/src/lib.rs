@@ -16,6 +16,7 @@ pub mod mutation;
 pub mod operations;
 pub mod sessions;
 pub mod trust;
+pub mod vitals;
 
 pub use directory::{
     Campaigns, Contact, Contacts, Directory, GossipState, GossipedLoad, Granted, Leader, Liveness, ObservedState,

@@ -37,6 +37,14 @@ pub enum Mutation {
     BoundByNumber,
     /// The connection for followers that are far behind (the catch-up channel) has no rate limit.
     IgnoreQuota,
+    /// V5: no disk makes a broker degraded.
+    IgnoreSlowDisk,
+    /// V5: no link makes a broker degraded.
+    IgnoreLinks,
+    /// V7: all degraded brokers are drained at once.
+    DrainAll,
+    /// V9: cores get the machine's clock, whatever it shows.
+    TrustOwnClock,
     /// Membership U2: a message for a subsystem that is new in this release is sent to a broker of the previous one.
     SendUnknownSubsystem,
     /// Membership P6: a broker is replaced as lost although the cause looks like a network partition: gossip still

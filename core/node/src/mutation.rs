@@ -13,6 +13,8 @@ pub enum Mutation {
     DeleteUnknownTopic,
     /// A broker whose journal has lost records starts as an intact one (rule W10).
     SalvageAsIntact,
+    /// A broker that is cut off keeps the clients that wait for leaders (rule V8).
+    KeepClientsWhenCutOff,
     /// The only replica of a tiered partition begins empty after the loss of its disk (tiered storage B22).
     BeginEmptyAlone,
     /// Replicas are not notified when a broker registers a new data directory.

@@ -85,14 +85,14 @@ impl Eligibility {
     ///   healthy again, or until the partition has had no leader for `LAST_RESORT_DELAY`.
     /// - An impaired leader without a successor keeps leading and serves its readable records. It resigns if its
     ///   corrupt records block the high watermark, because followers cannot fetch past them.
-    /// - A leader whose disk or process hangs resigns at once.
+    /// - A leader whose process hangs resigns at once. So does one whose disk hangs, if the other disks are sound.
     /// - A replica whose broker is about to stop hands over, and does not lead again.
     ///
     /// The only voter of a partition leads in all these cases.
     pub(crate) fn settle(&mut self, now: Now, state: &State, integrity: &IntegrityTasks) -> YieldActions {
         let is_alone = state.is_alone();
         let is_impaired = (lacks_records(integrity) || lacks_space(state)) && !is_alone;
-        let hangs = (state.log.disk_hangs() || self.process_hangs) && !is_alone;
+        let hangs = ((state.log.disk_hangs() && state.raft.has_fitter_majority()) || self.process_hangs) && !is_alone;
         let leads = state.is_elected();
         let is_led = !leads && state.raft.leader().is_some();
         self.alone_since = match self.alone_since {

@@ -11,7 +11,7 @@ mod start_and_stop;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_raft::{Configuration, Event, Raft, ReplicaInstance, Settings};
+use millrace_raft::{Conditions, Configuration, Event, Raft, ReplicaInstance, Settings};
 use millrace_storage::{CorruptRangeWork, DiskError, Log, LogConfig, Recovery};
 use millrace_tier::{StoreHealth, Uploader};
 use millrace_types::{Instant, Now, Offset, TopicPartition};
@@ -169,6 +169,17 @@ impl Replica {
     #[must_use]
     pub const fn consensus(&self) -> &Raft {
         &self.state.raft
+    }
+
+    /// Takes the host's latest measurements, before the next event.
+    pub fn set_conditions(&mut self, now: Instant, conditions: Arc<Conditions>) {
+        self.state.log.set_flush_time(conditions.finished_flush);
+        self.state.raft.set_conditions(now, conditions);
+    }
+
+    /// Takes the milliseconds by which the wall clock of the next event may be ahead (rule V10).
+    pub fn set_clock_doubt(&mut self, doubt: i64) {
+        self.state.log.set_clock_doubt(doubt);
     }
 
     /// Lets a test change the consensus behind the replica's back.

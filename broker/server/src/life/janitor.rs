@@ -25,6 +25,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 /// Starts the periodic background tasks.
 pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     majority::start(shared);
+    actix_rt::spawn(super::listener_probes::run(Arc::clone(shared)));
     actix_rt::spawn(watch_disk_space(Arc::clone(shared)));
     actix_rt::spawn(super::reserve::keep(Arc::clone(shared)));
     let room = Arc::clone(shared);

@@ -148,6 +148,7 @@ fn tuned(settings: &Settings) -> PeerSettings {
         session_timeout,
         keepalive: (session_timeout / KEEPALIVES_PER_TIMEOUT).max(Duration::from_millis(1)),
         wal_heartbeat: Some(WAL_HEARTBEAT_INTERVAL),
+        has_vitals: true,
         catch_up_rate: settings.catch_up_bytes_per_second,
         ..PeerSettings::default()
     }

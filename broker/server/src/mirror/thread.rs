@@ -75,7 +75,8 @@ async fn follow(shared: &Weak<ServerState>, link: &Link, source: &Rc<Source>) {
             }
             gauge!(UNCOMMITTED).set(shared.mirror.fetcher.lock().uncommitted_bytes() as f64);
         }
-        shared.mirror.fetcher.lock().step(shared.clock.now(), event, &mut effects);
+        let now = shared.node.directory.clock().correct(shared.clock.now());
+        shared.mirror.fetcher.lock().step(now, event, &mut effects);
         pending.extend(effects.drain(..).map(|effect| carry_out(&shared, source, &warming, effect)));
     }
 }

@@ -56,7 +56,7 @@ impl Balance {
         let Some(delay) = self.delay.filter(|_| self.next <= now) else { return };
         self.next = Instant::NEVER;
         let image = directory.image();
-        if image.membership().operation_of(self.me).is_some() {
+        if image.membership().operation_of(self.me).is_some() || directory.vitals().drained() == Some(self.me) {
             // This broker is being drained or is leaving. Request no leadership, because the broker would have to give
             // it away again at once.
             self.queued.clear();

@@ -103,7 +103,8 @@ impl Handovers {
         let view = context.directory.partition(&partition).filter(|view| view.leader_epoch().is_some())?;
         let (in_sync, (_, known)) = (view.in_sync_brokers(), context.find(partition)?);
         let wanted = known.target_replicas().iter().take(if self.goal == HandoverScope::All { usize::MAX } else { 1 });
-        let mut able = wanted.filter(|id| **id != context.me && in_sync.contains(id));
+        let degraded = context.directory.vitals().drained();
+        let mut able = wanted.filter(|id| **id != context.me && Some(**id) != degraded && in_sync.contains(id));
         let broker = context.image.broker(*able.find(|id| context.image.membership().operation_of(**id).is_none())?)?;
         Some(ReplicaKey { broker: broker.id, directory: broker.directory })
     }

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use millrace_metadata::config::BROKER_DEGRADED_DRAIN_ENABLE;
 use millrace_raft::{FetchResponse, Message, ReplicaInstance, ReplicaKey};
 use millrace_replica::Core;
 use millrace_types::{BrokerId, Instant, Now, Random};
 
-use super::codec::{PeerFrame, PeerMessage, Refusal, decode, refused_frame};
+use super::codec::{PeerFrame, PeerMessage, Refusal, Subsystem, decode, refused_frame};
 use super::event::{LinkId, PeerEvent, SessionsEffect, SessionsEvent, SocketEffect, StoredStart};
 use super::peer::{Output, Peer, PeerStatus};
 use super::replicas::LocalReplicas;
@@ -17,6 +18,7 @@ use super::settings::{LocalBroker, PeerSettings};
 use super::wal_heartbeats::{self, WalHeartbeats};
 use crate::directory::Directory;
 use crate::frame::Frame;
+use crate::vitals::{Monitor, Outgoing, PeerSession};
 
 /// The sessions with all other brokers of the cluster.
 #[derive(Debug)]
@@ -34,6 +36,7 @@ pub struct Sessions {
     directory: Arc<Directory>,
     replicas: LocalReplicas,
     wal_heartbeats: WalHeartbeats,
+    monitor: Option<Monitor>,
     /// The time of the pending `Timer` effect.
     timer: Instant,
 }
@@ -60,10 +63,13 @@ impl Sessions {
             seed,
             replicas: LocalReplicas::new(Arc::clone(&directory), settings),
             wal_heartbeats: WalHeartbeats::new(settings.wal_heartbeat),
+            monitor: None,
             directory,
             timer: Instant::NEVER,
         };
         sessions.add_peers(&sessions.wanted());
+        let (vitals, clock) = (Arc::clone(sessions.directory.vitals()), Arc::clone(sessions.directory.clock()));
+        sessions.monitor = settings.has_vitals.then(|| Monitor::new(local.broker, vitals, clock, sessions.is_alone()));
         sessions
     }
 
@@ -98,6 +104,7 @@ impl Sessions {
             self.former.insert(broker, peer);
         }
         self.add_peers(&wanted);
+        self.monitor.iter_mut().for_each(|monitor| monitor.peers_changed(now));
         self.with_each_peer(now, out, |_, _| {});
     }
 
@@ -146,18 +153,44 @@ impl Sessions {
             .wal_heartbeats
             .take_due(now)
             .map(|count| (ReplicaInstance { key, incarnation: start.incarnation }, count));
+        self.monitor.iter_mut().for_each(|monitor| monitor.flush_begins(now));
         out.push(SessionsEffect::WalHeartbeat(
             self.peers.values().filter_map(Peer::last_wal_heartbeat).chain(own).collect(),
         ));
     }
 
     fn wal_heartbeat_written(&mut self, now: Instant, is_durable: bool, out: &mut Vec<SessionsEffect>) {
+        self.monitor.iter_mut().for_each(|monitor| monitor.flush_ended(now, is_durable));
         let message = wal_heartbeats::encode(
             self.wal_heartbeats.written(now),
             &self.directory.observed().set_aside(self.local.broker),
         );
         if is_durable {
             self.with_each_peer(now, out, |peer, out| peer.send_wal_heartbeat(now, &message, out));
+        }
+    }
+
+    /// Lets the monitor take its samples if they are due, and sends its messages.
+    fn measure(&mut self, now: Now, out: &mut Vec<SessionsEffect>) {
+        let Some(monitor) = self.monitor.as_mut().filter(|monitor| monitor.deadline() <= now.instant) else { return };
+        let image = self.directory.image();
+        let session = |(&broker, peer): (&BrokerId, &Peer)| {
+            let PeerStatus { session: process, sessions: count, protocol, .. } = peer.status();
+            let has_vitals = protocol >= Subsystem::Vitals.first_protocol();
+            PeerSession { broker, process, count, has_vitals, is_registered: image.broker(broker).is_some() }
+        };
+        let peers: Vec<_> = self.peers.iter().map(session).collect();
+        let Outgoing { number, report, pings, is_urgent } =
+            monitor.tick(now, &peers, image.layers().get(BROKER_DEGRADED_DRAIN_ENABLE));
+        for (broker, ping) in pings {
+            self.with_peer(now.instant, broker, out, |peer, out| {
+                peer.send_vitals(now.instant, report.clone(), None, out);
+                peer.send_vitals(now.instant, ping, Some(number), out);
+            });
+        }
+        if is_urgent {
+            self.directory.vitals_changed();
+            self.replicas.conditions_changed(out);
         }
     }
 
@@ -290,6 +323,7 @@ impl Sessions {
     fn schedule(&mut self, out: &mut Vec<SessionsEffect>) {
         let deadline = self.peers.values().map(Peer::timer).fold(self.replicas.deadline(), Instant::min);
         let deadline = deadline.min(self.wal_heartbeat_deadline());
+        let deadline = deadline.min(self.monitor.as_ref().map_or(Instant::NEVER, Monitor::deadline));
         if deadline < self.timer {
             self.timer = deadline;
             out.push(SessionsEffect::Timer(deadline));
@@ -302,7 +336,7 @@ impl Core for Sessions {
     type Effect = SessionsEffect;
 
     fn step(&mut self, now: Now, event: SessionsEvent, out: &mut Vec<SessionsEffect>) {
-        let now = now.instant;
+        let (raw, now) = (now, now.instant);
         match event {
             // The closure has nothing to do: `with_each_peer` itself starts the dials that are due for each peer.
             SessionsEvent::Start => self.with_each_peer(now, out, |_, _| {}),
@@ -343,7 +377,15 @@ impl Core for Sessions {
             SessionsEvent::Leader(partition) => self.replicas.leader_changed(now, partition, out),
             SessionsEvent::PermitsChanged => self.replicas.start_campaigns(now, out),
             SessionsEvent::Lag(lag) => self.with_each_peer(now, out, |peer, _| peer.observe_lag(lag)),
-            SessionsEvent::Timer(delivered_until) => self.timer_fired(now, delivered_until, out),
+            SessionsEvent::Timer(delivered_until) => {
+                self.timer_fired(now, delivered_until, out);
+                self.measure(raw, out);
+            }
+            SessionsEvent::Vitals(from, body) => {
+                if let Some(answer) = self.monitor.as_mut().and_then(|monitor| monitor.receive(raw, from, &body)) {
+                    self.with_peer(now, from.key.broker, out, |peer, out| peer.send_vitals(now, answer, None, out));
+                }
+            }
         }
         self.schedule(out);
     }

@@ -69,6 +69,8 @@ pub enum SessionsEvent {
         /// Whether it has succeeded.
         is_durable: bool,
     },
+    /// The host passes a message of [`Subsystem::Vitals`](super::Subsystem::Vitals) back, with its sender.
+    Vitals(ReplicaInstance, Bytes),
     /// A replica of this partition was created on this broker.
     Hosted(TopicPartition),
     /// The local replica was removed.
@@ -171,6 +173,8 @@ pub enum SessionNotice {
     Refetch,
     /// The replica has got a permit for the election that it holds back.
     Permit,
+    /// The conditions have changed so that even an idle replica has to act. Any event brings them to it.
+    Conditions,
 }
 
 impl From<SessionNotice> for ReplicaEvent {
@@ -179,6 +183,7 @@ impl From<SessionNotice> for ReplicaEvent {
             SessionNotice::Up(peer) => Self::SessionUp(peer),
             SessionNotice::Down { broker, last_received } => Self::SessionDown { broker, last_frame: last_received },
             SessionNotice::Refetch => Self::Refetch,
+            SessionNotice::Conditions => Self::Timer,
             SessionNotice::Permit => Self::HoldCampaign(false),
         }
     }

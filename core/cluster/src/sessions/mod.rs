@@ -37,7 +37,7 @@
 //!    timer is late, first report the delay as [`SessionsEvent::Lag`].
 //! 9. *WAL heartbeats.* Append [`SessionsEffect::WalHeartbeat`] to the write-ahead log, and report
 //!    [`SessionsEvent::WalHeartbeatWritten`]. Pass the messages of [`Subsystem::WalHeartbeats`] to
-//!    [`Sessions::hear_wal_heartbeat`].
+//!    [`Sessions::hear_wal_heartbeat`], and those of [`Subsystem::Vitals`] as [`SessionsEvent::Vitals`].
 
 mod codec;
 mod core;

@@ -156,6 +156,10 @@ impl LocalReplicas {
         notify(partitions.collect(), SessionNotice::Refetch, out);
     }
 
+    pub(super) fn conditions_changed(&self, out: &mut Vec<SessionsEffect>) {
+        notify(self.informed().collect(), SessionNotice::Conditions, out);
+    }
+
     /// Tells the replicas at once whose lost leader `is_meant`.
     fn release_lost(&mut self, is_meant: impl Fn(BrokerId) -> bool, out: &mut Vec<SessionsEffect>) {
         let is_lost = |one: &TopicPartition| match self.held.get(one) {

@@ -39,6 +39,8 @@ pub struct PeerSettings {
     /// The interval between WAL heartbeats, each of which is a write to the write-ahead log; `None` for no WAL
     /// heartbeats.
     pub wal_heartbeat: Option<Duration>,
+    /// Whether the broker measures disks, links and clocks (rule V1). The disk needs WAL heartbeats for that.
+    pub has_vitals: bool,
     /// The time limit of a dial or a handshake. A session also ends if one of its channels is disconnected for this
     /// long.
     pub handshake_timeout: Duration,
@@ -74,6 +76,7 @@ impl Default for PeerSettings {
             session_timeout: Duration::from_millis(400),
             keepalive: Duration::from_millis(100),
             wal_heartbeat: None,
+            has_vitals: false,
             handshake_timeout: Duration::from_secs(2),
             backoff_min: Duration::from_millis(10),
             backoff_max: Duration::from_millis(250),

@@ -71,12 +71,12 @@ pub(super) fn in_sync(
 /// Unreachable brokers are omitted because clients send some requests, such as `ListGroups`, to every broker they know.
 /// Such a request fails if any of those brokers is down.
 ///
-/// Returns an empty set if this broker cannot reach a majority. This broker may then be the one that is cut off, and
-/// its clients need the other brokers' addresses to move there.
+/// Returns an empty set if this broker cannot reach a majority, or has the blame for a cut link (rule V8). Its clients
+/// may then need the other brokers' addresses to move there.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
     let mut silent: BTreeSet<BrokerId> = registered.keys().copied().filter(|id| !directory.is_reachable(*id)).collect();
-    if silent.len() * 2 >= registered.len() {
+    if silent.len() * 2 >= registered.len() || directory.vitals().is_cut_off() {
         return BTreeSet::new();
     }
     silent.retain(|id| !directory.hints().has_just_lost(*id));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_replica::ConnectionId;
-use millrace_types::{Principal, SecurityProtocol};
+use millrace_types::{Instant, Principal, SecurityProtocol};
 
 use decisions::Decisions;
 pub(crate) use decisions::Viewer;
@@ -70,6 +70,8 @@ pub struct ConnectionState {
     pub(crate) first_batches: FirstBatches,
     /// The transactions of earlier leaders that the connection may continue.
     pub(crate) confirmed: ConfirmedTransactions,
+    /// When this broker first lacked a leader for the client that other brokers may know (rule V8).
+    pub(crate) stranded_since: Option<Instant>,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
 }
@@ -89,6 +91,7 @@ impl ConnectionState {
             watches: Watches::default(),
             first_batches: FirstBatches::default(),
             confirmed: ConfirmedTransactions::default(),
+            stranded_since: None,
             share_sessions: BTreeMap::new(),
         }
     }

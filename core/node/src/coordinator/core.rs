@@ -9,7 +9,7 @@ use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now};
 
 use super::early::EarlyRequests;
 use super::event::{CoordinatorEffect, CoordinatorEvent, Effects};
-use super::load::{Load, Progress};
+use super::load::{Load, Progress, error_code};
 use super::serve::{self, LoadedShard};
 use super::shard::Shard;
 use super::transactional;
@@ -111,6 +111,15 @@ impl<S: Shard> Coordinator<S> {
     pub(crate) fn config_and_shard(&mut self) -> (&mut S::Config, Option<&mut S>) {
         let shard = if let Phase::Serving(_, serve) = &mut self.phase { Some(&mut serve.shard) } else { None };
         (&mut self.config, shard)
+    }
+
+    /// The host calls this before each event. A load that replays any record takes more than one event.
+    pub(crate) fn set_clock_doubt(&mut self, doubt: i64) {
+        match &mut self.phase {
+            Phase::Loading(_, load) => load.shard.set_clock_doubt(doubt),
+            Phase::Serving(_, serve) | Phase::Stopping(serve) => serve.shard.set_clock_doubt(doubt),
+            Phase::Waiting { .. } | Phase::Stopped => {}
+        }
     }
 
     /// Returns the work that the coordinator has not finished.
@@ -221,7 +230,7 @@ impl<S: Shard> Coordinator<S> {
     }
 
     fn load_error(&self) -> ErrorCode {
-        if let Phase::Loading(_, load) = &self.phase { load.error_code() } else { ErrorCode::CoordinatorLoadInProgress }
+        error_code(&self.view, matches!(&self.phase, Phase::Loading(_, load) if load.is_refused()))
     }
 
     /// Handles the requests that were queued during the load. Serves them once the log is loaded. Refuses them if they

@@ -96,12 +96,6 @@ impl<S: Shard> Load<S> {
         self.failure.is_some()
     }
 
-    /// The error for a request that cannot wait any longer. The client of a refused load asks for its coordinator again,
-    /// and that answer has room for the reason.
-    pub(super) const fn error_code(&self) -> ErrorCode {
-        if self.is_refused() { ErrorCode::CoordinatorNotAvailable } else { ErrorCode::CoordinatorLoadInProgress }
-    }
-
     /// Returns when loading should resume if no event arrives first.
     pub(super) fn wakes_at(&self, now: Now) -> Instant {
         match (self.retry_at, self.awaited) {
@@ -264,4 +258,11 @@ fn read(view: &PartitionView, from: Offset, upto: Offset) -> Result<Slice, ReadE
 /// still leads then. Nobody was told that its uncommitted records are written, so it serves the state before them.
 fn reachable_end(view: &PartitionView, end: Offset) -> Offset {
     if view.readable_end() == Offset::MAX { end } else { end.min(view.log.high_watermark()) }
+}
+
+/// The error for a request that cannot wait any longer. If the load `is_refused` or the log has failed, waiting may
+/// never help. The client then asks for its coordinator again, and that answer has room for the reason.
+pub(super) fn error_code(view: &PartitionView, is_refused: bool) -> ErrorCode {
+    let is_stuck = is_refused || view.readable_end() != Offset::MAX;
+    if is_stuck { ErrorCode::CoordinatorNotAvailable } else { ErrorCode::CoordinatorLoadInProgress }
 }

@@ -65,6 +65,9 @@ pub trait Shard: Debug + Sized {
     /// Changes the limit of a record's size, key and value together.
     fn set_max_record_bytes(&mut self, bytes: usize);
 
+    /// Sets the milliseconds by which the wall clock may be ahead (rule V10).
+    fn set_clock_doubt(&mut self, doubt: i64);
+
     /// Handles a request. Its reply carries `token`, and may be part of a later outcome.
     fn handle(&mut self, now: Now, token: u64, request: Self::Request, out: &mut Outcome<Self::Response>);
 

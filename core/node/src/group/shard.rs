@@ -128,6 +128,10 @@ impl Shard for GroupShard {
         Self::set_max_record_bytes(self, bytes);
     }
 
+    fn set_clock_doubt(&mut self, doubt: i64) {
+        Self::set_clock_doubt(self, doubt);
+    }
+
     fn handle(&mut self, now: Now, token: u64, request: GroupRequest, out: &mut Outcome) {
         Self::handle(self, now, token, request, out);
     }

@@ -35,6 +35,7 @@ impl HostedConnection {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
         let (id, caller) = (self.id, Caller::Connection(self.id));
+        let now = host.context().front.directory.clock().correct(now);
         self.core.step(now, event, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {

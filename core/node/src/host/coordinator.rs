@@ -80,13 +80,18 @@ impl HostedCoordinator {
 
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
-        let image = host.context().front.directory.image();
+        let directory = &host.context().front.directory;
+        let (image, doubt, now) = (directory.image(), directory.clock().doubt(now), directory.clock().correct(now));
         match &mut self.kind {
             Kind::Group(core, _) => {
                 core.set_image(image);
+                core.set_clock_doubt(doubt);
                 core.set_delay_capacity(host.context().front.delays.room());
             }
-            Kind::Transaction(core, _) => core.set_image(&image),
+            Kind::Transaction(core, _) => {
+                core.set_image(&image);
+                core.set_clock_doubt(doubt);
+            }
         }
         let stopped = match &mut self.kind {
             Kind::Group(core, effects) => event

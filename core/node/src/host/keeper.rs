@@ -20,6 +20,8 @@ pub(super) struct HostedKeeper {
     /// `None` until the broker first needs the store.
     core: Option<StoreKeeper>,
     deadline: Option<Instant>,
+    /// The milliseconds by which the wall clock may be ahead (rule V10).
+    pub(super) clock_doubt: i64,
 }
 
 /// Whether this broker does the cluster's work in the store: it is the reachable data broker with the lowest id.
@@ -49,7 +51,9 @@ impl HostedKeeper {
             StoreKeeper::new(cluster_folder(image.cluster_id()), host.seed(), Duration::from_millis(grace))
         });
         let (is_executor, health) = (is_executor(&directory), directory.store());
-        let context = KeeperContext { now, store_id: tiering.store_id, purges: &tiering.purges, is_executor, health };
+        let certain = Now { wall: now.wall.saturating_sub(self.clock_doubt), ..now };
+        let context =
+            KeeperContext { now: certain, store_id: tiering.store_id, purges: &tiering.purges, is_executor, health };
         let mut effects = Vec::new();
         if let Some((duty, outcome)) = ended {
             core.done(context, duty, outcome, &mut effects);

@@ -121,6 +121,8 @@ impl HostedMetadata {
 
     /// Passes an event to the core and carries out its effects, or starts the replicas of opened logs.
     pub fn step(&mut self, now: Now, input: MetadataInput, host: &mut impl Host) {
+        let (now, doubt) = host.context().front.directory.clock().read(now);
+        self.keeper.clock_doubt = doubt;
         match input {
             MetadataInput::Core(event) => {
                 self.step_core(now, event, host);
@@ -164,6 +166,8 @@ impl HostedMetadata {
             }
             _ => {}
         }
+        let vitals = host.context().front.directory.vitals();
+        self.core.set_degraded(vitals.drained().into_iter().filter(|id| vitals.is_slow(*id)).collect());
         let mut effects = Vec::new();
         self.core.step(now, event, &mut effects);
         host.context().front.directory.observed().set_halt(self.core.halted());

@@ -42,6 +42,8 @@ pub struct HostedPartition {
     /// Whether a leadership handover was requested and not yet reported as done with [`SupervisorEvent::HandedOver`].
     handing_over: bool,
     permit: Permit,
+    /// The version of the conditions that the replica knows.
+    conditions: u64,
     stopped: bool,
 }
 
@@ -56,11 +58,19 @@ impl HostedPartition {
     }
 
     const fn new(partition: TopicPartition, member: Member) -> Self {
-        Self { partition, member, handing_over: false, permit: Permit::Unneeded, stopped: false }
+        Self { partition, member, handing_over: false, permit: Permit::Unneeded, conditions: 0, stopped: false }
     }
 
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ReplicaEvent, host: &mut impl Host) {
+        let directory = &host.context().front.directory;
+        let (now, doubt) = directory.clock().read(now);
+        if let Member::Replica(core, _) = &mut self.member {
+            core.set_clock_doubt(doubt);
+            if let Some(conditions) = directory.vitals().newer_conditions(&mut self.conditions) {
+                core.set_conditions(now.instant, conditions);
+            }
+        }
         if matches!(event, ReplicaEvent::HoldCampaign(false)) {
             // The permit may be one that this replica has released on its way, so it is counted again.
             host.context().front.directory.campaigns().begin(self.partition);

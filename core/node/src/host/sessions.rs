@@ -125,7 +125,7 @@ impl HostedSessions {
 
     /// Passes an event to the calls between brokers and carries out their effects.
     pub fn step_calls(&mut self, now: Now, event: CallsEvent, host: &mut impl Host) {
-        self.calls.step(now, event, host);
+        self.calls.step(host.context().front.directory.clock().correct(now), event, host);
     }
 
     /// The number of calls to and from other brokers that wait for an answer.
@@ -142,6 +142,19 @@ impl HostedSessions {
         }
         for (broker, status) in self.sessions.status() {
             host.context().send_budget.set_queued(broker, status.queued_bytes);
+        }
+    }
+
+    fn receive(&mut self, now: Now, from: ReplicaInstance, message: SubsystemMessage, host: &mut impl Host) {
+        let (broker, body) = (from.key.broker, message.body);
+        match message.subsystem {
+            Subsystem::Metadata => host.send(MetadataEvent::PeerMessage { from: proposer(from), bytes: body }.into()),
+            Subsystem::Leaders => self.step_leaders(now, LeadersEvent::Subsystem { from, body }, host),
+            Subsystem::Operations => self.operations.step(now, OperationsEvent::Subsystem { from: broker, body }, host),
+            Subsystem::Calls => self.step_calls(now, CallsEvent::Subsystem { from: broker, body }, host),
+            Subsystem::WalHeartbeats => self.sessions.hear_wal_heartbeat(from, body),
+            Subsystem::BrokerCalls => host.broker_call_arrived(broker, body),
+            Subsystem::Vitals => host.send(Message::Sessions(SessionsEvent::Vitals(from, body))),
         }
     }
 
@@ -166,33 +179,7 @@ impl HostedSessions {
                     host.send(Message::Replica(partition, event));
                 }
             }
-            SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem: Subsystem::Metadata, body } } => {
-                host.send(MetadataEvent::PeerMessage { from: proposer(from), bytes: body }.into());
-            }
-            SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem: Subsystem::Leaders, body } } => {
-                self.step_leaders(now, LeadersEvent::Subsystem { from, body }, host);
-            }
-            SessionsEffect::Subsystem {
-                from,
-                message: SubsystemMessage { subsystem: Subsystem::Operations, body },
-            } => {
-                self.operations.step(now, OperationsEvent::Subsystem { from: from.key.broker, body }, host);
-            }
-            SessionsEffect::Subsystem { from, message: SubsystemMessage { subsystem: Subsystem::Calls, body } } => {
-                self.calls.step(now, CallsEvent::Subsystem { from: from.key.broker, body }, host);
-            }
-            SessionsEffect::Subsystem {
-                from,
-                message: SubsystemMessage { subsystem: Subsystem::WalHeartbeats, body },
-            } => {
-                self.sessions.hear_wal_heartbeat(from, body);
-            }
-            SessionsEffect::Subsystem {
-                from,
-                message: SubsystemMessage { subsystem: Subsystem::BrokerCalls, body },
-            } => {
-                host.broker_call_arrived(from.key.broker, body);
-            }
+            SessionsEffect::Subsystem { from, message } => self.receive(now, from, message, host),
             SessionsEffect::CallsLost(broker) => host.broker_calls_lost(broker),
             SessionsEffect::Reachable(process) => {
                 let directory = &host.context().front.directory;

@@ -66,6 +66,10 @@ impl Shard for TransactionShard {
         Self::set_max_record_bytes(self, bytes);
     }
 
+    fn set_clock_doubt(&mut self, doubt: i64) {
+        Self::set_clock_doubt(self, doubt);
+    }
+
     fn handle(&mut self, now: Now, token: u64, request: TransactionRequest, out: &mut Out) {
         Self::handle(self, now, token, request, out);
     }

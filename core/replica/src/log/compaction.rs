@@ -80,7 +80,7 @@ impl LogWriter {
                 }
             }
             CompactionState::Queued(ticket, _) => self.take_turn(ticket, now, removal_limit, out),
-            CompactionState::Paused(pass, _) => run_step(pass, now, out),
+            CompactionState::Paused(pass, _) => run_step(pass, now, self.log.clock_doubt(), out),
             waiting => waiting,
         };
     }
@@ -151,7 +151,7 @@ impl LogWriter {
     ) -> CompactionState {
         match u32::try_from(ticket.ahead()).unwrap_or(u32::MAX) {
             0 => match self.log.begin_pass(ticket, now, removal_limit) {
-                Some(pass) => run_step(pass, now, out),
+                Some(pass) => run_step(pass, now, self.log.clock_doubt(), out),
                 None => self.idle(now),
             },
             ahead => CompactionState::Queued(ticket, now.instant.after(POLL_INTERVAL.saturating_mul(ahead))),
@@ -170,7 +170,8 @@ impl LogWriter {
     }
 }
 
-fn run_step(pass: Box<Pass>, now: Now, out: &mut Vec<ReplicaEffect>) -> CompactionState {
+fn run_step(mut pass: Box<Pass>, now: Now, doubt: i64, out: &mut Vec<ReplicaEffect>) -> CompactionState {
+    pass.set_clock_doubt(doubt);
     out.push(ReplicaEffect::Job(DiskJob::compact(pass, now.wall)));
     CompactionState::Working(now.instant)
 }

@@ -29,6 +29,8 @@ pub(super) struct DiskHealth {
     flush: PendingIo,
     write: PendingIo,
     hangs: bool,
+    /// The milliseconds that a flush may spend behind earlier ones, on a disk that is slow and does not hang.
+    queueing_ms: u16,
     /// Whether the last append could not open its segment.
     pub(super) lacks_segment: bool,
     no_space: Option<NoSpace>,
@@ -109,7 +111,7 @@ impl DiskHealth {
     }
 
     fn overdue_at(&self) -> Instant {
-        self.flush.overdue_at().min(self.write.overdue_at())
+        self.flush.overdue_at().min(self.write.overdue_at()).after(Duration::from_millis(self.queueing_ms.into()))
     }
 
     fn is_full(&self) -> bool {
@@ -124,6 +126,11 @@ impl NoSpace {
 }
 
 impl LogWriter {
+    /// Takes the time of the broker's last flush. A replica's flush can wait for one that is under way, and need two.
+    pub(crate) fn set_flush_time(&mut self, time: Duration) {
+        self.health.queueing_ms = u16::try_from(2 * time.min(STALL_THRESHOLD).as_millis()).unwrap_or(u16::MAX);
+    }
+
     /// Whether the disk hangs.
     pub(crate) const fn disk_hangs(&self) -> bool {
         self.health.hangs

@@ -59,6 +59,11 @@ impl Retention {
 }
 
 impl LogWriter {
+    /// See [`millrace_storage::Log::set_clock_doubt`].
+    pub(crate) const fn set_clock_doubt(&mut self, doubt: i64) {
+        self.log.set_clock_doubt(doubt);
+    }
+
     /// The time between two checks of retention.
     pub(crate) fn check_interval(&self) -> Duration {
         let most = if self.log.is_disk_full() { FULL_DISK_CHECK } else { Duration::MAX };

@@ -12,7 +12,7 @@ use super::message::read_messages;
 use super::{Hello, PeerMessage, Refusal};
 
 /// The newest protocol version that this build supports.
-pub const PROTOCOL: u16 = 5;
+pub const PROTOCOL: u16 = 6;
 /// The oldest protocol version that this build supports, which is that of the first release.
 pub const OLDEST_PROTOCOL: u16 = 2;
 /// The size of a frame's length prefix in bytes. The length excludes the prefix itself.
@@ -62,12 +62,15 @@ pub enum Subsystem {
     Calls,
     /// The WAL heartbeats, by which brokers notice a restored data directory.
     WalHeartbeats,
-    /// Routed calls to a named broker, and their answers. Unlike all other subsystems, it stays off the control
-    /// connection.
+    /// Routed calls to a named broker, and their answers. It stays off the control connection.
     BrokerCalls,
+    /// The measurements by which brokers find a degraded one. Its pings use the connections for records.
+    Vitals,
 }
 
-kinds!(PeerFormat, Subsystem { 1 => Metadata, 2 => Leaders, 3 => Operations, 4 => Calls, 5 => WalHeartbeats, 6 => BrokerCalls });
+kinds!(PeerFormat, Subsystem {
+    1 => Metadata, 2 => Leaders, 3 => Operations, 4 => Calls, 5 => WalHeartbeats, 6 => BrokerCalls, 7 => Vitals
+});
 
 impl Subsystem {
     /// The first protocol version in which brokers understand messages for this subsystem.
@@ -77,6 +80,7 @@ impl Subsystem {
             Self::Metadata | Self::Leaders => OLDEST_PROTOCOL,
             Self::Operations | Self::Calls => 3,
             Self::WalHeartbeats | Self::BrokerCalls => 4,
+            Self::Vitals => 6,
         }
     }
 }

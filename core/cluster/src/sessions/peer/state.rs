@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use millrace_mutation::mutation;
 use millrace_raft::{Message, ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId, Instant};
@@ -287,6 +287,17 @@ impl Peer {
         if self.up && is_known_subsystem(wal_heartbeat.subsystem, self.protocol) {
             self.send_to_subsystem(now, wal_heartbeat, out);
             self.write_queued(now, CONTROL, out);
+        }
+    }
+
+    /// Sends vitals at once. The ping of a `tick` takes the connections for records in turn.
+    pub(crate) fn send_vitals(&mut self, now: Instant, body: Bytes, tick: Option<u64>, out: &mut Output<'_>) {
+        let channel = tick.map_or(CONTROL, |tick| 1 + u8::try_from(tick % u64::from(self.channels())).unwrap_or(0));
+        let frame = SubsystemMessage { subsystem: Subsystem::Vitals, body }.frame();
+        let link = self.links.get_mut(usize::from(channel)).filter(|_| self.up);
+        // Vitals may be lost, so a full queue needs no reset.
+        if link.is_some_and(|link| link.queue.push_subsystem_message(frame, &self.settings).is_ok()) {
+            self.write_queued(now, channel, out);
         }
     }
 

@@ -38,6 +38,7 @@ impl Broker {
                 SessionNotice::Down { broker, .. } => format!("{numbers}: {broker} down"),
                 SessionNotice::Refetch => format!("{numbers}: refetch"),
                 SessionNotice::Permit => format!("{numbers}: permit"),
+                SessionNotice::Conditions => format!("{numbers}: conditions"),
             })
         });
         shown.collect::<Vec<_>>().join(", ")

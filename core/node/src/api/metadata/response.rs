@@ -190,11 +190,14 @@ fn response(
     let operations = if options.cluster_operations { authorized::cluster(cx) } else { authorized::UNKNOWN };
     let named = told.image.brokers().values().filter(|broker| !told.silent.contains(&broker.id));
     // Millrace has no controller. Clients send admin requests to the broker in `controller_id`. Any broker can serve
-    // those requests, so this broker names itself.
+    // those requests, so this broker names itself, unless its disk or links would keep them waiting.
+    let me = cx.settings.broker_id;
+    let mut others = named.clone().filter(|it| it.id != me && it.endpoint(listener).is_some()).map(|it| it.id);
+    let other = cx.directory.vitals().is_slow(me).then(|| others.find(|id| cx.directory.is_reachable(*id)));
     MetadataResponse::default()
         .with_brokers(named.filter_map(broker).collect())
         .with_cluster_id(Some(StrBytes::from_string(told.image.cluster_id().to_owned())))
-        .with_controller_id(BrokerId(cx.settings.broker_id.0))
+        .with_controller_id(BrokerId(other.flatten().unwrap_or(me).0))
         .with_topics(topics)
         .with_cluster_authorized_operations(operations)
 }

@@ -269,3 +269,27 @@ fn a_long_list_of_topics_is_sorted_on_a_worker_thread() {
     let (_, response) = world.receive::<MetadataRequest>(client, 12).expect("an answer");
     assert_eq!(shown(&response), [(Some("a"), 0), (Some("b"), 0)]);
 }
+
+#[test]
+fn a_degraded_broker_sends_away_only_the_clients_that_it_cannot_help() {
+    for (is_drained_slow, name, is_closed) in [(true, "missing", true), (true, "a", false), (false, "missing", false)] {
+        let mut world = World::new(1);
+        world.topic("a", 1, &[]);
+        let conditions =
+            millrace_raft::Conditions { drained: Some(BrokerId(1)), is_drained_slow, ..Default::default() };
+        world.shared.directory.vitals().set_conditions(conditions.into());
+        let (connection, request) = (world.connect(), request(&[name]).with_allow_auto_topic_creation(false));
+        assert_eq!(world.request(connection, 12, &request).brokers.len(), 1);
+        world.advance(2_000);
+        world.send(connection, 12, 2, &request);
+        world.run();
+        assert_eq!(world.closed(connection).is_some(), is_closed, "{name}");
+    }
+}
+
+#[test]
+fn keeping_the_clients_is_noticed() {
+    let broken = crate::mutation::Mutation::KeepClientsWhenCutOff;
+    let test = a_degraded_broker_sends_away_only_the_clients_that_it_cannot_help;
+    crate::mutation::assert_noticed("api/metadata/tests.rs", &[(broken, test)]);
+}

@@ -1,7 +1,7 @@
 //! Tests of how the coordinator loads its log, at startup and after a failed append.
 
 use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
-use millrace_replica::Acks;
+use millrace_replica::{Acks, Leadership};
 use millrace_storage::Operation;
 
 use super::*;
@@ -88,6 +88,23 @@ fn a_sole_replica_serves_its_committed_state_after_a_failed_write() {
             host.advance(100);
             assert_eq!(host.offset(0), 5, "{operation:?}");
         }
+    }
+}
+
+#[test]
+fn a_log_that_fails_before_its_epoch_is_committed_is_not_reported_as_loading() {
+    for is_elected in [true, false] {
+        let Host { world, partition, .. } = Host::new();
+        let view = world.shared.directory.partition(&partition).expect("the replica is there");
+        view.limit_reads(0);
+        view.set_reports_latest(false);
+        if !is_elected {
+            view.set_leadership(Leadership { epoch: 1, leader: None, is_own: false });
+        }
+        let mut host = Host::over(world, partition);
+        let waiting = host.ask(fetch());
+        host.advance(1_000);
+        assert_eq!(host.responses[&waiting], GroupResponse::Failed(ErrorCode::CoordinatorNotAvailable));
     }
 }
 

@@ -1,0 +1,59 @@
+//! Checks that the listeners of other brokers still take connections (rule V5). A broker cannot see a firewall in front
+//! of its own.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use millrace_types::BrokerId;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{sleep, timeout};
+
+use crate::state::ServerState;
+
+const INTERVAL: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// A broker probes so many of the reachable brokers that follow it by id.
+const TARGETS: usize = 3;
+/// A listener is lost after so many failures in a row.
+const FAILURES: u32 = 2;
+
+/// Probes for as long as the broker runs.
+pub(super) async fn run(shared: Arc<ServerState>) {
+    let (directory, me) = (&shared.node.directory, shared.node.settings.broker_id);
+    // Only a listener that was reached has an entry, since brokers need no route to the clients' network.
+    let mut failures: BTreeMap<(BrokerId, String, u16), u32> = BTreeMap::new();
+    loop {
+        sleep(INTERVAL).await;
+        let image = directory.image();
+        let ring = image.brokers().range(me..).chain(image.brokers().range(..me));
+        let targets = ring.filter(|(id, _)| **id != me && directory.is_reachable(**id)).take(TARGETS);
+        let listeners = targets.flat_map(|(id, it)| it.endpoints.iter().map(|one| (*id, one.host.clone(), one.port)));
+        let results = join_all(listeners.map(|one| async { (connects(&one.1, one.2).await, one) })).await;
+        failures.retain(|(id, host, port), _| {
+            image.broker(*id).is_some_and(|it| it.endpoints.iter().any(|one| one.host == *host && one.port == *port))
+        });
+        let mut reached = BTreeMap::new();
+        for (result, listener) in results {
+            let count = match (result, failures.get(&listener)) {
+                (Some(true), _) => 0,
+                (Some(false), Some(count)) => count.saturating_add(1),
+                _ => continue,
+            };
+            *reached.entry(listener.0).or_insert(true) &= count < FAILURES;
+            failures.insert(listener, count);
+        }
+        // If all are lost, the fault is more likely here, or in a part that all brokers share.
+        let is_telling = reached.values().any(|is_reached| *is_reached);
+        directory.vitals().set_listeners(reached.into_iter().filter(|_| is_telling).collect());
+    }
+}
+
+/// `None` if the name has no address, or only one that means another machine to each of its users.
+async fn connects(host: &str, port: u16) -> Option<bool> {
+    let addresses = timeout(TIMEOUT, lookup_host((host, port))).await.ok()?.ok()?;
+    let addresses: Vec<_> = addresses.filter(|address| !address.ip().is_loopback()).collect();
+    addresses.first()?;
+    Some(matches!(timeout(TIMEOUT, TcpStream::connect(addresses.as_slice())).await, Ok(Ok(_))))
+}

@@ -1,0 +1,175 @@
+//! The cluster's time, and the doubt that holds deletions back (rules V9, V10).
+//!
+//! A clock is kept as its *origin*: its time in milliseconds at the start of this process's monotonic clock. The origin
+//! changes only when the clock jumps or drifts.
+
+use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{Instant, Now, Timestamp};
+use parking_lot::Mutex;
+
+/// Clocks agree if they differ by at most so many milliseconds.
+const TOLERANCE: u64 = 2_000;
+/// A clock is wrong if it is off by more milliseconds.
+pub(super) const MAX_SKEW: u64 = 30_000;
+/// The longest time for which a single broker holds deletions back after a jump.
+const MAX_HOLD: Duration = Duration::from_secs(3_600);
+/// Each start waits for another clock. That is worth a report only after this time.
+const USUAL_WAIT: Duration = Duration::from_secs(10);
+
+/// The reason why a broker deletes less than its clock asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClockHold {
+    /// It is a member of a cluster, and has not heard another clock yet.
+    Unconfirmed,
+    /// Its clock is this far ahead of the only other one.
+    Disputed(Duration),
+    /// It is alone, and its clock has jumped ahead by the first time. The hold ends after the second.
+    Jumped(Duration, Duration),
+}
+
+/// Completes the sentence "Broker N holds deletions back: ...".
+impl fmt::Display for ClockHold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unconfirmed => write!(f, "no other broker has confirmed its clock since its start"),
+            Self::Disputed(by) => write!(f, "its clock is {} s ahead of the only other one", by.as_secs()),
+            Self::Jumped(by, left) => {
+                write!(f, "its clock has jumped ahead by {} s, and counts in {} s", by.as_secs(), left.as_secs())
+            }
+        }
+    }
+}
+
+/// The origins of a peer's own clock, and of the cluster's time if the peer has had it confirmed.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PeerClock {
+    pub(super) own: i64,
+    pub(super) confirmed: Option<i64>,
+}
+
+/// Corrects the readings of the machine's clock. It changes none before [`ClusterClock::start`].
+#[derive(Debug, Default)]
+pub struct ClusterClock {
+    is_started: AtomicBool,
+    /// A reading with this origin needs no correction, and so no lock.
+    plain: AtomicI64,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_alone: bool,
+    confirmed: Option<i64>,
+    /// The other clock, while there are only two and neither is confirmed.
+    rival: Option<i64>,
+    /// The origin to which the clock of a single broker has jumped, and when.
+    jump: Option<(i64, Instant)>,
+    first_reading: Option<Instant>,
+    hold: Option<ClockHold>,
+}
+
+impl ClusterClock {
+    /// Begins to check the clock, or changes whether the broker `is_alone`, with no other clock to compare.
+    #[mutation(TrustOwnClock)]
+    pub fn start(&self, is_alone: bool) {
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.is_alone, is_alone) != is_alone || !self.is_started.load(Relaxed) {
+            self.plain.store(i64::MIN, Relaxed);
+            self.is_started.store(true, Relaxed);
+        }
+    }
+
+    /// Replaces the machine's wall clock in `raw` by the cluster's time.
+    #[must_use]
+    pub fn correct(&self, raw: Now) -> Now {
+        self.read(raw).0
+    }
+
+    /// The milliseconds by which the corrected time may be ahead. `raw` is the machine's time.
+    #[must_use]
+    pub fn doubt(&self, raw: Now) -> i64 {
+        self.read(raw).1
+    }
+
+    /// The reason for the doubt at the last reading, if an operator should know it.
+    #[must_use]
+    pub fn last_hold(&self) -> Option<ClockHold> {
+        self.state.lock().hold
+    }
+
+    /// Returns the results of [`ClusterClock::correct`] and [`ClusterClock::doubt`].
+    #[must_use]
+    pub fn read(&self, raw: Now) -> (Now, i64) {
+        let own = origin(raw.instant, raw.wall);
+        if !self.is_started.load(Relaxed) || own.abs_diff(self.plain.load(Relaxed)) <= TOLERANCE {
+            return (raw, 0);
+        }
+        let mut state = self.state.lock();
+        let (doubt, hold) = if state.is_alone { state.doubt_alone(raw.instant, own) } else { state.doubt(raw, own) };
+        match (std::mem::replace(&mut state.hold, hold), hold) {
+            (None, Some(hold)) => tracing::warn!("this broker holds deletions back: {hold}"),
+            (Some(_), None) => tracing::info!("this broker no longer holds deletions back"),
+            _ => {}
+        }
+        let confirmed = state.confirmed.filter(|_| doubt == 0);
+        self.plain.store(confirmed.unwrap_or(i64::MIN), Relaxed);
+        let skew = confirmed.map(|it| own.saturating_sub(it)).filter(|skew| skew.unsigned_abs() > TOLERANCE);
+        (Now { wall: raw.wall.saturating_sub(skew.unwrap_or(0)), ..raw }, doubt)
+    }
+
+    /// The cluster's time, if it is confirmed.
+    pub(super) fn confirmed(&self, now: Instant) -> Option<Timestamp> {
+        self.state.lock().confirmed.map(|confirmed| confirmed.saturating_sub(origin(now, 0)))
+    }
+
+    /// Derives the cluster's time from this machine's clock and those of the `peers`.
+    pub(super) fn compare(&self, raw: Now, peers: &[PeerClock]) {
+        let (own, mut state) = (origin(raw.instant, raw.wall), self.state.lock());
+        let mut clocks: Vec<i64> = peers.iter().map(|peer| peer.own).chain([own]).collect();
+        match peers {
+            [] => return,
+            [peer] => match state.confirmed.or(peer.confirmed) {
+                Some(earlier) => clocks.push(earlier),
+                None if own.abs_diff(peer.own) > MAX_SKEW => return state.rival = Some(peer.own),
+                None => {}
+            },
+            _ => {}
+        }
+        clocks.sort_unstable();
+        state.confirmed = clocks.get((clocks.len() - 1) / 2).copied();
+        self.plain.store(i64::MIN, Relaxed);
+    }
+}
+
+impl State {
+    fn doubt(&mut self, raw: Now, own: i64) -> (i64, Option<ClockHold>) {
+        let is_long = raw.instant.since(*self.first_reading.get_or_insert(raw.instant)) > USUAL_WAIT;
+        match (self.confirmed, self.rival.map(|rival| own.saturating_sub(rival))) {
+            (Some(_), _) | (None, Some(..=0)) => (0, None),
+            (None, Some(ahead)) => (ahead, Some(ClockHold::Disputed(Duration::from_millis(ahead.unsigned_abs())))),
+            (None, None) => (raw.wall, is_long.then_some(ClockHold::Unconfirmed)),
+        }
+    }
+
+    fn doubt_alone(&mut self, now: Instant, own: i64) -> (i64, Option<ClockHold>) {
+        let ahead = own.saturating_sub(self.confirmed.unwrap_or(own)).max(0);
+        self.jump.take_if(|(to, _)| own.abs_diff(*to) > TOLERANCE);
+        let (by, (_, since)) = (Duration::from_millis(ahead.unsigned_abs()), *self.jump.get_or_insert((own, now)));
+        let left = by.min(MAX_HOLD).saturating_sub(now.since(since));
+        if ahead.unsigned_abs() <= TOLERANCE || left.is_zero() {
+            (self.confirmed, self.jump) = (Some(own), None);
+            return (0, None);
+        }
+        (ahead, Some(ClockHold::Jumped(by, left)))
+    }
+}
+
+/// The origin of a clock that shows `wall` at the moment `at`.
+pub(super) const fn origin(at: Instant, wall: Timestamp) -> i64 {
+    wall.saturating_sub((at.as_micros() / 1_000).cast_signed())
+}

@@ -1,0 +1,93 @@
+//! Turns this broker's symptoms over time into its verdict (rules V5, V7).
+
+use std::time::Duration;
+
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, Instant};
+
+use super::symptoms::Comparison;
+use super::verdict::{Degradation, Symptom};
+
+/// A sample with a symptom raises the score by one, and any other lowers it. The verdict begins at this score.
+const DEGRADED_SCORE: u32 = 8;
+const MAX_SCORE: u32 = 12;
+/// A verdict outlasts its symptom by this time, and by four times as much after each relapse.
+const QUIET: Duration = Duration::from_secs(60);
+const MAX_RELAPSES: u32 = 3;
+/// A verdict within this time after the last one is a relapse.
+const MEMORY: Duration = Duration::from_secs(3_600);
+/// Links that turn slow so soon after another broker was drained for its links have got that broker's load.
+const LOAD_ARRIVES: Duration = Duration::from_secs(20);
+
+#[derive(Debug, Default)]
+pub(super) struct Judge {
+    score: u32,
+    pub(super) verdict: Option<Degradation>,
+    quiet_since: Instant,
+    relapses: u32,
+    remembered_until: Instant,
+    /// Another broker that is drained for slow links, and until when the same symptom here counts as its load.
+    relieved: Option<(BrokerId, Instant)>,
+}
+
+impl Judge {
+    /// Takes one sample. `others` are the verdicts of the other brokers.
+    pub(super) fn sample(&mut self, now: Instant, seen: &Comparison<'_>, others: &[Degradation], may_drain: bool) {
+        // A broker that hears nobody learns nothing about itself.
+        if !seen.reports.is_empty() {
+            let symptom = self.without_load(now, seen.symptom(), others);
+            self.weigh(now, symptom, seen);
+        }
+        if let Some(own) = &mut self.verdict {
+            let is_drained = may_drain && is_first(own, others);
+            if std::mem::replace(&mut own.is_drained, is_drained) != is_drained && is_drained {
+                tracing::warn!("this broker hands its leaderships over, because it is degraded");
+            }
+        }
+    }
+
+    /// Drops a symptom that has only moved here with the leaderships of the drained broker.
+    fn without_load(&mut self, now: Instant, symptom: Option<Symptom>, others: &[Degradation]) -> Option<Symptom> {
+        let is_delay = |symptom| matches!(symptom, Symptom::SlowLinks(_) | Symptom::SlowLink(..));
+        let drained = others.iter().find(|other| other.is_drained);
+        self.relieved.take_if(|(broker, _)| drained.is_none_or(|other| other.broker != *broker));
+        if let Some(other) = drained.filter(|other| matches!(other.symptom, Symptom::SlowLinks(_)) && !other.is_over) {
+            self.relieved.get_or_insert_with(|| (other.broker, now.after(LOAD_ARRIVES)));
+        }
+        match &mut self.relieved {
+            Some((_, until)) if now < *until && symptom.is_some_and(is_delay) => {
+                *until = now.after(LOAD_ARRIVES);
+                None
+            }
+            _ => symptom,
+        }
+    }
+
+    fn weigh(&mut self, now: Instant, symptom: Option<Symptom>, seen: &Comparison<'_>) {
+        self.score = if symptom.is_some() { MAX_SCORE.min(self.score + 1) } else { self.score.saturating_sub(1) };
+        if let Some(symptom) = symptom.filter(|_| self.score >= DEGRADED_SCORE) {
+            if self.verdict.is_none() {
+                self.relapses = if now < self.remembered_until { MAX_RELAPSES.min(self.relapses + 1) } else { 0 };
+            }
+            if self.verdict.is_none_or(|own| own.is_over) {
+                tracing::warn!(cause = symptom.cause(), "this broker is degraded: {symptom}");
+            }
+            let is_drained = self.verdict.is_some_and(|own| own.is_drained);
+            self.verdict = Some(Degradation { broker: seen.me, symptom, is_over: false, is_drained });
+        }
+        let Some(own) = &mut self.verdict else { return };
+        if !own.is_over || (own.symptom.cause() == "link" && seen.has_slow_link()) {
+            self.quiet_since = now;
+        }
+        own.is_over |= self.score == 0;
+        if now.since(self.quiet_since) >= QUIET * 4_u32.pow(self.relapses) {
+            tracing::info!("this broker is no longer degraded");
+            (self.verdict, self.remembered_until) = (None, now.after(MEMORY));
+        }
+    }
+}
+
+#[mutation(DrainAll => true)]
+fn is_first(own: &Degradation, others: &[Degradation]) -> bool {
+    others.iter().all(|other| other.rank() < own.rank())
+}

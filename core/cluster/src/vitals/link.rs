@@ -1,0 +1,131 @@
+//! The measurements of the link to one process of a peer, and that peer's last report (rule V1).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_raft::{BrokerSpeed, ReplicaInstance};
+use millrace_types::{BrokerId, Instant};
+
+use super::clock::PeerClock;
+use super::message::{Message, Report};
+use super::samples::{Samples, millis};
+
+/// A ping counts as lost at this delay in milliseconds. A lost session is a peak of the same height.
+const LOST: u32 = 1_000;
+/// The distance in milliseconds that is assumed until a ping is answered.
+const FARTHEST: u32 = 300;
+/// More than fits into an Ethernet frame.
+const LARGE_PING: usize = 2_000;
+const LARGE_PING_INTERVAL: Duration = Duration::from_secs(5);
+/// A report or a reading of the peer's clock counts for this long.
+const LIFETIME: Duration = Duration::from_secs(5);
+
+/// The state of the session with a peer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PeerSession {
+    pub(crate) broker: BrokerId,
+    /// The peer's process, while the session is up.
+    pub(crate) process: Option<ReplicaInstance>,
+    /// The number of sessions so far.
+    pub(crate) count: u64,
+    /// Whether the peer's release has vitals.
+    pub(crate) has_vitals: bool,
+    /// Whether the metadata list the peer. Other brokers may not know it otherwise.
+    pub(crate) is_registered: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) process: ReplicaInstance,
+    /// The number of the session that was up at the last sample.
+    session: Option<u64>,
+    pub(super) delays: Samples,
+    round_trips: Samples,
+    distance: Option<u32>,
+    /// The times of the pings that are neither answered nor lost, oldest first.
+    pending: Vec<Instant>,
+    /// The longest round trip since the last sample.
+    longest: u32,
+    large_at: Instant,
+    /// All pings are large until this time.
+    suspect_until: Instant,
+    report: Option<(Instant, Report)>,
+    clock: Option<(Instant, PeerClock)>,
+}
+
+impl Link {
+    pub(super) fn new(now: Instant, process: ReplicaInstance) -> Self {
+        Self {
+            process,
+            session: None,
+            delays: Samples::default(),
+            round_trips: Samples::default(),
+            distance: None,
+            pending: Vec::new(),
+            longest: 0,
+            large_at: now.after(LARGE_PING_INTERVAL),
+            suspect_until: Instant::ZERO,
+            report: None,
+            clock: None,
+        }
+    }
+
+    pub(super) const fn is_up(&self) -> bool {
+        self.session.is_some()
+    }
+
+    /// Takes a sample. `session` is the number of the session that is up.
+    pub(super) fn sample(&mut self, now: Instant, session: Option<u64>) {
+        let usual = 2 * self.distance.unwrap_or(FARTHEST);
+        let age = |sent: &Instant| millis(now.since(*sent));
+        let round_trip = std::mem::take(&mut self.longest).max(self.pending.first().map_or(0, age));
+        self.round_trips.add(round_trip);
+        self.delays.add(round_trip.saturating_sub(usual));
+        if std::mem::replace(&mut self.session, session).is_some_and(|before| Some(before) != session) {
+            self.delays.add_peak(LOST);
+            self.pending.clear();
+        }
+        if self.pending.extract_if(.., |sent| age(sent) >= usual + LOST).count() > 0 {
+            self.suspect_until = now.after(LARGE_PING_INTERVAL);
+        }
+    }
+
+    pub(super) fn ping(&mut self, now: Instant) -> Bytes {
+        self.pending.push(now);
+        let is_large = self.large_at <= now || now < self.suspect_until;
+        if is_large {
+            self.large_at = now.after(LARGE_PING_INTERVAL);
+        }
+        Message::Ping(now.as_micros()).encode(if is_large { LARGE_PING } else { 0 })
+    }
+
+    pub(super) fn answered(&mut self, now: Instant, sent: Instant, clock: PeerClock) {
+        let round_trip = millis(now.since(sent));
+        self.pending.retain(|one| *one != sent);
+        self.longest = self.longest.max(round_trip);
+        self.distance = Some(self.distance.unwrap_or(LOST).min(round_trip));
+        // A late answer would make the peer's clock look slow.
+        if round_trip < LOST {
+            self.clock = Some((now, clock));
+        }
+    }
+
+    pub(super) fn reported(&mut self, now: Instant, report: Report) {
+        self.report = Some((now, report));
+    }
+
+    pub(super) fn report(&self, now: Instant) -> Option<&Report> {
+        self.report.as_ref().filter(|(at, _)| now < at.after(LIFETIME)).map(|(_, report)| report)
+    }
+
+    pub(super) fn clock(&self, now: Instant) -> Option<PeerClock> {
+        self.clock.filter(|(at, _)| now < at.after(LIFETIME)).map(|(_, clock)| clock)
+    }
+
+    pub(super) fn speed(&self, now: Instant) -> BrokerSpeed {
+        let distance = self.distance.unwrap_or(0);
+        let times = [distance, self.round_trips.best().max(distance), self.report(now).map_or(0, |it| it.flush)];
+        let [distance, round_trip, flush] = times.map(|time| Duration::from_millis(time.into()));
+        BrokerSpeed { distance, round_trip, flush }
+    }
+}

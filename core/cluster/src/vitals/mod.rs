@@ -1,0 +1,22 @@
+//! Measures disks, links and clocks, and finds the broker that is degraded (`docs/internals/degraded.md`).
+//!
+//! The sessions drive the monitor, and carry its messages. It publishes in [`Vitals`] and [`ClusterClock`], which
+//! any thread reads.
+
+mod clock;
+mod judge;
+mod link;
+mod message;
+mod monitor;
+mod published;
+mod samples;
+mod symptoms;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+pub use clock::{ClockHold, ClusterClock};
+pub(crate) use link::PeerSession;
+pub(crate) use monitor::{Monitor, Outgoing};
+pub use published::Vitals;
+pub use verdict::{Degradation, Symptom};

@@ -1,0 +1,246 @@
+//! Samples the disk and the links at each tick, exchanges reports with the peers, and publishes the results.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_raft::{BrokerSpeed, Conditions, ReplicaInstance};
+use millrace_types::{BrokerId, Instant, Now};
+
+use super::clock::{ClusterClock, PeerClock, origin};
+use super::judge::Judge;
+use super::link::{Link, PeerSession};
+use super::message::{BROKEN, Message, Report};
+use super::published::{Latest, Vitals};
+use super::samples::{INTERVAL, Samples, millis};
+use super::symptoms::{Comparison, FACTOR, SLOW};
+use super::verdict::{Degradation, Symptom};
+
+/// A broker is cut off after this long without a majority.
+const ISOLATION: Duration = Duration::from_secs(4);
+/// The timers of replicas follow times within this range. Their fixed parts cover shorter ones.
+const MIN_TIME: Duration = Duration::from_millis(10);
+const MAX_TIME: Duration = Duration::from_secs(30);
+/// Timers that have followed a time above this must be shortened when that time falls.
+const LONG_TIME: Duration = Duration::from_secs(1);
+
+/// The results of a tick.
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    /// The number of the tick, which selects the connection for the pings.
+    pub(crate) number: u64,
+    /// For the control connection of each peer that gets a ping.
+    pub(crate) report: Bytes,
+    pub(crate) pings: Vec<(BrokerId, Bytes)>,
+    /// Whether idle replicas must learn of the conditions now, and Metadata responses may change.
+    pub(crate) is_urgent: bool,
+}
+
+/// The measurements of one broker process.
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    me: BrokerId,
+    vitals: Arc<Vitals>,
+    clock: Arc<ClusterClock>,
+    ticks: u64,
+    next_tick: Instant,
+    flushes: Samples,
+    flush_began: Option<Instant>,
+    /// The time of the last flush, or `None` if it has failed.
+    last_flush: Option<Duration>,
+    links: BTreeMap<BrokerId, Link>,
+    judge: Judge,
+    isolated_since: Option<Instant>,
+    conditions: Arc<Conditions>,
+}
+
+impl Monitor {
+    pub(crate) fn new(me: BrokerId, vitals: Arc<Vitals>, clock: Arc<ClusterClock>, is_alone: bool) -> Self {
+        clock.start(is_alone);
+        Self {
+            me,
+            vitals,
+            clock,
+            ticks: 0,
+            next_tick: Instant::ZERO,
+            flushes: Samples::default(),
+            flush_began: None,
+            last_flush: Some(Duration::ZERO),
+            links: BTreeMap::new(),
+            judge: Judge::default(),
+            isolated_since: None,
+            conditions: Arc::default(),
+        }
+    }
+
+    /// When the next tick is due. A broker without peers has none.
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.next_tick
+    }
+
+    pub(crate) fn peers_changed(&mut self, now: Instant) {
+        self.next_tick = self.next_tick.min(now.after(INTERVAL));
+    }
+
+    pub(crate) const fn flush_begins(&mut self, now: Instant) {
+        self.flush_began = Some(now);
+    }
+
+    pub(crate) fn flush_ended(&mut self, now: Instant, is_durable: bool) {
+        self.last_flush = self.flush_began.take().filter(|_| is_durable).map(|began| now.since(began));
+    }
+
+    /// The link to `process`. The measurements of a peer's earlier process say nothing about it.
+    fn link(&mut self, now: Instant, process: ReplicaInstance) -> &mut Link {
+        let link = self.links.entry(process.key.broker).or_insert_with(|| Link::new(now, process));
+        if link.process != process {
+            *link = Link::new(now, process);
+        }
+        link
+    }
+
+    /// Takes a message, and returns the answer for the control connection. `raw` is the machine's time.
+    pub(crate) fn receive(&mut self, raw: Now, from: ReplicaInstance, body: &Bytes) -> Option<Bytes> {
+        let now = raw.instant;
+        match Message::decode(body) {
+            Ok(Message::Report(report)) => self.link(now, from).reported(now, report),
+            Ok(Message::Ping(sent)) => {
+                return Some(Message::Pong { sent, wall: raw.wall, confirmed: self.clock.confirmed(now) }.encode(0));
+            }
+            Ok(Message::Pong { sent, wall, confirmed }) => {
+                let clock = PeerClock { own: origin(now, wall), confirmed: confirmed.map(|wall| origin(now, wall)) };
+                self.link(now, from).answered(now, Instant::from_micros(sent), clock);
+                if self.clock.confirmed(now).is_none() {
+                    self.compare_clocks(raw);
+                }
+            }
+            Err(error) => tracing::warn!(broker = %from.key.broker, %error, "ignoring malformed vitals"),
+        }
+        None
+    }
+
+    fn compare_clocks(&self, raw: Now) {
+        self.clock.compare(raw, &self.links.values().filter_map(|link| link.clock(raw.instant)).collect::<Vec<_>>());
+    }
+
+    /// Samples, judges and publishes. `may_drain` is `broker.degraded.drain.enable`.
+    pub(crate) fn tick(&mut self, raw: Now, peers: &[PeerSession], may_drain: bool) -> Outgoing {
+        let now = raw.instant;
+        (self.ticks, self.next_tick) = (self.ticks + 1, now.after(INTERVAL));
+        if peers.is_empty() {
+            (self.next_tick, self.judge) = (Instant::NEVER, Judge::default());
+        }
+        let mut own = self.sample(now, peers);
+        // Peers of an earlier release tell no time.
+        let has_only_old_peers = self.links.is_empty() && peers.iter().any(|peer| peer.process.is_some());
+        self.clock.start(peers.is_empty() || has_only_old_peers);
+        self.compare_clocks(raw);
+
+        let (mut degraded, first_hand) = self.verdicts_of_others(now);
+        let up = self.links.iter().filter(|(_, link)| link.is_up());
+        let seen = Comparison {
+            me: self.me,
+            own: &own,
+            reports: up.filter_map(|(id, link)| Some((*id, link.report(now)?))).collect(),
+            peers: peers.iter().filter(|peer| peer.is_registered).map(|peer| peer.broker).collect(),
+            drained: self.conditions.drained,
+            skew: raw.wall.saturating_sub(self.clock.correct(raw).wall),
+        };
+        self.judge.sample(now, &seen, &degraded, may_drain);
+        own.verdicts = degraded.iter().take(first_hand).copied().chain(self.judge.verdict).collect();
+        degraded.extend(self.judge.verdict);
+        degraded.sort_by_key(|one| one.broker);
+
+        let is_urgent = self.publish_conditions(now, &degraded) | self.publish(now, peers, degraded);
+        let up = self.links.iter_mut().filter(|(_, link)| link.is_up());
+        let pings = up.map(|(id, link)| (*id, link.ping(now))).collect();
+        Outgoing { number: self.ticks, report: Message::Report(own).encode(0), pings, is_urgent }
+    }
+
+    /// Returns this broker's report, without verdicts.
+    fn sample(&mut self, now: Instant, peers: &[PeerSession]) -> Report {
+        self.flushes.add(millis(self.last_flush.max(self.flush_began.map(|at| now.since(at))).unwrap_or_default()));
+        self.links.retain(|id, _| peers.iter().any(|peer| peer.broker == *id && peer.has_vitals));
+        let mut links = Vec::new();
+        for peer in peers {
+            let link = match peer.process.filter(|_| peer.has_vitals) {
+                Some(process) => Some(self.link(now, process)),
+                None => self.links.get_mut(&peer.broker),
+            };
+            let figure = link.map_or(0, |link| {
+                link.sample(now, peer.process.map(|_| peer.count));
+                link.delays.figure()
+            });
+            let figure = peer.process.map_or(BROKEN, |_| figure);
+            links.extend((figure > SLOW / FACTOR).then_some((peer.broker, figure)));
+        }
+        Report {
+            flush: self.flushes.worst(),
+            disk: self.last_flush.map_or(BROKEN, |_| self.flushes.figure()),
+            refusing: millis(self.vitals.refusing(now)),
+            links,
+            listeners: self.vitals.listeners.lock().clone(),
+            verdicts: Vec::new(),
+        }
+    }
+
+    /// Returns the verdicts of the other brokers, and how many of the first have come from the brokers themselves. Only
+    /// those are passed on, so that none outlives its broker.
+    fn verdicts_of_others(&self, now: Instant) -> (Vec<Degradation>, usize) {
+        let reports: BTreeMap<_, _> = self.links.iter().filter_map(|(id, it)| Some((*id, it.report(now)?))).collect();
+        let own = reports.iter().filter_map(|(id, report)| report.verdicts.iter().find(|one| one.broker == *id));
+        let mut verdicts: Vec<Degradation> = own.copied().collect();
+        let first_hand = verdicts.len();
+        for heard in reports.values().flat_map(|report| &report.verdicts) {
+            let is_known = reports.contains_key(&heard.broker) || verdicts.iter().any(|one| one.broker == heard.broker);
+            verdicts.extend((heard.broker != self.me && !is_known).then_some(*heard));
+        }
+        (verdicts, first_hand)
+    }
+
+    fn flush_time(&self) -> Duration {
+        Duration::from_millis(self.flushes.worst().into())
+    }
+
+    /// Returns whether idle replicas have to act on the change.
+    fn publish_conditions(&mut self, now: Instant, degraded: &[Degradation]) -> bool {
+        let counted = |time: Duration| if time < MIN_TIME { Duration::ZERO } else { time.min(MAX_TIME) };
+        let own = (self.me, BrokerSpeed { flush: self.flush_time(), ..BrokerSpeed::default() });
+        let speeds = self.links.iter().map(|(id, link)| (*id, link.speed(now))).chain([own]).map(|(id, it)| {
+            let [distance, round_trip, flush] = [it.distance, it.round_trip, it.flush].map(counted);
+            (id, BrokerSpeed { distance, round_trip, flush })
+        });
+        let mut speeds: Vec<_> = speeds.filter(|(_, speed)| *speed != BrokerSpeed::default()).collect();
+        speeds.sort_by_key(|(id, _)| *id);
+        let drained = degraded.iter().filter(|one| one.is_drained).max_by_key(|one| one.rank());
+        let next = Conditions {
+            speeds,
+            finished_flush: counted(self.last_flush.unwrap_or_default()),
+            drained: drained.map(|one| one.broker),
+            is_drained_slow: drained.is_some_and(|one| one.delays(self.me)),
+        };
+        let has_recovered = |(id, before): &(BrokerId, BrokerSpeed)| {
+            before.response_time() > LONG_TIME.max(4 * next.speed(*id).response_time())
+        };
+        let is_urgent = next.verdict() != self.conditions.verdict() || self.conditions.speeds.iter().any(has_recovered);
+        if next != *self.conditions || self.ticks == 1 {
+            self.conditions = Arc::new(next);
+            self.vitals.set_conditions(Arc::clone(&self.conditions));
+        }
+        is_urgent
+    }
+
+    /// Returns whether it has changed that this broker is cut off.
+    fn publish(&mut self, now: Instant, peers: &[PeerSession], degraded: Vec<Degradation>) -> bool {
+        let members = || peers.iter().filter(|peer| peer.is_registered);
+        let lacks_majority = 2 * members().filter(|peer| peer.process.is_none()).count() > members().count();
+        self.isolated_since = lacks_majority.then(|| self.isolated_since.unwrap_or(now));
+        let is_cut_off = self.isolated_since.is_some_and(|since| since.after(ISOLATION) <= now)
+            || self.judge.verdict.is_some_and(|own| !own.is_over && matches!(own.symptom, Symptom::CutLink(_)));
+        let up = self.links.iter().filter(|(_, link)| link.is_up());
+        let round_trips = up.map(|(id, link)| (*id, link.speed(now).round_trip)).collect();
+        let latest = Latest { degraded, is_cut_off, flush_time: self.flush_time(), round_trips };
+        std::mem::replace(&mut *self.vitals.latest.write(), latest).is_cut_off != is_cut_off
+    }
+}

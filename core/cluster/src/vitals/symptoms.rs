@@ -1,0 +1,112 @@
+//! Compares this broker's vitals with those of its peers (rule V5).
+
+use millrace_mutation::mutation;
+use millrace_types::BrokerId;
+
+use super::clock::MAX_SKEW;
+use super::message::{BROKEN, Report};
+use super::verdict::Symptom;
+
+/// A time in milliseconds is bad if it is above this, and above [`FACTOR`] times that of the peers.
+pub(super) const SLOW: u32 = 100;
+pub(super) const FACTOR: u32 = 5;
+/// For so many milliseconds a broker may refuse all new clients.
+const MAX_REFUSING: u32 = 3_000;
+
+/// The vitals of one moment.
+pub(super) struct Comparison<'a> {
+    pub(super) me: BrokerId,
+    pub(super) own: &'a Report,
+    /// The reports of the peers that have a session with this broker.
+    pub(super) reports: Vec<(BrokerId, &'a Report)>,
+    /// All other registered brokers.
+    pub(super) peers: Vec<BrokerId>,
+    pub(super) drained: Option<BrokerId>,
+    /// The milliseconds by which this machine's clock is ahead of the cluster's time.
+    pub(super) skew: i64,
+}
+
+impl Comparison<'_> {
+    /// This broker's worst symptom.
+    pub(super) fn symptom(&self) -> Option<Symptom> {
+        let clock = (self.skew.unsigned_abs() > MAX_SKEW).then_some(Symptom::Clock(self.skew));
+        [clock, self.clients(), self.links(), self.disk()].into_iter().flatten().max_by_key(|one| one.severity())
+    }
+
+    fn usual(&self, figure: impl Fn(&Report) -> u32) -> u32 {
+        median(self.reports.iter().map(|(_, report)| figure(report)))
+    }
+
+    #[mutation(IgnoreSlowDisk => None)]
+    fn disk(&self) -> Option<Symptom> {
+        match (self.own.disk, self.usual(|report| report.disk)) {
+            (BROKEN, _) => self.reports.iter().any(|(_, peer)| peer.disk != BROKEN).then_some(Symptom::FailedDisk),
+            (own, usual) => is_bad(own, usual).then_some(Symptom::SlowDisk(own, usual)),
+        }
+    }
+
+    fn clients(&self) -> Option<Symptom> {
+        if self.own.refusing >= MAX_REFUSING && self.usual(|report| report.refusing) == 0 {
+            return Some(Symptom::RefusesClients(self.own.refusing));
+        }
+        let probes = |result| self.reports.iter().filter(|(_, it)| it.listeners.contains(&(self.me, result))).count();
+        // A single peer may be at fault itself.
+        (probes(false) > probes(true).max(1)).then_some(Symptom::ListenerLost)
+    }
+
+    /// The figure of the link to `peer`, by the end that finds it worse. `None` if the peer seems to be down.
+    fn link(&self, peer: BrokerId) -> Option<u32> {
+        let back = self.reports.iter().find(|(id, _)| *id == peer).map_or(0, |(_, report)| report.link(self.me));
+        let runs = self.own.link(peer) != BROKEN || self.third_parties(peer).any(|figure| figure != BROKEN);
+        runs.then(|| self.own.link(peer).max(back))
+    }
+
+    /// The figures of the other brokers' links to `peer`.
+    fn third_parties(&self, peer: BrokerId) -> impl Iterator<Item = u32> {
+        self.reports.iter().filter(move |(id, _)| *id != peer).map(move |(_, report)| report.link(peer))
+    }
+
+    /// This broker's links that are cut, or much slower than the links among the others.
+    fn bad_links(&self) -> Vec<(BrokerId, u32)> {
+        let links = self.peers.iter().filter_map(|peer| Some((*peer, self.link(*peer)?)));
+        let mut links: Vec<_> = links.filter(|(_, figure)| *figure > SLOW).collect();
+        if !links.is_empty() {
+            let others = self.peers.iter().flat_map(|peer| self.third_parties(*peer));
+            let usual = median(others.filter(|figure| *figure != BROKEN));
+            links.retain(|(_, figure)| *figure == BROKEN || is_bad(*figure, usual));
+        }
+        links
+    }
+
+    /// Whether a link of this broker is slow, whoever is at fault.
+    pub(super) fn has_slow_link(&self) -> bool {
+        self.own.links.iter().any(|(_, figure)| (SLOW..BROKEN).contains(figure))
+    }
+
+    /// Of the two ends of a bad link, the one with more bad links takes the blame. Next comes the one that is drained
+    /// already, since that needs no handover, and then the higher id.
+    #[mutation(IgnoreLinks => None)]
+    fn links(&self) -> Option<Symptom> {
+        let bad = self.bad_links();
+        let blame = |id, links| (links, self.drained == Some(id), id);
+        let is_own = |(peer, _): &&(BrokerId, u32)| {
+            blame(self.me, bad.len()) > blame(*peer, 1 + self.third_parties(*peer).filter(|it| *it > SLOW).count())
+        };
+        Some(match *bad.iter().filter(is_own).max_by_key(|(_, figure)| *figure)? {
+            (peer, BROKEN) => Symptom::CutLink(peer),
+            (_, delay) if bad.len() > 1 => Symptom::SlowLinks(delay),
+            (peer, delay) => Symptom::SlowLink(peer, delay),
+        })
+    }
+}
+
+fn is_bad(time: u32, usual: u32) -> bool {
+    time > SLOW.max(usual.saturating_mul(FACTOR))
+}
+
+/// The higher one of two middle values. Without a value, nothing is worse than the result.
+fn median(values: impl Iterator<Item = u32>) -> u32 {
+    let mut values: Vec<u32> = values.collect();
+    values.sort_unstable();
+    values.get(values.len() / 2).copied().unwrap_or(BROKEN)
+}

@@ -1,0 +1,271 @@
+//! Tests the monitors of a few brokers, whose disks, links and clocks the test sets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_raft::{ReplicaInstance, ReplicaKey};
+use millrace_types::{BrokerId, DirectoryId, Instant, Now};
+
+use super::{ClockHold, ClusterClock, Monitor, PeerSession, Symptom, Vitals};
+use crate::mutation::{Mutation, assert_noticed};
+
+const DAY: i64 = 86_400_000;
+const START: i64 = 20_000 * DAY;
+const NEVER: u64 = 1 << 40;
+
+struct Broker {
+    monitor: Monitor,
+    vitals: Arc<Vitals>,
+    clock: Arc<ClusterClock>,
+    /// `None` if flushes fail.
+    flush: Option<u64>,
+    flush_began: Option<u64>,
+    skew: i64,
+}
+
+/// Takes the lower and the higher id, the time and the size. Returns the delay of a ping, or `None` without a session.
+type Network = fn(usize, usize, u64, usize) -> Option<u64>;
+
+/// Brokers with the ids from 0. All times are milliseconds.
+struct Cluster {
+    brokers: Vec<Broker>,
+    network: Network,
+    may_drain: bool,
+    now: u64,
+    pings: BTreeMap<u64, Vec<(usize, usize, Bytes)>>,
+}
+
+fn process(at: usize) -> ReplicaInstance {
+    let key = ReplicaKey { broker: BrokerId(at.try_into().unwrap()), directory: DirectoryId::from_u128(1) };
+    ReplicaInstance { key, incarnation: 1 }
+}
+
+fn time(now: u64, skew: i64) -> Now {
+    Now { instant: Instant::from_micros(now * 1_000), wall: START + now.cast_signed() + skew }
+}
+
+fn broker(at: usize, skew: i64) -> Broker {
+    let (vitals, clock) = (Arc::<Vitals>::default(), Arc::<ClusterClock>::default());
+    let monitor = Monitor::new(process(at).key.broker, Arc::clone(&vitals), Arc::clone(&clock), false);
+    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew }
+}
+
+impl Cluster {
+    fn new(count: usize, network: Network) -> Self {
+        let brokers = (0..count).map(|at| broker(at, 0)).collect();
+        let mut cluster = Self { brokers, network, may_drain: true, now: 0, pings: BTreeMap::new() };
+        cluster.run(5);
+        cluster
+    }
+
+    fn sound(count: usize) -> Self {
+        Self::new(count, |_, _, _, _| Some(0))
+    }
+
+    fn deliver(&mut self, from: usize, to: usize, body: &Bytes) {
+        let broker = &mut self.brokers[to];
+        if let Some(answer) = broker.monitor.receive(time(self.now, broker.skew), process(from), body) {
+            self.deliver(to, from, &answer);
+        }
+    }
+
+    fn step(&mut self, at: usize) {
+        let (now, network, count) = (self.now, self.network, self.brokers.len());
+        let delay = |peer: usize, size| network(at.min(peer), at.max(peer), now, size);
+        let Broker { monitor, flush, flush_began, skew, .. } = &mut self.brokers[at];
+        let raw = time(now, *skew);
+        if flush_began.is_none() && now.is_multiple_of(500) {
+            *flush_began = Some(now);
+            monitor.flush_begins(raw.instant);
+        }
+        if flush_began.take_if(|began| *began + flush.unwrap_or(0) <= now).is_some() {
+            monitor.flush_ended(raw.instant, flush.is_some());
+        }
+        if monitor.deadline() <= raw.instant {
+            let session = |peer| {
+                let (broker, process) = (process(peer).key.broker, delay(peer, 0).map(|_| process(peer)));
+                PeerSession { broker, process, count: 1, has_vitals: true, is_registered: true }
+            };
+            let peers: Vec<_> = (0..count).filter(|peer| *peer != at).map(session).collect();
+            let sent = monitor.tick(raw, &peers, self.may_drain);
+            for (to, ping) in sent.pings {
+                let to = to.0.try_into().unwrap();
+                self.deliver(at, to, &sent.report);
+                self.pings.entry(now + delay(to, ping.len()).unwrap()).or_default().push((at, to, ping));
+            }
+        }
+    }
+
+    fn run(&mut self, seconds: u64) {
+        for _ in 0..seconds * 20 {
+            self.now += 50;
+            (0..self.brokers.len()).for_each(|at| self.step(at));
+            for (from, to, ping) in self.pings.remove(&self.now).unwrap_or_default() {
+                self.deliver(from, to, &ping);
+            }
+        }
+    }
+
+    /// The brokers that hand their leaderships over.
+    fn drained(&self) -> Vec<i32> {
+        self.brokers[0].vitals.degraded().iter().filter(|one| one.is_drained).map(|one| one.broker.0).collect()
+    }
+
+    /// By how much the cluster's time and the certain time of a broker are ahead.
+    fn errors(&self, at: usize) -> (i64, i64) {
+        let (now, doubt) = self.brokers[at].clock.read(time(self.now, self.brokers[at].skew));
+        let error = now.wall - time(self.now, 0).wall;
+        (error, error - doubt)
+    }
+}
+
+type Fault = fn(&mut Cluster);
+
+#[test]
+fn each_fault_is_blamed_on_its_broker_by_all() {
+    let faults: [(&str, u64, Fault); 13] = [
+        ("SlowDisk(500, 0)", 4, |it| it.brokers[1].flush = Some(500)),
+        ("SlowDisk", 4, |it| it.brokers[1].flush = Some(NEVER)),
+        ("FailedDisk", 3, |it| it.brokers[1].flush = None),
+        ("Clock(-86400000)", 3, |it| it.brokers[1].skew = -DAY),
+        ("CutLink", 8, |it| it.network = |a, b, _, _| ((a, b) != (0, 1)).then_some(0)),
+        ("SlowLink(", 5, |it| it.network = |a, b, _, _| Some(if (a, b) == (0, 1) { 300 } else { 0 })),
+        ("SlowLinks(300)", 5, |it| it.network = |a, b, _, _| Some(if a == 1 || b == 1 { 300 } else { 0 })),
+        ("SlowLinks", 9, |it| it.network = |a, b, _, size| Some(NEVER * u64::from((a == 1 || b == 1) && size > 1_400))),
+        ("SlowLinks", 19, |it| {
+            it.network = |a, b, at, _| Some(200 * u64::from((a == 1 || b == 1) && at % 3_000 < 250))
+        }),
+        ("SlowLinks", 29, |it| it.network = |a, b, at, _| (a != 1 && b != 1 || at % 5_000 > 800).then_some(0)),
+        ("Clock", 3, |it| it.brokers[1] = broker(1, DAY)),
+        ("ListenerLost", 3, |it| {
+            it.brokers.iter().for_each(|one| one.vitals.set_listeners(vec![(BrokerId(1), false)]))
+        }),
+        ("RefusesClients", 3, |it| {
+            [0, 4_000].iter().for_each(|at| it.brokers[1].vitals.note_client(time(*at, 0).instant, false))
+        }),
+    ];
+    for (count, (symptom, seconds, fault)) in [3, 5].into_iter().flat_map(|count| faults.map(|one| (count, one))) {
+        let mut cluster = Cluster::sound(count);
+        fault(&mut cluster);
+        cluster.run(seconds);
+        for broker in &cluster.brokers {
+            let all = broker.vitals.degraded();
+            assert!(all.len() == 1 && format!("{:?}", all[0].symptom).starts_with(symptom), "{symptom}: {all:?}");
+            assert_eq!(broker.vitals.drained(), Some(BrokerId(1)), "{symptom}");
+        }
+        assert_eq!(cluster.brokers[1].vitals.is_cut_off(), symptom == "CutLink");
+    }
+}
+
+#[test]
+fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
+    let faults: [Fault; 6] = [
+        |it| *it = Cluster::new(3, |_, b, _, _| Some(if b == 2 { 300 } else { 0 })),
+        |it| it.network = |_, b, _, _| (b != 2).then_some(0),
+        |it| it.network = |_, b, at, _| Some(if b == 2 { 7_000_u64.saturating_sub(at) } else { 0 }),
+        |it| it.network = |_, _, _, _| Some(400),
+        |it| it.brokers.iter_mut().for_each(|one| one.flush = Some(2_000)),
+        |it| it.brokers.iter_mut().for_each(|one| one.skew = DAY),
+    ];
+    for (number, fault) in faults.into_iter().enumerate() {
+        let mut cluster = Cluster::sound(3);
+        fault(&mut cluster);
+        cluster.run(40);
+        assert!(cluster.brokers.iter().all(|one| one.vitals.degraded().is_empty()), "{number}");
+        assert_eq!(cluster.brokers[2].vitals.is_cut_off(), number == 1);
+    }
+}
+
+#[test]
+fn only_the_worst_broker_is_drained_and_only_if_the_key_allows_it() {
+    let mut cluster = Cluster::sound(5);
+    for (sick, flush, drained) in [(2, Some(500), 2), (3, Some(500), 2), (1, None, 1)] {
+        cluster.brokers[sick].flush = flush;
+        cluster.run(6);
+        assert_eq!(cluster.drained(), [drained]);
+    }
+    cluster.may_drain = false;
+    cluster.run(1);
+    assert!(cluster.drained().is_empty());
+    assert_eq!(cluster.brokers[0].vitals.degraded()[0].symptom, Symptom::FailedDisk);
+}
+
+#[test]
+fn a_drain_ends_after_a_quiet_time_that_grows() {
+    let mut cluster = Cluster::sound(3);
+    for quiet in [60, 240] {
+        cluster.brokers[1].flush = Some(500);
+        cluster.run(10);
+        cluster.brokers[1].flush = Some(0);
+        cluster.run(quiet);
+        assert!(cluster.drained() == [1] && !cluster.brokers[0].vitals.is_slow(BrokerId(1)));
+        cluster.run(5);
+        assert!(cluster.drained().is_empty());
+    }
+}
+
+#[test]
+fn a_load_that_fills_the_links_of_any_leader_moves_once() {
+    let mut cluster = Cluster::sound(3);
+    cluster.network = |a, _, _, _| Some(if a == 0 { 300 } else { 0 });
+    cluster.run(5);
+    cluster.network = |_, b, _, _| Some(if b == 2 { 300 } else { 0 });
+    for _ in 0..200 {
+        assert_eq!(cluster.drained(), [0]);
+        cluster.run(1);
+    }
+}
+
+#[test]
+fn one_clock_moves_no_time_and_most_clocks_do() {
+    for (count, skew) in [(2, DAY), (2, -DAY), (3, DAY), (3, -DAY)] {
+        let mut cluster = Cluster::sound(count);
+        cluster.brokers[1].skew = skew;
+        for _ in 0..10 {
+            assert_eq!([cluster.errors(0), cluster.errors(1)], [(0, 0); 2]);
+            cluster.run(1);
+        }
+        cluster.brokers[1] = broker(1, skew);
+        assert!(cluster.errors(1).1 <= -START, "a start deletes nothing");
+        cluster.run(1);
+        assert_eq!(cluster.errors(1), (0, 0));
+        cluster.brokers[0].skew = skew;
+        cluster.run(1);
+        assert!((0..count).all(|at| cluster.errors(at) == (skew, skew)));
+    }
+}
+
+#[test]
+fn of_two_unconfirmed_clocks_the_earlier_one_deletes() {
+    let mut cluster = Cluster { brokers: vec![broker(0, 0), broker(1, DAY)], ..Cluster::sound(2) };
+    cluster.run(1);
+    assert_eq!([cluster.errors(0), cluster.errors(1)], [(0, 0), (DAY, 0)]);
+    assert_eq!(cluster.brokers[1].clock.last_hold(), Some(ClockHold::Disputed(Duration::from_secs(86_400))));
+}
+
+#[test]
+fn a_single_broker_doubts_a_jump_for_an_hour_or_until_it_is_undone() {
+    let clock = ClusterClock::default();
+    clock.start(true);
+    let readings =
+        [(0, 0, 0), (1, DAY, DAY), (2, 0, 0), (3, DAY, DAY), (3_602, DAY, DAY), (3_603, DAY, 0), (3_604, 0, 0)];
+    for (second, skew, doubt) in readings {
+        let raw = time(second * 1_000, skew);
+        assert_eq!((clock.read(raw), clock.last_hold().is_some()), ((raw, doubt), doubt > 0), "{second}");
+    }
+}
+
+#[test]
+fn broken_rules_are_noticed() {
+    assert_noticed(
+        "vitals/tests.rs",
+        &[
+            (Mutation::IgnoreSlowDisk, each_fault_is_blamed_on_its_broker_by_all),
+            (Mutation::IgnoreLinks, each_fault_is_blamed_on_its_broker_by_all),
+            (Mutation::DrainAll, only_the_worst_broker_is_drained_and_only_if_the_key_allows_it),
+            (Mutation::TrustOwnClock, one_clock_moves_no_time_and_most_clocks_do),
+        ],
+    );
+}

@@ -1,0 +1,101 @@
+//! The verdict that a broker is degraded, and the choice of the one broker that is drained for it (rule V7).
+
+use std::fmt;
+
+use millrace_types::BrokerId;
+
+/// The way in which a broker works worse than its peers. All figures are milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Symptom {
+    /// Its wall clock is so far ahead of the cluster's time, or behind it if negative.
+    Clock(i64),
+    /// Its link to this peer adds this delay.
+    SlowLink(BrokerId, u32),
+    /// Several of its links add a delay, of which this is the longest.
+    SlowLinks(u32),
+    /// Its flushes take the first time, and those of its peers the second.
+    SlowDisk(u32, u32),
+    /// It has accepted no client for this long, and has refused some.
+    RefusesClients(u32),
+    /// Most of the peers that probe its advertised listener no longer reach it.
+    ListenerLost,
+    /// It has no session with this peer, which other brokers reach.
+    CutLink(BrokerId),
+    /// Its write-ahead log cannot be written.
+    FailedDisk,
+}
+
+impl Symptom {
+    /// The values of [`Symptom::cause`].
+    pub const CAUSES: [&str; 4] = ["disk", "link", "clock", "clients"];
+
+    /// The part that is at fault, as a metric label.
+    #[must_use]
+    pub const fn cause(self) -> &'static str {
+        match self {
+            Self::SlowDisk(..) | Self::FailedDisk => "disk",
+            Self::SlowLink(..) | Self::SlowLinks(_) | Self::CutLink(_) => "link",
+            Self::Clock(_) => "clock",
+            Self::RefusesClients(_) | Self::ListenerLost => "clients",
+        }
+    }
+
+    /// Whether clients notice nothing, wait longer, or are not served.
+    pub(super) const fn severity(self) -> u8 {
+        match self {
+            Self::Clock(_) => 0,
+            Self::SlowLink(..) | Self::SlowLinks(_) | Self::SlowDisk(..) => 1,
+            Self::RefusesClients(_) | Self::ListenerLost | Self::CutLink(_) | Self::FailedDisk => 2,
+        }
+    }
+}
+
+/// Completes the sentence "Broker N is degraded: ...".
+impl fmt::Display for Symptom {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::Clock(ms) => {
+                let side = if ms < 0 { "behind" } else { "ahead of" };
+                write!(f, "its clock is {} s {side} the other brokers", (ms.unsigned_abs() + 500) / 1_000)
+            }
+            Self::SlowLink(peer, ms) => write!(f, "its link to broker {peer} delays or loses messages, by {ms} ms"),
+            Self::SlowLinks(ms) => write!(f, "its links or its process delay or lose messages, by {ms} ms"),
+            Self::SlowDisk(own, usual) => write!(f, "a flush of its disk takes {own} ms, and {usual} ms on its peers"),
+            Self::RefusesClients(ms) => write!(f, "it has refused all new clients for {} s", ms / 1_000),
+            Self::ListenerLost => write!(f, "other brokers can no longer connect to its listener for clients"),
+            Self::CutLink(peer) => write!(f, "its link to broker {peer} is cut"),
+            Self::FailedDisk => write!(f, "its disk fails to flush"),
+        }
+    }
+}
+
+/// The verdict of a broker about itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Degradation {
+    /// The broker.
+    pub broker: BrokerId,
+    /// Its latest symptom.
+    pub symptom: Symptom,
+    /// Whether the symptom has ended, and only the quiet time remains.
+    pub is_over: bool,
+    /// Whether the broker hands its leaderships over.
+    pub is_drained: bool,
+}
+
+impl Degradation {
+    /// The broker with the highest rank is drained. Among equals, a drain stays where it is.
+    pub(super) fn rank(&self) -> impl Ord + use<> {
+        ((!self.is_over).then(|| self.symptom.severity()), self.is_drained, self.broker)
+    }
+
+    /// Whether the symptom delays the records that `leader` replicates.
+    #[must_use]
+    pub fn delays(&self, leader: BrokerId) -> bool {
+        match self.symptom {
+            _ if self.is_over => false,
+            Symptom::SlowLink(peer, _) | Symptom::CutLink(peer) => leader == peer || leader == self.broker,
+            Symptom::SlowLinks(_) | Symptom::SlowDisk(..) | Symptom::FailedDisk => true,
+            Symptom::Clock(_) | Symptom::RefusesClients(_) | Symptom::ListenerLost => false,
+        }
+    }
+}
