@@ -42,6 +42,7 @@ def either(first: str, second: str) -> tuple[list[Series], list[Series]]:
 
 
 LAG, AGE = 'group_lag_records{group="g"}', 'group_lag_seconds{group="g"}'
+DEGRADED, SYMPTOM = 'broker_degraded{cause="disk"}', 'broker_symptom_seconds{cause="disk"}'
 EXPIRY = "tls_certificate_expiry_timestamp_seconds"
 REFUSED = 'peer_hellos_refused_total{reason="%s"}'
 
@@ -50,6 +51,8 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "BrokerDown": ([{"up": "1x50 0x9", "build_info": "1x50"}], [{"up": ZERO}, {"up": ONE, "build_info": ONE}]),
     "ClusterUnavailable": flag('cluster_health{status="unavailable"}', BLIP),
     "ClusterDegraded": flag('cluster_health{status="degraded"}', BLIP),
+    "BrokerDegraded": ([{DEGRADED: ONE, SYMPTOM: ZERO}], [{DEGRADED: BLIP, SYMPTOM: BLIP}]),
+    "DeletionsHeld": flag("deletions_held", BLIP),
     "BrokerNotReady": ([{"broker_ready": ZERO}], [{"broker_ready": "1x55 0x4"}]),
     "FlushFailed": flag("storage_flush_groups_failed_total"),
     "WriteAheadLogClosed": flag("storage_store_closed"),

@@ -40,7 +40,11 @@ pub(crate) struct RealHost {
 
 impl Host for RealHost {
     fn now(&self) -> Now {
-        self.shared.clock.now()
+        self.shared.node.directory.clock().correct(self.shared.clock.now())
+    }
+
+    fn clock_doubt(&self) -> i64 {
+        self.shared.node.directory.clock().doubt(self.shared.clock.now())
     }
 
     fn instant(&self) -> Instant {

@@ -46,11 +46,12 @@ async fn render(caller: Caller) -> HttpResponse {
     drop(pending);
     let health = tokio::time::timeout(2 * SAMPLE_TIMEOUT, verdict::status(&caller));
     let (_late, health) = tokio::join!(tokio::time::timeout(SAMPLE_TIMEOUT, done.wait()), health);
+    // A scrape cannot wait for a silent broker, which makes the cluster at least degraded.
+    let health = health.ok().and_then(Result::ok).unwrap_or(Status::Degraded);
     for (status, name) in
         [(Status::Healthy, "healthy"), (Status::Degraded, "degraded"), (Status::Unavailable, "unavailable")]
     {
-        let is_it = matches!(health, Ok(Ok(found)) if found == status);
-        gauge!(names::process::CLUSTER_HEALTH, "status" => name).set(u8::from(is_it));
+        gauge!(names::process::CLUSTER_HEALTH, "status" => name).set(u8::from(health == status));
     }
     sample(&caller.state.shared);
     sample_storage(&caller.state.shared.storage);
@@ -64,6 +65,7 @@ async fn render(caller: Caller) -> HttpResponse {
     let scrape = Scrape::of(&caller);
     gauge!(names::LOG_DAMAGED_RANGES).set(gauge_value(scrape.corrupt_ranges));
     names::keys::sample(&caller.node);
+    names::vitals::sample(&caller.node);
     names::tiers::sample(&caller.node, caller.state.shared.clock.instant());
     // Operators wait for this gauge to be 0, so it must exist even if there has never been such a connection.
     gauge!(names::peer_tls::PEER_PLAIN_CONNECTIONS).increment(0);

@@ -25,6 +25,7 @@ pub mod tiers;
 pub mod tls;
 pub mod traffic;
 mod transactions;
+pub mod vitals;
 
 use kafka_protocol::messages::ApiKey;
 use metrics::{Counter, Gauge, Histogram};
@@ -56,6 +57,7 @@ const TABLES: &[&[Metric]] = &[
     reopenings::METRICS,
     process::METRICS,
     traffic::METRICS,
+    vitals::METRICS,
 ];
 
 /// Returns every metric, in the order of the names.

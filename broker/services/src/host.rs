@@ -60,8 +60,12 @@ pub type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, ()> + Send>;
 
 /// One broker. Every future ends within a time limit.
 pub trait Host: Send + Sync {
-    /// Reads both clocks.
+    /// Reads the monotonic clock and the cluster's time (rule V9).
     fn now(&self) -> Now;
+    /// The milliseconds by which that time may be ahead (rule V10).
+    fn clock_doubt(&self) -> i64 {
+        0
+    }
     /// Reads the monotonic clock.
     fn instant(&self) -> Instant;
     /// Waits.

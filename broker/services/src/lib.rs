@@ -20,6 +20,7 @@ pub mod capacity;
 pub mod codec;
 pub mod command;
 pub mod configs;
+mod degraded;
 pub mod error;
 pub mod explain;
 pub mod groups;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::caller::Caller;
+use crate::degraded;
 use crate::operation::Operation;
 
 /// The state of the cluster, as one broker sees it.
@@ -43,7 +44,7 @@ pub struct ClusterStatus {
     /// The operations that have recently ended, oldest first.
     pub ended_operations: Vec<Operation>,
     /// A sentence for each condition that needs an operator: a stopped metadata log, an internal topic with too few
-    /// replicas, and a broker on which moves wait for disk space.
+    /// replicas, a broker on which moves wait for disk space, and a reachable broker whose gossip is lost.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -63,12 +64,17 @@ pub struct BrokerStatus {
     pub role: Option<String>,
     /// `active`, `joining`, `draining`, `leaving` or `lost`.
     pub state: String,
+    /// `disk`, `link`, `clock` or `clients` while it works much worse than its peers. The health has the figure.
+    pub degraded: Option<String>,
+    /// Whether it hands its leaderships over, because it is degraded or has only just recovered.
+    #[serde(default)]
+    pub drained: bool,
     /// Whether the responding broker has a session with this broker. True for the responding broker itself.
     pub reachable: bool,
     /// The broker's liveness according to gossip, which also probes it through other brokers: `alive`, `suspect` or
     /// `down`. `null` if gossip does not know the broker.
     pub gossip: Option<String>,
-    /// The load that the broker last reported through gossip.
+    /// The load that the broker last reported through gossip. It is out of date unless `gossip` is `alive`.
     pub load: Option<BrokerLoad>,
     /// Whether it is an acceptor, that is, votes on metadata changes.
     pub(crate) acceptor: bool,
@@ -141,7 +147,11 @@ fn warnings(image: &Image, directory: &Directory) -> Vec<String> {
     let halt = directory.observed().halt().map(|why| format!("The metadata log of this broker has stopped: {why}."));
     let short = short_topics(image).into_iter().map(|short| short.to_string());
     let waiting = image.brokers().keys().filter_map(|id| directory.waiting_copies(*id));
-    halt.into_iter().chain(short).chain(waiting).collect()
+    let is_lost = |id| directory.observed().gossip(id).is_some_and(|gossip| gossip.liveness == Liveness::Down);
+    let lost = image.brokers().keys().filter(|id| directory.is_reachable(**id) && is_lost(**id)).map(|id| {
+        format!("No gossip of broker {id} arrives, so its size and rate are not current. Allow UDP on the peer ports.")
+    });
+    halt.into_iter().chain(short).chain(waiting).chain(lost).collect()
 }
 
 /// Whether this broker reaches a majority of the acceptors (the voters of the metadata log). An acceptor whose broker
@@ -174,6 +184,7 @@ fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> Broke
     let endpoint = registered.and_then(|one| one.endpoint(&caller.options.internal_listener));
     let peer = admission.map(|one| &one.peer).or_else(|| registered?.peer.as_ref());
     let gossip = directory.observed().gossip(id);
+    let verdict = degraded::verdicts(directory).into_iter().find(|one| one.broker == id);
     let state = match membership.operation_of(id).map(|operation| operation.kind) {
         Some(OperationKind::Drain { .. }) => "draining",
         Some(OperationKind::Heal { .. }) => "lost",
@@ -202,6 +213,8 @@ fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> Broke
         rack: registered.and_then(|one| one.rack.clone()),
         role: registered.map(|one| if one.holds_data() { "data" } else { "witness" }.to_owned()),
         state: state.to_owned(),
+        degraded: verdict.filter(|one| !one.is_over).map(|one| one.symptom.cause().to_owned()),
+        drained: verdict.is_some_and(|one| one.is_drained),
         reachable: directory.is_reachable(id),
         gossip: liveness.map(str::to_owned),
         load: gossip.and_then(|gossip| gossip.load).map(load),

@@ -38,7 +38,8 @@ fn health_lines(Verdict { status, causes, .. }: &Verdict) -> Vec<String> {
         return vec![name(status)];
     }
     let lines = causes.iter().flat_map(|one| {
-        let topics = if one.kind == "single-copy" { format!(": {}", one.topics.join(", ")) } else { String::new() };
+        let has_topics = ["single-copy", "rack-spread"].contains(&one.kind.as_str()) && !one.topics.is_empty();
+        let topics = if has_topics { format!(": {}", one.topics.join(", ")) } else { String::new() };
         let label = if one.status == Status::Healthy { "note".to_owned() } else { name(&one.status) };
         [format!("{label}: {}{topics}", one.summary), format!("  > {}", one.advice)]
     });
@@ -96,25 +97,39 @@ fn text(status: &ClusterStatus) -> Vec<String> {
 fn row(broker: &BrokerStatus) -> Vec<String> {
     let dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let witnesses = if broker.witnesses > 0 { format!(" + {} as witness", broker.witnesses) } else { String::new() };
+    let degraded = if broker.degraded.is_some() { ",degraded" } else { "" };
+    let drained = if broker.drained { ",drained" } else { "" };
+    let old = if broker.gossip.as_deref() == Some("alive") { "" } else { " (old)" };
     vec![
         broker.id.to_string(),
         dash(broker.address.clone()),
         dash(broker.peer_address.clone()),
         dash(broker.rack.clone()),
         dash(broker.role.clone()),
-        broker.state.clone(),
+        format!("{}{degraded}{drained}", broker.state),
         if broker.reachable { "yes" } else { "no" }.to_owned(),
         dash(broker.gossip.clone()),
         broker.leaderships.to_string(),
         format!("{}{witnesses}", broker.replicas),
-        dash(broker.load.as_ref().map(|load| DecimalBytes(load.stored_bytes).to_string())),
-        dash(broker.load.as_ref().map(|load| format!("{}/s", DecimalBytes(load.bytes_per_second)))),
+        dash(broker.load.as_ref().map(|load| format!("{}{old}", DecimalBytes(load.stored_bytes)))),
+        dash(broker.load.as_ref().map(|load| format!("{}/s{old}", DecimalBytes(load.bytes_per_second)))),
     ]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_row_marks_a_degraded_broker_and_an_old_load() {
+        let broker = json!({
+            "id": 3, "state": "active", "degraded": "disk", "drained": true, "reachable": true, "gossip": "down",
+            "load": {"metadata_epoch": 1, "stored_bytes": 7, "bytes_per_second": 2}, "acceptor": true,
+            "replicas": 0, "witnesses": 0, "leaderships": 0,
+        });
+        let row = row(&serde_json::from_value(broker).expect("a broker")).join(" ");
+        assert_eq!(row, "3 - - - - active,degraded,drained yes down 0 0 7 B (old) 2 B/s (old)");
+    }
 
     #[test]
     fn the_text_names_what_keeps_the_cluster_from_changing() {

@@ -17,6 +17,8 @@ struct Alert {
     lasting: Option<String>,
     severity: String,
     meaning: String,
+    /// A template of Prometheus, which replaces the meaning in notifications.
+    summary: Option<String>,
     action: String,
     /// A page of `docs/operating/` with more.
     page: Option<String>,
@@ -28,9 +30,10 @@ fn all() -> Result<Vec<Alert>, toml::de::Error> {
 
 /// Returns a rule file. Its texts are quoted as JSON, which is YAML too.
 pub(super) fn rules() -> Result<String, toml::de::Error> {
-    let rule = |Alert { name, expression, lasting, severity, meaning, action, page }| {
+    let rule = |Alert { name, expression, lasting, severity, meaning, summary, action, page }| {
         let more = page.map_or_else(String::new, |page| format!(" See docs/operating/{page}."));
-        let (expression, summary, action) = (json!(expression), json!(meaning), json!(action + &more));
+        let (expression, summary, action) =
+            (json!(expression), json!(summary.unwrap_or(meaning)), json!(action + &more));
         let lines = [
             format!("- alert: {name}"),
             format!("  expr: {expression}"),
@@ -47,7 +50,7 @@ pub(super) fn rules() -> Result<String, toml::de::Error> {
 
 /// Returns the table of `docs/operating/monitoring.md`.
 pub(crate) fn markdown() -> Result<String, toml::de::Error> {
-    let row = |Alert { name, expression, lasting, severity, meaning, action, page }| {
+    let row = |Alert { name, expression, lasting, severity, meaning, action, page, .. }| {
         let lasting = lasting.map_or_else(String::new, |time| format!(" for {time}"));
         let more = page.map_or_else(String::new, |page| format!(" [More]({page})."));
         format!("| {name}, {severity} | `{}`{lasting} | {meaning} | {action}{more} |\n", expression.replace('|', "\\|"))

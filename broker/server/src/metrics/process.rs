@@ -4,7 +4,7 @@ super::rows! {
     BUILD_INFO = "millrace_build_info", Gauge, Count, "version",
         "Always 1. The label has the version of the broker.";
     CLUSTER_HEALTH = "millrace_cluster_health", Gauge, Count, "status",
-        "1 for the status that `millrace cluster status` shows on this broker. All are 0 if that takes more than a second.";
+        "1 for the status that `millrace cluster status` shows on this broker. It is degraded if that takes over a second.";
     PROCESS_CPU = "millrace_process_cpu_seconds_total", Counter, Seconds, "",
         "Processor time of all threads, in the process and in the kernel.";
     PROCESS_MEMORY = "millrace_process_memory_bytes", Gauge, Bytes, "",

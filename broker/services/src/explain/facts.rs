@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use millrace_cluster::vitals::Degradation;
 use millrace_cluster::{Leader, Liveness};
 use millrace_metadata::Assignment;
 use millrace_node::api::reports::{ReplicaReport, ReportedVoters};
@@ -41,6 +42,10 @@ pub(super) struct BrokerFacts {
     pub(super) unreachable: Option<Vec<BrokerId>>,
     /// Whether an operation is removing it.
     pub(super) is_leaving: bool,
+    /// Whether its release may be too old to report its state.
+    pub(super) is_outdated: bool,
+    /// Its verdict, if it is degraded or still drained.
+    pub(super) degradation: Option<Degradation>,
 }
 
 /// The facts about one partition.
@@ -78,6 +83,16 @@ impl TopicFacts {
     /// Whether the broker has reported its replicas and sessions.
     pub(super) fn has_reported(&self, id: BrokerId) -> bool {
         self.unreachable_from(id).is_some()
+    }
+
+    /// Whether the broker runs and could report its state, but has not.
+    pub(super) fn is_silent(&self, id: BrokerId) -> bool {
+        !self.has_reported(id) && self.is_running(id) && self.brokers.get(&id).is_some_and(|one| !one.is_outdated)
+    }
+
+    /// Returns the verdict of a running broker whose symptom lasts.
+    pub(super) fn degradation(&self, id: BrokerId) -> Option<Degradation> {
+        self.brokers.get(&id)?.degradation.filter(|verdict| !verdict.is_over && self.is_running(id))
     }
 
     fn unreachable_from(&self, id: BrokerId) -> Option<&[BrokerId]> {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::facts::{PartitionFacts, TopicFacts};
+use crate::degraded;
 
 /// The health of a partition, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -18,6 +19,7 @@ pub enum Health {
     /// Its replicas move to other brokers.
     Moving,
     /// A disk or a follower delays writes, uploads to the remote store are stalled, or a mirror is behind its source.
+    /// A broker that runs but does not report its state counts too.
     Slow,
     /// It serves clients, but tolerates fewer failures than it should.
     UnderReplicated,
@@ -117,6 +119,15 @@ impl<'a> Findings<'a> {
         }
         for witness in voters.into_iter().filter(|id| assignment.has_witness(*id)) {
             self.say(format!("Broker {witness} is a witness, which stores no records."));
+        }
+    }
+
+    /// Describes the degraded brokers of the partition.
+    pub(super) fn name_degraded(&mut self) {
+        let (topic, partition) = (self.topic, self.partition);
+        for verdict in partition.assignment.involved().filter_map(|id| topic.degradation(id)) {
+            self.say(degraded::summary(&verdict) + ".");
+            self.advise(degraded::advice(&verdict));
         }
     }
 

@@ -8,6 +8,7 @@ use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use millrace_cluster::Directory;
 use millrace_metadata::config::AckPolicy;
+use millrace_metadata::membership::Feature;
 use millrace_metadata::{Assignment, Image, Topic};
 use millrace_node::api::reports::{self, ReplicaReport};
 use millrace_types::{BrokerId, TopicPartition};
@@ -16,6 +17,7 @@ use super::facts::{BrokerFacts, MirrorFacts, PartitionFacts, TopicFacts, reporte
 use crate::adoption::{self, AdoptionQuery};
 use crate::caller::Caller;
 use crate::codec::topic_name;
+use crate::degraded;
 use crate::error::ServiceError;
 use crate::status::has_majority;
 
@@ -29,7 +31,7 @@ struct ReportedFacts {
 pub(super) struct GatheredFacts {
     pub(super) topic: TopicFacts,
     pub(super) partitions: Vec<PartitionFacts>,
-    /// A sentence for each running broker that has not reported, and for records that are set aside.
+    /// A sentence for each running broker that is degraded or has not reported, and for records that are set aside.
     pub(super) notes: Vec<String>,
 }
 
@@ -49,11 +51,14 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let (answers, mut tiers, adoption, queues) = join4(join_all(answers), tiers, mirrors(caller, topic), queues).await;
     let (now, bytes_per_second) = (caller.host.now().wall, image.adopt_bytes_per_second());
     let mut answers: BTreeMap<BrokerId, Result<ReportedFacts, String>> = answers.into_iter().collect();
+    let verdicts = degraded::verdicts(directory);
     let broker = |id: &BrokerId| BrokerFacts {
         has_session: directory.is_reachable(*id),
         gossip: gossip(*id),
         unreachable: answers.get(id).and_then(|answer| Some(answer.as_ref().ok()?.unreachable.clone())),
         is_leaving: image.membership().is_leaving(*id),
+        is_outdated: image.broker(*id).is_some_and(|one| !one.supports(Feature::HealthReports)),
+        degradation: verdicts.iter().find(|one| one.broker == *id).copied(),
     };
     let facts = TopicFacts {
         name: topic.name.to_string(),
@@ -68,6 +73,8 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
     let note = |(id, cause)| format!("Broker {id} runs, but the state of its logs and its disk is unknown: {cause}.");
     let alarms = image.brokers().keys().flat_map(|id| set_aside(directory, *id, topic, &numbers));
     let notes = failed.filter(|(id, _)| facts.is_running(*id)).map(note).chain(alarms).chain(tiers.notes);
+    let sick = verdicts.iter().filter(|one| ids.contains(&one.broker) && facts.is_running(one.broker));
+    let notes = sick.map(|one| degraded::summary(one) + ".").chain(notes);
     let notes = notes.chain(stray_write(&adoption, topic, &numbers)).chain(queues).collect();
     let partitions = assignments().map(|(number, assignment)| {
         let at = TopicPartition::new(topic.id, number);

@@ -45,8 +45,8 @@ pub struct Explanation {
     pub partitions: Vec<PartitionExplanation>,
     /// The number of partitions that are only counted.
     pub omitted: usize,
-    /// A sentence for each running broker whose state is unknown or whose remote store fails, and for committed
-    /// records that are set aside.
+    /// A sentence for each running broker that is degraded, whose state is unknown or whose remote store fails, and
+    /// for committed records that are set aside.
     pub notes: Vec<String>,
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the explanations. Each case changes the facts of a healthy partition, and lists the expected sentences.
 
+use millrace_cluster::vitals::{Degradation, Symptom};
 use millrace_cluster::{Leader, Liveness};
 use millrace_metadata::{Assignment, Reassignment};
 use millrace_node::api::reports::{DiskFault, ReplicaReport, ReportedVoters};
@@ -97,6 +98,12 @@ impl Fixture {
         self
     }
 
+    fn degrade(&mut self, id: i32, symptom: Symptom) -> &mut Self {
+        let verdict = Degradation { broker: BrokerId(id), symptom, is_over: false, is_drained: true };
+        self.broker(id).degradation = Some(verdict);
+        self
+    }
+
     fn behind(&mut self, id: i32, records: u16) -> &mut Self {
         self.report(id).log_end = 50_000 - i64::from(records);
         self.report(1).max_lag = records.into();
@@ -163,7 +170,7 @@ fn harmless_facts_leave_a_partition_healthy() {
         (|s| s.behind(2, 9_999), Health::Healthy, all, &[]),
         (|s| s.behind(2, 20_000).with(|s| s.report(1).max_lag = 5), Health::Healthy, all, &[]),
         (|s| s.behind(2, 20_000).with(|s| s.topic.waits_for_all = false), Health::Healthy, all, &[]),
-        (|s| s.silence(1).silence(2), Health::Healthy, all, &[]),
+        (|s| s.silence(1).with(|s| s.broker(1).is_outdated = true), Health::Healthy, all, &[]),
         (|s| s.cut(2, 3).cut(3, 4), Health::Healthy, all, &[]),
         (|s| s.with(|s| s.topic.min_in_sync = 5), Health::Healthy, all, &[]),
         (|s| s.witness(), Health::Healthy, "brokers 1 and 2 are in sync", &[]),
@@ -231,6 +238,23 @@ fn slow_and_refused_writes_are_explained() {
             "3 in-sync replicas (min.insync.replicas), and has 2",
             &["Start broker 3", "topic alter t --config min.insync.replicas=2"],
         ),
+    ]);
+}
+
+#[test]
+fn a_degraded_or_silent_broker_is_named_where_it_matters() {
+    const DISK: Symptom = Symptom::SlowDisk(500, 2);
+    check(&[
+        (|s| s.silence(1), Health::Slow, "broker 1 to answer", &["has not reported"]),
+        (|s| s.degrade(3, DISK).silence(3), Health::Slow, "broker 3, which is degraded", &["500 ms", "is drained"]),
+        (|s| s.degrade(3, DISK).in_sync(&[1, 2]), Health::UnderReplicated, "broker 3", &["500 ms", "throttling"]),
+        (|s| s.degrade(3, DISK).with(|s| s.topic.waits_for_all = false), Health::Healthy, "leads", &[]),
+        (|s| s.degrade(3, DISK).depose(), Health::Unavailable, "an election", &["500 ms"]),
+        (|s| s.degrade(3, Symptom::SlowLink(BrokerId(1), 300)), Health::Slow, "300 ms", &["MTU"]),
+        (|s| s.degrade(3, Symptom::SlowLink(BrokerId(2), 300)), Health::Healthy, "leads", &[]),
+        (|s| s.degrade(1, Symptom::SlowLink(BrokerId(4), 300)), Health::Healthy, "leads", &[]),
+        (|s| s.degrade(1, Symptom::ListenerLost), Health::Slow, "listener", &["advertised"]),
+        (|s| s.degrade(2, Symptom::ListenerLost), Health::Healthy, "leads", &[]),
     ]);
 }
 

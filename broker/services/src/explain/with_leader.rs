@@ -5,6 +5,7 @@ use millrace_node::api::reports::DiskFault;
 use millrace_types::BrokerId;
 
 use super::findings::{Findings, Health, brokers, records};
+use crate::degraded::slows;
 
 /// An in-sync follower counts as slow if it is at least this many records behind. A smaller lag is normal under heavy
 /// load.
@@ -18,6 +19,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, leader: &Leader) {
     findings.written.summary = format!("Broker {id} leads, and {} {verb} in sync.", brokers(in_sync));
     findings.say(format!("Broker {id} leads in epoch {}, and {} {verb} in sync.", leader.epoch, brokers(in_sync)));
     findings.name_voters();
+    findings.name_degraded();
     check_leader(findings, id);
     let followers = assignment.replicas.iter().filter(|follower| **follower != id);
     followers.for_each(|follower| check_follower(findings, leader, *follower));
@@ -28,6 +30,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, leader: &Leader) {
         let awaited = catch_up(findings, id, newcomer, "is getting a replica");
         findings.wait(Health::Moving, &awaited);
     }
+    check_brokers(findings, leader);
     findings.name_move();
     check_min_in_sync(findings, in_sync.len());
     if findings.written.health == Health::Healthy {
@@ -50,6 +53,20 @@ fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
             (false, false) => Health::Slow,
         };
         findings.wait(health, &awaited);
+    }
+}
+
+/// A partition is not healthy while a degraded broker delays it, or while the state of a voter is unknown.
+fn check_brokers(findings: &mut Findings<'_>, leader: &Leader) {
+    let (topic, partition) = (findings.topic, findings.partition);
+    let verdicts = partition.assignment.involved().filter_map(|id| topic.degradation(id));
+    for verdict in verdicts.filter(|one| slows(one, leader, topic.waits_for_all, topic.min_in_sync)) {
+        findings.wait(Health::Slow, &format!("broker {}, which is degraded: {}", verdict.broker, verdict.symptom));
+    }
+    for id in partition.assignment.hosts().filter(|id| topic.is_silent(*id)) {
+        findings.say(format!("Broker {id} runs, but has not reported its state."));
+        findings.advise(format!("If that lasts, check the load, the disk and the network of broker {id}."));
+        findings.wait(Health::Slow, &format!("broker {id} to answer"));
     }
 }
 

@@ -11,6 +11,7 @@ pub(super) fn explain(findings: &mut Findings<'_>) {
     let (topic, partition) = (findings.topic, findings.partition);
     findings.say("No broker leads it, so it can be neither written nor read.".to_owned());
     findings.name_voters();
+    findings.name_degraded();
     let voters = partition.voters();
     let able: Vec<BrokerId> = voters.iter().copied().filter(|id| check_voter(findings, *id)).collect();
     let absent: Vec<BrokerId> = voters.iter().copied().filter(|id| !topic.is_running(*id)).collect();

@@ -92,6 +92,11 @@ impl Sampler {
         }
     }
 
+    /// A sample from the future would push the past out of the rings (rule V10). One step of the day is no loss.
+    fn may_record(&self) -> bool {
+        self.broker.host.clock_doubt() < SLOT_MS * i64::from(Span::Day.slots())
+    }
+
     /// Records the rates and the sizes of the topics and of the broker.
     fn sample_traffic(&mut self) -> Vec<TopicSample> {
         let (broker, history) = (&self.broker, self.broker.state::<History>());
@@ -128,8 +133,10 @@ impl Sampler {
                 .of_mut(Subject::Topic)
                 .retain(|key| key.parse().is_ok_and(|id| image.topic_by_id(TopicId(id)).is_some()));
         }
-        self.has_changes |= tables.of_mut(Subject::Topic).record(self.slot, &rows);
-        self.has_changes |= tables.of_mut(Subject::Broker).record(self.slot, &[own]);
+        if self.may_record() {
+            self.has_changes |= tables.of_mut(Subject::Topic).record(self.slot, &rows);
+            self.has_changes |= tables.of_mut(Subject::Broker).record(self.slot, &[own]);
+        }
         self.counted = (traffic, now);
         topics
     }
@@ -144,7 +151,9 @@ impl Sampler {
         };
         let rows: Vec<Row> = groups.iter().map(row).collect();
         let mut tables = self.broker.state::<History>().tables.lock();
-        self.has_changes |= tables.of_mut(Subject::Group).record(self.slot, &rows);
+        if self.may_record() {
+            self.has_changes |= tables.of_mut(Subject::Group).record(self.slot, &rows);
+        }
         let with_trend = |group: GroupLag| {
             let (series, slots) =
                 (tables.of(Subject::Group).get(&group.id), self.slot.saturating_sub(TREND - 1)..=self.slot);

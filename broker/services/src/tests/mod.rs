@@ -24,7 +24,7 @@ use crate::host::Host;
 use crate::{background, history, records, registry, verdict};
 
 /// Starts with the topics `t` and `_schemas`. Brokers 2 and 3 are down, and no partition has a leader.
-fn start(host: &Arc<Fake>) -> Caller {
+pub(crate) fn start(host: &Arc<Fake>) -> Caller {
     let config = BrokerConfig::new([("node.id", "1"), ("schema.registry.enable", "true")]).unwrap();
     let settings = Arc::new(Settings::new(&config, 1, "/data".to_owned()));
     let (mut image, mut ids) =

@@ -51,7 +51,8 @@ pub struct Cause {
     /// `disk-hung`, `invariant-violated`, `replica-reopening`, `no-leader`, `unwritable`, `records-set-aside`,
     /// `unknown-logs`, `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`,
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
-    /// `not-ready`, `single-copy` or `settings-differ`.
+    /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `single-copy` or
+    /// `settings-differ`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -88,6 +89,9 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
             Problem::SingleCopy(_) | Problem::Differs(_) | Problem::Unguarded(..) | Problem::Overridden(..) => {
                 Status::Healthy
             }
+            Problem::Degraded { is_over: true, .. } | Problem::DeletionsHeld(..) | Problem::RackSpread(false) => {
+                Status::Healthy
+            }
             _ => Status::Degraded,
         };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
@@ -121,16 +125,12 @@ fn words(problem: &Problem, count: u64) -> CauseText {
              cluster force`."
                 .to_owned(),
         ),
-        Problem::Halted(id, ref why) => (
-            "metadata-halted",
-            Some(id),
-            format!("The metadata log of broker {id} has stopped: {why}"),
-            format!(
-                "Read the errors in the log of broker {id}, remove their cause, and restart it. If the metadata log is \
-                 split, run `millrace cluster force`."
-            ),
-        ),
+        Problem::Halted(id, ref why) => halted(id, why),
         Problem::Down(id) => down(id, count),
+        Problem::Degraded { broker, ref summary, ref advice, .. } => {
+            ("broker-degraded", Some(broker), summary.clone(), advice.clone())
+        }
+        Problem::NoReport(id) => no_report(id),
         Problem::Cut(one, other) => (
             "no-session",
             None,
@@ -168,6 +168,8 @@ fn words(problem: &Problem, count: u64) -> CauseText {
             let advice = format!("After a start this passes by itself. Otherwise read the log of broker {id}.");
             ("not-ready", Some(id), format!("Broker {id} is not ready: {why}"), advice)
         }
+        Problem::DeletionsHeld(id, ref why) => deletions_held(id, why),
+        Problem::RackSpread(is_avoidable) => rack_spread(is_avoidable, count),
         Problem::SingleCopy(brokers) => {
             let advice = format!("`millrace cluster rebalance --replicas {}` adds replicas.", brokers.min(3));
             ("single-copy", None, format!("{} a single copy", they("has", "have")), advice)
@@ -176,6 +178,37 @@ fn words(problem: &Problem, count: u64) -> CauseText {
         Problem::Unguarded(id, ref keys) => switches(id, &format!("lacks {keys}, which other brokers have on")),
         Problem::Overridden(id, ref keys) => switches(id, &format!("gets the cluster's {keys} in place of its own")),
     }
+}
+
+fn halted(id: BrokerId, why: &str) -> CauseText {
+    let advice = format!(
+        "Read the errors in the log of broker {id}, remove their cause, and restart it. If the metadata log is split, \
+         run `millrace cluster force`."
+    );
+    ("metadata-halted", Some(id), format!("The metadata log of broker {id} has stopped: {why}"), advice)
+}
+
+fn no_report(id: BrokerId) -> CauseText {
+    let summary = format!("Broker {id} runs, but has not reported its health");
+    ("no-report", Some(id), summary, format!("If that lasts, check the load, the disk and the network of broker {id}."))
+}
+
+fn deletions_held(id: BrokerId, why: &str) -> CauseText {
+    let advice = format!(
+        "Check the clock of broker {id} now. The hold ends when other brokers confirm the time, or on a single broker \
+         within an hour. Retention and expiry then follow that time."
+    );
+    ("deletions-held", Some(id), format!("Broker {id} holds deletions back: {why}"), advice)
+}
+
+fn rack_spread(is_avoidable: bool, count: u64) -> CauseText {
+    let advice = if is_avoidable {
+        "`millrace cluster rebalance` spreads the replicas over the racks."
+    } else {
+        "At least three racks are needed, each with less than half of a partition's voters. Add brokers in another \
+         rack, then run `millrace cluster rebalance`."
+    };
+    ("rack-spread", None, format!("{} if one rack is lost", partitions(count, "stops", "stop")), advice.to_owned())
 }
 
 fn differs(key: &str) -> CauseText {

@@ -8,6 +8,8 @@ mod causes;
 mod report;
 mod stopping;
 mod survey;
+#[cfg(test)]
+mod tests;
 
 pub use causes::{Cause, Status, Verdict, judge, status};
 pub(crate) use report::questions;

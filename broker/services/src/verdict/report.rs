@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use millrace_cluster::{Directory, Leader};
 use millrace_metadata::config::{
     DEFAULT_MIN_INSYNC_REPLICAS, Key, LOG_CLEANUP_POLICY, LOG_FLUSH_INTERVAL_MESSAGES, LOG_RETENTION_BYTES,
     LOG_RETENTION_MS, MESSAGE_MAX_BYTES,
@@ -14,7 +15,7 @@ use millrace_node::FrontState;
 use millrace_node::tiers::TierTotals;
 use millrace_replica::PartitionView;
 use millrace_types::acl::Operation;
-use millrace_types::{BrokerId, Instant, Offset, TopicPartition};
+use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::adoption::Alarms;
@@ -47,6 +48,9 @@ pub(super) struct Corrupt {
     /// Whether they keep a coordinator or the keys from being loaded.
     pub(super) refuses_load: bool,
 }
+
+/// The leader, its epoch and the in-sync replicas, by topic id and partition number.
+type Leaders = BTreeMap<uuid::Uuid, BTreeMap<i32, (BrokerId, LeaderEpoch, Vec<BrokerId>)>>;
 
 /// The state of one broker that only this broker knows.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -91,6 +95,12 @@ pub(super) struct Report {
     pub(super) not_ready: Option<String>,
     /// Its values of [`COMPARED`]. An older release reports none.
     pub(super) defaults: BTreeMap<String, String>,
+    /// The reason why it holds deletions back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) clock_hold: Option<String>,
+    /// The leaders that it reaches, and the asking broker does not.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) leaders: Leaders,
 }
 
 /// The keys that topics inherit, and whose effect would otherwise depend on the broker that leads a partition.
@@ -104,6 +114,11 @@ const COMPARED: [&Key; 6] = [
 ];
 
 impl Report {
+    pub(super) fn leader(&self, at: TopicPartition) -> Option<Leader> {
+        let (broker, epoch, in_sync) = self.leaders.get(&at.topic.0)?.get(&at.partition)?;
+        Some(Leader { broker: *broker, epoch: *epoch, in_sync: in_sync.as_slice().into() })
+    }
+
     pub(super) fn fault(&self, at: TopicPartition) -> Option<Fault> {
         self.faults.get(&at.topic.0)?.get(&at.partition).copied()
     }
@@ -147,13 +162,7 @@ impl Report {
             }
         }
         Self {
-            unreachable: directory
-                .image()
-                .brokers()
-                .keys()
-                .copied()
-                .filter(|id| !directory.is_reachable(*id))
-                .collect(),
+            unreachable: unreachable(directory),
             halt: directory.observed().halt().map(|why| why.to_string()),
             disk: directory.space().free().zip(directory.space().total()),
             reserve_missing: directory.space().emergency_missing(),
@@ -171,12 +180,35 @@ impl Report {
             point_age: tiers.points.0.age(now).filter(|_| tiers.points.0.exists).map(|age| age.as_secs()),
             adoption,
             not_ready: None,
+            clock_hold: directory.clock().last_hold().map(|hold| hold.to_string()),
+            leaders: Leaders::new(),
             defaults: COMPARED
                 .iter()
                 .map(|key| (key.name.to_owned(), directory.image().layers().broker_value(key).unwrap_or_default()))
                 .collect(),
         }
     }
+}
+
+fn unreachable(directory: &Directory) -> Vec<BrokerId> {
+    directory.image().brokers().keys().copied().filter(|id| !directory.is_reachable(*id)).collect()
+}
+
+/// Returns the partitions whose leader is reachable, and one of `brokers`.
+pub(super) fn led_by(directory: &Directory, brokers: &[BrokerId]) -> Leaders {
+    let (image, mut leaders) = (directory.image(), Leaders::new());
+    if !brokers.iter().any(|id| directory.is_reachable(*id)) {
+        return leaders;
+    }
+    for topic in image.topics() {
+        for number in 0..topic.partition_count() {
+            let leader = directory.leader(&TopicPartition::new(topic.id, number));
+            if let Some(Leader { broker, epoch, in_sync }) = leader.filter(|one| brokers.contains(&one.broker)) {
+                leaders.entry(topic.id.0).or_default().insert(number, (broker, epoch, in_sync.to_vec()));
+            }
+        }
+    }
+    leaders
 }
 
 fn fault(view: &PartitionView) -> Option<Fault> {
@@ -194,12 +226,14 @@ pub(crate) fn questions() -> Vec<Question> {
     vec![Question::describing(KIND, answer)]
 }
 
-async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
+/// The body lists the brokers that the asking broker does not reach. An older release sends none, and ignores it.
+async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     caller.require_on_cluster(Operation::Describe)?;
     let (host, now) = (caller.host.clone(), caller.host.instant());
     let own = move || {
         to_json(&Report {
             not_ready: caller.host.why_not_ready(),
+            leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
             ..Report::of(&caller.node, now, Alarms::of(&caller))
         })
     };
@@ -209,8 +243,9 @@ async fn answer(caller: Caller, _: Bytes) -> Result<Bytes, ServiceError> {
 /// Asks all brokers. One that is down, slow or of an old release is left out.
 pub(super) async fn gather(broker: &Caller) -> BTreeMap<BrokerId, Report> {
     let image = broker.node.directory.image();
+    let body = to_json(&unreachable(&broker.node.directory));
     let ask = async |id: BrokerId| {
-        let answer = broker.question_within(id, KIND, Bytes::new(), TIMEOUT).await.ok()?;
+        let answer = broker.question_within(id, KIND, body.clone(), TIMEOUT).await.ok()?;
         Some((id, from_json::<Report>(&answer).ok()?))
     };
     join_all(image.brokers().keys().map(|id| ask(*id))).await.into_iter().flatten().collect()

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_cluster::Directory;
+use millrace_cluster::vitals::Symptom;
 use millrace_metadata::membership::{Feature, OperationKind};
 use millrace_metadata::{Assignment, Image, Topic};
 use millrace_types::acl::{Operation, ResourceType};
@@ -38,15 +39,15 @@ pub struct StopVerdict {
 
 /// The effect of a stop on one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Effect {
+pub(super) enum Effect {
     Avoidable,
     Unavoidable,
 }
 
 /// The effects of one broker's stop.
 #[derive(Debug, Default)]
-struct Effects {
-    partitions: BTreeMap<Effect, AffectedPartitions>,
+pub(super) struct Effects {
+    pub(super) partitions: BTreeMap<Effect, AffectedPartitions>,
     ends_majority: bool,
     /// The brokers that cannot be counted on meanwhile, with the reason.
     absent: BTreeMap<BrokerId, String>,
@@ -144,8 +145,16 @@ fn effect(
     Some(if is_avoidable { Effect::Avoidable } else { Effect::Unavoidable })
 }
 
+/// Whether a degraded link of `leader` explains why `follower` is out of sync.
+fn starves(brokers: &Brokers, leader: BrokerId, follower: BrokerId) -> bool {
+    brokers.degraded.iter().filter(|one| one.broker == leader && !one.is_over).any(|one| match one.symptom {
+        Symptom::SlowLink(peer, _) | Symptom::CutLink(peer) => peer == follower,
+        symptom => matches!(symptom, Symptom::SlowLinks(_)),
+    })
+}
+
 impl Effects {
-    fn of(directory: &Directory, brokers: &Brokers, stopping: BrokerId) -> Self {
+    pub(super) fn of(directory: &Directory, brokers: &Brokers, stopping: BrokerId) -> Self {
         let image = directory.image();
         let mut effects = Self { absent: absent(&image, brokers, stopping), ..Self::default() };
         let acceptors: Vec<BrokerId> = image.acceptors().iter().map(|acceptor| acceptor.broker).collect();
@@ -161,12 +170,17 @@ impl Effects {
                 if fault(&stopping) == Some(Fault::Failed) {
                     continue;
                 }
-                let in_sync = directory.leader(&at).map(|leader| leader.in_sync.to_vec()).unwrap_or_default();
+                let leader = brokers.leader(directory, at);
+                // A follower that this broker starves catches up under the next leader, so waiting is no remedy. With
+                // a witness, though, this broker may have the only copy of committed records.
+                let is_replaceable = known.witness.is_none() && leader.as_ref().is_some_and(|it| it.broker == stopping);
+                let in_sync = leader.map(|leader| leader.in_sync.to_vec()).unwrap_or_default();
                 let voters: BTreeSet<BrokerId> = known.hosts().chain(in_sync.iter().copied()).collect();
                 let is_able = |id: &BrokerId| {
                     let is_there = *id != stopping && !effects.absent.contains_key(id);
                     let takes_records = fault(id).is_none_or(|fault| fault == Fault::Corrupt);
-                    is_there && takes_records && (in_sync.contains(id) || known.witness == Some(*id))
+                    let is_starved = is_replaceable && starves(brokers, stopping, *id);
+                    is_there && takes_records && (in_sync.contains(id) || is_starved || known.witness == Some(*id))
                 };
                 let able: Vec<BrokerId> = voters.iter().copied().filter(is_able).collect();
                 if let Some(effect) = effect(topic, known, &voters, &able, stopping) {

@@ -4,14 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_cluster::vitals::Degradation;
 use millrace_cluster::{Directory, Leader};
-use millrace_metadata::{Assignment, Image, Topic};
+use millrace_metadata::config::AckPolicy;
+use millrace_metadata::membership::Feature;
+use millrace_metadata::{Assignment, Image, Topic, fatal_rack};
 use millrace_types::{BrokerId, Instant, TopicId, TopicPartition};
 use tokio::sync::Mutex;
 
 use super::report::{self, Corrupt, Fault, Report};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
+use crate::degraded;
 use crate::error::ServiceError;
 use crate::explain::Health;
 use crate::host::Pool;
@@ -37,6 +41,15 @@ pub(super) enum Problem {
     /// The metadata log of a broker has stopped, for this reason.
     Halted(BrokerId, String),
     Down(BrokerId),
+    /// A broker works much worse than its peers, or is still drained for that.
+    Degraded {
+        broker: BrokerId,
+        is_over: bool,
+        summary: String,
+        advice: String,
+    },
+    /// A reachable broker has sent no report, although its release can.
+    NoReport(BrokerId),
     /// Two running brokers have no session with each other.
     Cut(BrokerId, BrokerId),
     Disk(BrokerId, Fault),
@@ -67,6 +80,10 @@ pub(super) enum Problem {
     ReserveMissing(BrokerId, u64),
     /// The readiness probe of a broker fails, for a reason that no other problem shows.
     NotReady(BrokerId, String),
+    /// A broker does not trust its clock, for this reason.
+    DeletionsHeld(BrokerId, String),
+    /// The loss of one rack would stop partitions. True if the racks allow a better placement.
+    RackSpread(bool),
     /// Partitions have one replica, although so many brokers could hold one.
     SingleCopy(usize),
     /// Brokers have different values of this key.
@@ -136,7 +153,7 @@ pub(super) async fn survey_within(caller: &Caller, life: Duration) -> Result<Arc
     let generation = directory.generation();
     let reports = report::gather(&caller.as_broker()).await;
     let has_majority = has_majority(caller, &directory.image());
-    let make = move || Arc::new(Survey::of(&directory, reports, has_majority));
+    let make = move || Arc::new(Survey::of(&directory, reports, degraded::verdicts(&directory), has_majority));
     let survey = caller.host.work(Pool::Blocking, make).await?;
     *last = Some((caller.host.instant(), generation, Arc::clone(&survey)));
     Ok(survey)
@@ -147,6 +164,24 @@ pub(super) async fn survey_within(caller: &Caller, life: Duration) -> Result<Arc
 pub(super) struct Brokers {
     pub(super) reports: BTreeMap<BrokerId, Report>,
     pub(super) down: Vec<BrokerId>,
+    pub(super) degraded: Vec<Degradation>,
+    /// The brokers with [`Problem::NoReport`].
+    silent: Vec<BrokerId>,
+}
+
+impl Brokers {
+    /// Returns the leader of a partition, even if only other brokers reach it.
+    pub(super) fn leader(&self, directory: &Directory, at: TopicPartition) -> Option<Leader> {
+        let reported = || self.reports.values().filter_map(|report| report.leader(at)).max_by_key(|one| one.epoch);
+        directory.leader(&at).or_else(reported)
+    }
+}
+
+/// Whether `voters` can be placed so that a majority outlasts any one rack. `racks` has the rack of each broker.
+pub(super) fn has_safe_spread<'a>(racks: impl Iterator<Item = &'a str>, voters: usize) -> bool {
+    let mut sizes = BTreeMap::<&str, usize>::new();
+    racks.for_each(|rack| *sizes.entry(rack).or_default() += 1);
+    sizes.into_values().map(|size| size.min(voters.saturating_sub(1) / 2)).sum::<usize>() >= voters
 }
 
 impl Survey {
@@ -155,18 +190,26 @@ impl Survey {
         self.ill.get(topic).copied().unwrap_or(Health::Healthy)
     }
 
-    fn of(directory: &Directory, reports: BTreeMap<BrokerId, Report>, has_majority: bool) -> Self {
+    pub(super) fn of(
+        directory: &Directory,
+        reports: BTreeMap<BrokerId, Report>,
+        degraded: Vec<Degradation>,
+        has_majority: bool,
+    ) -> Self {
         let (image, mut survey) = (directory.image(), Self::default());
         let is_reached = |id: &BrokerId| reports.values().any(|report| !report.unreachable.contains(id));
         let is_down = |id: &BrokerId| !directory.is_reachable(*id) && !is_reached(id);
         let down = image.brokers().keys().copied().filter(is_down).collect();
-        let (brokers, holders) = (Brokers { reports, down }, image.data_brokers().count());
+        let asked = image.brokers().values().filter(|one| one.supports(Feature::HealthReports)).map(|one| one.id);
+        let silent = asked.filter(|id| directory.is_reachable(*id) && !reports.contains_key(id)).collect();
+        let (brokers, holders) = (Brokers { reports, down, degraded, silent }, image.data_brokers().count());
         let reports = &brokers.reports;
         survey.note_brokers(&brokers, has_majority);
         for topic in image.topics() {
             for (number, assignment) in (0..).zip(&topic.partitions) {
                 let at = TopicPartition::new(topic.id, number);
-                let health = survey.note_partition(&brokers, topic, at, assignment, directory.leader(&at));
+                let health = survey.note_partition(&brokers, topic, at, assignment, brokers.leader(directory, at));
+                survey.note_spread(&image, topic, assignment);
                 // The cluster raises its internal topics by itself.
                 if holders > 1 && !topic.internal && assignment.target_replicas().len() == 1 {
                     survey.note(Problem::SingleCopy(holders), topic);
@@ -217,6 +260,15 @@ impl Survey {
         }
     }
 
+    fn note_spread(&mut self, image: &Image, topic: &Topic, assignment: &Assignment) {
+        if fatal_rack(image, assignment).is_some() {
+            let voters = assignment.target_hosts().count();
+            let has_witness = voters > assignment.target_replicas().len();
+            let hosts = image.staying_brokers().filter(|one| has_witness || one.holds_data());
+            self.note(Problem::RackSpread(has_safe_spread(hosts.filter_map(|one| one.rack.as_deref()), voters)), topic);
+        }
+    }
+
     fn note_switches(&mut self, image: &Image) {
         let listed = |keys: Vec<&str>| (!keys.is_empty()).then(|| keys.join(", "));
         for (id, broker) in image.brokers() {
@@ -244,12 +296,20 @@ impl Survey {
         }
     }
 
-    fn note_brokers(&mut self, Brokers { reports, down }: &Brokers, has_majority: bool) {
+    fn note_brokers(&mut self, Brokers { reports, down, degraded, silent }: &Brokers, has_majority: bool) {
         let mut problems: Vec<Problem> = down.iter().copied().map(Problem::Down).collect();
         problems.extend((!has_majority).then_some(Problem::NoMajority));
+        problems.extend(silent.iter().copied().map(Problem::NoReport));
+        problems.extend(degraded.iter().filter(|one| !down.contains(&one.broker)).map(|one| Problem::Degraded {
+            broker: one.broker,
+            is_over: one.is_over,
+            summary: degraded::summary(one),
+            advice: degraded::advice(one),
+        }));
         self.point_age = reports.values().filter_map(|report| report.point_age).min();
         for (id, report) in reports {
             problems.extend(report.halt.clone().map(|why| Problem::Halted(*id, why)));
+            problems.extend(report.clock_hold.clone().map(|why| Problem::DeletionsHeld(*id, why)));
             let (unknown, names) = &report.unknown_logs;
             problems.extend((*unknown > 0).then(|| Problem::UnknownLogs(*id, *unknown, names.join(", "))));
             problems.extend(report.store_problem.clone().map(|why| Problem::Store(*id, why)));
@@ -318,7 +378,10 @@ impl Survey {
             self.note(Problem::Unwritable, topic);
             return Health::Unwritable;
         }
-        health
+        let waits_for_all = topic.settings.ack_policy == AckPolicy::InSync;
+        let is_slow = brokers.degraded.iter().any(|one| degraded::slows(one, &leader, waits_for_all, needed))
+            || assignment.hosts().any(|id| brokers.silent.contains(&id));
+        if is_slow { health.max(Health::Slow) } else { health }
     }
 
     fn note(&mut self, problem: Problem, topic: &Topic) {

@@ -46,7 +46,11 @@ export const GROUP = {
   trend: { title: "Trend", cell: ({ trend }) => trend?.length > 1 && h(Sparkline, { values: trend, format: count }) },
 };
 
-export const brokerState = ({ reachable, state }) => badge(reachable || state === "lost" ? state : "unreachable");
+export function brokerState({ reachable, state, degraded, drained }) {
+  if (!reachable) return badge(state === "lost" ? state : "unreachable");
+  const shown = degraded && state === "active" ? "degraded" : state;
+  return [badge(shown), degraded && tag(degraded), drained && tag("drained")];
+}
 
 function disk({ id, disk_total_bytes: total, disk_free_bytes: free }) {
   if (!total || !isKnown(free)) return UNKNOWN;
@@ -60,8 +64,8 @@ function disk({ id, disk_total_bytes: total, disk_free_bytes: free }) {
 export const withDetails = (brokers, details) =>
   brokers.map((broker) => ({ ...details?.find(({ id }) => id === broker.id), ...broker }));
 
-/** The last load of an unreachable broker says nothing about the present. */
-const load = (broker) => (broker.reachable ? broker.load : null);
+/** The last load of a broker that sessions or gossip do not reach says nothing about the present. */
+const load = (broker) => (broker.reachable && (broker.gossip ?? "alive") === "alive" ? broker.load : null);
 
 export const BROKER = {
   id: {
