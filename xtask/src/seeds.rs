@@ -33,6 +33,7 @@ pub(crate) const KINDS: &[Kind] = &[
     Kind { option: "--corruption", in_gate: 30, help: Some("Corrupt the segments and journals of all replicas") },
     Kind { option: "--journals", in_gate: 20, help: Some("Damage write-ahead logs and metadata journals") },
     Kind { option: "--restore", in_gate: 20, help: Some("Lose the whole cluster, and restore it from its store") },
+    Kind { option: "--degraded", in_gate: 4, help: Some("Give one broker or one link a lasting fault") },
     Kind { option: "--everything", in_gate: 4, help: Some("Draw all features of one cluster together") },
 ];
 

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use crate::accounts::Password;
 use crate::coverage::Coverage;
 use crate::invariant::atomic::Transactions;
+use crate::invariant::degraded::Service;
 use crate::invariant::delivered::Deliveries;
 use crate::invariant::leased::Leases;
 use crate::invariant::owners::Owners;
@@ -82,6 +83,8 @@ pub struct History {
     pub deliveries: Deliveries,
     /// The history of a run with a key-value store.
     pub keys: Keys,
+    /// The results of clients during a lasting fault.
+    pub service: Service,
     /// The number of acknowledged sends and offset commits.
     pub acks: u64,
     /// The number of records that consumers have received.

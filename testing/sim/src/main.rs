@@ -68,6 +68,9 @@ struct Arguments {
     /// Simulate clusters that are lost, and restored from their store.
     #[arg(long, group = "kind")]
     restore: bool,
+    /// Simulate clusters with a lasting fault of one broker or one link.
+    #[arg(long, group = "kind")]
+    degraded: bool,
     /// Simulate clusters with all features that need no second cluster.
     #[arg(long, group = "kind")]
     everything: bool,
@@ -142,6 +145,7 @@ impl Arguments {
             None if self.corruption => Profile::Corruption,
             None if self.journals => Profile::Journals,
             None if self.restore => Profile::Restore,
+            None if self.degraded => Profile::Degraded,
             None if self.everything => Profile::Everything,
             None => Profile::Single,
             Some(0) if self.moves => Profile::Moving(5),

@@ -5,6 +5,8 @@ mod adoption;
 #[cfg(feature = "mutations")]
 mod corruption;
 #[cfg(feature = "mutations")]
+mod degraded;
+#[cfg(feature = "mutations")]
 mod exactly_once;
 #[cfg(feature = "mutations")]
 mod full_disk;
@@ -113,11 +115,12 @@ pub fn with_broken<T>(name: Option<&str>, body: impl FnOnce() -> T) -> Result<T,
         let storage = storage.or_else(|| named(name, corruption::STORAGE.iter().chain(journals::STORAGE).copied()));
         let storage = storage.or_else(|| named(name, full_disk::STORAGE.iter().copied()));
         let node = named(name, table::node().chain(exactly_once::NODE.iter().chain(share::QUEUE_NODE).copied()));
-        let node = node.or_else(|| named(name, journals::NODE.iter().copied()));
+        let node = node.or_else(|| named(name, journals::NODE.iter().chain(degraded::NODE).copied()));
         let replica = named(name, table::replica().chain(exactly_once::REPLICA.iter().copied()));
         let replica = replica.or_else(|| named(name, membership::REPLICA.iter().chain(keys::REPLICA).copied()));
         let peer = named(name, table::PEER.iter().chain(membership::CLUSTER).chain(exactly_once::CLUSTER).copied());
-        let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().copied()));
+        let peer = peer.or_else(|| named(name, degraded::CLUSTER.iter().copied()));
+        let raft = named(name, table::raft().chain(exactly_once::RAFT.iter().chain(degraded::RAFT).copied()));
         let metadata =
             named(name, table::METADATA.iter().chain(membership::METADATA).chain(security::METADATA).copied());
         let metadata = metadata.or_else(|| named(name, tiered::METADATA.iter().chain(restore::METADATA).copied()));
@@ -158,8 +161,8 @@ mod table {
 
     use super::Catcher::{self, Simulator, Test};
     use super::{
-        Profile, Rule, adoption, corruption, exactly_once, full_disk, journals, keys, membership, restore, security,
-        share, tiered,
+        Profile, Rule, adoption, corruption, degraded, exactly_once, full_disk, journals, keys, membership, restore,
+        security, share, tiered,
     };
 
     pub(super) fn all() -> Vec<Rule> {
@@ -209,6 +212,9 @@ mod table {
             .chain(only_in(Profile::Restore, restore::REPLICA))
             .chain(only_in(Profile::Restore, restore::NODE))
             .chain(only_in(Profile::Restore, restore::METADATA))
+            .chain(only_in(Profile::Degraded, degraded::RAFT))
+            .chain(only_in(Profile::Degraded, degraded::CLUSTER))
+            .chain(only_in(Profile::Degraded, degraded::NODE))
             .collect()
     }
 
@@ -238,7 +244,7 @@ mod table {
                 },
             )
         };
-        Raft::ALL.iter().filter(|mutation| exactly_once::RAFT.iter().all(|(other, _)| other != *mutation)).map(of)
+        Raft::ALL.iter().filter(|one| exactly_once::RAFT.iter().chain(degraded::RAFT).all(|row| row.0 != **one)).map(of)
     }
 
     /// The consensus mutations that simulated three-broker clusters detect within two dozen seeds.

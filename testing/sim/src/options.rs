@@ -3,6 +3,7 @@
 mod adoption;
 mod cluster;
 mod corruption;
+mod degraded;
 mod everything;
 mod exactly_once;
 mod faults;
@@ -17,6 +18,7 @@ mod tiered;
 pub use adoption::{AdoptionOptions, LONG_RETENTION_MS, Mishap, Source};
 pub(crate) use cluster::rack_name;
 pub use cluster::{ClusterOptions, Drift, Replaced};
+pub use degraded::{DegradedOptions, Lasting, Load, NEAR, Routes};
 pub use exactly_once::{COPIERS, COPIES, ExactlyOnceOptions, PAYMENTS, TABLE, TRANSACTION_TIMEOUT_MS, TopicKind};
 pub use faults::FaultOptions;
 pub use focus::Focus;
@@ -66,6 +68,8 @@ pub enum Profile {
     Journals,
     /// A cluster that is lost, and restored from its store.
     Restore,
+    /// A cluster with a lasting fault of one broker or one link.
+    Degraded,
     /// A cluster with all features that need no second cluster.
     Everything,
 }
@@ -90,6 +94,7 @@ impl Profile {
             Self::Corruption => " --corruption".to_owned(),
             Self::Journals => " --journals".to_owned(),
             Self::Restore => " --restore".to_owned(),
+            Self::Degraded => " --degraded".to_owned(),
             Self::Everything => " --everything".to_owned(),
         }
     }
@@ -217,6 +222,8 @@ pub struct Options {
     pub adoption: Option<AdoptionOptions>,
     /// The restore points and the applications; `None` if the run loses no cluster.
     pub restore: Option<RestoreOptions>,
+    /// The lasting fault; `None` if the run has none, and its brokers have no vitals.
+    pub degraded: Option<DegradedOptions>,
 }
 
 impl Options {
@@ -268,6 +275,7 @@ impl Options {
             Profile::Corruption => options.corrupt_everywhere(rng, kinds),
             Profile::Journals => options.damage_journals(rng),
             Profile::Restore => options.draw_restore(rng, kinds),
+            Profile::Degraded => options.draw_degraded(rng),
             Profile::Everything => options.draw_everything(rng, kinds),
         }
         options.fail_in_passing(rng.clone());
@@ -362,6 +370,7 @@ impl Options {
             keys: None,
             adoption: None,
             restore: None,
+            degraded: None,
         }
     }
 

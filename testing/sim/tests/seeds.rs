@@ -29,7 +29,7 @@ const SHORT_SECURITY: [u64; 2] = [156, 142];
 /// The most stored seeds that run at once. Each keeps the disks of its cluster in memory.
 const MAX_THREADS: usize = 4;
 /// The kinds of runs that a seed file names.
-const NAMED: [Profile; 12] = [
+const NAMED: [Profile; 13] = [
     Profile::Membership,
     Profile::ExactlyOnce,
     Profile::Security,
@@ -41,6 +41,7 @@ const NAMED: [Profile; 12] = [
     Profile::Corruption,
     Profile::Journals,
     Profile::Restore,
+    Profile::Degraded,
     Profile::Everything,
 ];
 
@@ -217,6 +218,11 @@ fn one_run_has_all_features() {
     let cases = [counts.reached.committed, counts.reached.removed, counts.guarded.logins, counts.shared.decided];
     let more = [Case::Upload, Case::RemoteRead, Case::Grant].map(|case| counts.coverage.of(case));
     assert!(!cases.contains(&0) && !more.contains(&0), "a feature is missing: {counts:?}");
+}
+
+#[test]
+fn clients_are_served_during_a_lasting_fault() {
+    (0..2).for_each(|seed| passes(seed, Profile::Degraded));
 }
 
 #[test]

@@ -254,6 +254,8 @@ pub struct Port<'a> {
     pub mailbox_delay: Micros,
     /// Shortest and longest duration of a flush.
     pub flush_delay: (Micros, Micros),
+    /// The time that a slow disk adds to a flush.
+    pub flush_penalty: Micros,
     /// The percentage of transaction markers that a replica gets a second time, after a delay.
     pub echo_percent: u64,
 }
@@ -289,7 +291,9 @@ impl Port<'_> {
     /// Schedules `event` after a random delay within `flush_delay`, which models the duration of disk work.
     pub fn after_disk_work(&mut self, event: Event) {
         let (low, high) = self.flush_delay;
-        let delay = self.rng.between(low, high);
+        // One thread stands for all pools here, so slow jobs would also hold up reads and computations.
+        let penalty = if matches!(event, Event::JobDone) { 0 } else { self.flush_penalty };
+        let delay = self.rng.between(low, high) + penalty;
         self.after(delay, event);
     }
 

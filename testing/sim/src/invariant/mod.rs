@@ -18,6 +18,7 @@ pub mod completeness;
 pub mod configurations;
 pub mod consistent;
 pub mod copies;
+pub mod degraded;
 pub mod deleted;
 pub mod delivered;
 pub mod election;

@@ -134,6 +134,7 @@ impl ClusterOptions {
                 usize::try_from(rng.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5])).unwrap_or(3)
             }
             Profile::Adoption | Profile::Restore => rng.pick(&[1, 1, 2, 3, 3, 3, 3, 3, 3, 3]),
+            Profile::Degraded => rng.pick(&[3, 3, 3, 5, 5]),
             Profile::Everything => rng.pick(&[3, 3, 3, 3, 4]),
             Profile::Corruption | Profile::Journals => rng.pick(&[3, 3, 3, 3, 3, 4, 5]),
             Profile::Tiered | Profile::Queue => rng.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 4]),
@@ -295,7 +296,7 @@ impl Options {
     /// elections.
     #[must_use]
     pub const fn leaders_stay(&self) -> bool {
-        self.faults.is_calm() && !self.moves_replicas() && self.cluster.timeout.is_none()
+        self.faults.is_calm() && !self.moves_replicas() && self.cluster.timeout.is_none() && self.degraded.is_none()
     }
 
     /// Whether a permanent topic has a single replica per partition for the whole run.

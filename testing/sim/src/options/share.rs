@@ -147,7 +147,9 @@ impl Options {
     /// Whether the share group works on `topic`.
     #[must_use]
     pub fn shares(&self, topic: &str) -> bool {
-        self.share.is_some() && ![COPIES, STORE].contains(&topic)
+        // The checkers of a queue need a ledger, which the plain topic lacks.
+        let is_plain = self.degraded.is_some() && topic == self.topics[0].name;
+        self.share.is_some() && ![COPIES, STORE].contains(&topic) && !is_plain
     }
 
     /// The options of the queue, if the run has one.

@@ -10,6 +10,7 @@ use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use super::{Client, Context, Wire, client_config, decode};
+use crate::invariant::degraded::Work;
 use crate::invariant::reads::Position;
 use crate::observed::Part;
 use crate::options::{Options, TopicOptions, rack_name};
@@ -146,6 +147,11 @@ pub(super) fn consumer_config(name: &str, options: &Options, rng: &mut SeededRng
     // each would wait until its timeout.
     let roomy = config.max_partition_fetch_bytes.min(config.fetch_max_bytes) > 1_000;
     config.fetch_min_bytes = if roomy && rng.chance(50) { 1_000 } else { 1 };
+    if options.degraded.is_some() {
+        // The waits are judged, so the consumer must add none of its own.
+        (config.fetch_min_bytes, config.max_partition_fetch_bytes) = (1, 1 << 20);
+        config.fetch_max_wait = Duration::from_millis(250);
+    }
     if options.cluster.racks > 0 && rng.chance(70) {
         config.client_rack = Some(rack_name(rng.below(options.cluster.racks)));
     }
@@ -157,6 +163,8 @@ pub(super) fn read(cx: &mut Context<'_>, positions: &mut BTreeMap<Part, Position
     for record in records {
         let part = Part::new(&record.topic, record.partition);
         cx.history.reads += 1;
+        let age = u64::try_from(cx.now.wall.saturating_sub(record.timestamp)).unwrap_or(0).saturating_mul(1_000);
+        cx.history.service.served(Work::Read, &part, cx.now.instant.as_micros().saturating_sub(age), cx.now);
         let has_corruption = cx.history.parts.get(&part).is_some_and(crate::observed::Partition::has_corruption);
         let Some(value) = record.value.as_ref().and_then(|value| decode(value)) else {
             if has_corruption {

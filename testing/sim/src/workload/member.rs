@@ -11,6 +11,7 @@ use millrace_types::{Instant, Now, Offset};
 
 use super::consumer::{consumer_config, failed, read};
 use super::{Client, Context, Wire};
+use crate::invariant::degraded::Work;
 use crate::invariant::reads::Position;
 use crate::observed::Part;
 use crate::options::{Options, TopicOptions};
@@ -30,6 +31,8 @@ pub struct Member {
     positions: BTreeMap<Part, Position>,
     /// The offset commit in progress: its partitions, each with the number that `History::committing` returned.
     committing: Option<Vec<(Part, usize)>>,
+    /// The time at which that commit began.
+    asked: Instant,
     /// The offsets of the latest commit, kept to avoid committing them again.
     committed: BTreeMap<Part, Offset>,
     next: Instant,
@@ -66,9 +69,10 @@ impl Member {
             unfollowed: None,
             positions: BTreeMap::new(),
             committing: None,
+            asked: Instant::ZERO,
             committed: BTreeMap::new(),
             next: Instant::ZERO,
-            every: rng.between(10, 500),
+            every: options.interval(rng.between(10, 500), 600),
             settled: false,
             remade: false,
             last_error: None,
@@ -84,6 +88,7 @@ impl Member {
                 self.settled |= cx.calm;
                 let epoch = cx.epoch_by_now();
                 for (part, number) in commit {
+                    cx.history.service.served(Work::Commit, &part, self.asked.as_micros(), cx.now);
                     cx.history.committed(&self.group, &part, number, epoch);
                 }
             }
@@ -128,6 +133,7 @@ impl Member {
             (part, number)
         };
         self.committing = Some(offsets.iter().map(begin).collect());
+        self.asked = cx.now.instant;
         true
     }
 }

@@ -98,6 +98,12 @@ pub(crate) fn client_config(rng: &mut SeededRng, name: &str, options: &Options) 
     config.retry_backoff = Duration::from_millis(rng.pick(&[1, 50]));
     config.retry_backoff_max = Duration::from_millis(rng.pick(&[100, 500]));
     config.metadata_max_age = Duration::from_millis(rng.pick(&[500, 60_000]));
+    if let Some(own) = options.degraded {
+        // Impatient clients would hide a slow broker, and would never be served by a slow cluster.
+        config.request_timeout = Duration::from_millis(5_000 + 12 * own.slowness_ms());
+        (config.api_timeout, config.metadata_max_age) = (4 * config.request_timeout, Duration::from_secs(300));
+        (config.retry_backoff, config.reconnect_backoff) = (Duration::from_millis(50), Duration::from_millis(50));
+    }
     config
 }
 

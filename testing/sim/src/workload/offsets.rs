@@ -72,7 +72,7 @@ impl CommittedOffsets {
         options: &Options,
         mut rng: SeededRng,
     ) -> Result<Self, ClientError> {
-        let pause = Some(rng.pick(&[5, 50, 500]));
+        let pause = Some(options.interval(rng.pick(&[5, 50, 500]), 1_000));
         Ok(Self { pause, ..Self::new(group, topic, options, rng)? })
     }
 

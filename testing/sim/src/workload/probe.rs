@@ -39,7 +39,7 @@ impl Probe {
     pub fn new(options: &Options, mut rng: SeededRng) -> Result<Self, ClientError> {
         let config = client_config(&mut rng, "probe", options);
         let core = AdminCore::new(config, Random::new(rng.number()))?;
-        let every = rng.pick(&[10_000, 50_000, 200_000]);
+        let every = options.interval(rng.pick(&[10_000, 50_000, 200_000]), 500_000);
         Ok(Self { core, asked: BTreeMap::new(), next: Instant::ZERO, every, rng })
     }
 

@@ -10,6 +10,7 @@ use millrace_support::SeededRng;
 use millrace_types::{Instant, Now, Offset};
 
 use super::{Client, Context, Wire, client_config, encode};
+use crate::invariant::degraded::Work;
 use crate::observed::{Part, Value};
 use crate::options::{Options, TopicOptions};
 
@@ -25,7 +26,7 @@ pub struct Producer {
     idempotent: bool,
     /// Whether acknowledged records must survive: true with `acks=all` or a single broker.
     acks_must_survive: bool,
-    batches: BTreeMap<BatchId, Vec<(i32, Part, Value)>>,
+    batches: BTreeMap<BatchId, Vec<(i32, Part, Value, Instant)>>,
     left: u64,
     gap: u64,
     padding: u64,
@@ -51,7 +52,7 @@ impl Producer {
     ) -> Result<Self, ClientError> {
         let mut config = ProducerConfig::new(super::BOOTSTRAP);
         config.client = client_config(&mut rng, name, options);
-        if options.share.is_some() {
+        if options.share.is_some() && options.degraded.is_none() {
             // The producer must find an added partition soon, and sometimes before the share group does.
             config.client.metadata_max_age = Duration::from_millis(200);
         }
@@ -85,7 +86,8 @@ impl Producer {
     fn take(&mut self, cx: &mut Context<'_>, event: ProducerEvent) {
         let ProducerEvent::Batch(batch, result) = event else { return };
         let was_split = !self.core.parts(batch).is_empty();
-        for (position, part, value) in self.batches.remove(&batch).unwrap_or_default() {
+        for (position, part, value, sent) in self.batches.remove(&batch).unwrap_or_default() {
+            let name = &self.config.client.client_id;
             match &result {
                 // With `acks=1`, the next leader may lack an acknowledged record.
                 Ok(_) if !self.acks_must_survive => self.settled(part.partition),
@@ -93,11 +95,13 @@ impl Producer {
                 // lost an earlier part since its acknowledgement.
                 Ok(_) if was_split && cx.history.parts.get(&part).is_some_and(|known| known.may_have_lost) => {}
                 Ok(written) if written.base_offset >= 0 => {
+                    cx.history.service.served(Work::Write, format_args!("{name} to {part}"), sent.as_micros(), cx.now);
                     cx.history.acked(&part, value, written.base_offset + i64::from(position));
                     self.settled(part.partition);
                 }
                 Ok(_) => {}
                 Err(error) => {
+                    cx.history.service.failed(format_args!("a write of {name} to {part} fails: {error}"), cx.now);
                     if !error.possibly_written() {
                         cx.history.refused(&part, value);
                     }
@@ -132,7 +136,7 @@ impl Producer {
         match self.core.append(cx.now, &record) {
             Ok(Some(appended)) => {
                 cx.history.sent(&part, value, self.idempotent);
-                self.batches.entry(appended.batch).or_default().push((appended.position, part, value));
+                self.batches.entry(appended.batch).or_default().push((appended.position, part, value, cx.now.instant));
                 true
             }
             Ok(None) => false,

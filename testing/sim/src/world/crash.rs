@@ -62,9 +62,9 @@ impl World {
         self.after(pause, Happening::Start(at));
     }
 
-    /// Starts the broker on machine `at`, unless it is running or the machine is spare.
+    /// Starts the broker on machine `at`, unless it is running or the machine is spare or dead.
     pub(super) fn start(&mut self, at: usize) {
-        if self.brokers[at].number() > 0 || self.brokers[at].duty == Duty::Spare {
+        if self.brokers[at].number() > 0 || self.brokers[at].duty == Duty::Spare || self.degraded.dead == Some(at) {
             return;
         }
         self.starts += 1;

@@ -71,6 +71,9 @@ impl World {
         for kind in 0..KINDS {
             self.plan_fault(kind);
         }
+        if let Some(own) = self.options.degraded {
+            return self.plan_degradation(own);
+        }
         if self.options.forces() {
             return self.plan_recovery();
         }
@@ -87,7 +90,7 @@ impl World {
     }
 
     pub(super) fn fault(&mut self, kind: usize) {
-        if self.phase != Phase::Safety {
+        if self.phase != Phase::Safety || self.degraded.is_quiet {
             return;
         }
         self.trace.line(self.micros(), format_args!("fault {kind}"));
@@ -296,7 +299,7 @@ impl World {
         }
     }
 
-    fn calm_machine(&mut self, at: usize) {
+    pub(super) fn calm_machine(&mut self, at: usize) {
         let machine = &mut self.brokers[at];
         machine.disk.set_capacity(None);
         machine.disk_hangs_until = 0;

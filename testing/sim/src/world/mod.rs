@@ -5,6 +5,7 @@ mod clients;
 mod corrupt_copies;
 mod corruption;
 mod crash;
+mod degraded;
 mod exactly_once;
 mod faults;
 mod host;
@@ -125,6 +126,7 @@ struct World {
     tiering: Tiering,
     adoption: adoption::Adoption,
     restore: restore::Restore,
+    degraded: degraded::Degraded,
     tasks: tasks::Tasks,
     /// The number of replicas that were deleted after a reassignment.
     retired: u64,

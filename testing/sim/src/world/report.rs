@@ -154,7 +154,7 @@ impl World {
             },
             time: self.now.instant.as_micros() - BEGIN,
             trace: self.trace.hash() ^ self.source_trace(),
-            violation: self.history.violation().cloned(),
+            violation: self.history.violation().cloned().map(|violation| self.with_vitals(violation)),
             calls: self.history.keys.lines.clone(),
         };
         let Report { counts, time, trace, .. } = &self.restore.earlier;

@@ -67,6 +67,7 @@ impl World {
                 || options.keys.is_some()
                 || options.adoption.is_some()
                 || options.restore.is_some()
+                || options.degraded.is_some()
                 || options.cluster.corrupts_all;
         }
         let members = brokers.iter().filter(|_| options.is_cluster()).map(|machine| machine.broker).collect();
@@ -105,6 +106,7 @@ impl World {
             tiering: Tiering::new(seed, &options),
             adoption: Adoption::default(),
             restore: super::restore::Restore::default(),
+            degraded: super::degraded::Degraded::default(),
             tasks: super::tasks::Tasks::default(),
             retired: 0,
             leaderless: BTreeMap::new(),

@@ -73,6 +73,11 @@ impl World {
     }
 
     pub(super) fn read_wall_clocks(&mut self) {
+        if self.options.degraded.is_some() {
+            // A wrong clock excuses nothing here, but brokers know the cluster's time only roughly (V9).
+            self.history.deliveries.wall = self.now.wall + 100;
+            return;
+        }
         let walls = self.brokers.iter().map(|machine| machine.clock.now(self.micros()).wall);
         self.history.deliveries.wall = walls.fold(self.history.deliveries.wall, i64::max);
     }

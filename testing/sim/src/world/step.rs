@@ -168,7 +168,7 @@ impl World {
         at: usize,
         act: impl FnOnce(&mut Process, &mut Port<'_>) -> T,
     ) -> Option<T> {
-        let (moment, echo_percent) = (self.micros(), self.echo_percent());
+        let (moment, echo_percent, flush_penalty) = (self.micros(), self.echo_percent(), self.flush_penalty(at));
         let machine = &mut self.brokers[at];
         let mut process = machine.process.take()?;
         let mut port = Port {
@@ -184,6 +184,7 @@ impl World {
             notices: &mut machine.notices,
             mailbox_delay: self.options.mailbox_delay,
             flush_delay: self.options.flush_delay,
+            flush_penalty,
             echo_percent,
         };
         let result = act(&mut process, &mut port);

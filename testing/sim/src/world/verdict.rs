@@ -63,7 +63,8 @@ impl World {
         for at in 0..self.brokers.len() {
             self.start_as_restored(at);
             let needs_restart = self.brokers[at].process.as_deref().is_some_and(Process::needs_restart);
-            if needs_restart && !self.has_only_corruption(at) && self.fault_rng.chance(10) {
+            let is_left_alone = self.degraded.present.is_some();
+            if needs_restart && !is_left_alone && !self.has_only_corruption(at) && self.fault_rng.chance(10) {
                 self.crash(at, false);
             }
         }
@@ -142,7 +143,8 @@ impl World {
         let missing = missing.or_else(|| self.unfinished_transactions()).or_else(|| self.unfinished_deliveries(&ends));
         let missing =
             missing.or_else(|| self.unrepaired()).or_else(|| self.membership_mismatch()).or_else(|| self.leaderless());
-        missing.or_else(|| self.unfinished_tiering()).or_else(|| self.unexpired_lease())
+        let missing = missing.or_else(|| self.unfinished_tiering()).or_else(|| self.unexpired_lease());
+        missing.or_else(|| self.unreturned_leadership())
     }
 
     /// Describes an intact partition that has no leader, for example during a leadership transfer.

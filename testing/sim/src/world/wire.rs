@@ -119,16 +119,13 @@ impl World {
 
     /// Queues `bytes` for transmission at the connection's bandwidth. Returns the time until the last byte is sent.
     /// During a long transmission, the receiver gets progress events.
-    fn transmit(&mut self, link: LinkId, accepted: bool, bytes: usize) -> Micros {
-        let (now, bandwidth) = (self.micros(), self.options.cluster.bandwidth);
+    fn transmit(&mut self, link: LinkId, accepted: bool, (from, to): (usize, usize), bytes: usize) -> Micros {
+        let (now, (bandwidth, until)) = (self.micros(), self.bandwidth(from, to));
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|_| bandwidth > 0) else { return 0 };
-        let is_blocked = self
-            .wires
-            .blocked
-            .contains_key(&(cable.ends[usize::from(!accepted)].at, cable.ends[usize::from(accepted)].at));
+        let is_blocked = self.wires.blocked.contains_key(&(from, to));
         let (dead, end) = (cable.dead, &mut cable.ends[usize::from(accepted)]);
         let begins = end.sent.max(now);
-        end.sent = begins + bytes as u64 * 1_000_000 / bandwidth;
+        end.sent = (begins + bytes as u64 * 1_000_000 / bandwidth).min(until.max(begins));
         let leaves = end.sent;
         let every = u64::try_from(self.options.cluster.sessions.keepalive.as_micros()).unwrap_or(u64::MAX) / 2;
         let mut progress_at = begins + every;
@@ -230,7 +227,14 @@ impl World {
         let Some(cable) = self.wires.cables.get(&link) else { return 0 };
         let (own, other) = (cable.ends[usize::from(side)].at, &cable.ends[usize::from(!side)]);
         let (to, other_open, is_dead) = (other.at, other.open, cable.dead);
-        let on_the_way = self.transmit(link, !side, frame.len() + 4);
+        let on_the_way = self.transmit(link, !side, (own, to), frame.len() + 4);
+        if let Some(until) = self.retransmitted_at(own, to, frame.len() + 4)
+            && let Some(cable) = self.wires.cables.get_mut(&link)
+        {
+            // All later frames wait behind this one.
+            let end = &mut cable.ends[usize::from(!side)];
+            end.last = end.last.max(until);
+        }
         if is_dead || !other_open {
             // The other machine does not know this connection. It answers with a reset if it is reachable.
             if !self.brokers[to].off && !self.wires.is_blocked(own, to) && !self.wires.is_blocked(to, own) {

@@ -7,9 +7,10 @@ use millrace_client::core::producer::{BatchId, ProducerCore, ProducerEvent, Tran
 use millrace_client::core::{Machine, Random};
 use millrace_client::{ClientError, GroupOffsets, ProducerConfig, ProducerRecord, TransactionConfig};
 use millrace_support::SeededRng;
-use millrace_types::TransactionOutcome;
+use millrace_types::{Instant, TransactionOutcome};
 
 use crate::invariant::atomic::{Attempt, Told};
+use crate::invariant::degraded::Work;
 use crate::ledger::tag;
 use crate::observed::Value;
 use crate::options::Options;
@@ -39,6 +40,8 @@ pub(super) struct Session {
     id: Option<String>,
     /// The current transaction, and the outcome that the application has asked for.
     attempt: Option<(Attempt, Option<TransactionOutcome>)>,
+    /// The time at which it has asked for that outcome.
+    asked: Instant,
     batches: BTreeMap<BatchId, Vec<(i32, Value)>>,
     has_failed: bool,
 }
@@ -62,7 +65,7 @@ impl Session {
         let core = if let Some(id) = &id {
             let mut transactions = TransactionConfig::new(id.as_str());
             let longest = options.exactly_once.as_ref().map_or(0, |own| own.max_timeout_ms);
-            let timeout = rng.pick(&[300, 1_000, 1_000, longest]);
+            let timeout = options.interval(rng.pick(&[300, 1_000, 1_000, longest]), longest);
             transactions.timeout = Duration::from_millis(if calm { longest } else { timeout });
             transactions.force_v1 = options.exactly_once.as_ref().is_some_and(|own| rng.chance(own.v1_percent));
             let mut core = ProducerCore::transactional(config, transactions, random)?;
@@ -71,7 +74,7 @@ impl Session {
         } else {
             ProducerCore::new(config, random)?
         };
-        Ok(Self { core, id, attempt: None, batches: BTreeMap::new(), has_failed: false })
+        Ok(Self { core, id, attempt: None, asked: Instant::ZERO, batches: BTreeMap::new(), has_failed: false })
     }
 
     /// Handles the producer's events, and aborts a transaction that cannot be committed.
@@ -91,12 +94,15 @@ impl Session {
             TransactionState::Open => Stage::Open,
             TransactionState::Failed(_) => Stage::Failed,
             TransactionState::MustAbort(_) => {
+                cx.history.service.failed(self.describe(), cx.now);
                 self.end(cx, TransactionOutcome::Abort);
                 self.stage(cx)
             }
             TransactionState::Ready => {
                 let Some((attempt, Some(outcome))) = self.attempt.take() else { return Stage::Ready };
                 tell(cx, attempt, Told::Ended(outcome));
+                let id = self.id.as_deref().unwrap_or_default();
+                cx.history.service.served(Work::Transaction, id, self.asked.as_micros(), cx.now);
                 match outcome {
                     TransactionOutcome::Commit => cx.history.reached.committed += 1,
                     TransactionOutcome::Abort => cx.history.reached.aborted += 1,
@@ -152,7 +158,7 @@ impl Session {
             TransactionOutcome::Commit => (self.core.commit_transaction(), Told::Committing),
             TransactionOutcome::Abort => (self.core.abort_transaction(), Told::Ended(outcome)),
         };
-        *asked = Some(outcome);
+        (*asked, self.asked) = (Some(outcome), cx.now.instant);
         tell(cx, *attempt, told);
         self.has_failed |= result.is_err();
     }

@@ -47,7 +47,11 @@ impl Writer {
     ) -> Result<Self, ClientError> {
         Ok(Self {
             session: Session::new(id.clone(), options, false, &mut rng)?,
-            gap: if id.is_some() && options.adoption.is_none() { rng.pick(&[20_000, 60_000]) } else { own.keyed_gap },
+            gap: if id.is_some() && options.adoption.is_none() {
+                options.interval(rng.pick(&[20_000, 60_000]), 250_000)
+            } else {
+                own.keyed_gap
+            },
             id,
             own: own.clone(),
             left: 0,
@@ -151,6 +155,7 @@ impl Client for Writer {
             // The pause lets another application with the same transactional id commit before this one fences it.
             Stage::Failed if self.rng.chance(85) => return false,
             Stage::Failed => {
+                cx.history.service.failed(self.session.describe(), cx.now);
                 cx.history.reached.fenced += 1;
                 self.restart(cx, false);
             }

@@ -14,10 +14,14 @@ use millrace_types::{Instant, Offset};
 use super::call::{Call, Kind};
 use super::host::Host;
 use crate::broker::Clock;
+use crate::invariant::degraded::Work;
 use crate::ledger::Change;
 use crate::observed::Part;
 use crate::options::{KeysOptions, MOST_DRIFT, Options, STORE};
 use crate::workload::{BOOTSTRAP, Client, Context, Wire, client_config, encode};
+
+/// The longest wait for a lock during the faults, in milliseconds.
+const LOCK_WAIT: u64 = 200;
 
 /// A user of the store. It never looks at the end of its lease, so only the fence stops its late writes.
 #[derive(Debug)]
@@ -44,7 +48,9 @@ impl User {
     pub fn new(number: u64, options: &Options, own: KeysOptions, mut rng: SeededRng) -> Result<Self, ClientError> {
         let mut config = StoreConfig::new(BOOTSTRAP, STORE);
         config.client = client_config(&mut rng, "user", options);
-        config.client.request_timeout = Duration::from_millis(rng.pick(&[150, 300, 1_000]));
+        if options.degraded.is_none() {
+            config.client.request_timeout = Duration::from_millis(rng.pick(&[150, 300, 1_000]));
+        }
         config.client.api_timeout = config.client.request_timeout * rng.pick(&[2, 10]);
         (config.client.retry_backoff, config.client.reconnect_backoff) = (super::BACKOFF, super::BACKOFF);
         let clock = Clock { drift: MOST_DRIFT.cast_signed() * rng.pick(&[-1, -1, 0, 1]), ..Clock::default() };
@@ -98,7 +104,8 @@ impl User {
             (Kind::List, _) => core.read(now, Query { from: Bytes::new(), prefix: Some(Bytes::new()), limit: 100 }),
             (Kind::Acquire, _) => {
                 let lock = LockConfig::new(key, value, Duration::from_micros(change.lease.unwrap_or(0)));
-                core.acquire(now, lock, Duration::from_millis(if cx.calm { 900 } else { self.rng.pick(&[0, 200]) }))
+                let wait = if cx.calm { 900 } else { self.rng.pick(&[0, LOCK_WAIT]) };
+                core.acquire(now, lock, Duration::from_millis(wait))
             }
             (Kind::Renew, Some(grant)) => core.renew(now, grant),
             (Kind::Release, Some(grant)) => {
@@ -133,6 +140,10 @@ impl User {
         match &result {
             Ok(reply) => call.done(cx, reply, self.host.clock),
             Err(error) => call.failed(cx, Some(error)),
+        }
+        if result.as_ref().err().is_none_or(|error| error.unmet().is_some()) {
+            let asked = call.called + if call.kind == Kind::Acquire { 1_000 * LOCK_WAIT } else { 0 };
+            cx.history.service.served(Work::Key, format_args!("user {}", self.number), asked, cx.now);
         }
         self.next = cx.now.instant.after(Duration::from_micros(1 + self.rng.below(self.own.gap)));
         match result {

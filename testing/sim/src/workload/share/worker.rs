@@ -9,6 +9,7 @@ use millrace_client::{Acknowledgement, AcknowledgementMode, ClientError, ShareCo
 use millrace_support::SeededRng;
 use millrace_types::{ErrorCode, Instant, Now, Offset};
 
+use crate::invariant::degraded::Work;
 use crate::invariant::delivered::Decided;
 use crate::invariant::queued;
 use crate::observed::{Part, Partition, Value};
@@ -47,7 +48,7 @@ impl Worker {
             if rng.chance(25) { AcknowledgementMode::Implicit } else { AcknowledgementMode::Explicit };
         config.max_poll_records = rng.pick(&[1, 5, 500, 500]);
         config.max_poll_interval = Duration::from_millis(rng.pick(&[900, 300_000]));
-        config.fetch_max_wait = Duration::from_millis(rng.pick(&[50, 250, 250]));
+        config.fetch_max_wait = Duration::from_millis(options.interval(rng.pick(&[50, 250, 250]), 250));
         config.fetch_max_bytes = i32::try_from(options.fetch_bytes).unwrap_or(1_000);
         let core = subscribed(now, &config, options, &mut rng)?;
         let (hand, open, next) =
@@ -159,6 +160,9 @@ impl Worker {
             return cx.history.violated("reads", format!("{place:?} has an outcome without a decision"));
         };
         cx.history.acks += u64::from(result.is_ok());
+        if let (Ok(()), Some(decided)) = (result, &decided) {
+            cx.history.service.served(Work::Job, &place.0, decided.at, cx.now);
+        }
         if has_lost_records(cx, &place.0) {
             return;
         }

@@ -132,9 +132,10 @@ impl World {
 
     fn is_scan_due(&mut self, at: usize, partition: TopicPartition, log: &LogView) -> bool {
         let (now, size, high_watermark) = (self.micros(), log.size_bytes(), log.high_watermark());
+        let every = self.options.interval(SCAN_EVERY, 20 * SCAN_EVERY);
         let scan = self.exactly_once.scans.entry((at, partition)).or_default();
         let has_shrunk = size < std::mem::replace(&mut scan.size, size);
-        let is_due = has_shrunk || (high_watermark != scan.high_watermark && now >= scan.at + SCAN_EVERY);
+        let is_due = has_shrunk || (high_watermark != scan.high_watermark && now >= scan.at + every);
         if is_due {
             *scan = Scan { at: now, high_watermark, ..*scan };
         }
