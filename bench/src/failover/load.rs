@@ -1,5 +1,6 @@
-//! Produces records at a fixed rate, and measures the gaps between their acknowledgements.
+//! Produces records at a fixed rate, and measures their latencies and the gaps between their acknowledgements.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use millrace_client::{Delivery, Producer, ProducerConfig, ProducerRecord};
 use millrace_driver::clock;
 use millrace_driver::error::BenchError;
+use millrace_driver::stats::Latencies;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -27,6 +29,15 @@ struct Acknowledged {
     longest_ns: u64,
     /// Number of records that the client has failed to deliver.
     failed: u64,
+    /// The latencies by the phase in which the records were sent.
+    latencies: BTreeMap<&'static str, Latencies>,
+}
+
+/// A record that awaits its acknowledgement.
+struct Pending {
+    delivery: Delivery,
+    sent_ns: u64,
+    phase: Option<&'static str>,
 }
 
 /// The state that the producer's thread shares with the trials.
@@ -34,6 +45,7 @@ struct Acknowledged {
 struct Progress {
     acknowledged: Mutex<Acknowledged>,
     changed: Condvar,
+    phase: Mutex<Option<&'static str>>,
     sent: AtomicU64,
     stop: AtomicBool,
 }
@@ -83,6 +95,16 @@ impl Load {
         let acknowledged = self.lock();
         let current = clock::now_ns().saturating_sub(acknowledged.last_ns);
         Duration::from_nanos(acknowledged.longest_ns.max(current))
+    }
+
+    /// Counts the records that are sent from now on for `phase`, however late they are acknowledged.
+    pub(super) fn enter(&self, phase: Option<&'static str>) {
+        *self.progress.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
+    }
+
+    /// The latencies of the records of `phase` that were acknowledged or have failed.
+    pub(super) fn latencies(&self, phase: &str) -> Latencies {
+        self.lock().latencies.get(phase).cloned().unwrap_or_default()
     }
 
     /// Waits until the first `count` records sent have been acknowledged or have failed. Times out after `timeout`.
@@ -140,16 +162,18 @@ async fn send(
     producer: &Producer,
     record: &ProducerRecord,
     rate: u64,
-    deliveries: Sender<Delivery>,
+    deliveries: Sender<Pending>,
     progress: &Progress,
 ) -> Result<(), BenchError> {
     let mut tick = interval(Duration::from_nanos(1_000_000_000 / rate.max(1)).max(Duration::from_nanos(1)));
     tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
     while !progress.stop.load(Ordering::Acquire) {
         tick.tick().await;
+        let phase = *progress.phase.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent_ns = clock::now_ns();
         let delivery = producer.send(record.clone()).await?;
         progress.sent.fetch_add(1, Ordering::AcqRel);
-        if deliveries.send(delivery).await.is_err() {
+        if deliveries.send(Pending { delivery, sent_ns, phase }).await.is_err() {
             break;
         }
     }
@@ -157,13 +181,16 @@ async fn send(
     Ok(())
 }
 
-async fn collect(mut outcomes: Receiver<Delivery>, progress: &Progress) {
-    while let Some(delivery) = outcomes.recv().await {
+async fn collect(mut outcomes: Receiver<Pending>, progress: &Progress) {
+    while let Some(Pending { delivery, sent_ns, phase }) = outcomes.recv().await {
         let outcome = delivery.await;
         let now = clock::now_ns();
         let mut acknowledged = progress.acknowledged.lock().unwrap_or_else(PoisonError::into_inner);
         if outcome.is_err() {
             acknowledged.failed += 1;
+        }
+        if let Some(phase) = phase {
+            acknowledged.latencies.entry(phase).or_default().record_ns(now.saturating_sub(sent_ns));
         }
         let before = if acknowledged.count == 0 { now } else { acknowledged.last_ns };
         acknowledged.longest_ns = acknowledged.longest_ns.max(now.saturating_sub(before));

@@ -5,8 +5,9 @@
 //! stops or kills the leader, waits until records sent after the failure are acknowledged, and brings the broker back.
 //!
 //! With `--leaders`, one broker leads many partitions. The tool measures the time until the last of them accepts
-//! records again.
+//! records again. With `--degraded`, the leader keeps running with a fault, and the tool measures latencies.
 
+mod degraded;
 mod load;
 mod options;
 mod result;
@@ -28,6 +29,9 @@ use result::{Summary, Trial};
 /// The cluster does not start or recover.
 pub(crate) fn run(options: &Failover) -> Result<(), BenchError> {
     let mut brokers = Brokers::start(options.brokers()?)?;
+    if let Some(length) = options.degraded {
+        return degraded::run(options, length, &mut brokers);
+    }
     if let Some(partitions) = options.leaders {
         return wave::run(options, partitions, &mut brokers);
     }

@@ -60,6 +60,18 @@ pub(crate) struct Failover {
     /// failure.
     #[arg(long, conflicts_with_all = ["partition", "rate"], value_parser = clap::value_parser!(i32).range(1..=100_000))]
     pub(crate) leaders: Option<i32>,
+    /// Degrade a leader instead, once, and compare latencies: before, in the first 5 s, later, and with that broker
+    /// dead. The other three phases last this long. The default fault pauses the broker for 300 ms in each 400.
+    /// A topic that exists needs a partition for each broker.
+    #[arg(long, value_name = "SECONDS", value_parser = millrace_driver::parse::seconds)]
+    #[arg(conflicts_with_all = ["partition", "leaders", "action", "trials"])]
+    pub(crate) degraded: Option<Duration>,
+    /// Shell command that begins another fault, and returns. It gets `$BROKER_ID` and `$BROKER_PID`.
+    #[arg(long, value_name = "COMMAND", requires = "degraded")]
+    pub(crate) fault_begin: Option<String>,
+    /// Shell command that ends this fault. It does not run if the tool is interrupted.
+    #[arg(long, value_name = "COMMAND", requires = "fault_begin")]
+    pub(crate) fault_end: Option<String>,
     /// Replicas of the created topic.
     #[arg(long, default_value_t = 3)]
     pub(crate) replication_factor: i16,
