@@ -48,6 +48,18 @@ const SUBJECTS: &[(&str, &[&str])] = &[
             "storage/*tier*",
         ],
     ),
+    (
+        "degraded",
+        &[
+            "broker/server/src/peer",
+            "broker/services/src/verdict",
+            "core/cluster/src/vitals",
+            "core/raft/src/conditions.rs",
+            "core/raft/src/role",
+            "core/replica/src/log/disk_health.rs",
+            "testing/checks/faults.c",
+        ],
+    ),
     ("install", &["*Cargo.toml", "Cargo.lock", "rust-toolchain.toml", ".cargo", "broker/build.rs", "README.md"]),
 ];
 /// The files that every check with outside tools uses.
@@ -66,6 +78,8 @@ pub(crate) enum Candidate {
     Soak,
     /// Check tiered storage on real stores, through kills, pauses and outages.
     Tiered,
+    /// Give brokers slow disks, bad links and wrong clocks, and look for false alarms under load.
+    Degraded,
     /// Run `cargo install` from a clone, and then the quickstart.
     Install,
 }
