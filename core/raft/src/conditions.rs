@@ -22,6 +22,8 @@ pub struct Conditions {
     pub speeds: Vec<(BrokerId, BrokerSpeed)>,
     /// The time of this broker's last flush that has ended.
     pub finished_flush: Duration,
+    /// The brokers that this one no longer reaches, each with whether a third broker does, once that is known.
+    pub lost: Vec<(BrokerId, bool)>,
     /// The degraded broker that should not lead (rule V6).
     pub drained: Option<BrokerId>,
     /// Whether its disk or its links delay this broker's records now.

@@ -45,7 +45,9 @@ impl Raft {
             return;
         }
         let was_up = self.state.sessions.is_up(replica.key);
+        let lacked_votes = self.state.lacks_votes();
         self.state.sessions.up(replica);
+        self.report_votes(lacked_votes);
         if !was_up {
             self.state.election.count_round(true);
             self.reconsider_first_election(replica.key.broker);
@@ -69,15 +71,26 @@ impl Raft {
 
     /// Handles the end of the session with `broker`. `last_frame` is when its last frame arrived.
     pub(crate) fn session_down(&mut self, now: Instant, broker: BrokerId, last_frame: Instant) {
+        let lacked_votes = self.state.lacks_votes();
         if !self.state.sessions.down(broker, last_frame.min(now)) {
             return;
         }
+        self.report_votes(lacked_votes);
         if let Role::Follower(follower) = &self.role
             && follower.leader().broker == broker
         {
             self.become_unattached(Some(follower.leader()));
         }
         self.reconsider_first_election(broker);
+    }
+
+    /// Lets a follower fetch again if its leader must learn whether it could be elected.
+    fn report_votes(&mut self, lacked_votes: bool) {
+        if let Role::Follower(follower) = &mut self.role
+            && lacked_votes != self.state.lacks_votes()
+        {
+            follower.fetch_lost();
+        }
     }
 
     /// Called when `broker` becomes reachable or unreachable.

@@ -74,6 +74,8 @@ pub enum Mutation {
     LeadDegraded,
     /// V6: a drained leader that can neither commit nor hand over keeps leading.
     LeadWithoutCommit,
+    /// V6: both replicas of a pair with a witness keep their partitions when their link is cut.
+    SplitPair,
     /// R9: the high watermark does not wait for the majority.
     PassMajority,
     /// R9: the high watermark does not wait for `min.insync.replicas` copies.
@@ -282,6 +284,7 @@ impl Mutation {
         Self::DropNeededStraggler,
         Self::LeadDegraded,
         Self::LeadWithoutCommit,
+        Self::SplitPair,
         Self::ForgetRecoveryTruncation,
         Self::PassMajority,
         Self::PassCopies,

@@ -39,9 +39,11 @@ pub(super) struct Link {
     pub(super) process: ReplicaInstance,
     /// The number of the session that was up at the last sample.
     session: Option<u64>,
+    /// Since when there has been no session.
+    pub(super) lost_at: Option<Instant>,
     pub(super) delays: Samples,
     round_trips: Samples,
-    distance: Option<u32>,
+    pub(super) distance: Option<u32>,
     /// The times of the pings that are neither answered nor lost, oldest first.
     pending: Vec<Instant>,
     /// The longest round trip since the last sample.
@@ -49,7 +51,7 @@ pub(super) struct Link {
     large_at: Instant,
     /// All pings are large until this time.
     suspect_until: Instant,
-    report: Option<(Instant, Report)>,
+    pub(super) report: Option<(Instant, Report)>,
     clock: Option<(Instant, PeerClock)>,
 }
 
@@ -58,6 +60,7 @@ impl Link {
         Self {
             process,
             session: None,
+            lost_at: None,
             delays: Samples::default(),
             round_trips: Samples::default(),
             distance: None,
@@ -79,6 +82,7 @@ impl Link {
         let usual = 2 * self.distance.unwrap_or(FARTHEST);
         let age = |sent: &Instant| millis(now.since(*sent));
         let round_trip = std::mem::take(&mut self.longest).max(self.pending.first().map_or(0, age));
+        self.lost_at = session.is_none().then(|| self.lost_at.unwrap_or(now));
         self.round_trips.add(round_trip);
         self.delays.add(round_trip.saturating_sub(usual));
         if std::mem::replace(&mut self.session, session).is_some_and(|before| Some(before) != session) {
@@ -99,15 +103,12 @@ impl Link {
         Message::Ping(now.as_micros()).encode(if is_large { LARGE_PING } else { 0 })
     }
 
-    pub(super) fn answered(&mut self, now: Instant, sent: Instant, clock: PeerClock) {
+    pub(super) fn answered(&mut self, now: Instant, sent: Instant, clock: Option<PeerClock>) {
         let round_trip = millis(now.since(sent));
         self.pending.retain(|one| *one != sent);
         self.longest = self.longest.max(round_trip);
         self.distance = Some(self.distance.unwrap_or(LOST).min(round_trip));
-        // A late answer would make the peer's clock look slow.
-        if round_trip < LOST {
-            self.clock = Some((now, clock));
-        }
+        self.clock = clock.map(|clock| (now, clock)).or(self.clock);
     }
 
     pub(super) fn reported(&mut self, now: Instant, report: Report) {

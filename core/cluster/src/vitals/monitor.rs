@@ -91,11 +91,13 @@ impl Monitor {
         self.last_flush = self.flush_began.take().filter(|_| is_durable).map(|began| now.since(began));
     }
 
-    /// The link to `process`. The measurements of a peer's earlier process say nothing about it.
+    /// The link to `process`. Only the distance outlasts a restart of the peer, or a slow link would pass for one.
     fn link(&mut self, now: Instant, process: ReplicaInstance) -> &mut Link {
         let link = self.links.entry(process.key.broker).or_insert_with(|| Link::new(now, process));
         if link.process != process {
+            let distance = link.distance.filter(|_| link.process.key == process.key);
             *link = Link::new(now, process);
+            link.distance = distance;
         }
         link
     }
@@ -110,8 +112,11 @@ impl Monitor {
             }
             Ok(Message::Pong { sent, wall, confirmed }) => {
                 let clock = PeerClock { own: origin(now, wall), confirmed: confirmed.map(|wall| origin(now, wall)) };
-                self.link(now, from).answered(now, Instant::from_micros(sent), clock);
-                if self.clock.confirmed(now).is_none() {
+                let (sent, is_unconfirmed) = (Instant::from_micros(sent), self.clock.confirmed(now).is_none());
+                // A late answer makes the peer's clock look slow, which is only better than no clock.
+                let is_timely = now.since(sent) < LONG_TIME * if is_unconfirmed { 10 } else { 1 };
+                self.link(now, from).answered(now, sent, is_timely.then_some(clock));
+                if is_unconfirmed {
                     self.compare_clocks(raw);
                 }
             }
@@ -145,7 +150,11 @@ impl Monitor {
             reports: up.filter_map(|(id, link)| Some((*id, link.report(now)?))).collect(),
             peers: peers.iter().filter(|peer| peer.is_registered).map(|peer| peer.broker).collect(),
             drained: self.conditions.drained,
-            skew: raw.wall.saturating_sub(self.clock.correct(raw).wall),
+            skew: self.clock.confirmed(now).map_or(0, |wall| raw.wall.saturating_sub(wall)),
+            had_lost_listener: self
+                .judge
+                .verdict
+                .is_some_and(|own| !own.is_over && own.symptom == Symptom::ListenerLost),
         };
         self.judge.sample(now, &seen, &degraded, may_drain);
         own.verdicts = degraded.iter().take(first_hand).copied().chain(self.judge.verdict).collect();
@@ -199,14 +208,21 @@ impl Monitor {
         (verdicts, first_hand)
     }
 
-    fn flush_time(&self) -> Duration {
-        Duration::from_millis(self.flushes.worst().into())
+    /// Whether `peer`, with which this broker has lost its session, still runs. `None` until a third broker has told.
+    fn runs(&self, peer: BrokerId, lost_at: Instant) -> Option<bool> {
+        let reaches = |link: &Link| match link.report.as_ref()? {
+            (_, report) if report.link(peer) == BROKEN => Some(false),
+            // The third broker may notice a death a little later than this one.
+            (at, _) => (lost_at.after(INTERVAL) <= *at).then_some(true),
+        };
+        self.links.values().filter(|link| link.is_up()).filter_map(reaches).max()
     }
 
     /// Returns whether idle replicas have to act on the change.
     fn publish_conditions(&mut self, now: Instant, degraded: &[Degradation]) -> bool {
         let counted = |time: Duration| if time < MIN_TIME { Duration::ZERO } else { time.min(MAX_TIME) };
-        let own = (self.me, BrokerSpeed { flush: self.flush_time(), ..BrokerSpeed::default() });
+        let flush = Duration::from_millis(self.flushes.worst().into());
+        let own = (self.me, BrokerSpeed { flush, ..BrokerSpeed::default() });
         let speeds = self.links.iter().map(|(id, link)| (*id, link.speed(now))).chain([own]).map(|(id, it)| {
             let [distance, round_trip, flush] = [it.distance, it.round_trip, it.flush].map(counted);
             (id, BrokerSpeed { distance, round_trip, flush })
@@ -217,6 +233,7 @@ impl Monitor {
         let next = Conditions {
             speeds,
             finished_flush: counted(self.last_flush.unwrap_or_default()),
+            lost: self.links.iter().filter_map(|(id, link)| Some((*id, self.runs(*id, link.lost_at?)?))).collect(),
             drained: drained.map(|one| one.broker),
             is_drained_slow: drained.is_some_and(|one| one.delays(self.me)),
         };
@@ -240,7 +257,8 @@ impl Monitor {
             || self.judge.verdict.is_some_and(|own| !own.is_over && matches!(own.symptom, Symptom::CutLink(_)));
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let round_trips = up.map(|(id, link)| (*id, link.speed(now).round_trip)).collect();
-        let latest = Latest { degraded, is_cut_off, flush_time: self.flush_time(), round_trips };
+        let latest =
+            Latest { degraded, is_cut_off, flush_time: Duration::from_millis(self.flushes.best().into()), round_trips };
         std::mem::replace(&mut *self.vitals.latest.write(), latest).is_cut_off != is_cut_off
     }
 }

@@ -24,6 +24,7 @@ pub(super) struct Comparison<'a> {
     pub(super) drained: Option<BrokerId>,
     /// The milliseconds by which this machine's clock is ahead of the cluster's time.
     pub(super) skew: i64,
+    pub(super) had_lost_listener: bool,
 }
 
 impl Comparison<'_> {
@@ -41,7 +42,11 @@ impl Comparison<'_> {
     fn disk(&self) -> Option<Symptom> {
         match (self.own.disk, self.usual(|report| report.disk)) {
             (BROKEN, _) => self.reports.iter().any(|(_, peer)| peer.disk != BROKEN).then_some(Symptom::FailedDisk),
-            (own, usual) => is_bad(own, usual).then_some(Symptom::SlowDisk(own, usual)),
+            (own, usual) => {
+                // Of two peers, the worse one is the median. If it is a little slow, it must not hide a very slow disk.
+                let best = self.reports.iter().map(|(_, peer)| peer.disk).min()?;
+                (is_bad(own, best) && own > usual.saturating_mul(3)).then_some(Symptom::SlowDisk(own, usual))
+            }
         }
     }
 
@@ -50,8 +55,9 @@ impl Comparison<'_> {
             return Some(Symptom::RefusesClients(self.own.refusing));
         }
         let probes = |result| self.reports.iter().filter(|(_, it)| it.listeners.contains(&(self.me, result))).count();
-        // A single peer may be at fault itself.
-        (probes(false) > probes(true).max(1)).then_some(Symptom::ListenerLost)
+        // A single peer may be at fault itself. But a peer that restarts forgets that it has ever reached the listener.
+        let needed = if self.had_lost_listener { probes(true) } else { probes(true).max(1) + 1 };
+        (probes(false) >= needed).then_some(Symptom::ListenerLost)
     }
 
     /// The figure of the link to `peer`, by the end that finds it worse. `None` if the peer seems to be down.
@@ -92,10 +98,12 @@ impl Comparison<'_> {
         let is_own = |(peer, _): &&(BrokerId, u32)| {
             blame(self.me, bad.len()) > blame(*peer, 1 + self.third_parties(*peer).filter(|it| *it > SLOW).count())
         };
-        Some(match *bad.iter().filter(is_own).max_by_key(|(_, figure)| *figure)? {
-            (peer, BROKEN) => Symptom::CutLink(peer),
-            (_, delay) if bad.len() > 1 => Symptom::SlowLinks(delay),
-            (peer, delay) => Symptom::SlowLink(peer, delay),
+        // Lossy links are cut in turn, and delay every leader meanwhile.
+        let of_several = bad.iter().map(|(_, figure)| *figure).filter(|it| *it != BROKEN && bad.len() > 1).max();
+        Some(match (*bad.iter().filter(is_own).max_by_key(|(_, figure)| *figure)?, of_several) {
+            (_, Some(delay)) => Symptom::SlowLinks(delay),
+            ((peer, BROKEN), None) => Symptom::CutLink(peer),
+            ((peer, delay), None) => Symptom::SlowLink(peer, delay),
         })
     }
 }

@@ -233,7 +233,7 @@ pub(crate) fn fetch_request(state: &State) -> FetchRequest {
         nonce: state.log.epochs().latest_nonce(),
         acknowledged: state.acknowledged(),
         recovering: state.is_recovering(),
-        ineligible: state.is_ineligible(),
+        ineligible: state.is_ineligible() || state.lacks_votes(),
         high_watermark: state.log.high_watermark(),
         log_start: state.log.start(),
         copying: state.copying.since(state.epoch(), end),

@@ -39,6 +39,11 @@ impl State {
         self.configuration().is_data_voter(self.me.key)
     }
 
+    /// Whether a handover to this replica would fail, since a cut link keeps it from the votes (rule V6).
+    pub(crate) fn lacks_votes(&self) -> bool {
+        self.conditions.is_some() && self.is_data_voter() && !self.reaches_majority()
+    }
+
     fn reaches_majority(&self) -> bool {
         let voters = &self.configuration().voters;
         let reachable = voters.iter().filter(|voter| self.is_reachable(voter.key)).count();

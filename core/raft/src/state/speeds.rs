@@ -70,8 +70,22 @@ impl State {
         self.conditions.is_none() || sound.count() >= self.configuration().majority()
     }
 
-    /// Whether this replica is drained, and the other voters can hold an election without it.
+    /// Whether an unreachable replica's broker still runs, if that is known.
+    pub(crate) fn runs(&self, key: ReplicaKey) -> Option<bool> {
+        self.conditions.as_ref()?.lost.iter().find(|(broker, _)| *broker == key.broker).map(|(_, runs)| *runs)
+    }
+
+    /// In a pair with a witness: the other replica, if it is unreachable and should lead in case that their link is cut.
+    pub(crate) fn lost_partner(&self) -> Option<ReplicaKey> {
+        let members = self.configuration();
+        let is_pair = self.conditions.is_some() && members.voters.len() == 3 && members.data_voters().count() == 2;
+        let partner = members.data_voters().find(|key| is_pair && key.broker < self.key().broker)?;
+        (!self.is_reachable(partner) && !self.is_drained(partner)).then_some(partner)
+    }
+
+    /// Whether this replica should not lead, and the other voters can hold an election without it.
     pub(crate) fn stands_back(&self) -> bool {
-        self.is_drained(self.key()) && self.other_voters().count() >= self.configuration().majority()
+        (self.is_drained(self.key()) && self.other_voters().count() >= self.configuration().majority())
+            || self.lost_partner().is_some_and(|partner| self.runs(partner) == Some(true))
     }
 }

@@ -33,10 +33,16 @@ fn id(at: usize) -> i32 {
 
 impl Trio {
     fn new(min_in_sync: usize) -> Self {
-        let voters = (0..3).map(|id| Voter { key: instance(id).key, role: VoterRole::Data }).collect();
+        Self::with_third(min_in_sync, VoterRole::Data)
+    }
+
+    fn with_third(min_in_sync: usize, third: VoterRole) -> Self {
+        let roles = [VoterRole::Data, VoterRole::Data, third];
+        let voters = (0..).zip(roles).map(|(id, role)| Voter { key: instance(id).key, role }).collect();
         let found = Restored { configuration: Configuration::first(voters), ..Restored::default() };
         let settings = Settings { min_in_sync, ..Settings::default() };
-        let rafts = (0..3).map(|at| Raft::new(instance(id(at)), found.clone(), settings, at as u64)).collect();
+        let found = |at: usize| Restored { witness: roles[at] == VoterRole::Witness, ..found.clone() };
+        let rafts = (0..3).map(|at| Raft::new(instance(id(at)), found(at), settings, at as u64)).collect();
         let mut trio = Self { rafts, ..Self::default() };
         for at in 0..3 {
             trio.step(at, Event::Start);
@@ -44,7 +50,7 @@ impl Trio {
         }
         trio.measure(None);
         trio.run(3_000);
-        assert_eq!((trio.leader(), trio.in_sync()), (Some(0), 3));
+        assert_eq!(trio.leader(), Some(0));
         trio
     }
 
@@ -74,6 +80,9 @@ impl Trio {
             self.rafts[at].step(NOW.after(Duration::from_millis(self.now)), event, &mut effects);
         }
         let send = |trio: &mut Self, to: crate::ReplicaKey, message| {
+            if !trio.rafts[at].is_reachable(to) {
+                return;
+            }
             let event = Event::Receive(Envelope { from: instance(id(at)), to, message });
             trio.after(trio.round_trip / 2, to.broker.0.try_into().unwrap(), event);
         };
@@ -222,6 +231,22 @@ fn a_drained_leader_that_cannot_commit_resigns() {
 }
 
 #[test]
+fn the_lower_replica_of_a_pair_leads_after_a_cut_and_the_survivor_after_a_death() {
+    for runs in [true, false] {
+        let mut trio = Trio::with_third(1, VoterRole::Witness);
+        trio.step(0, Event::Transfer { to: instance(1).key });
+        trio.run(1_000);
+        let last_frame = NOW.after(Duration::from_millis(trio.now - 400));
+        (0..2).for_each(|at| trio.step(at, Event::SessionDown { broker: BrokerId(id(1 - at)), last_frame }));
+        trio.run(700);
+        let conditions = Conditions { lost: vec![(BrokerId(0), runs)], ..Conditions::default() };
+        trio.rafts[1].set_conditions(last_frame, conditions.into());
+        trio.run(700);
+        assert_eq!((trio.leader(), trio.unacknowledged()), (Some(usize::from(!runs)), 0));
+    }
+}
+
+#[test]
 fn broken_rules_are_noticed() {
     assert_noticed(
         "tests/degraded.rs",
@@ -231,6 +256,7 @@ fn broken_rules_are_noticed() {
             (Mutation::KeepStraggler, a_straggler_leaves_until_it_keeps_pace),
             (Mutation::DropNeededStraggler, a_straggler_stays_or_returns_if_it_is_needed),
             (Mutation::LeadDegraded, a_drained_replica_hands_over_and_leads_only_as_a_last_resort),
+            (Mutation::SplitPair, the_lower_replica_of_a_pair_leads_after_a_cut_and_the_survivor_after_a_death),
             (Mutation::LeadWithoutCommit, a_drained_leader_that_cannot_commit_resigns),
         ],
     );

@@ -58,6 +58,7 @@ const TABLE: &[(Mutation, Finder)] = &[
     (M::DropNeededStraggler, Story),
     (M::LeadDegraded, Story),
     (M::LeadWithoutCommit, Story),
+    (M::SplitPair, Story),
     (M::PassMajority, Seeds(Profile::Storm)),
     (M::PassCopies, Seeds(Profile::Mixed)),
     (M::PassInSync, Seeds(Profile::Mixed)),

@@ -14,6 +14,7 @@ pub(super) const RAFT: &[(Raft, Catcher)] = &[
     (Raft::DropNeededStraggler, CONSENSUS),
     (Raft::LeadDegraded, Simulator),
     (Raft::LeadWithoutCommit, CONSENSUS),
+    (Raft::SplitPair, CONSENSUS),
     (Raft::ResignWithoutSuccessor, CONSENSUS),
 ];
 

@@ -168,7 +168,7 @@ impl Leader {
         }
         let held = configuration.data_voters().filter_map(|voter| self.match_of(voter, state));
         let committable = nth_largest(held, configuration.majority() - 1);
-        self.pauses.limit(self.held_by_in_sync(state).min(committable))
+        self.pauses.limit(self.held_by_in_sync(state).min(committable)).filter(|_| self.awaits_partner.is_none())
     }
 
     /// Whether a response without records and epochs would still change the follower's state.

@@ -14,6 +14,10 @@ const MIN_TERM: Duration = Duration::from_secs(2);
 /// The time for a handover, and for a commit.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
+/// How long a leader waits to learn whether its partner is dead or cut off, and how often it looks.
+const PARTNER_WAIT: Duration = Duration::from_millis(1_500);
+const PARTNER_POLL: Duration = Duration::from_millis(100);
+
 /// The attempts of a drained leader to give way.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct GivingWay {
@@ -47,6 +51,23 @@ impl Leader {
         self.giving_way = Some(GivingWay { hand_over_at, uncommitted, deadline });
         (overdue_at <= now && state.is_slow(state.key()) && self.others_can_elect(state))
             .then_some(Resignation { why: ResignReason::NoCommit, successor: None })
+    }
+
+    /// Holds the witness back after the other replica of a pair has fallen silent. If only their link is cut, this leader
+    /// must resign while that replica can still be elected. Each of the two would otherwise keep its partitions.
+    #[mutation(SplitPair => None)]
+    pub(super) fn give_way_to_partner(&mut self, now: Instant, state: &State) -> Option<Resignation> {
+        let was_waiting = self.awaits_partner.take().is_some();
+        let partner = state.lost_partner()?;
+        let silence = now.since(state.sessions.silent_since(partner)?);
+        let timeout = state.settings().session_timeout;
+        // A connection that was closed shows a death.
+        if !(was_waiting || self.in_sync.is_full(partner)) || !(timeout / 2..timeout + PARTNER_WAIT).contains(&silence)
+        {
+            return None;
+        }
+        self.awaits_partner = state.runs(partner).is_none().then(|| now.after(PARTNER_POLL));
+        state.runs(partner)?.then_some(Resignation { why: ResignReason::HandedOver, successor: Some(partner) })
     }
 
     #[mutation(LeadWithoutCommit => false)]

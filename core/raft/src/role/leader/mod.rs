@@ -70,6 +70,8 @@ pub(crate) struct Leader {
     electors: BTreeMap<ReplicaKey, Incarnation>,
     transfer: Option<Transfer>,
     giving_way: Option<give_way::GivingWay>,
+    /// While this is set, the witness gets no further offsets. The leader looks again at this time.
+    awaits_partner: Option<Instant>,
     /// When to resend `BeginEpoch` to members that are not fetching.
     announce_at: Instant,
     /// The announcements since the last fetch.
@@ -111,6 +113,7 @@ impl Leader {
             electors,
             transfer: None,
             giving_way: None,
+            awaits_partner: None,
             announce_at: now,
             unanswered: 0,
         }

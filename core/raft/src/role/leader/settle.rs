@@ -14,6 +14,9 @@ impl Leader {
         if self.quorum_deadline(state) <= now {
             return Some(Resignation { why: ResignReason::NoMajority, successor: None });
         }
+        if let Some(resignation) = self.give_way_to_partner(now, state) {
+            return Some(resignation);
+        }
         self.time_followers(now, state);
         self.settle_pause(now, state);
         self.update_commit(state);
@@ -43,7 +46,8 @@ impl Leader {
         let transfer = self.transfer.map_or(Instant::NEVER, |transfer| transfer.until);
         let transfer = transfer.min(self.giving_way.map_or(Instant::NEVER, |it| it.deadline));
         let members = self.in_sync_deadline(state).min(self.awaited.deadline(state)).min(self.probes.deadline());
-        let delays = self.news.deadline().min(self.pauses.deadline());
+        let delays =
+            self.news.deadline().min(self.pauses.deadline()).min(self.awaits_partner.unwrap_or(Instant::NEVER));
         self.quorum_deadline(state).min(transfer).min(members).min(self.announce_at).min(delays)
     }
 }
