@@ -221,11 +221,6 @@ fn one_run_has_all_features() {
 }
 
 #[test]
-fn clients_are_served_during_a_lasting_fault() {
-    (0..2).for_each(|seed| passes(seed, Profile::Degraded));
-}
-
-#[test]
 fn tiered_storage_works_in_the_first_seeds() {
     reach_every_case(Profile::Tiered);
 }

@@ -26,7 +26,7 @@ const USUAL_WAIT: Duration = Duration::from_secs(10);
 pub enum ClockHold {
     /// It is a member of a cluster, and has not heard another clock yet.
     Unconfirmed,
-    /// Its clock is this far ahead of the only other one.
+    /// Its clock and the only other one are this far apart.
     Disputed(Duration),
     /// It is alone, and its clock has jumped ahead by the first time. The hold ends after the second.
     Jumped(Duration, Duration),
@@ -37,7 +37,7 @@ impl fmt::Display for ClockHold {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unconfirmed => write!(f, "no other broker has confirmed its clock since its start"),
-            Self::Disputed(by) => write!(f, "its clock is {} s ahead of the only other one", by.as_secs()),
+            Self::Disputed(by) => write!(f, "its clock and the only other one are {} s apart", by.as_secs()),
             Self::Jumped(by, left) => {
                 write!(f, "its clock has jumped ahead by {} s, and counts in {} s", by.as_secs(), left.as_secs())
             }
@@ -118,7 +118,9 @@ impl ClusterClock {
         }
         let confirmed = state.confirmed.filter(|_| doubt == 0);
         self.plain.store(confirmed.unwrap_or(i64::MIN), Relaxed);
-        let skew = confirmed.map(|it| own.saturating_sub(it)).filter(|skew| skew.unsigned_abs() > TOLERANCE);
+        // A stamp that is too early would expire as soon as the dispute ends, so the later clock stamps.
+        let later = state.rival.filter(|rival| state.confirmed.is_none() && *rival > own);
+        let skew = confirmed.or(later).map(|it| own.saturating_sub(it)).filter(|skew| skew.unsigned_abs() > TOLERANCE);
         (Now { wall: raw.wall.saturating_sub(skew.unwrap_or(0)), ..raw }, doubt)
     }
 
@@ -149,9 +151,9 @@ impl ClusterClock {
 impl State {
     fn doubt(&mut self, raw: Now, own: i64) -> (i64, Option<ClockHold>) {
         let is_long = raw.instant.since(*self.first_reading.get_or_insert(raw.instant)) > USUAL_WAIT;
-        match (self.confirmed, self.rival.map(|rival| own.saturating_sub(rival))) {
-            (Some(_), _) | (None, Some(..=0)) => (0, None),
-            (None, Some(ahead)) => (ahead, Some(ClockHold::Disputed(Duration::from_millis(ahead.unsigned_abs())))),
+        match (self.confirmed, self.rival.map(|rival| own.saturating_sub(rival).saturating_abs())) {
+            (Some(_), _) => (0, None),
+            (None, Some(apart)) => (apart, Some(ClockHold::Disputed(Duration::from_millis(apart.unsigned_abs())))),
             (None, None) => (raw.wall, is_long.then_some(ClockHold::Unconfirmed)),
         }
     }

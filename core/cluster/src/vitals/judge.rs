@@ -11,6 +11,8 @@ use super::verdict::{Degradation, Symptom};
 /// A sample with a symptom raises the score by one, and any other lowers it. The verdict begins at this score.
 const DEGRADED_SCORE: u32 = 8;
 const MAX_SCORE: u32 = 12;
+/// A symptom that has come back ends only after this long without it.
+const WAVERING: Duration = Duration::from_secs(30);
 /// A verdict outlasts its symptom by this time, and by four times as much after each relapse.
 const QUIET: Duration = Duration::from_secs(60);
 const MAX_RELAPSES: u32 = 3;
@@ -23,6 +25,8 @@ const LOAD_ARRIVES: Duration = Duration::from_secs(20);
 pub(super) struct Judge {
     score: u32,
     pub(super) verdict: Option<Degradation>,
+    /// The earliest end of the symptom, if it has come back during this verdict.
+    wavers_until: Option<Instant>,
     quiet_since: Instant,
     relapses: u32,
     remembered_until: Instant,
@@ -72,6 +76,8 @@ impl Judge {
             if self.verdict.is_none_or(|own| own.is_over) {
                 tracing::warn!(cause = symptom.cause(), "this broker is degraded: {symptom}");
             }
+            let wavers = self.verdict.is_some_and(|own| own.is_over || self.wavers_until.is_some());
+            self.wavers_until = wavers.then(|| now.after(WAVERING));
             let is_drained = self.verdict.is_some_and(|own| own.is_drained);
             self.verdict = Some(Degradation { broker: seen.me, symptom, is_over: false, is_drained });
         }
@@ -79,7 +85,7 @@ impl Judge {
         if !own.is_over || (own.symptom.cause() == "link" && seen.has_slow_link()) {
             self.quiet_since = now;
         }
-        own.is_over |= self.score == 0;
+        own.is_over |= self.score == 0 && self.wavers_until <= Some(now);
         if now.since(self.quiet_since) >= QUIET * 4_u32.pow(self.relapses) {
             tracing::info!("this broker is no longer degraded");
             (self.verdict, self.remembered_until) = (None, now.after(MEMORY));

@@ -58,7 +58,7 @@ impl Vitals {
         self.latest.read().is_cut_off
     }
 
-    /// The longest flush of this broker's write-ahead log in the last second.
+    /// The shortest flush of this broker's write-ahead log in the last second.
     #[must_use]
     pub fn flush_time(&self) -> Duration {
         self.latest.read().flush_time

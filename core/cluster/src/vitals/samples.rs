@@ -11,6 +11,9 @@ const WINDOW: u64 = 120;
 const WARM_UP: u64 = 12;
 /// Fewer peaks than these are chance.
 const PEAKS: usize = 5;
+/// Fewer suffice for the part of a peak above this height.
+const HIGH: u32 = 400;
+const HIGH_PEAKS: usize = 3;
 /// A peak is this many times the lowest samples on both of its sides.
 const PROMINENCE: u32 = 3;
 
@@ -63,7 +66,8 @@ impl Samples {
     pub(super) fn figure(&self) -> u32 {
         let mut heights: Vec<u32> = self.peaks.iter().map(|(_, height)| *height).collect();
         heights.sort_unstable();
-        self.best().max(heights.into_iter().nth_back(PEAKS - 1).unwrap_or(0))
+        let highest = |nth: usize| heights.iter().copied().nth_back(nth - 1).unwrap_or(0);
+        self.best().max(highest(PEAKS)).max(highest(HIGH_PEAKS).saturating_sub(HIGH))
     }
 }
 

@@ -125,9 +125,16 @@ type Fault = fn(&mut Cluster);
 
 #[test]
 fn each_fault_is_blamed_on_its_broker_by_all() {
-    let faults: [(&str, u64, Fault); 13] = [
+    let faults: [(&str, u64, Fault); 15] = [
         ("SlowDisk(500, 0)", 4, |it| it.brokers[1].flush = Some(500)),
         ("SlowDisk", 4, |it| it.brokers[1].flush = Some(NEVER)),
+        ("SlowDisk(500", 4, |it| (it.brokers[1].flush, it.brokers[2].flush) = (Some(500), Some(100))),
+        ("SlowDisk", 0, |it| {
+            for second in 0..24 {
+                it.brokers[1].flush = Some(if second % 8 == 0 { NEVER } else { 0 });
+                it.run(1);
+            }
+        }),
         ("FailedDisk", 3, |it| it.brokers[1].flush = None),
         ("Clock(-86400000)", 3, |it| it.brokers[1].skew = -DAY),
         ("CutLink", 8, |it| it.network = |a, b, _, _| ((a, b) != (0, 1)).then_some(0)),
@@ -180,8 +187,8 @@ fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
 
 #[test]
 fn only_the_worst_broker_is_drained_and_only_if_the_key_allows_it() {
-    let mut cluster = Cluster::sound(5);
-    for (sick, flush, drained) in [(2, Some(500), 2), (3, Some(500), 2), (1, None, 1)] {
+    let mut cluster = Cluster::sound(7);
+    for (sick, flush, drained) in [(1, None, 1), (2, Some(500), 2), (3, Some(500), 2)] {
         cluster.brokers[sick].flush = flush;
         cluster.run(6);
         assert_eq!(cluster.drained(), [drained]);
@@ -203,6 +210,17 @@ fn a_drain_ends_after_a_quiet_time_that_grows() {
         assert!(cluster.drained() == [1] && !cluster.brokers[0].vitals.is_slow(BrokerId(1)));
         cluster.run(5);
         assert!(cluster.drained().is_empty());
+    }
+}
+
+#[test]
+fn a_lost_listener_stays_lost_until_a_peer_reaches_it() {
+    let mut cluster = Cluster::sound(3);
+    for (result, drained) in [(Some(false), 1), (None, 1), (Some(true), 0)] {
+        let listeners = Vec::from_iter(result.map(|is_reached| (BrokerId(1), is_reached)));
+        cluster.brokers.iter().for_each(|one| one.vitals.set_listeners(listeners.clone()));
+        cluster.run(70);
+        assert_eq!(cluster.drained().len(), drained);
     }
 }
 
@@ -238,10 +256,10 @@ fn one_clock_moves_no_time_and_most_clocks_do() {
 }
 
 #[test]
-fn of_two_unconfirmed_clocks_the_earlier_one_deletes() {
+fn of_two_unconfirmed_clocks_the_later_one_stamps_and_the_earlier_one_deletes() {
     let mut cluster = Cluster { brokers: vec![broker(0, 0), broker(1, DAY)], ..Cluster::sound(2) };
     cluster.run(1);
-    assert_eq!([cluster.errors(0), cluster.errors(1)], [(0, 0), (DAY, 0)]);
+    assert_eq!([cluster.errors(0), cluster.errors(1)], [(DAY, 0); 2]);
     assert_eq!(cluster.brokers[1].clock.last_hold(), Some(ClockHold::Disputed(Duration::from_secs(86_400))));
 }
 

@@ -40,12 +40,12 @@ impl Symptom {
         }
     }
 
-    /// Whether clients notice nothing, wait longer, or are not served.
+    /// Whether, without a drain, clients notice little, wait longer, or are not served. A failed replica resigns anyway.
     pub(super) const fn severity(self) -> u8 {
         match self {
-            Self::Clock(_) => 0,
+            Self::Clock(_) | Self::FailedDisk => 0,
             Self::SlowLink(..) | Self::SlowLinks(_) | Self::SlowDisk(..) => 1,
-            Self::RefusesClients(_) | Self::ListenerLost | Self::CutLink(_) | Self::FailedDisk => 2,
+            Self::RefusesClients(_) | Self::ListenerLost | Self::CutLink(_) => 2,
         }
     }
 }

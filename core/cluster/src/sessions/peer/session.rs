@@ -58,10 +58,13 @@ impl Peer {
     /// Completes the handshake of a channel. For the control channel, this begins the session.
     fn open(&mut self, now: Instant, channel: u8, connection: LinkId, out: &mut Output<'_>) {
         let every = self.settings.keepalive;
+        let (is_first, limit) = (self.dials() && self.settings.has_vitals, self.settings.handshake_timeout);
         let lost = MessageLoss { channel, channels: self.channels() };
         let Some(link) = self.link(channel) else { return };
+        // The dialer's first keepalive is answered after a round trip, which the handshake has just timed.
+        let handshake = if is_first { limit.saturating_sub(link.until().since(now)) } else { Duration::ZERO };
         link.state = LinkState::Open { connection };
-        (link.last_received, link.failures, link.missing_since) = (now, 0, Instant::NEVER);
+        (link.last_received, link.failures, link.missing_since) = (now.after(handshake), 0, Instant::NEVER);
         let has_lost = std::mem::take(&mut link.lost);
         out.push(SocketEffect::Keepalives { connection, every }.into());
         if channel == CONTROL {
