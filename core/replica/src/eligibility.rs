@@ -145,10 +145,10 @@ fn lacks_records(integrity: &IntegrityTasks) -> bool {
     integrity.is_repairing()
 }
 
-/// Whether the disk is full, so that this replica could not accept records as the leader.
+/// Whether the disk is full or descriptors are used up, so that this replica could not accept records as the leader.
 #[mutation(LeadFull => false)]
 fn lacks_space(state: &State) -> bool {
-    state.log.disk_is_full()
+    state.log.disk_is_full() || state.log.has_shortage()
 }
 
 /// Whether the high watermark is stuck at corrupt records of this leader, since followers cannot fetch past them.

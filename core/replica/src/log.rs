@@ -196,9 +196,11 @@ impl LogWriter {
                 tracing::error!(partition = %self.log.partition(), error = %disk, "a write or flush failed");
                 Err(LogFailed)
             }
-            AppendError::Storage(disk)
-                if !disk.is_shortage() && Failure::new(Activity::OpenForAppend, disk.clone()).is_passing() =>
-            {
+            AppendError::Storage(disk) if disk.is_shortage() => {
+                self.health.shortages = self.health.shortages.saturating_add(1);
+                Ok(())
+            }
+            AppendError::Storage(disk) if Failure::new(Activity::OpenForAppend, disk.clone()).is_passing() => {
                 let is_repeated = std::mem::replace(&mut self.health.lacks_segment, true);
                 if is_repeated { Err(self.fail(Activity::OpenForAppend, disk)) } else { Ok(()) }
             }

@@ -33,6 +33,8 @@ pub(super) struct DiskHealth {
     queueing_ms: u16,
     /// Whether the last append could not open its segment.
     pub(super) lacks_segment: bool,
+    /// The appends in a row for which the process has lacked descriptors or memory.
+    pub(super) shortages: u8,
     no_space: Option<NoSpace>,
     /// The follower's most recent backoff after a failed append.
     pause: Duration,
@@ -73,7 +75,7 @@ impl PendingIo {
 impl DiskHealth {
     /// An append has succeeded.
     pub(super) const fn appended(&mut self) {
-        self.lacks_segment = false;
+        (self.lacks_segment, self.shortages) = (false, 0);
         self.pause = Duration::ZERO;
         if let Some(no_space) = &mut self.no_space {
             no_space.took = true;
@@ -134,6 +136,11 @@ impl LogWriter {
     /// Whether the disk hangs.
     pub(crate) const fn disk_hangs(&self) -> bool {
         self.health.hangs
+    }
+
+    /// Whether appends keep failing for lack of descriptors or memory.
+    pub(crate) const fn has_shortage(&self) -> bool {
+        self.health.shortages > 1
     }
 
     /// Whether the disk has been full for a while.
