@@ -57,6 +57,11 @@ pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handl
     }
 }
 
+/// Whether a topic that a lookup would create must be reported as missing, since the client would wait too long here.
+pub(super) fn leaves_creation_to_others(cx: &Context<'_>) -> bool {
+    !cx.connection.origin.is_local && cx.directory.vitals().is_slow(cx.settings.broker_id)
+}
+
 /// Whether to close the connection, so that the client asks another broker (rule V8).
 #[mutation(KeepClientsWhenCutOff => Ok(false))]
 fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, WireError> {

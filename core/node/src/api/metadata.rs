@@ -86,8 +86,10 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let names = distinct_if_few(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect());
     cx.audit_refusals(Operation::Describe, names.iter().map(|name| Resource::Topic(name)));
-    let may_create =
-        cx.image().defaults().auto_create_topics && request.allow_auto_topic_creation && !cx.lacks_metadata();
+    let may_create = cx.image().defaults().auto_create_topics
+        && request.allow_auto_topic_creation
+        && !cx.lacks_metadata()
+        && !elections::leaves_creation_to_others(cx);
     if may_create {
         return PendingCreation::begin(cx, names, options);
     }
