@@ -51,7 +51,7 @@ pub struct Cause {
     /// `disk-hung`, `invariant-violated`, `replica-reopening`, `no-leader`, `unwritable`, `records-set-aside`,
     /// `unknown-logs`, `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`,
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
-    /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `single-copy` or
+    /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy` or
     /// `settings-differ`.
     pub kind: String,
     /// One line for people.
@@ -131,6 +131,7 @@ fn words(problem: &Problem, count: u64) -> CauseText {
             ("broker-degraded", Some(broker), summary.clone(), advice.clone())
         }
         Problem::NoReport(id) => no_report(id),
+        Problem::SlowDisk(id, ms) => slow_disk(id, ms),
         Problem::Cut(one, other) => (
             "no-session",
             None,
@@ -186,6 +187,11 @@ fn halted(id: BrokerId, why: &str) -> CauseText {
          run `millrace cluster force`."
     );
     ("metadata-halted", Some(id), format!("The metadata log of broker {id} has stopped: {why}"), advice)
+}
+
+fn slow_disk(id: BrokerId, ms: u64) -> CauseText {
+    let advice = "Check the load, the limits and the burst credits of the volumes.".to_owned();
+    ("disk-slow", Some(id), format!("A flush on broker {id} takes {ms} ms"), advice)
 }
 
 fn no_report(id: BrokerId) -> CauseText {

@@ -95,6 +95,9 @@ pub(super) struct Report {
     pub(super) not_ready: Option<String>,
     /// Its values of [`COMPARED`]. An older release reports none.
     pub(super) defaults: BTreeMap<String, String>,
+    /// The milliseconds that its flushes take, if that is a second or more.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) slow_flush: Option<u64>,
     /// The reason why it holds deletions back.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) clock_hold: Option<String>,
@@ -182,6 +185,7 @@ impl Report {
             not_ready: None,
             clock_hold: directory.clock().last_hold().map(|hold| hold.to_string()),
             leaders: Leaders::new(),
+            slow_flush: u64::try_from(directory.vitals().flush_time().as_millis()).ok().filter(|ms| *ms >= 1_000),
             defaults: COMPARED
                 .iter()
                 .map(|key| (key.name.to_owned(), directory.image().layers().broker_value(key).unwrap_or_default()))

@@ -48,6 +48,8 @@ pub(super) enum Problem {
         summary: String,
         advice: String,
     },
+    /// The flushes of a broker take so many milliseconds, and its peers are no better.
+    SlowDisk(BrokerId, u64),
     /// A reachable broker has sent no report, although its release can.
     NoReport(BrokerId),
     /// Two running brokers have no session with each other.
@@ -309,6 +311,8 @@ impl Survey {
         self.point_age = reports.values().filter_map(|report| report.point_age).min();
         for (id, report) in reports {
             problems.extend(report.halt.clone().map(|why| Problem::Halted(*id, why)));
+            let slow_flush = report.slow_flush.filter(|_| degraded.iter().all(|one| one.broker != *id || one.is_over));
+            problems.extend(slow_flush.map(|ms| Problem::SlowDisk(*id, ms)));
             problems.extend(report.clock_hold.clone().map(|why| Problem::DeletionsHeld(*id, why)));
             let (unknown, names) = &report.unknown_logs;
             problems.extend((*unknown > 0).then(|| Problem::UnknownLogs(*id, *unknown, names.join(", "))));
