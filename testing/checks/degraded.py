@@ -246,7 +246,10 @@ def clock_ahead(site: Site, restarts: bool = False, transactions: int = 0) -> No
     time.sleep(10)
     for producer in producers:
         producer.commit_transaction(30)
-    offsets = [group.committed([TopicPartition("t", 0)], 30)[0].offset for group in groups]
+    # librdkafka reports an error to an idle consumer whose coordinator has moved, so new ones read.
+    readers = [Consumer(site.client | {"group.id": f"group-{number}"}) for number in range(len(groups))]
+    site.kept += readers
+    offsets = [reader.committed([TopicPartition("t", 0)], 30)[0].offset for reader in readers]
     assert set(offsets) == {1}, f"offsets have expired: {offsets}"
 
 
