@@ -169,7 +169,10 @@ impl World {
         let mut found = self.history.service.complaints(&expected, 1_000 * own.slowness_ms());
         for (partition, before) in &self.degraded.leaders {
             let changes = self.ghosts[partition].leaders.len().saturating_sub(*before);
-            found.extend((changes > 1).then(|| format!("{partition} has had {changes} new leaders")));
+            found.extend(
+                (changes > 1 && !self.needs_faulty_broker(*partition, own))
+                    .then(|| format!("{partition} has had {changes} new leaders")),
+            );
         }
         // A broker that reaches no majority may not know of another drain.
         let processes = || self.brokers.iter().filter_map(|machine| machine.process.as_deref());
@@ -177,6 +180,16 @@ impl World {
         let drained = processes().filter(|one| is_drained(one) && sessions(one) >= self.brokers.len() / 2).count();
         found.extend((drained > 1).then(|| format!("{drained} brokers are drained")));
         found
+    }
+
+    /// Whether the partition loses its majority each time that the faulty broker falls silent. With that broker dead, it
+    /// would have no leader at all.
+    fn needs_faulty_broker(&self, partition: TopicPartition, own: DegradedOptions) -> bool {
+        let Some(image) = self.brokers[own.at].process.as_deref().map(Process::image) else { return false };
+        let known = image.topic_by_id(partition.topic).and_then(|topic| topic.assignment(partition.partition));
+        let is_lost = |id: &_| own.dead.into_iter().chain([own.at]).any(|at| self.brokers[at].broker == *id);
+        !matches!(own.fault, Lasting::Cut(_))
+            && known.is_some_and(|known| 2 * known.hosts().filter(is_lost).count() >= known.hosts().count())
     }
 
     /// Describes a drain that has not ended, or a partition that its broker has not got back (V7).
