@@ -116,9 +116,11 @@ impl Leader {
     }
 }
 
-/// The number of data replicas that an acknowledgement needs in any case.
+/// The number of data replicas that must stay in sync. A witness stands in for one only after a verdict: the leader may
+/// be at fault itself, and the witness would deny its vote to the replica that is left behind.
 fn replicas_needed(state: &State) -> usize {
     let members = state.configuration();
-    let witnesses = state.other_voters().filter(|key| members.is_witness(*key) && !state.is_slow(*key)).count();
+    let has_verdict = members.data_voters().any(|key| state.is_slow(key));
+    let witnesses = if has_verdict { state.other_voters().filter(|key| members.is_witness(*key)).count() } else { 0 };
     copies_needed(state).max(members.majority().saturating_sub(witnesses))
 }
