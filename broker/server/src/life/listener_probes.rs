@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use millrace_cluster::vitals::Symptom;
 use millrace_types::BrokerId;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{sleep, timeout};
@@ -34,15 +35,27 @@ pub(super) async fn run(shared: Arc<ServerState>) {
         failures.retain(|(id, host, port), _| {
             image.broker(*id).is_some_and(|it| it.endpoints.iter().any(|one| one.host == *host && one.port == *port))
         });
-        let mut reached = BTreeMap::new();
+        let (mut reached, mut never_reached) = (BTreeMap::new(), Vec::new());
         for (result, listener) in results {
             let count = match (result, failures.get(&listener)) {
                 (Some(true), _) => 0,
                 (Some(false), Some(count)) => count.saturating_add(1),
-                _ => continue,
+                (Some(false), None) => {
+                    never_reached.push(listener.0);
+                    continue;
+                }
+                (None, _) => continue,
             };
             *reached.entry(listener.0).or_insert(true) &= count < FAILURES;
             failures.insert(listener, count);
+        }
+        // This process may have started after the loss.
+        for one in
+            directory.vitals().degraded().iter().filter(|one| one.symptom == Symptom::ListenerLost && !one.is_over)
+        {
+            if never_reached.contains(&one.broker) {
+                reached.entry(one.broker).or_insert(false);
+            }
         }
         // If all are lost, the fault is more likely here, or in a part that all brokers share.
         let is_telling = reached.values().any(|is_reached| *is_reached);

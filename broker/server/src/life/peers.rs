@@ -72,6 +72,8 @@ impl Identity {
 
 /// Builds everything needed to start the sessions with other brokers; `None` if `peer.listener` is off.
 pub(crate) fn sessions(shared: &ServerState, identity: Identity) -> Option<SessionsParts> {
+    // A broker without sessions is alone with its clock.
+    shared.node.directory.clock().start(shared.peers.queues.is_none());
     let (queue, arrivals) = shared.peers.queues.as_ref()?;
     let settings = &shared.node.settings;
     let tuned = tuned(settings);

@@ -169,8 +169,6 @@ impl JoinedBroker {
         let journal =
             JournalThread::start(journal, Arc::clone(shared.arbiters.inbox(shared.arbiters.placement.metadata())));
         let journal = journal.map_err(StartError::Thread)?;
-        // The sessions change this if there are other brokers.
-        shared.node.directory.clock().start(true);
         let sessions = peers::sessions(&shared, identity);
         let arbiters = Arbiters::start(&shared, recorder, (HostedMetadata::new(core, remembered), journal), sessions);
         let arbiters = arbiters.map_err(StartError::Thread)?;

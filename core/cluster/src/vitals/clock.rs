@@ -81,6 +81,8 @@ impl ClusterClock {
         if std::mem::replace(&mut state.is_alone, is_alone) != is_alone || !self.is_started.load(Relaxed) {
             self.plain.store(i64::MIN, Relaxed);
             self.is_started.store(true, Relaxed);
+            // A broker that was alone has only confirmed itself.
+            state.confirmed.take_if(|_| !is_alone);
         }
     }
 
@@ -124,9 +126,10 @@ impl ClusterClock {
         (Now { wall: raw.wall.saturating_sub(skew.unwrap_or(0)), ..raw }, doubt)
     }
 
-    /// The cluster's time, if it is confirmed.
+    /// The cluster's time, if another broker has confirmed it.
     pub(super) fn confirmed(&self, now: Instant) -> Option<Timestamp> {
-        self.state.lock().confirmed.map(|confirmed| confirmed.saturating_sub(origin(now, 0)))
+        let state = self.state.lock();
+        state.confirmed.filter(|_| !state.is_alone).map(|confirmed| confirmed.saturating_sub(origin(now, 0)))
     }
 
     /// Derives the cluster's time from this machine's clock and those of the `peers`.

@@ -23,6 +23,7 @@ const LOAD_ARRIVES: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Judge {
+    compared_at: Instant,
     score: u32,
     pub(super) verdict: Option<Degradation>,
     /// The earliest end of the symptom, if it has come back during this verdict.
@@ -37,10 +38,13 @@ pub(super) struct Judge {
 impl Judge {
     /// Takes one sample. `others` are the verdicts of the other brokers.
     pub(super) fn sample(&mut self, now: Instant, seen: &Comparison<'_>, others: &[Degradation], may_drain: bool) {
-        // A broker that hears nobody learns nothing about itself.
+        // A broker that hears nobody learns nothing about itself, so its verdict stays for a while.
         if !seen.reports.is_empty() {
             let symptom = self.without_load(now, seen.symptom(), others);
             self.weigh(now, symptom, seen);
+            self.compared_at = now;
+        } else if self.compared_at.after(QUIET) <= now {
+            *self = Self::default();
         }
         if let Some(own) = &mut self.verdict {
             let is_drained = may_drain && is_first(own, others);

@@ -14,6 +14,8 @@ use super::samples::{Samples, millis};
 const LOST: u32 = 1_000;
 /// The distance in milliseconds that is assumed until a ping is answered.
 const FARTHEST: u32 = 300;
+/// A steady delay for which no broker is blamed becomes the link's distance after this time.
+const NEW_ROUTE: Duration = Duration::from_secs(20);
 /// More than fits into an Ethernet frame.
 const LARGE_PING: usize = 2_000;
 const LARGE_PING_INTERVAL: Duration = Duration::from_secs(5);
@@ -48,6 +50,7 @@ pub(super) struct Link {
     pending: Vec<Instant>,
     /// The longest round trip since the last sample.
     longest: u32,
+    delayed_since: Instant,
     large_at: Instant,
     /// All pings are large until this time.
     suspect_until: Instant,
@@ -66,6 +69,7 @@ impl Link {
             distance: None,
             pending: Vec::new(),
             longest: 0,
+            delayed_since: now,
             large_at: now.after(LARGE_PING_INTERVAL),
             suspect_until: Instant::ZERO,
             report: None,
@@ -91,6 +95,15 @@ impl Link {
         }
         if self.pending.extract_if(.., |sent| age(sent) >= usual + LOST).count() > 0 {
             self.suspect_until = now.after(LARGE_PING_INTERVAL);
+        }
+    }
+
+    /// Accepts a delay that all links share. Otherwise the brokers that restart would measure none, and blame the rest.
+    pub(super) fn follow_route(&mut self, now: Instant, is_link_blamed: bool) {
+        if is_link_blamed || self.delays.best() == 0 {
+            self.delayed_since = now;
+        } else if self.delayed_since.after(NEW_ROUTE) <= now {
+            self.distance = Some(self.round_trips.best().min(LOST));
         }
     }
 

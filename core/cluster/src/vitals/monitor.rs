@@ -17,7 +17,7 @@ use super::samples::{INTERVAL, Samples, millis};
 use super::symptoms::{Comparison, FACTOR, SLOW};
 use super::verdict::{Degradation, Symptom};
 
-/// A broker is cut off after this long without a majority.
+/// A broker is cut off after this long without a majority, or without a peer that others reach.
 const ISOLATION: Duration = Duration::from_secs(4);
 /// The timers of replicas follow times within this range. Their fixed parts cover shorter ones.
 const MIN_TIME: Duration = Duration::from_millis(10);
@@ -160,6 +160,8 @@ impl Monitor {
         own.verdicts = degraded.iter().take(first_hand).copied().chain(self.judge.verdict).collect();
         degraded.extend(self.judge.verdict);
         degraded.sort_by_key(|one| one.broker);
+        let is_link_blamed = degraded.iter().any(|one| one.symptom.cause() == "link");
+        self.links.values_mut().for_each(|link| link.follow_route(now, is_link_blamed));
 
         let is_urgent = self.publish_conditions(now, &degraded) | self.publish(now, peers, degraded);
         let up = self.links.iter_mut().filter(|(_, link)| link.is_up());
@@ -252,9 +254,9 @@ impl Monitor {
     fn publish(&mut self, now: Instant, peers: &[PeerSession], degraded: Vec<Degradation>) -> bool {
         let members = || peers.iter().filter(|peer| peer.is_registered);
         let lacks_majority = 2 * members().filter(|peer| peer.process.is_none()).count() > members().count();
-        self.isolated_since = lacks_majority.then(|| self.isolated_since.unwrap_or(now));
-        let is_cut_off = self.isolated_since.is_some_and(|since| since.after(ISOLATION) <= now)
-            || self.judge.verdict.is_some_and(|own| !own.is_over && matches!(own.symptom, Symptom::CutLink(_)));
+        let is_cut = |peer: &PeerSession| peer.process.is_none() && self.runs(peer.broker, Instant::ZERO) == Some(true);
+        self.isolated_since = (lacks_majority || members().any(is_cut)).then(|| self.isolated_since.unwrap_or(now));
+        let is_cut_off = self.isolated_since.is_some_and(|since| since.after(ISOLATION) <= now);
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let round_trips = up.map(|(id, link)| (*id, link.speed(now).round_trip)).collect();
         let latest =

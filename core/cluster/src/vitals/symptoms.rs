@@ -55,8 +55,8 @@ impl Comparison<'_> {
             return Some(Symptom::RefusesClients(self.own.refusing));
         }
         let probes = |result| self.reports.iter().filter(|(_, it)| it.listeners.contains(&(self.me, result))).count();
-        // A single peer may be at fault itself. But a peer that restarts forgets that it has ever reached the listener.
-        let needed = if self.had_lost_listener { probes(true) } else { probes(true).max(1) + 1 };
+        // A single peer may be at fault itself, so it can only keep a verdict up.
+        let needed = if self.had_lost_listener { probes(true).max(1) } else { probes(true).max(1) + 1 };
         (probes(false) >= needed).then_some(Symptom::ListenerLost)
     }
 

@@ -162,17 +162,22 @@ fn each_fault_is_blamed_on_its_broker_by_all() {
             assert!(all.len() == 1 && format!("{:?}", all[0].symptom).starts_with(symptom), "{symptom}: {all:?}");
             assert_eq!(broker.vitals.drained(), Some(BrokerId(1)), "{symptom}");
         }
-        assert_eq!(cluster.brokers[1].vitals.is_cut_off(), symptom == "CutLink");
+        assert_eq!([0, 1].map(|at| cluster.brokers[at].vitals.is_cut_off()), [symptom == "CutLink"; 2]);
     }
 }
 
 #[test]
 fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
-    let faults: [Fault; 6] = [
+    let faults: [Fault; 7] = [
         |it| *it = Cluster::new(3, |_, b, _, _| Some(if b == 2 { 300 } else { 0 })),
         |it| it.network = |_, b, _, _| (b != 2).then_some(0),
         |it| it.network = |_, b, at, _| Some(if b == 2 { 7_000_u64.saturating_sub(at) } else { 0 }),
         |it| it.network = |_, _, _, _| Some(400),
+        |it| {
+            it.network = |_, _, _, _| Some(200);
+            it.run(25);
+            (it.brokers[1], it.brokers[2]) = (broker(1, 0), broker(2, 0));
+        },
         |it| it.brokers.iter_mut().for_each(|one| one.flush = Some(2_000)),
         |it| it.brokers.iter_mut().for_each(|one| one.skew = DAY),
     ];
@@ -214,11 +219,10 @@ fn a_drain_ends_after_a_quiet_time_that_grows() {
 }
 
 #[test]
-fn a_lost_listener_stays_lost_until_a_peer_reaches_it() {
+fn a_lost_listener_stays_lost_while_one_peer_says_so() {
     let mut cluster = Cluster::sound(3);
-    for (result, drained) in [(Some(false), 1), (None, 1), (Some(true), 0)] {
-        let listeners = Vec::from_iter(result.map(|is_reached| (BrokerId(1), is_reached)));
-        cluster.brokers.iter().for_each(|one| one.vitals.set_listeners(listeners.clone()));
+    for (peer, has_lost, drained) in [(0, true, 0), (2, true, 1), (0, false, 1), (2, false, 0)] {
+        cluster.brokers[peer].vitals.set_listeners(Vec::from_iter(has_lost.then_some((BrokerId(1), false))));
         cluster.run(70);
         assert_eq!(cluster.drained().len(), drained);
     }

@@ -73,6 +73,9 @@ fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, Wi
     let (NeededLeaders { asked, changes_nothing: knows_all }, image) = (read(cx, body.clone())?, cx.image());
     let is_led = |partition: &TopicPartition| cx.directory.leader(partition).is_some();
     let is_all_led = |topic: &Topic| (0..topic.partition_count()).all(|at| is_led(&TopicPartition::new(topic.id, at)));
+    // The client knows the brokers by now, and librdkafka leaves a broker only after several connections have failed.
+    let is_final = matches!(asked, LeaderQuery::Partitions(_)) && vitals.is_slow(cx.settings.broker_id);
+    let wait = if is_final { Duration::ZERO } else { MAX_STRANDED };
     let can_help = knows_all
         && match asked {
             LeaderQuery::All => image.unsorted_topics().all(|topic| is_all_led(topic)),
@@ -82,7 +85,7 @@ fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, Wi
                 .all(|topic| is_all_led(topic)),
             LeaderQuery::Partitions(partitions) => partitions.iter().all(is_led),
         };
-    Ok(!can_help && cx.connection.stranded_since.get_or_insert(cx.now.instant).after(MAX_STRANDED) <= cx.now.instant)
+    Ok(!can_help && cx.connection.stranded_since.get_or_insert(cx.now.instant).after(wait) <= cx.now.instant)
 }
 
 /// A wait for the elections of some partitions.

@@ -104,9 +104,6 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     if topic_of(&image, key_type).is_some() || keys.iter().all(|(_, allowed)| allowed.is_err()) {
         return Ok(Step::Reply(find_all(cx, &image, key_type, keys)?));
     }
-    if elections::leaves_creation_to_others(cx) {
-        return refuse(keys, ErrorCode::CoordinatorNotAvailable, "this broker is degraded: ask another one");
-    }
     let finish: metadata_call::Finish = Box::new(move |cx, result| match result {
         CommandResult::InternalTopic { .. } => find_all(cx, &cx.image(), key_type, keys),
         failure => {

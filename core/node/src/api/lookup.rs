@@ -71,7 +71,7 @@ pub(super) fn in_sync(
 /// Unreachable brokers are omitted because clients send some requests, such as `ListGroups`, to every broker they know.
 /// Such a request fails if any of those brokers is down.
 ///
-/// Returns an empty set if this broker cannot reach a majority, or has the blame for a cut link (rule V8). Its clients
+/// Returns an empty set if this broker cannot reach a majority, or is one end of a cut link (rule V8). Its clients
 /// may then need the other brokers' addresses to move there.
 pub(super) fn silent(directory: &Directory, image: &Image) -> BTreeSet<BrokerId> {
     let registered = image.brokers();
