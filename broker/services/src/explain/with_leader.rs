@@ -35,6 +35,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, leader: &Leader) {
     check_min_in_sync(findings, in_sync.len());
     if findings.written.health == Health::Healthy {
         findings.written.findings.clear();
+        findings.written.advice.clear();
     }
 }
 
