@@ -79,8 +79,7 @@ impl Log {
         now: Now,
     ) -> Result<(Self, Recovery), LogError> {
         let (partition, corrupt_range) = (home.partition, CorruptRange::of(&opened, known));
-        let mut recovery = opened.recovery;
-        let latest_epoch = opened.epochs.latest();
+        let (mut recovery, latest_epoch) = (opened.recovery, opened.epochs.latest());
         let Some(active) = opened.segments.last().cloned() else {
             return Err(LogError::Layout(format!("{}: no segment to append to", home.dir.display())));
         };

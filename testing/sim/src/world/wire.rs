@@ -119,7 +119,7 @@ impl World {
 
     /// Queues `bytes` for transmission at the connection's bandwidth. Returns the time until the last byte is sent.
     /// During a long transmission, the receiver gets progress events.
-    fn transmit(&mut self, link: LinkId, accepted: bool, (from, to): (usize, usize), bytes: usize) -> Micros {
+    fn transmit(&mut self, link: LinkId, accepted: bool, from: usize, to: usize, bytes: usize) -> Micros {
         let (now, (bandwidth, until)) = (self.micros(), self.bandwidth(from, to));
         let Some(cable) = self.wires.cables.get_mut(&link).filter(|_| bandwidth > 0) else { return 0 };
         let is_blocked = self.wires.blocked.contains_key(&(from, to));
@@ -227,7 +227,7 @@ impl World {
         let Some(cable) = self.wires.cables.get(&link) else { return 0 };
         let (own, other) = (cable.ends[usize::from(side)].at, &cable.ends[usize::from(!side)]);
         let (to, other_open, is_dead) = (other.at, other.open, cable.dead);
-        let on_the_way = self.transmit(link, !side, (own, to), frame.len() + 4);
+        let on_the_way = self.transmit(link, !side, own, to, frame.len() + 4);
         if let Some(until) = self.retransmitted_at(own, to, frame.len() + 4)
             && let Some(cable) = self.wires.cables.get_mut(&link)
         {

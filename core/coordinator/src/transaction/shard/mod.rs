@@ -136,10 +136,9 @@ impl TransactionShard {
         stored.updated = now.wall;
         self.push_record(id, Some(&stored), out);
         // The wall clock may have jumped since an open transaction began, so its monotonic deadline stays.
-        let is_open = |one: &TransactionMetadata| one.state == TransactionState::Ongoing;
-        let keeps_deadline = is_open(&stored) && self.entries.get(id).is_some_and(is_open);
+        let states = (self.entries.get(id).map(|before| before.state), stored.state);
         self.apply(id, Some(stored));
-        if !keeps_deadline {
+        if states != (Some(TransactionState::Ongoing), TransactionState::Ongoing) {
             self.schedule(now, id);
         }
     }
