@@ -50,15 +50,13 @@ pub(super) async fn run(shared: Arc<ServerState>) {
             failures.insert(listener, count);
         }
         // This process may have started after the loss.
-        for one in
-            directory.vitals().degraded().iter().filter(|one| one.symptom == Symptom::ListenerLost && !one.is_over)
-        {
+        for one in directory.vitals().degraded().iter().filter(|one| one.symptom == Symptom::ListenerLost) {
             if never_reached.contains(&one.broker) {
                 reached.entry(one.broker).or_insert(false);
             }
         }
-        // If all are lost, the fault is more likely here, or in a part that all brokers share.
-        let is_telling = reached.values().any(|is_reached| *is_reached);
+        // If several are lost and none is reached, the fault is more likely here, or in a part that all brokers share.
+        let is_telling = reached.len() == 1 || reached.values().any(|is_reached| *is_reached);
         directory.vitals().set_listeners(reached.into_iter().filter(|_| is_telling).collect());
     }
 }

@@ -74,7 +74,8 @@ fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, Wi
     let is_led = |partition: &TopicPartition| cx.directory.leader(partition).is_some();
     let is_all_led = |topic: &Topic| (0..topic.partition_count()).all(|at| is_led(&TopicPartition::new(topic.id, at)));
     // The client knows the brokers by now, and librdkafka leaves a broker only after several connections have failed.
-    let is_final = matches!(asked, LeaderQuery::Partitions(_)) && vitals.is_slow(cx.settings.broker_id);
+    let has_better = vitals.is_slow(cx.settings.broker_id) || (knows_all && vitals.drained().is_some());
+    let is_final = matches!(asked, LeaderQuery::Partitions(_)) && has_better;
     let wait = if is_final { Duration::ZERO } else { MAX_STRANDED };
     let can_help = knows_all
         && match asked {

@@ -59,6 +59,11 @@ impl Leader {
     pub(super) fn give_way_to_partner(&mut self, now: Instant, state: &State) -> Option<Resignation> {
         let was_waiting = self.awaits_partner.take().is_some();
         let partner = state.lost_partner()?;
+        let resignation = Resignation { why: ResignReason::HandedOver, successor: Some(partner) };
+        // Its bad links end sessions in many ways, and this is the last moment at which the partner can be elected.
+        if state.is_slow(state.key()) && self.in_sync.is_full(partner) {
+            return Some(resignation);
+        }
         let silence = now.since(state.sessions.silent_since(partner)?);
         let timeout = state.settings().session_timeout;
         // A connection that was closed shows a death.
@@ -67,7 +72,7 @@ impl Leader {
             return None;
         }
         self.awaits_partner = state.runs(partner).is_none().then(|| now.after(PARTNER_POLL));
-        state.runs(partner)?.then_some(Resignation { why: ResignReason::HandedOver, successor: Some(partner) })
+        state.runs(partner)?.then_some(resignation)
     }
 
     #[mutation(LeadWithoutCommit => false)]
