@@ -8,7 +8,7 @@ pub mod identity;
 mod initial_users;
 pub(crate) mod janitor;
 mod journals;
-pub(crate) mod listener_probes;
+mod listener_probes;
 mod majority;
 mod member;
 mod metadata;

@@ -81,7 +81,7 @@ impl HostedCoordinator {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: CoordinatorEvent, host: &mut impl Host) {
         let directory = &host.context().front.directory;
-        let (image, doubt, now) = (directory.image(), directory.clock().doubt(now), directory.clock().correct(now));
+        let (image, (now, doubt)) = (directory.image(), directory.clock().read(now));
         match &mut self.kind {
             Kind::Group(core, _) => {
                 core.set_image(image);
