@@ -177,12 +177,14 @@ pub(super) fn newest(segment: &Arc<Segment>) -> Timestamp {
 #[cfg(test)]
 mod tests {
     use millrace_protocol::{BatchBuilder, BatchLimits, Codec, ValidBatches};
+    use millrace_types::{TierSettings, Tiered};
 
     use crate::config::LogConfig;
     use crate::flusher::StorageJob;
     use crate::log::Log;
-    use crate::log::tests::{WALL, config, flush, names, now, open_known, open_log, sim};
+    use crate::log::tests::{WALL, config, flush, names, now, open_known, open_log, sim, valid};
     use crate::recovery::RecoveryInput;
+    use crate::wal::TierState;
 
     #[test]
     fn a_doubted_clock_expires_no_record_and_no_producer_but_the_size_limit_holds() {
@@ -205,6 +207,33 @@ mod tests {
             assert_eq!(check(&mut log), (Some(3), 1));
             log.set_clock_doubt(0);
             assert_eq!(check(&mut log), (Some(4), 0));
+        }
+    }
+
+    #[test]
+    fn a_doubted_clock_evicts_no_uploaded_segment_but_the_size_limit_holds() {
+        let mut log = open_log(&sim(), config());
+        for _ in 0..4 {
+            log.append(valid(3000, WALL), 1, now(0)).expect("appends");
+        }
+        flush(&mut log);
+        log.view().set_high_watermark(4);
+        log.set_tier_state(TierState { tiered: Tiered { folder: 1, offset: 3 }, local_start: 0 }, now(0).instant);
+        for (doubt, local_retention_bytes, start) in [(i64::MAX, -1, 0), (100_000, -1, 0), (i64::MAX, 1, 3), (0, -1, 3)]
+        {
+            let settings = TierSettings {
+                folder: 1,
+                path: "c/t/".to_owned(),
+                is_restored: false,
+                copies: true,
+                keeps_all_local: false,
+                local_retention_ms: 1000,
+                local_retention_bytes,
+                segment_ms: i64::MAX,
+                sweep_interval_ms: 1000,
+            };
+            log.set_clock_doubt(doubt);
+            assert_eq!(log.evictable(&settings, now(100).wall), start, "{doubt}");
         }
     }
 

@@ -5,8 +5,8 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -32,6 +32,7 @@ thread_local! {
 
 pub(crate) struct Fake {
     micros: AtomicU64,
+    pub(super) clock_doubt: AtomicI64,
     disk: Arc<SimDisk>,
     /// The receiver of each Kafka request.
     pub(super) requests: Mutex<Vec<BrokerId>>,
@@ -44,7 +45,7 @@ pub(super) fn directory(broker: i32) -> DirectoryId {
 impl Fake {
     pub(crate) fn new() -> Arc<Self> {
         let disk = Arc::new(SimDisk::new(1, FaultPlan::default()));
-        Arc::new(Self { micros: AtomicU64::new(0), disk, requests: Mutex::default() })
+        Arc::new(Self { micros: AtomicU64::new(0), clock_doubt: AtomicI64::new(0), disk, requests: Mutex::default() })
     }
 
     /// Polls `work` and the spawned tasks once in each virtual millisecond. Returns the result and its time.
@@ -70,6 +71,10 @@ impl Fake {
 impl Host for Fake {
     fn now(&self) -> Now {
         Now { instant: self.instant(), wall: 1_800_000_000_000 + self.instant().as_micros() as i64 / 1_000 }
+    }
+
+    fn clock_doubt(&self) -> i64 {
+        self.clock_doubt.load(Relaxed)
     }
 
     fn instant(&self) -> Instant {

@@ -3,6 +3,7 @@
 pub(crate) mod fake;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use millrace_cluster::Directory;
@@ -110,18 +111,29 @@ fn the_verdict_names_a_passing_failure_until_the_replica_has_opened_again() {
     assert_eq!(own_causes(None), json!([]));
 }
 
+/// Starts a broker, runs it for `seconds`, and counts the points of its history.
+fn points_after(host: &Arc<Fake>, seconds: u64) -> usize {
+    let (broker, clock) = (start(host), Arc::clone(host));
+    let stopped = Box::pin(async move { clock.sleep(Duration::from_secs(seconds)).await });
+    host.run(background::run_slow(broker.clone(), stopped));
+    let options = serde_json::from_value(json!({"broker": 1})).unwrap();
+    let points = json!(host.run(history::series(broker, options)).0.unwrap());
+    points["series"]["bytes_in"].as_array().unwrap().iter().filter(|point| !point.is_null()).count()
+}
+
 #[test]
 fn the_history_has_a_point_for_each_ten_seconds_after_a_restart() {
     let host = Fake::new();
-    let live = |seconds| {
-        let (broker, clock) = (start(&host), Arc::clone(&host));
-        let stopped = Box::pin(async move { clock.sleep(Duration::from_secs(seconds)).await });
-        host.run(background::run_slow(broker.clone(), stopped));
-        let options = serde_json::from_value(json!({"broker": 1})).unwrap();
-        let points = json!(host.run(history::series(broker, options)).0.unwrap());
-        points["series"]["bytes_in"].as_array().unwrap().iter().filter(|point| !point.is_null()).count()
-    };
-    assert_eq!([live(35), live(20)], [3, 5]);
+    assert_eq!([points_after(&host, 35), points_after(&host, 20)], [3, 5]);
+}
+
+#[test]
+fn the_history_stores_no_samples_while_the_doubt_is_five_minutes() {
+    let host = Fake::new();
+    for (doubt, seconds) in [(299_999, 35), (300_000, 20)] {
+        host.clock_doubt.store(doubt, Relaxed);
+        assert_eq!(points_after(&host, seconds), 3, "{doubt}");
+    }
 }
 
 #[test]

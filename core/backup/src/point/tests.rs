@@ -28,6 +28,7 @@ use millrace_tier::{Failure, MemoryStore, Outcome, PointStatus, Request, StoreEr
 use millrace_types::{BrokerId, DirectoryId, Now, TopicPartition};
 
 use crate::backup_folder::taken_at;
+use crate::format::Backup;
 use crate::host::{Host, Work};
 use crate::writer::{POLL_INTERVAL, interval};
 
@@ -168,4 +169,17 @@ fn a_point_is_taken_on_request_before_the_finalization_of_a_later_release() {
     super::request(&world, world.now().wall).now_or_never().unwrap().unwrap();
     world.pass(&mut schedule, POLL_INTERVAL);
     assert_eq!(world.points(), before + 1);
+}
+
+#[test]
+fn a_new_backup_sorts_last_after_a_clock_that_was_ahead() {
+    let world = World::awaiting_finalization();
+    for wall in [7_000_000, 8_000_000, 9_000_000, 0] {
+        world.now.set(Now { wall, ..world.now() });
+        // A writer that has just started puts a backup even if nothing has changed.
+        world.pass(&mut crate::writer::run(&world).boxed_local(), 2 * POLL_INTERVAL);
+    }
+    let store = world.store.borrow();
+    let times: Vec<_> = store.objects.values().map(|bytes| Backup::decode(bytes).unwrap().taken_at).collect();
+    assert_eq!(times, [8_001_000, 9_001_000, 1_000]);
 }

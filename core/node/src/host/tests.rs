@@ -136,6 +136,28 @@ fn a_violation_is_published_until_its_witness_is_removed() {
 }
 
 #[test]
+fn a_doubted_clock_does_not_end_the_grace_period_of_a_purge() {
+    use millrace_metadata::tiering::TieringChange;
+    use millrace_metadata::{Change, Entry, Image, apply};
+    let two_days = 48 * 3_600_000;
+    for doubt in [i64::MAX, two_days, 0] {
+        let world = World::new(1);
+        let (directory, mut host) = (&world.shared.directory, recorder::Recorder::new(&world));
+        let mut image = Image::clone(&directory.image());
+        let emptied = TieringChange::SetPurge("c/t/".to_owned(), Some(0));
+        apply(&mut image, &Entry::new(vec![Change::Tiering(emptied)])).unwrap();
+        directory.publish_image(Arc::new(image));
+        directory.store().set(Ok(()));
+        directory.store().allow_purges(None);
+        let mut hosted = super::keeper::HostedKeeper::default();
+        hosted.clock_doubt = doubt;
+        hosted.step(millrace_types::Now { wall: two_days, ..at_ms(0) }, None, &mut host);
+        let begins_last_pass = host.store_requests.iter().any(|one| matches!(one, millrace_tier::Request::List { .. }));
+        assert_eq!(begins_last_pass, doubt == 0, "{doubt}");
+    }
+}
+
+#[test]
 fn only_a_replica_that_the_metadata_do_not_name_is_retired() {
     let (world, id) = world("t");
     let events = |partition, part| retire_unless(&world.shared, TopicPartition::new(id, partition), part).len();

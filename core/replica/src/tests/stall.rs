@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use millrace_raft::RoleKind;
-use millrace_storage::CrashKind;
+use millrace_storage::{CrashKind, Fault, Operation};
 use millrace_types::{ErrorCode, Instant};
 
 use super::corruption::{small_segments, write};
@@ -153,6 +153,26 @@ fn a_full_leader() {
 #[test]
 fn a_leader_without_room_hands_over_to_one_that_has_some() {
     a_full_leader();
+}
+
+#[test]
+fn a_leader_without_descriptors_hands_over_after_two_failed_appends_in_a_row() {
+    let mut cluster = Cluster::led(48, 3, small_segments(), 2);
+    write(&mut cluster, 0);
+    let old = cluster.leader().expect("a leader");
+    let fail_append = |cluster: &mut Cluster| {
+        cluster.run_until("agreement", Cluster::agree);
+        cluster.nodes[old].storage.disk.inject(Fault::new(Operation::Write, 1).on(".log").without_descriptors());
+        assert_eq!(write_for(cluster, 100).0, 1);
+        cluster.run(1_000);
+    };
+    fail_append(&mut cluster);
+    // The simulated disk has written a part of the refused batch. A batch of the same size covers that part.
+    assert_eq!(write_for(&mut cluster, 100).0, 0);
+    fail_append(&mut cluster);
+    assert_eq!(cluster.leader(), Some(old), "an append has succeeded between the failures");
+    fail_append(&mut cluster);
+    assert!(other_leads(&cluster, old));
 }
 
 #[test]

@@ -63,7 +63,7 @@ fn stable_end(log: &Log) -> Offset {
 }
 
 /// Whether the copy of a compacted log is twice the log, or has kept deleted keys for a day.
-fn is_outgrown(manifest: &Manifest, bytes: u64, context: &UploadContext<'_>) -> bool {
+pub(super) fn is_outgrown(manifest: &Manifest, bytes: u64, context: &UploadContext<'_>) -> bool {
     let compacted = context.log.compaction_state();
     let keeps_deleted = manifest.purged < compacted.purged;
     (keeps_deleted && context.certain().saturating_sub(manifest.copied_at) >= DAY_MS)

@@ -12,7 +12,7 @@ use super::line::CallSequence;
 use super::{UploadContext, UploadEffect, Uploader, plan};
 use crate::MemoryStore;
 use crate::manifest::{Entry, Manifest};
-use crate::name::PartitionPath;
+use crate::name::{Name, PartitionPath};
 use crate::point::{Extent, ManifestRequest, PointAnswer};
 
 fn settings() -> TierSettings {
@@ -58,6 +58,38 @@ fn a_doubted_clock_expires_no_object_but_the_size_limit_holds() {
     for (doubt, count) in [(i64::MAX, 1), (500, 2), (0, 3)] {
         log.set_clock_doubt(doubt);
         assert_eq!(plan::expired(&manifest, &context(1_000, &log, &settings()), &mut line).unwrap().len(), count);
+    }
+}
+
+#[test]
+fn a_doubted_clock_sweeps_no_spared_object() {
+    let (settings, mut log, folder) = (settings(), open(LogConfig::default()), PartitionPath::new("c/t/", 0));
+    let (object, name) = (folder.data(Name { epoch: 1, counter: 1 }), Name { epoch: 1, counter: 2 });
+    let manifest = Manifest { spared: Some((name, 900)), ..Manifest::default() };
+    for (doubt, stays) in [(i64::MAX, true), (500, true), (0, false)] {
+        let (mut uploader, mut store) = (Uploader::new(&settings, 0, 3), MemoryStore::default());
+        store.objects.insert(folder.manifest(name), manifest.encode());
+        store.objects.insert(object.clone(), "records".into());
+        log.set_clock_doubt(doubt);
+        let (context, mut effects) = (context(1_000, &log, &settings), Vec::new());
+        uploader.advance(&context, &mut effects);
+        while let Some(UploadEffect::Call(ticket, _, request)) = effects.pop() {
+            uploader.answered(ticket, store.call(&request));
+            uploader.advance(&context, &mut effects);
+        }
+        assert_eq!(store.objects.contains_key(&object), stays, "{doubt}");
+    }
+}
+
+#[test]
+fn a_doubted_clock_does_not_age_the_copy_of_a_compacted_log() {
+    let (mut log, two_days) = (open(LogConfig::default()), 48 * 3_600_000);
+    let mut state = log.compaction_state();
+    state.purged = 1;
+    let _record = log.set_compaction_state(state);
+    for doubt in [i64::MAX, two_days, 0] {
+        log.set_clock_doubt(doubt);
+        assert_eq!(plan::is_outgrown(&Manifest::default(), 0, &context(two_days, &log, &settings())), doubt == 0);
     }
 }
 

@@ -99,6 +99,20 @@ fn a_history_ends_at_a_gap_at_the_limit_and_with_its_id() {
 }
 
 #[test]
+fn a_doubted_clock_expires_no_history() {
+    for (doubt, expected) in [(3_600_000, Ended(Commit)), (0, NOT_FOUND)] {
+        let mut host = Host::new();
+        let producer = run(&mut host, V1, &[Commit]);
+        host.shard.set_clock_doubt(doubt);
+        // The id expires by its monotonic deadline, and the shard then checks the histories.
+        host.advance(7 * 24 * 3_600_000);
+        host.commit(usize::MAX);
+        host.fail_over();
+        assert_eq!(find(&mut host, producer, open(0)), expected);
+    }
+}
+
+#[test]
 fn no_history_is_written_before_the_upgrade_is_finalized() {
     let mut host = Host::new();
     let producer = host.begin(V1);

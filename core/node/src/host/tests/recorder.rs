@@ -20,6 +20,7 @@ pub(super) struct Recorder {
     pub(super) writes: Vec<WalWrite>,
     pub(super) retries: Vec<WalWrite>,
     pub(super) jobs: Vec<StorageJob>,
+    pub(super) store_requests: Vec<millrace_tier::Request>,
     /// The number of partitions and coordinators that were started.
     pub(super) started: usize,
     pub(super) is_unflushed: bool,
@@ -37,8 +38,18 @@ impl Recorder {
             timing: Settings::default(),
             has_peers: true,
         };
-        let (writes, retries, jobs, violations) = Default::default();
-        Self { context, messages: Arc::default(), writes, retries, jobs, started: 0, is_unflushed: false, violations }
+        let (writes, retries, jobs, store_requests, violations) = Default::default();
+        Self {
+            context,
+            messages: Arc::default(),
+            writes,
+            retries,
+            jobs,
+            store_requests,
+            started: 0,
+            is_unflushed: false,
+            violations,
+        }
     }
 
     /// Takes the messages since the last call.
@@ -79,7 +90,7 @@ impl DiskIo for Recorder {
 impl Network for Recorder {
     fn peer_socket(&mut self, _: SocketEffect) {}
     fn call_store(&mut self, call: millrace_tier::Call) {
-        panic!("no topic is tiered: {call:?}");
+        self.store_requests.push(call.request);
     }
 }
 

@@ -160,6 +160,23 @@ fn the_dialer_begins_the_session_once_the_start_of_the_peer_is_durable() {
 }
 
 #[test]
+fn the_dialer_waits_a_round_trip_longer_for_the_first_keepalive() {
+    for (has_vitals, expected) in [(false, 400), (true, 1_000)] {
+        let mut story = Story::new(0, PeerSettings { has_vitals, ..PeerSettings::default() });
+        let goes_down = |story: &mut Story| {
+            story.now += 1_000;
+            names(&story.timer()).contains(&"down")
+        };
+        story.step(SessionsEvent::Start);
+        story.io(PeerEvent::Connected { channel: 0, attempt: 1, connection: 7 });
+        assert!(!(0..600).any(|_| goes_down(&mut story)));
+        story.io(PeerEvent::Frame { connection: 7, frame: hello_frame(&hello(1, 0)).slice(LENGTH_LEN..) });
+        assert!(names(&story.io(PeerEvent::Remembered { token: 1 })).contains(&"up"));
+        assert_eq!((1..2_000).find(|_| goes_down(&mut story)), Some(expected));
+    }
+}
+
+#[test]
 fn the_accepting_broker_begins_the_session_at_the_first_frame_after_the_hello() {
     let mut story = Story::new(1, PeerSettings::default());
     let effects = story.step(accepted(7, &hello(0, 0)));
