@@ -89,9 +89,7 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
             Problem::SingleCopy(_) | Problem::Differs(_) | Problem::Unguarded(..) | Problem::Overridden(..) => {
                 Status::Healthy
             }
-            Problem::Degraded { is_over: true, .. } | Problem::DeletionsHeld(..) | Problem::RackSpread(false) => {
-                Status::Healthy
-            }
+            Problem::Degraded { is_over: true, .. } | Problem::RackSpread(false) => Status::Healthy,
             _ => Status::Degraded,
         };
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }

@@ -52,12 +52,27 @@ fn a_degraded_broker_is_named_first_even_without_its_report() {
 }
 
 #[test]
-fn a_past_symptom_and_held_deletions_are_notes() {
+fn a_past_symptom_is_only_a_note_and_held_deletions_are_not() {
     let mut reports = reports(3);
     reports.entry(THIRD).or_default().clock_hold = Some("its clock has jumped".to_owned());
     let survey = Survey::of(&cluster(&[3, 2, 1]), reports, vec![Degradation { is_over: true, ..SLOW }], true);
-    assert_eq!(causes(&survey), json!([["broker-degraded", "healthy", 3], ["deletions-held", "healthy", 3]]));
+    assert_eq!(causes(&survey), json!([["deletions-held", "degraded", 3], ["broker-degraded", "healthy", 3]]));
     assert_eq!(survey.health("t"), Health::Healthy);
+}
+
+#[test]
+fn a_slow_disk_is_named_unless_its_broker_has_a_present_symptom() {
+    let survey = |degraded| {
+        let mut reports = reports(3);
+        reports.entry(THIRD).or_default().slow_flush = Some(1_500);
+        Survey::of(&cluster(&[3, 2, 1]), reports, degraded, true)
+    };
+    let slow = json!(["disk-slow", "degraded", 3]);
+    assert_eq!(causes(&survey(Vec::new())), json!([slow]));
+    assert_eq!(causes(&survey(vec![SLOW])), json!([["broker-degraded", "degraded", 3]]));
+    for other in [Degradation { is_over: true, ..SLOW }, Degradation { broker: BrokerId(2), ..SLOW }] {
+        assert!(causes(&survey(vec![other])).as_array().unwrap().contains(&slow));
+    }
 }
 
 #[test]
