@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::time::Duration;
 
 use actix_rt::System;
 use millrace_server::config::Config;
@@ -15,6 +16,9 @@ use millrace_server::state::RemovalReason;
 use millrace_server::supervisor::Supervisor;
 
 use crate::start::{Started, start};
+
+/// More than the limits of all steps of a stop. Threads that wait for a hung disk cannot be joined.
+const STOP_TIMEOUT: Duration = Duration::from_secs(80);
 
 /// Runs a broker until a signal ends it, or its cluster removes it.
 ///
@@ -66,11 +70,8 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     let returns = removal_reason == Some(RemovalReason::Removed) && running.may_return().await;
     let clean = tokio::select! {
         clean = running.stop(http.stop()) => clean,
-        () = signals.insisted() => {
-            tracing::warn!("ended without a clean stop; the next start recovers the logs");
-            logging::finish();
-            std::process::exit(1);
-        }
+        () = signals.insisted() => end_at_once(),
+        () = tokio::time::sleep(STOP_TIMEOUT) => end_at_once(),
     };
     tracing::info!(clean, "stopped");
     match removal_reason {
@@ -79,6 +80,12 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
         Some(RemovalReason::Outdated { .. }) => Ok(signal.is_none()),
         Some(RemovalReason::Removed) | None => Ok(returns && signal.is_none()),
     }
+}
+
+fn end_at_once() -> ! {
+    tracing::warn!("ended without a clean stop; the next start recovers the logs");
+    logging::finish();
+    std::process::exit(1)
 }
 
 /// Prints the banner on a thread of its own, since the reader of standard output may be slow.
