@@ -18,7 +18,7 @@ use super::settings::{LocalBroker, PeerSettings};
 use super::wal_heartbeats::{self, WalHeartbeats};
 use crate::directory::Directory;
 use crate::frame::Frame;
-use crate::vitals::{Monitor, Outgoing, PeerSession};
+use crate::vitals::{Monitor, Outgoing, OwnState, PeerSession};
 
 /// The sessions with all other brokers of the cluster.
 #[derive(Debug)]
@@ -180,8 +180,15 @@ impl Sessions {
             PeerSession { broker, process, count, has_vitals, is_registered: image.broker(broker).is_some() }
         };
         let peers: Vec<_> = self.peers.iter().map(session).collect();
-        let Outgoing { number, report, pings, is_urgent } =
-            monitor.tick(now, &peers, image.layers().get(BROKER_DEGRADED_DRAIN_ENABLE));
+        let acceptors = image.acceptors().iter().filter(|one| self.directory.is_reachable(one.broker));
+        let state = OwnState {
+            can_decide: 2 * acceptors.count() > image.acceptors().len(),
+            may_drain: image.layers().get(BROKER_DEGRADED_DRAIN_ENABLE),
+            epoch: image.epoch(),
+            leads_nothing: self.directory.vitals().is_slow(self.local.broker)
+                && self.directory.partitions_where(|view| view.leader_epoch().is_some()).is_empty(),
+        };
+        let Outgoing { number, report, pings, is_urgent } = monitor.tick(now, &peers, state);
         for (broker, ping) in pings {
             self.with_peer(now.instant, broker, out, |peer, out| {
                 peer.send_vitals(now.instant, report.clone(), None, out);
@@ -227,8 +234,12 @@ impl Sessions {
     /// Handles an I/O result for one peer, and rejects any received fetches for replicas that this broker does not
     /// host.
     fn peer_event(&mut self, now: Instant, broker: BrokerId, event: PeerEvent, out: &mut Vec<SessionsEffect>) {
-        let first = out.len();
+        let has_session = |this: &Self| this.peers.get(&broker).is_some_and(|peer| peer.session().is_some());
+        let (first, had_session) = (out.len(), has_session(self));
         self.with_peer(now, broker, out, |peer, out| peer.handle(now, event, out));
+        if had_session && !has_session(self) {
+            self.monitor.iter_mut().for_each(|monitor| monitor.session_closed(now, broker));
+        }
         // An event has at most one frame, and so causes at most one `Deliver`.
         let delivery = out.iter().enumerate().skip(first).find_map(|(at, effect)| match effect {
             SessionsEffect::Deliver { from, messages } => Some((at, *from, messages)),

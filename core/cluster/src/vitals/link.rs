@@ -43,6 +43,8 @@ pub(super) struct Link {
     session: Option<u64>,
     /// Since when there has been no session.
     pub(super) lost_at: Option<Instant>,
+    /// Whether the last session has ended otherwise than by silence, as it does when the process dies.
+    pub(super) was_closed: bool,
     pub(super) delays: Samples,
     round_trips: Samples,
     pub(super) distance: Option<u32>,
@@ -64,6 +66,7 @@ impl Link {
             process,
             session: None,
             lost_at: None,
+            was_closed: false,
             delays: Samples::default(),
             round_trips: Samples::default(),
             distance: None,
@@ -87,6 +90,7 @@ impl Link {
         let age = |sent: &Instant| millis(now.since(*sent));
         let round_trip = std::mem::take(&mut self.longest).max(self.pending.first().map_or(0, age));
         self.lost_at = session.is_none().then(|| self.lost_at.unwrap_or(now));
+        self.was_closed &= session.is_none();
         self.round_trips.add(round_trip);
         self.delays.add(round_trip.saturating_sub(usual));
         if std::mem::replace(&mut self.session, session).is_some_and(|before| Some(before) != session) {
@@ -99,10 +103,12 @@ impl Link {
     }
 
     /// Accepts a delay that all links share. Otherwise the brokers that restart would measure none, and blame the rest.
-    pub(super) fn follow_route(&mut self, now: Instant, is_link_blamed: bool) {
-        if is_link_blamed || self.delays.best() == 0 {
+    /// `nearest` is the shortest distance of the other links, which may have accepted the delay earlier.
+    pub(super) fn follow_route(&mut self, now: Instant, may_be_fault: bool, nearest: u32) {
+        let is_shared = self.round_trips.best() <= nearest + nearest / 2;
+        if (may_be_fault && !is_shared) || self.delays.best() == 0 {
             self.delayed_since = now;
-        } else if self.delayed_since.after(NEW_ROUTE) <= now {
+        } else if is_shared || self.delayed_since.after(NEW_ROUTE) <= now {
             self.distance = Some(self.round_trips.best().min(LOST));
         }
     }

@@ -37,6 +37,12 @@ pub(super) struct Report {
     pub(super) listeners: Vec<(BrokerId, bool)>,
     /// Its own verdict, and those that it has got from their brokers.
     pub(super) verdicts: Vec<Degradation>,
+    /// The epoch of its metadata.
+    pub(super) epoch: u64,
+    /// The distance of its nearest peer.
+    pub(super) nearest: u32,
+    /// Whether it is stuck and leads nothing.
+    pub(super) is_hidden: bool,
 }
 
 impl Report {
@@ -53,7 +59,7 @@ impl Format for VitalsFormat {
 }
 
 kinds!(VitalsFormat, Message { 1 => Report(report), 2 => Ping(sent), 3 => Pong { sent, wall, confirmed } });
-fields!(VitalsFormat, Report { flush, disk, refusing, links, listeners, verdicts });
+fields!(VitalsFormat, Report { flush, disk, refusing, links, listeners, verdicts, epoch, nearest, is_hidden });
 fields!(VitalsFormat, Degradation { broker, symptom, is_over, is_drained });
 layout!(
     VitalsFormat,

@@ -17,6 +17,6 @@ mod verdict;
 
 pub use clock::{ClockHold, ClusterClock};
 pub(crate) use link::PeerSession;
-pub(crate) use monitor::{Monitor, Outgoing};
-pub use published::Vitals;
+pub(crate) use monitor::{Monitor, Outgoing, OwnState};
+pub use published::{Handicap, Vitals};
 pub use verdict::{Degradation, Symptom};

@@ -12,7 +12,7 @@ use super::clock::{ClusterClock, PeerClock, origin};
 use super::judge::Judge;
 use super::link::{Link, PeerSession};
 use super::message::{BROKEN, Message, Report};
-use super::published::{Latest, Vitals};
+use super::published::{Handicap, Latest, Vitals};
 use super::samples::{INTERVAL, Samples, millis};
 use super::symptoms::{Comparison, FACTOR, SLOW};
 use super::verdict::{Degradation, Symptom};
@@ -24,6 +24,19 @@ const MIN_TIME: Duration = Duration::from_millis(10);
 const MAX_TIME: Duration = Duration::from_secs(30);
 /// Timers that have followed a time above this must be shortened when that time falls.
 const LONG_TIME: Duration = Duration::from_secs(1);
+
+/// The state of this broker at a tick.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct OwnState {
+    /// `broker.degraded.drain.enable`.
+    pub(crate) may_drain: bool,
+    /// The epoch of its metadata.
+    pub(crate) epoch: u64,
+    /// Whether it is known to lead no partition.
+    pub(crate) leads_nothing: bool,
+    /// Whether it reaches a majority of the acceptors, which may be a minority of the brokers.
+    pub(crate) can_decide: bool,
+}
 
 /// The results of a tick.
 #[derive(Debug)]
@@ -83,6 +96,12 @@ impl Monitor {
         self.next_tick = self.next_tick.min(now.after(INTERVAL));
     }
 
+    /// Reports at once, since leaders may wait to learn whether the peer has died (rule V6).
+    pub(crate) fn session_closed(&mut self, now: Instant, peer: BrokerId) {
+        self.links.entry(peer).and_modify(|link| link.was_closed = true);
+        self.next_tick = now;
+    }
+
     pub(crate) const fn flush_begins(&mut self, now: Instant) {
         self.flush_began = Some(now);
     }
@@ -106,7 +125,15 @@ impl Monitor {
     pub(crate) fn receive(&mut self, raw: Now, from: ReplicaInstance, body: &Bytes) -> Option<Bytes> {
         let now = raw.instant;
         match Message::decode(body) {
-            Ok(Message::Report(report)) => self.link(now, from).reported(now, report),
+            Ok(Message::Report(report)) => {
+                let is_awaited = |(id, link): (&BrokerId, &Link)| {
+                    report.link(*id) == BROKEN && link.lost_at.is_some_and(|at| self.runs(*id, at).is_none())
+                };
+                if self.links.get(&from.key.broker).is_some_and(Link::is_up) && self.links.iter().any(is_awaited) {
+                    self.next_tick = now;
+                }
+                self.link(now, from).reported(now, report);
+            }
             Ok(Message::Ping(sent)) => {
                 return Some(Message::Pong { sent, wall: raw.wall, confirmed: self.clock.confirmed(now) }.encode(0));
             }
@@ -129,14 +156,14 @@ impl Monitor {
         self.clock.compare(raw, &self.links.values().filter_map(|link| link.clock(raw.instant)).collect::<Vec<_>>());
     }
 
-    /// Samples, judges and publishes. `may_drain` is `broker.degraded.drain.enable`.
-    pub(crate) fn tick(&mut self, raw: Now, peers: &[PeerSession], may_drain: bool) -> Outgoing {
+    /// Samples, judges and publishes.
+    pub(crate) fn tick(&mut self, raw: Now, peers: &[PeerSession], state: OwnState) -> Outgoing {
         let now = raw.instant;
         (self.ticks, self.next_tick) = (self.ticks + 1, now.after(INTERVAL));
         if peers.is_empty() {
             (self.next_tick, self.judge) = (Instant::NEVER, Judge::default());
         }
-        let mut own = self.sample(now, peers);
+        let mut own = self.sample(now, peers, state);
         // Peers of an earlier release tell no time.
         let has_only_old_peers = self.links.is_empty() && peers.iter().any(|peer| peer.process.is_some());
         self.clock.start(peers.is_empty() || has_only_old_peers);
@@ -156,21 +183,37 @@ impl Monitor {
                 .verdict
                 .is_some_and(|own| !own.is_over && own.symptom == Symptom::ListenerLost),
         };
-        self.judge.sample(now, &seen, &degraded, may_drain);
+        self.judge.sample(now, &seen, &degraded, state.may_drain);
         own.verdicts = degraded.iter().take(first_hand).copied().chain(self.judge.verdict).collect();
         degraded.extend(self.judge.verdict);
         degraded.sort_by_key(|one| one.broker);
-        let is_link_blamed = degraded.iter().any(|one| one.symptom.cause() == "link");
-        self.links.values_mut().for_each(|link| link.follow_route(now, is_link_blamed));
+        self.follow_routes(now, peers, &degraded);
 
-        let is_urgent = self.publish_conditions(now, &degraded) | self.publish(now, peers, degraded);
+        let is_urgent =
+            self.publish_conditions(now, peers, &degraded) | self.publish(now, peers, degraded, &own, state);
         let up = self.links.iter_mut().filter(|(_, link)| link.is_up());
         let pings = up.map(|(id, link)| (*id, link.ping(now))).collect();
         Outgoing { number: self.ticks, report: Message::Report(own).encode(0), pings, is_urgent }
     }
 
+    fn follow_routes(&mut self, now: Instant, peers: &[PeerSession], degraded: &[Degradation]) {
+        let up = self.links.iter().filter(|(_, link)| link.is_up());
+        let mut distances: Vec<_> = up.map(|(id, link)| (link.distance.unwrap_or(0), *id)).collect();
+        distances.sort_unstable();
+        // Two brokers have no other link to compare theirs with, until a third returns.
+        let is_unjudged = peers.len() > 1 && distances.len() < 2;
+        let may_be_fault = is_unjudged || degraded.iter().any(|one| one.symptom.cause() == "link");
+        // One peer alone may have restarted behind slow links, and taken them for distances.
+        let of_peers = self.links.values().map(|link| link.report(now).map_or(0, |report| report.nearest));
+        let among_peers = of_peers.min().filter(|_| distances.len() > 1).unwrap_or(0);
+        for (id, link) in &mut self.links {
+            let nearest = distances.iter().find(|(_, other)| other != id).map_or(0, |(distance, _)| *distance);
+            link.follow_route(now, may_be_fault, nearest.max(among_peers));
+        }
+    }
+
     /// Returns this broker's report, without verdicts.
-    fn sample(&mut self, now: Instant, peers: &[PeerSession]) -> Report {
+    fn sample(&mut self, now: Instant, peers: &[PeerSession], state: OwnState) -> Report {
         self.flushes.add(millis(self.last_flush.max(self.flush_began.map(|at| now.since(at))).unwrap_or_default()));
         self.links.retain(|id, _| peers.iter().any(|peer| peer.broker == *id && peer.has_vitals));
         let mut links = Vec::new();
@@ -193,6 +236,9 @@ impl Monitor {
             links,
             listeners: self.vitals.listeners.lock().clone(),
             verdicts: Vec::new(),
+            epoch: state.epoch,
+            nearest: self.links.values().filter_map(|link| link.distance).min().unwrap_or(0),
+            is_hidden: state.leads_nothing && matches!(self.vitals.handicap(), Some(Handicap::Stuck | Handicap::Stale)),
         }
     }
 
@@ -220,8 +266,18 @@ impl Monitor {
         self.links.values().filter(|link| link.is_up()).filter_map(reaches).max()
     }
 
+    /// The peers without a session, each with whether it runs. One counts as dead if no broker can tell.
+    fn lost(&self, peers: &[PeerSession]) -> Vec<(BrokerId, bool)> {
+        let can_learn = self.links.values().any(Link::is_up);
+        let fate = |peer: &PeerSession| {
+            let lost_at = self.links.get(&peer.broker).and_then(|link| link.lost_at).filter(|_| can_learn);
+            Some((peer.broker, lost_at.map_or(Some(false), |at| self.runs(peer.broker, at))?))
+        };
+        peers.iter().filter(|peer| peer.process.is_none()).filter_map(fate).collect()
+    }
+
     /// Returns whether idle replicas have to act on the change.
-    fn publish_conditions(&mut self, now: Instant, degraded: &[Degradation]) -> bool {
+    fn publish_conditions(&mut self, now: Instant, peers: &[PeerSession], degraded: &[Degradation]) -> bool {
         let counted = |time: Duration| if time < MIN_TIME { Duration::ZERO } else { time.min(MAX_TIME) };
         let flush = Duration::from_millis(self.flushes.worst().into());
         let own = (self.me, BrokerSpeed { flush, ..BrokerSpeed::default() });
@@ -235,7 +291,7 @@ impl Monitor {
         let next = Conditions {
             speeds,
             finished_flush: counted(self.last_flush.unwrap_or_default()),
-            lost: self.links.iter().filter_map(|(id, link)| Some((*id, self.runs(*id, link.lost_at?)?))).collect(),
+            lost: self.lost(peers),
             drained: drained.map(|one| one.broker),
             is_drained_slow: drained.is_some_and(|one| one.delays(self.me)),
         };
@@ -250,8 +306,15 @@ impl Monitor {
         is_urgent
     }
 
-    /// Returns whether it has changed that this broker is cut off.
-    fn publish(&mut self, now: Instant, peers: &[PeerSession], degraded: Vec<Degradation>) -> bool {
+    /// Returns whether Metadata responses change.
+    fn publish(
+        &mut self,
+        now: Instant,
+        peers: &[PeerSession],
+        degraded: Vec<Degradation>,
+        own: &Report,
+        state: OwnState,
+    ) -> bool {
         let members = || peers.iter().filter(|peer| peer.is_registered);
         let lacks_majority = 2 * members().filter(|peer| peer.process.is_none()).count() > members().count();
         let is_cut = |peer: &PeerSession| peer.process.is_none() && self.runs(peer.broker, Instant::ZERO) == Some(true);
@@ -259,8 +322,28 @@ impl Monitor {
         let is_cut_off = self.isolated_since.is_some_and(|since| since.after(ISOLATION) <= now);
         let up = self.links.iter().filter(|(_, link)| link.is_up());
         let round_trips = up.map(|(id, link)| (*id, link.speed(now).round_trip)).collect();
-        let latest =
-            Latest { degraded, is_cut_off, flush_time: Duration::from_millis(self.flushes.best().into()), round_trips };
-        std::mem::replace(&mut *self.vitals.latest.write(), latest).is_cut_off != is_cut_off
+        let handicap = self.handicap(now, is_cut_off && !state.can_decide, own.epoch);
+        let report_of = |id| if id == self.me { Some(own) } else { self.links.get(&id)?.report(now) };
+        let hidden = self.conditions.drained.filter(|id| report_of(*id).is_some_and(|report| report.is_hidden));
+        let latest = Latest {
+            degraded,
+            is_cut_off,
+            handicap,
+            hidden,
+            flush_time: Duration::from_millis(self.flushes.best().into()),
+            round_trips,
+        };
+        let before = std::mem::replace(&mut *self.vitals.latest.write(), latest);
+        (before.is_cut_off, before.handicap, before.hidden) != (is_cut_off, handicap, hidden)
+    }
+
+    fn handicap(&self, now: Instant, is_isolated: bool, epoch: u64) -> Option<Handicap> {
+        if is_isolated {
+            let silent = self.links.iter().find(|(_, link)| !link.is_up() && !link.was_closed);
+            return Some(Handicap::Isolated(silent.map(|(id, _)| *id)));
+        }
+        self.judge.verdict.filter(Degradation::is_stuck)?;
+        let newest = self.links.values().filter_map(|link| link.report(now)).map(|report| report.epoch).max()?;
+        Some(if newest > epoch { Handicap::Stale } else { Handicap::Stuck })
     }
 }

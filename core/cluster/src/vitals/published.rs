@@ -13,6 +13,17 @@ use super::verdict::Degradation;
 /// Refusals of clients that are farther apart have nothing to do with each other.
 const REFUSAL_GAP: Duration = Duration::from_secs(15);
 
+/// The reason why a broker should leave the metadata's clients to others (rule V8).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Handicap {
+    /// It reaches no majority of the acceptors. This peer has only fallen silent, and so may have one.
+    Isolated(Option<BrokerId>),
+    /// It is drained, and a change of the metadata would fail here or take many seconds.
+    Stuck,
+    /// It is stuck, and a peer has newer metadata.
+    Stale,
+}
+
 /// The latest measurements and verdicts. Any thread reads them.
 #[derive(Debug, Default)]
 pub struct Vitals {
@@ -29,6 +40,8 @@ pub struct Vitals {
 pub(super) struct Latest {
     pub(super) degraded: Vec<Degradation>,
     pub(super) is_cut_off: bool,
+    pub(super) handicap: Option<Handicap>,
+    pub(super) hidden: Option<BrokerId>,
     pub(super) flush_time: Duration,
     pub(super) round_trips: Vec<(BrokerId, Duration)>,
 }
@@ -56,6 +69,29 @@ impl Vitals {
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
         self.latest.read().is_cut_off
+    }
+
+    /// This broker's handicap, if it has one.
+    #[must_use]
+    pub fn handicap(&self) -> Option<Handicap> {
+        self.latest.read().handicap
+    }
+
+    /// The broker that could hardly complete a change of the metadata. Others take over its duties for the cluster.
+    #[must_use]
+    pub fn stuck(&self) -> Option<BrokerId> {
+        self.latest.read().degraded.iter().find(|one| one.is_stuck()).map(|one| one.broker)
+    }
+
+    /// The broker that is stuck and leads nothing. Metadata omits it like a dead one.
+    #[must_use]
+    pub fn hidden(&self) -> Option<BrokerId> {
+        self.latest.read().hidden
+    }
+
+    /// Sets the handicap until the next sample. Only tests call this.
+    pub fn set_handicap(&self, handicap: Option<Handicap>) {
+        self.latest.write().handicap = handicap;
     }
 
     /// The shortest flush of this broker's write-ahead log in the last second.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
 use millrace_types::{BrokerId, DirectoryId, Instant, Now};
 
-use super::{ClockHold, ClusterClock, Monitor, PeerSession, Symptom, Vitals};
+use super::{ClockHold, ClusterClock, Handicap, Monitor, OwnState, PeerSession, Symptom, Vitals};
 use crate::mutation::{Mutation, assert_noticed};
 
 const DAY: i64 = 86_400_000;
@@ -23,6 +23,7 @@ struct Broker {
     flush: Option<u64>,
     flush_began: Option<u64>,
     skew: i64,
+    epoch: u64,
 }
 
 /// Takes the lower and the higher id, the time and the size. Returns the delay of a ping, or `None` without a session.
@@ -33,6 +34,8 @@ struct Cluster {
     brokers: Vec<Broker>,
     network: Network,
     may_drain: bool,
+    /// Whether each broker is its only acceptor.
+    is_forced: bool,
     now: u64,
     pings: BTreeMap<u64, Vec<(usize, usize, Bytes)>>,
 }
@@ -49,13 +52,13 @@ fn time(now: u64, skew: i64) -> Now {
 fn broker(at: usize, skew: i64) -> Broker {
     let (vitals, clock) = (Arc::<Vitals>::default(), Arc::<ClusterClock>::default());
     let monitor = Monitor::new(process(at).key.broker, Arc::clone(&vitals), Arc::clone(&clock), false);
-    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew }
+    Broker { monitor, vitals, clock, flush: Some(0), flush_began: None, skew, epoch: 0 }
 }
 
 impl Cluster {
     fn new(count: usize, network: Network) -> Self {
         let brokers = (0..count).map(|at| broker(at, 0)).collect();
-        let mut cluster = Self { brokers, network, may_drain: true, now: 0, pings: BTreeMap::new() };
+        let mut cluster = Self { brokers, network, may_drain: true, is_forced: false, now: 0, pings: BTreeMap::new() };
         cluster.run(5);
         cluster
     }
@@ -74,7 +77,7 @@ impl Cluster {
     fn step(&mut self, at: usize) {
         let (now, network, count) = (self.now, self.network, self.brokers.len());
         let delay = |peer: usize, size| network(at.min(peer), at.max(peer), now, size);
-        let Broker { monitor, flush, flush_began, skew, .. } = &mut self.brokers[at];
+        let Broker { monitor, flush, flush_began, skew, epoch, .. } = &mut self.brokers[at];
         let raw = time(now, *skew);
         if flush_began.is_none() && now.is_multiple_of(500) {
             *flush_began = Some(now);
@@ -89,7 +92,12 @@ impl Cluster {
                 PeerSession { broker, process, count: 1, has_vitals: true, is_registered: true }
             };
             let peers: Vec<_> = (0..count).filter(|peer| *peer != at).map(session).collect();
-            let sent = monitor.tick(raw, &peers, self.may_drain);
+            let can_decide = self.is_forced || peers.iter().any(|peer| peer.process.is_some());
+            let sent = monitor.tick(
+                raw,
+                &peers,
+                OwnState { may_drain: self.may_drain, epoch: *epoch, leads_nothing: at == 0, can_decide },
+            );
             for (to, ping) in sent.pings {
                 let to = to.0.try_into().unwrap();
                 self.deliver(at, to, &sent.report);
@@ -125,7 +133,7 @@ type Fault = fn(&mut Cluster);
 
 #[test]
 fn each_fault_is_blamed_on_its_broker_by_all() {
-    let faults: [(&str, u64, Fault); 15] = [
+    let faults: [(&str, u64, Fault); 16] = [
         ("SlowDisk(500, 0)", 4, |it| it.brokers[1].flush = Some(500)),
         ("SlowDisk", 4, |it| it.brokers[1].flush = Some(NEVER)),
         ("SlowDisk(500", 4, |it| (it.brokers[1].flush, it.brokers[2].flush) = (Some(500), Some(100))),
@@ -145,6 +153,10 @@ fn each_fault_is_blamed_on_its_broker_by_all() {
             it.network = |a, b, at, _| Some(200 * u64::from((a == 1 || b == 1) && at % 3_000 < 250))
         }),
         ("SlowLinks", 29, |it| it.network = |a, b, at, _| (a != 1 && b != 1 || at % 5_000 > 800).then_some(0)),
+        ("SlowLinks(300)", 40, |it| {
+            it.network = |a, b, _, _| Some(if a == 1 || b == 1 { 300 } else { 0 });
+            it.brokers[1] = broker(1, 0);
+        }),
         ("Clock", 3, |it| it.brokers[1] = broker(1, DAY)),
         ("ListenerLost", 3, |it| {
             it.brokers.iter().for_each(|one| one.vitals.set_listeners(vec![(BrokerId(1), false)]))
@@ -161,6 +173,7 @@ fn each_fault_is_blamed_on_its_broker_by_all() {
             let all = broker.vitals.degraded();
             assert!(all.len() == 1 && format!("{:?}", all[0].symptom).starts_with(symptom), "{symptom}: {all:?}");
             assert_eq!(broker.vitals.drained(), Some(BrokerId(1)), "{symptom}");
+            assert_eq!(broker.vitals.hidden(), None, "it still leads");
         }
         assert_eq!([0, 1].map(|at| cluster.brokers[at].vitals.is_cut_off()), [symptom == "CutLink"; 2]);
     }
@@ -168,7 +181,7 @@ fn each_fault_is_blamed_on_its_broker_by_all() {
 
 #[test]
 fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
-    let faults: [Fault; 7] = [
+    let faults: [Fault; 9] = [
         |it| *it = Cluster::new(3, |_, b, _, _| Some(if b == 2 { 300 } else { 0 })),
         |it| it.network = |_, b, _, _| (b != 2).then_some(0),
         |it| it.network = |_, b, at, _| Some(if b == 2 { 7_000_u64.saturating_sub(at) } else { 0 }),
@@ -176,6 +189,16 @@ fn nobody_is_blamed_for_a_distance_a_death_a_hiccup_or_a_common_fault() {
         |it| {
             it.network = |_, _, _, _| Some(200);
             it.run(25);
+            (it.brokers[1], it.brokers[2]) = (broker(1, 0), broker(2, 0));
+        },
+        |it| {
+            it.network = |_, b, at, _| (b != 2 || !(17_000..18_000).contains(&at)).then_some(200);
+            it.run(12);
+            it.brokers[2] = broker(2, 0);
+        },
+        |it| {
+            it.network = |_, _, _, _| Some(200);
+            it.run(5);
             (it.brokers[1], it.brokers[2]) = (broker(1, 0), broker(2, 0));
         },
         |it| it.brokers.iter_mut().for_each(|one| one.flush = Some(2_000)),
@@ -215,6 +238,58 @@ fn a_drain_ends_after_a_quiet_time_that_grows() {
         assert!(cluster.drained() == [1] && !cluster.brokers[0].vitals.is_slow(BrokerId(1)));
         cluster.run(5);
         assert!(cluster.drained().is_empty());
+    }
+}
+
+#[test]
+fn a_link_that_turns_slow_between_the_last_two_brokers_is_blamed_when_a_third_returns() {
+    let mut cluster = Cluster::sound(3);
+    cluster.network = |_, b, _, _| (b != 2).then_some(300);
+    cluster.run(60);
+    assert!(cluster.drained().is_empty());
+    cluster.network = |_, b, _, _| Some(if b == 2 { 0 } else { 300 });
+    cluster.run(5);
+    assert_eq!(cluster.drained(), [1]);
+}
+
+#[test]
+fn a_death_is_confirmed_without_a_wait_for_the_next_sample() {
+    let mut cluster = Cluster::sound(3);
+    cluster.network = |a, _, _, _| (a != 0).then_some(0);
+    let now = time(cluster.now, 0).instant;
+    for (at, lost) in [(1, vec![]), (2, vec![(BrokerId(0), false)])] {
+        cluster.brokers[at].monitor.session_closed(now, BrokerId(0));
+        cluster.step(at);
+        cluster.step(1);
+        assert_eq!(cluster.brokers[1].vitals.newer_conditions(&mut 0).unwrap().lost, lost);
+    }
+}
+
+#[test]
+fn a_broker_has_a_handicap_if_others_can_change_the_metadata_much_better() {
+    let faults: [(Option<Handicap>, Fault); 8] = [
+        (None, |it| {
+            it.is_forced = true;
+            it.network = |_, _, _, _| None;
+        }),
+        (None, |it| it.brokers[0].flush = Some(500)),
+        (None, |it| (it.brokers[0].flush, it.may_drain) = (None, false)),
+        (None, |it| it.network = |a, b, _, _| ((a, b) != (0, 1)).then_some(0)),
+        (Some(Handicap::Stuck), |it| it.brokers[0].flush = None),
+        (Some(Handicap::Stale), |it| (it.brokers[0].flush, it.brokers[2].epoch) = (Some(NEVER), 1)),
+        (Some(Handicap::Isolated(Some(BrokerId(1)))), |it| it.network = |a, _, _, _| (a != 0).then_some(0)),
+        (Some(Handicap::Isolated(Some(BrokerId(2)))), |it| {
+            it.network = |_, _, _, _| None;
+            it.brokers[0].monitor.session_closed(Instant::ZERO, BrokerId(1));
+        }),
+    ];
+    for (handicap, fault) in faults {
+        let mut cluster = Cluster::sound(3);
+        fault(&mut cluster);
+        cluster.run(6);
+        assert_eq!(cluster.brokers[0].vitals.handicap(), handicap);
+        let hidden = matches!(handicap, Some(Handicap::Stuck | Handicap::Stale)).then_some(BrokerId(0));
+        assert!(cluster.brokers.iter().all(|one| (one.vitals.hidden(), one.vitals.stuck()) == (hidden, hidden)));
     }
 }
 

@@ -88,6 +88,13 @@ impl Degradation {
         ((!self.is_over).then(|| self.symptom.severity()), self.is_drained, self.broker)
     }
 
+    /// Whether the broker is drained, and could hardly complete a change of the metadata.
+    pub(super) const fn is_stuck(&self) -> bool {
+        let is_severe =
+            matches!(self.symptom, Symptom::FailedDisk | Symptom::SlowDisk(1_000.., _) | Symptom::SlowLinks(1_000..));
+        is_severe && self.is_drained && !self.is_over
+    }
+
     /// Whether the symptom delays the records that `leader` replicates.
     #[must_use]
     pub fn delays(&self, leader: BrokerId) -> bool {
