@@ -79,7 +79,9 @@ impl Raft {
     ///
     /// `is_unanimous` tells whether the pre-vote was.
     pub(crate) fn become_candidate(&mut self, now: Instant, is_unanimous: bool, out: &mut Vec<Effect>) {
-        let until = now.after(self.state.election_timeout());
+        // A flush can take longer than was measured, and the vote of another epoch would only queue behind it (rule V2).
+        let until =
+            if self.state.conditions.is_some() { Instant::NEVER } else { now.after(self.state.election_timeout()) };
         self.transition(Role::Candidate(Candidate::new(until)));
         self.state.counters.epoch_begun();
         let epoch = if is_unanimous { self.state.epoch_after_loss() } else { self.state.next_epoch() };

@@ -70,7 +70,10 @@ impl Votes {
             let electors = self.granted.iter().map(|(key, grant)| (*key, grant.incarnation)).collect();
             return Outcome::Won { electors };
         }
-        let denied = self.denied.iter().filter(is_voter).count();
+        // Among slow brokers, waiting out the timeout for a dead voter would take many seconds (rule V2).
+        let is_absent = |key| !state.is_reachable(key) && !self.is_granted_by(key) && !state.majority_time().is_zero();
+        let denied =
+            configuration.voters.iter().filter(|it| self.denied.contains(&it.key) || is_absent(it.key)).count();
         if denied > voters - majority { Outcome::Lost } else { Outcome::Open }
     }
 

@@ -134,9 +134,13 @@ impl State {
 
     /// Returns the backoff after a lost election. Its random part keeps two candidates from colliding again (Raft 5.2),
     /// and grows with the number of lost elections (KIP-595, `quorum.election.backoff.max.ms`).
+    ///
+    /// Slow voters take turns, since they collide if they begin within one flush (rule V2).
     pub(crate) fn pause_after_defeat(&mut self) -> Duration {
-        let timeout = self.election_timeout();
-        (self.settings.election_timeout / 2 + self.random.delay_below(timeout)) * self.election.restraint()
+        let base = self.settings.election_timeout;
+        let ahead = self.configuration().data_voters().take_while(|key| *key != self.me.key);
+        let turn = ahead.filter(|key| self.is_reachable(*key)).fold(1_u32, |turn, _| turn + 2) * self.majority_time();
+        turn + (base / 2 + self.random.delay_below(self.election.timeout(base))) * self.election.restraint()
     }
 
     /// How long a voter waits after it has granted its vote, before it asks for votes itself.

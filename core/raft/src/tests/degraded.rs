@@ -158,6 +158,16 @@ fn a_failover_takes_one_election_at_any_speed() {
 }
 
 #[test]
+fn disks_that_turn_slow_during_a_failover_cost_one_more_epoch() {
+    let mut trio = Trio { flush: [2_000; 3], ..Trio::new(2) };
+    trio.kill(0);
+    trio.run(1_500);
+    trio.measure(None);
+    trio.run(7_200);
+    assert_eq!(trio.leader().map(|at| trio.rafts[at].epoch()), Some(3));
+}
+
+#[test]
 fn a_wait_for_hanging_disks_ends_with_the_hang() {
     let mut trio = Trio { flush: [30_000; 3], ..Trio::new(2) };
     trio.measure(None);
@@ -232,17 +242,34 @@ fn a_drained_leader_that_cannot_commit_resigns() {
 
 #[test]
 fn the_lower_replica_of_a_pair_leads_after_a_cut_and_the_survivor_after_a_death() {
-    for runs in [true, false] {
+    for (runs, silence) in [(true, 400), (false, 400), (true, 0), (false, 0)] {
         let mut trio = Trio::with_third(1, VoterRole::Witness);
         trio.step(0, Event::Transfer { to: instance(1).key });
         trio.run(1_000);
-        let last_frame = NOW.after(Duration::from_millis(trio.now - 400));
+        let last_frame = NOW.after(Duration::from_millis(trio.now - silence));
         (0..2).for_each(|at| trio.step(at, Event::SessionDown { broker: BrokerId(id(1 - at)), last_frame }));
         trio.run(700);
         let conditions = Conditions { lost: vec![(BrokerId(0), runs)], ..Conditions::default() };
         trio.rafts[1].set_conditions(last_frame, conditions.into());
         trio.run(700);
         assert_eq!((trio.leader(), trio.unacknowledged()), (Some(usize::from(!runs)), 0));
+    }
+}
+
+#[test]
+fn a_drained_leader_of_a_pair_resigns_as_soon_as_it_loses_its_partner() {
+    for is_drained in [true, false] {
+        let mut trio = Trio::with_third(1, VoterRole::Witness);
+        trio.step(0, Event::Transfer { to: instance(1).key });
+        trio.run(1_000);
+        trio.measure(is_drained.then_some(1));
+        assert_eq!(trio.leader(), Some(1));
+
+        let last_frame = NOW.after(Duration::from_millis(trio.now));
+        (0..2).for_each(|at| trio.step(at, Event::SessionDown { broker: BrokerId(id(1 - at)), last_frame }));
+        assert_eq!(trio.leader(), (!is_drained).then_some(1));
+        trio.run(1_400);
+        assert_eq!(trio.leader(), Some(usize::from(!is_drained)));
     }
 }
 

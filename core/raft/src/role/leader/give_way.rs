@@ -14,9 +14,10 @@ const MIN_TERM: Duration = Duration::from_secs(2);
 /// The time for a handover, and for a commit.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a leader waits to learn whether its partner is dead or cut off, and how often it looks.
+/// How long a leader waits to learn whether its partner is dead or cut off, and the range of its pauses.
 const PARTNER_WAIT: Duration = Duration::from_millis(1_500);
-const PARTNER_POLL: Duration = Duration::from_millis(100);
+const MIN_POLL: Duration = Duration::from_millis(2);
+const MAX_POLL: Duration = Duration::from_millis(100);
 
 /// The attempts of a drained leader to give way.
 #[derive(Debug, Clone, Copy)]
@@ -53,7 +54,7 @@ impl Leader {
             .then_some(Resignation { why: ResignReason::NoCommit, successor: None })
     }
 
-    /// Holds the witness back after the other replica of a pair has fallen silent. If only their link is cut, this leader
+    /// Holds the witness back after the other replica of a pair is lost. If only their link is cut, this leader
     /// must resign while that replica can still be elected. Each of the two would otherwise keep its partitions.
     #[mutation(SplitPair => None)]
     pub(super) fn give_way_to_partner(&mut self, now: Instant, state: &State) -> Option<Resignation> {
@@ -66,12 +67,10 @@ impl Leader {
         }
         let silence = now.since(state.sessions.silent_since(partner)?);
         let timeout = state.settings().session_timeout;
-        // A connection that was closed shows a death.
-        if !(was_waiting || self.in_sync.is_full(partner)) || !(timeout / 2..timeout + PARTNER_WAIT).contains(&silence)
-        {
+        if !(was_waiting || self.in_sync.is_full(partner)) || silence >= timeout + PARTNER_WAIT {
             return None;
         }
-        self.awaits_partner = state.runs(partner).is_none().then(|| now.after(PARTNER_POLL));
+        self.awaits_partner = state.runs(partner).is_none().then(|| now.after((silence / 8).clamp(MIN_POLL, MAX_POLL)));
         state.runs(partner)?.then_some(resignation)
     }
 

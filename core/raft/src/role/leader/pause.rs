@@ -88,14 +88,14 @@ impl Leader {
         if let Some(pause) = self.pauses.running.take_if(|pause| pause.until <= now) {
             self.pauses.rest_until = now.after(rest_after(now.since(pause.since)));
         }
-        let (until, has_outsider) = (now.after(state.proving_time()), self.progress.len() >= self.in_sync.len());
+        let (until, has_outsider) = (|| now.after(state.proving_time()), self.progress.len() >= self.in_sync.len());
         if let Some(commit) = self.commit.filter(|_| has_outsider) {
             for (_, progress) in self.progress.iter_mut() {
-                progress.pace.settle(now, progress.matched(), (commit, until));
+                progress.pace.settle(now, progress.matched(), (commit, until()));
             }
         }
         if let Some(target) = (has_outsider || self.pauses.is_wanted).then(|| self.due_target(now, state)).flatten() {
-            self.pauses.running = Some(Pause { target, since: now, until, is_reached: false });
+            self.pauses.running = Some(Pause { target, since: now, until: until(), is_reached: false });
             self.pauses.is_wanted = false;
         }
         if let Some(pause) = self.pauses.running.filter(|pause| !pause.is_reached)
@@ -122,7 +122,7 @@ impl Leader {
         let behind = self.progress.iter().filter(move |(key, progress)| {
             progress.matched().is_some_and(|matched| matched < target)
                 && (progress.pace.is_kept() || self.in_sync.contains(**key))
-                && !self.excludes(**key, state)
+                && !self.is_dispensable(**key, state)
         });
         let keys = behind.map(|(key, _)| *key);
         keys.filter(|key| members.is_member(*key) && !members.is_witness(*key) && state.sessions.is_up(*key))

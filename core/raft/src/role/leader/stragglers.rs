@@ -103,10 +103,12 @@ impl Leader {
     pub(super) fn excludes(&self, key: ReplicaKey, state: &State) -> bool {
         let members = state.configuration();
         let has_witness = || members.members().any(|key| members.is_witness(key));
-        self.is_straggler(key, state)
-            && (state.settings().ack_policy == AckPolicy::InSync || has_witness())
-            && !state.is_drained(state.key())
-            && self.has_enough_without_stragglers(state)
+        self.is_dispensable(key, state) && (state.settings().ack_policy == AckPolicy::InSync || has_witness())
+    }
+
+    /// Whether the follower is a straggler for which no write should wait.
+    pub(super) fn is_dispensable(&self, key: ReplicaKey, state: &State) -> bool {
+        self.is_straggler(key, state) && !state.is_drained(state.key()) && self.has_enough_without_stragglers(state)
     }
 
     #[mutation(DropNeededStraggler => true)]
