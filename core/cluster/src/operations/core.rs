@@ -106,8 +106,10 @@ impl Parts {
         let mut executed = Vec::new();
         for operation in membership.operations.values() {
             match operation.kind {
-                OperationKind::Drain { broker } if !context.is_reachable(broker) => {
-                    // The drained broker is unreachable, so it cannot report its progress. An unreachable broker counts
+                OperationKind::Drain { broker }
+                    if !context.is_reachable(broker) || context.directory.vitals().hidden() == Some(broker) =>
+                {
+                    // The drained broker is unreachable or hidden, so it cannot report its progress. It counts
                     // as leading nothing, so publish that the drain has no partitions left.
                     let none = Progress {
                         executor: broker,
@@ -220,7 +222,12 @@ impl Parts {
 fn executor(context: OperationContext<'_>, operation: &Operation) -> Option<BrokerId> {
     let hash = |id: &BrokerId| Random::seed(&[operation.number, u64::from(id.0.cast_unsigned())]);
     let is_subject = |id: &BrokerId| operation.kind.subject() == Some(*id);
-    context.reachable().max_by_key(|id| (!is_subject(id), !context.image.membership().is_leaving(*id), hash(id)))
+    // A stuck broker does not pass itself over, since no event would tell it of its recovery.
+    let stuck = context.directory.vitals().stuck().filter(|id| *id != context.me);
+    context
+        .reachable()
+        .filter(|id| Some(*id) != stuck)
+        .max_by_key(|id| (!is_subject(id), !context.image.membership().is_leaving(*id), hash(id)))
 }
 
 impl Core for Operations {

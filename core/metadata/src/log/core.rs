@@ -179,12 +179,17 @@ impl Log {
         self.queue.len()
     }
 
+    /// Names the brokers with a degraded disk or link.
+    pub fn set_degraded(&mut self, brokers: Vec<BrokerId>) {
+        self.maintenance.degraded = brokers;
+    }
+
     /// Returns the highest epoch that this broker and all reachable brokers are known to have applied durably. Brokers
-    /// that are still fetching the log do not count, nor do the `degraded` ones.
+    /// that are still fetching the log do not count, nor do the degraded ones.
     #[must_use]
-    pub fn applied_everywhere(&self, degraded: &[BrokerId]) -> u64 {
+    pub fn applied_everywhere(&self) -> u64 {
         let own = self.durable.epoch();
-        self.sessions.least_applied(degraded).map_or(own, |least| least.min(own))
+        self.sessions.least_applied(&self.maintenance.degraded).map_or(own, |least| least.min(own))
     }
 
     /// Handles one event. The host must carry out the effects in the order in which they are added to `out`.

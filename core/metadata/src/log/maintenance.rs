@@ -82,12 +82,14 @@ impl Log {
 
     /// Returns the maintenance command that is due first, and its due time.
     ///
-    /// Only the reachable broker with the lowest id submits these commands; the others get `None`.
+    /// Only the reachable broker with the lowest id submits these commands; the others get `None`. A degraded one does
+    /// not keep the next from them.
     fn next_duty(&mut self) -> Option<(Instant, Command)> {
         let health = self.health();
         let acceptors = self.acceptor_change(&health);
         let admission = self.stale_admission();
-        let is_lowest = !health.current.iter().any(|id| *id < self.me.broker);
+        let is_lowest =
+            !health.current.iter().any(|id| *id < self.me.broker && !self.maintenance.degraded.contains(id));
         let duties = [acceptors, admission, self.opening(&health), self.raising(&health)];
         duties.into_iter().flatten().filter(|_| is_lowest).min_by_key(|(at, _)| *at)
     }

@@ -12,6 +12,8 @@ use millrace_types::{BrokerId, Instant};
 pub(super) struct Maintenance {
     /// Whether a maintenance command waits for its result.
     pub(super) is_submitted: bool,
+    /// The brokers with a degraded disk or link.
+    pub(super) degraded: Vec<BrokerId>,
     /// No command is submitted before this time, because the last one failed.
     pub(super) paused_until: Option<Instant>,
     /// The time of the next command, if the conditions stay as they are.

@@ -24,11 +24,13 @@ pub(super) struct HostedKeeper {
     pub(super) clock_doubt: i64,
 }
 
-/// Whether this broker does the cluster's work in the store: it is the reachable data broker with the lowest id.
+/// Whether this broker does the cluster's work in the store: it is the reachable data broker with the lowest id. A
+/// stuck one comes last.
 #[must_use]
 pub fn is_executor(directory: &Directory) -> bool {
     let image = directory.image();
-    let first = image.data_brokers().find(|broker| directory.is_reachable(broker.id));
+    let reachable = image.data_brokers().filter(|broker| directory.is_reachable(broker.id));
+    let first = reachable.min_by_key(|broker| directory.vitals().stuck() == Some(broker.id));
     first.is_some_and(|broker| Some(broker.id) == image.local().broker)
 }
 

@@ -136,7 +136,7 @@ impl MetadataCore {
 
     /// Names the brokers with a degraded disk or link. Answers do not wait until these have applied a change.
     pub fn set_degraded(&mut self, brokers: Vec<BrokerId>) {
-        self.spread.degraded = brokers;
+        self.log.set_degraded(brokers);
     }
 
     /// Returns the latest durable metadata image.
@@ -354,7 +354,7 @@ impl MetadataCore {
         }
         self.initial_users.answered(now.instant, ticket, &result);
         let Some(to) = self.asked.remove(&ticket) else { return };
-        if matches!(result, CommandResult::Failed(_)) || epoch <= self.log.applied_everywhere(&self.spread.degraded) {
+        if matches!(result, CommandResult::Failed(_)) || epoch <= self.log.applied_everywhere() {
             self.await_leaders(now, to, result, out);
         } else {
             self.spread.hold(now, epoch, to, result);
@@ -469,7 +469,7 @@ impl Core for MetadataCore {
         self.unknown.guard(&self.image, &mut out[earlier..]);
         self.note_registration(out);
         self.propose_initial_users(now, out);
-        for (to, result) in self.spread.release(now, self.log.applied_everywhere(&self.spread.degraded)) {
+        for (to, result) in self.spread.release(now, self.log.applied_everywhere()) {
             self.await_leaders(now, to, result, out);
         }
         if self.serving {

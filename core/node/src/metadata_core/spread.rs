@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use millrace_metadata::CommandResult;
 use millrace_replica::ReplyTo;
-use millrace_types::{BrokerId, Instant, Now};
+use millrace_types::{Instant, Now};
 
 use super::SPREAD_WAIT;
 
@@ -16,8 +16,6 @@ use super::SPREAD_WAIT;
 #[derive(Debug, Default)]
 pub(super) struct AwaitingPropagation {
     waiting: VecDeque<(Instant, u64, ReplyTo, CommandResult)>,
-    /// The brokers for which no answer waits.
-    pub(super) degraded: Vec<BrokerId>,
 }
 
 impl AwaitingPropagation {

@@ -20,8 +20,9 @@ fn an_acceptor_with_a_hung_disk_holds_up_no_command_of_another_broker() {
     assert!(fleet.sent.iter().any(|sent| matches!(sent, Message::Forwarded { outcome: None, .. })));
     assert!(matches!(fleet.answer(ticket), Some(CommandResult::CreatedTopics(topics)) if topics[0].1.is_ok()));
     fleet.ask(2, create("later"));
-    assert!(fleet.logs[&2].applied_everywhere(&[]) < fleet.image(2).epoch());
-    assert_eq!(fleet.logs[&2].applied_everywhere(&[BrokerId(3)]), fleet.image(2).epoch());
+    assert!(fleet.logs[&2].applied_everywhere() < fleet.image(2).epoch());
+    fleet.logs.get_mut(&2).unwrap().set_degraded(vec![BrokerId(3)]);
+    assert_eq!(fleet.logs[&2].applied_everywhere(), fleet.image(2).epoch());
 }
 
 #[test]

@@ -272,7 +272,7 @@ fn answers_do_not_wait_for_a_broker_that_is_fetching_the_log() {
         fleet.stalled.push(4);
         fleet.start(broker(4), Members::joined());
         fleet.ask(1, create("t"));
-        fleet.logs[&1].applied_everywhere(&[]) == fleet.image(1).epoch()
+        fleet.logs[&1].applied_everywhere() == fleet.image(1).epoch()
     });
 }
 
