@@ -167,6 +167,14 @@ impl Connections {
         self.drop_countdown_if_empty();
     }
 
+    /// Closes the present sockets, even with pending requests.
+    pub(crate) fn disconnect(&self) {
+        for entry in self.entries.borrow().values() {
+            entry.socket.iter().for_each(|socket| socket.abandon());
+            entry.mailbox.schedule();
+        }
+    }
+
     /// Ends every connection, even with pending requests.
     pub(crate) fn kill(&self) {
         self.stopping.set(true);

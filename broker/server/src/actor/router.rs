@@ -70,6 +70,7 @@ impl Router {
                 }
                 ArbiterMessage::StopConnections(countdown) => local.connections.stop(countdown),
                 ArbiterMessage::KillConnections => local.connections.kill(),
+                ArbiterMessage::DisconnectClients => local.connections.disconnect(),
                 ArbiterMessage::DrainSessions(countdown) => {
                     if let Some(sessions) = local.sessions.get() {
                         sessions.drain(countdown);

@@ -39,6 +39,8 @@ pub enum ArbiterMessage {
     StopConnections(Countdown),
     /// Close the connections, even those with pending requests.
     KillConnections,
+    /// Close the present sockets of clients, and go on serving.
+    DisconnectClients,
     /// Pass all queued messages for other brokers to the sockets. Only the arbiter that runs the sessions actor has
     /// such messages.
     DrainSessions(Countdown),

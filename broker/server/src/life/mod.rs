@@ -17,6 +17,7 @@ mod peer_port;
 mod peers;
 pub mod preflight;
 mod redundancy;
+mod referral;
 mod reminder;
 mod reserve;
 mod restored;

@@ -220,7 +220,7 @@ async fn everywhere(arbiters: &ArbiterState, limit: Duration, message: impl Fn(C
     tokio::time::timeout(limit, done.wait()).await.is_ok()
 }
 
-fn send_to_all(arbiters: &ArbiterState, message: impl Fn() -> ArbiterMessage) {
+pub(super) fn send_to_all(arbiters: &ArbiterState, message: impl Fn() -> ArbiterMessage) {
     for arbiter in 0..arbiters.placement.arbiters() {
         arbiters.inbox(arbiter).send(message());
     }

@@ -60,11 +60,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     };
     let operations =
         if request.include_cluster_authorized_operations { authorized::cluster(cx) } else { authorized::UNKNOWN };
-    // Any broker serves any admin request, so each broker names itself as the controller.
     let mut response = DescribeClusterResponse::default()
         .with_error_message(None)
         .with_cluster_id(StrBytes::from_string(image.cluster_id().to_owned()))
-        .with_controller_id(BrokerId(cx.settings.broker_id.0))
+        .with_controller_id(BrokerId(super::referral::controller(cx).0))
         .with_brokers(image.brokers().values().filter_map(broker).collect())
         .with_cluster_authorized_operations(operations);
     if with_reports {

@@ -1,25 +1,20 @@
 //! Delays requests that look up partition leaders until the elections in progress have ended, so that the response can
 //! name the new leaders ([`millrace_cluster::leaders::LeaderlessPartitions`]).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use millrace_cluster::leaders::{ELECTION_WAIT, LeaderQuery};
-use millrace_metadata::Topic;
-use millrace_mutation::mutation;
 use millrace_types::{Instant, TopicPartition};
 
-use super::{Context, Resume, Step, Waiting};
+use super::{Context, Resume, Step, Waiting, referral};
 use crate::call::Answer;
 use crate::wire::WireError;
 
 /// Responses are sent in request order, so a request that waits for an election holds up later responses. Once a later
 /// response is ready, the wait ends within this time: twice a usual election.
 const MAX_HEAD_OF_LINE_WAIT: Duration = Duration::from_millis(50);
-/// A broker that is cut off answers for this long, so that a new client learns the other brokers, and a tool the state.
-const MAX_STRANDED: Duration = Duration::from_secs(2);
 
 /// Whether the frame is a request that looks up partition leaders. Such a request should be answered from the newest
 /// possible state.
@@ -37,14 +32,14 @@ pub(super) struct NeededLeaders {
 }
 
 /// Decodes a request body to find the partitions whose leaders the request needs.
-type Read = fn(&Context<'_>, Bytes) -> Result<NeededLeaders, WireError>;
+pub(super) type Read = fn(&Context<'_>, Bytes) -> Result<NeededLeaders, WireError>;
 /// Handles the request.
 type Handle = fn(&mut Context<'_>, Bytes) -> Result<Step, WireError>;
 
 /// Calls `handle` once none of the request's partitions has an election in progress, or when the wait times out. `read`
 /// extracts those partitions from `body`.
 pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handle) -> Result<Step, WireError> {
-    if sends_away(cx, &body, read)? {
+    if referral::sends_away(cx, &body, read)? {
         return Ok(Step::Close("other brokers may know the leaders that this one lacks"));
     }
     if !cx.directory.leaderless().is_any(cx.now.instant) {
@@ -55,38 +50,6 @@ pub(super) fn after(cx: &mut Context<'_>, body: Bytes, read: Read, handle: Handl
         Some(wait) => Ok(Step::Wait(Box::new(HeldRequest { wait, body, handle, changes_nothing }))),
         None => handle(cx, body),
     }
-}
-
-/// Whether a topic that a lookup would create must be reported as missing, since the client would wait too long here.
-pub(super) fn leaves_creation_to_others(cx: &Context<'_>) -> bool {
-    !cx.connection.origin.is_local && cx.directory.vitals().is_slow(cx.settings.broker_id)
-}
-
-/// Whether to close the connection, so that the client asks another broker (rule V8).
-#[mutation(KeepClientsWhenCutOff => Ok(false))]
-fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, WireError> {
-    let vitals = cx.directory.vitals();
-    if cx.connection.origin.is_local || !(vitals.is_cut_off() || vitals.is_slow(cx.settings.broker_id)) {
-        cx.connection.stranded_since = None;
-        return Ok(false);
-    }
-    let (NeededLeaders { asked, changes_nothing: knows_all }, image) = (read(cx, body.clone())?, cx.image());
-    let is_led = |partition: &TopicPartition| cx.directory.leader(partition).is_some();
-    let is_all_led = |topic: &Topic| (0..topic.partition_count()).all(|at| is_led(&TopicPartition::new(topic.id, at)));
-    // The client knows the brokers by now, and librdkafka leaves a broker only after several connections have failed.
-    let has_better = vitals.is_slow(cx.settings.broker_id) || (knows_all && vitals.drained().is_some());
-    let is_final = matches!(asked, LeaderQuery::Partitions(_)) && has_better;
-    let wait = if is_final { Duration::ZERO } else { MAX_STRANDED };
-    let can_help = knows_all
-        && match asked {
-            LeaderQuery::All => image.unsorted_topics().all(|topic| is_all_led(topic)),
-            LeaderQuery::Topics(ids) => BTreeSet::from_iter(ids)
-                .into_iter()
-                .filter_map(|id| image.topic_by_id(id))
-                .all(|topic| is_all_led(topic)),
-            LeaderQuery::Partitions(partitions) => partitions.iter().all(is_led),
-        };
-    Ok(!can_help && cx.connection.stranded_since.get_or_insert(cx.now.instant).after(wait) <= cx.now.instant)
 }
 
 /// A wait for the elections of some partitions.

@@ -11,8 +11,8 @@ use kafka_protocol::messages::{ApiKey, MetadataRequest};
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::leaders::LeaderQuery;
 use millrace_metadata::Topic;
-use millrace_types::TopicId;
 use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, TopicId};
 
 use self::auto_create::PendingCreation;
 use self::response::{Item, Options};
@@ -20,7 +20,7 @@ use super::access::Resource;
 use super::answer::LARGE_RESPONSE_ITEMS;
 use super::elections::{self, NeededLeaders};
 use super::groups::distinct;
-use super::{Api, Context, Step};
+use super::{Api, Context, Step, referral};
 use crate::wire::{self, WireError};
 
 /// The API `Metadata`.
@@ -54,6 +54,7 @@ fn question(cx: &Context<'_>, body: Bytes) -> Result<NeededLeaders, WireError> {
 
 fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let request: MetadataRequest = wire::decode(body, cx.version)?;
+    let refusal = referral::refuse_topics(cx, request.allow_auto_topic_creation);
     let options = Options {
         topic_operations: request.include_topic_authorized_operations,
         cluster_operations: request.include_cluster_authorized_operations,
@@ -86,10 +87,17 @@ fn answer(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     }
     let names = distinct_if_few(topics.into_iter().filter_map(|topic| topic.name.map(|name| name.0)).collect());
     cx.audit_refusals(Operation::Describe, names.iter().map(|name| Resource::Topic(name)));
+    if let Some(refusal) = refusal.filter(|_| !names.is_empty()) {
+        if matches!(refusal, referral::Refusal::Close) {
+            return Ok(Step::Close("other brokers have newer metadata"));
+        }
+        let items = names.into_iter().map(|name| Item::Error { name, error: ErrorCode::LeaderNotAvailable });
+        return response::answer(cx, Some(items.collect()), options).map(Step::from);
+    }
     let may_create = cx.image().defaults().auto_create_topics
         && request.allow_auto_topic_creation
         && !cx.lacks_metadata()
-        && !elections::leaves_creation_to_others(cx);
+        && !referral::leaves_creation_to_others(cx);
     if may_create {
         return PendingCreation::begin(cx, names, options);
     }

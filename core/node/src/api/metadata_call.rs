@@ -4,10 +4,13 @@ use millrace_metadata::{Command, CommandResult, DeleteTopics, ItemError};
 use millrace_types::{ErrorCode, Instant};
 
 use super::mutation_quota::Charges;
+use super::referral::{self, Refusal};
 use super::{Context, Resume, Step, Waiting};
 use crate::call::{Answer, Call};
 use crate::deadline;
 use crate::wire::{Frame, WireError};
+
+const STUCK: &str = "this broker is degraded, and leaves changes of the metadata to others";
 
 /// Builds the response from the result of the command.
 pub(super) type Finish = Box<dyn FnOnce(&Context<'_>, CommandResult) -> Result<Frame, WireError> + Send>;
@@ -23,6 +26,13 @@ pub(super) type Continue = Box<dyn FnOnce(&mut Context<'_>, CommandResult) -> Re
 
 /// Like [`send`], for a request that has further steps after the command.
 pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, finish: Continue) -> Step {
+    match referral::refuse_change(cx, &command) {
+        Some(Refusal::Error) => {
+            return finish(cx, failed(ErrorCode::NotController)).unwrap_or(Step::Close(STUCK));
+        }
+        Some(Refusal::Close) => return Step::Close(STUCK),
+        None => {}
+    }
     if !cx.lacks_metadata() {
         return submit(cx, command, timeout_ms, finish);
     }

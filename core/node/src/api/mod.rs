@@ -66,6 +66,7 @@ mod offset_fetch;
 mod offset_for_leader_epoch;
 mod outbox;
 mod produce;
+mod referral;
 mod refused_topics;
 pub mod reports;
 mod sasl_authenticate;

@@ -153,7 +153,9 @@ fn accept(
     let leads = view.leader_epoch().is_some();
     // Only a leader is sure to know the cut, and the refusal is final.
     let is_read_only = adopted::is_read_only(target.topic, &view);
-    if !leads && (view.leader().is_some() || is_read_only) {
+    // A broker that is cut off may never learn the leader, and the errors of later checks would keep the client here.
+    let is_stranded = || cx.directory.vitals().is_cut_off() || super::referral::is_unfit(cx);
+    if !leads && (view.leader().is_some() || is_read_only || is_stranded()) {
         return Err(PartitionResult::refused(ErrorCode::NotLeaderOrFollower).at(partition));
     }
     if is_read_only {

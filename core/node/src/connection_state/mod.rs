@@ -72,6 +72,8 @@ pub struct ConnectionState {
     pub(crate) confirmed: ConfirmedTransactions,
     /// When this broker first lacked a leader for the client that other brokers may know (rule V8).
     pub(crate) stranded_since: Option<Instant>,
+    /// When the client has sent its first Metadata request.
+    pub(crate) first_metadata_at: Option<Instant>,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
 }
@@ -92,6 +94,7 @@ impl ConnectionState {
             first_batches: FirstBatches::default(),
             confirmed: ConfirmedTransactions::default(),
             stranded_since: None,
+            first_metadata_at: None,
             share_sessions: BTreeMap::new(),
         }
     }

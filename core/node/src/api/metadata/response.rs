@@ -16,6 +16,7 @@ use millrace_types::{ErrorCode, TopicId, TopicPartition};
 
 use crate::api::access::Resource;
 use crate::api::answer::{Answered, LARGE_RESPONSE_ITEMS, Source};
+use crate::api::referral;
 use crate::api::{Context, authorized, lookup};
 use crate::wire::WireError;
 
@@ -48,14 +49,15 @@ pub(super) enum Item {
 /// in its list of brokers.
 struct ClusterSnapshot {
     image: Arc<Image>,
-    /// The unreachable brokers, which the response omits.
+    /// The brokers that the response omits: the unreachable ones, and one that is stuck.
     silent: BTreeSet<millrace_types::BrokerId>,
 }
 
 impl ClusterSnapshot {
     fn now(cx: &Context<'_>) -> Self {
         let image = cx.image();
-        let silent = lookup::silent(cx.directory, &image);
+        let mut silent = lookup::silent(cx.directory, &image);
+        silent.extend(referral::hidden(cx));
         Self { image, silent }
     }
 }
@@ -189,15 +191,12 @@ fn response(
     };
     let operations = if options.cluster_operations { authorized::cluster(cx) } else { authorized::UNKNOWN };
     let named = told.image.brokers().values().filter(|broker| !told.silent.contains(&broker.id));
-    // Millrace has no controller. Clients send admin requests to the broker in `controller_id`. Any broker can serve
-    // those requests, so this broker names itself, unless its disk or links would keep them waiting.
-    let me = cx.settings.broker_id;
-    let mut others = named.clone().filter(|it| it.id != me && it.endpoint(listener).is_some()).map(|it| it.id);
-    let other = cx.directory.vitals().is_slow(me).then(|| others.find(|id| cx.directory.is_reachable(*id)));
+    let avoid = referral::is_unfit(cx).then(|| Bytes::copy_from_slice(&cx.settings.broker_id.0.to_be_bytes()));
     MetadataResponse::default()
         .with_brokers(named.filter_map(broker).collect())
         .with_cluster_id(Some(StrBytes::from_string(told.image.cluster_id().to_owned())))
-        .with_controller_id(BrokerId(other.flatten().unwrap_or(me).0))
+        .with_controller_id(BrokerId(referral::controller(cx).0))
+        .with_unknown_tagged_fields(avoid.map(|id| (referral::AVOID_TAG, id)).into_iter().collect())
         .with_topics(topics)
         .with_cluster_authorized_operations(operations)
 }

@@ -2,6 +2,7 @@
 
 use kafka_protocol::messages::MetadataResponse;
 use millrace_cluster::leaders::Hint;
+use millrace_cluster::vitals::Handicap;
 use millrace_metadata::{CONSUMER_OFFSETS, Command, CreateTopics, NewTopic};
 use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use uuid::Uuid;
@@ -285,6 +286,38 @@ fn a_degraded_broker_sends_away_only_the_clients_that_it_cannot_help() {
         world.run();
         assert_eq!(world.closed(connection).is_some(), is_closed, "{name}");
     }
+}
+
+#[test]
+fn a_broker_with_stale_metadata_tells_a_new_client_only_the_brokers() {
+    let mut world = World::new(1);
+    world.topic("a", 1, &[]);
+    world.shared.directory.vitals().set_handicap(Some(Handicap::Stale));
+    let connection = world.connect();
+    let (withheld, told) = (ErrorCode::LeaderNotAvailable, ErrorCode::None);
+    for (pause, may_create, error) in [(0, false, withheld), (0, true, withheld), (2_000, false, told)] {
+        world.advance(pause);
+        let response = world.request(connection, 12, &request(&["a"]).with_allow_auto_topic_creation(may_create));
+        assert_eq!(shown(&response), [(Some("a"), error.code())]);
+        assert_eq!(response.unknown_tagged_fields[&10_006][..], [0, 0, 0, 1]);
+    }
+    world.send(connection, 12, 9, &request(&["a"]).with_allow_auto_topic_creation(true));
+    world.run();
+    assert!(world.closed(connection).is_some());
+}
+
+#[test]
+fn a_stuck_broker_answers_that_it_is_not_the_controller_and_then_closes_the_connection() {
+    let mut world = World::new(1);
+    world.topic("a", 1, &[]);
+    world.shared.directory.vitals().set_handicap(Some(Handicap::Stuck));
+    let connection = world.connect();
+    let deletion = kafka_protocol::messages::DeleteTopicsRequest::default()
+        .with_topic_names(vec![crate::testing::topic_name("a")]);
+    assert_eq!(world.request(connection, 5, &deletion).responses[0].error_code, ErrorCode::NotController.code());
+    world.send(connection, 5, 2, &deletion);
+    world.run();
+    assert!(world.closed(connection).is_some() && world.shared.directory.image().topic("a").is_some());
 }
 
 #[test]

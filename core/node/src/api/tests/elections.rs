@@ -5,10 +5,12 @@ use kafka_protocol::messages::{
     FetchRequest, FindCoordinatorRequest, MetadataRequest, MetadataResponse, ProduceRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use millrace_cluster::vitals::Handicap;
+use millrace_raft::Conditions;
 use millrace_replica::ConnectionId;
 use millrace_types::{ErrorCode, TopicPartition};
 
-use crate::testing::{World, batch, fetch, produce, topic_name};
+use crate::testing::{BROKER, World, batch, fetch, produce, topic_name};
 
 const UNAVAILABLE: i16 = ErrorCode::LeaderNotAvailable.code();
 
@@ -147,6 +149,35 @@ fn find_coordinator_waits_for_the_election_of_a_coordinator() {
     assert_eq!((response.error_code, response.node_id.0), (0, 4));
     let (_, response) = world.receive::<FindCoordinatorRequest>(connection, 4).expect("an answer");
     assert_eq!((response.coordinators[0].error_code, response.coordinators[0].node_id.0), (0, 4));
+}
+
+#[test]
+fn a_slow_broker_closes_the_connection_at_the_first_request_for_a_missing_coordinator() {
+    for (is_drained_slow, is_led, is_closed) in [(true, false, true), (true, true, false), (false, false, false)] {
+        let (mut world, connection, _) = fixture();
+        let name = millrace_metadata::CONSUMER_OFFSETS;
+        world.change(millrace_metadata::Command::EnsureInternalTopic { name: name.to_owned() });
+        let topic = std::sync::Arc::clone(world.shared.directory.image().topic(name).expect("it is created"));
+        for number in (0..topic.partition_count()).filter(|_| is_led) {
+            elect(&mut world, TopicPartition::new(topic.id, number), 4);
+        }
+        let conditions = Conditions { drained: Some(BROKER), is_drained_slow, ..Conditions::default() };
+        world.shared.directory.vitals().set_conditions(conditions.into());
+        world.send(connection, 3, 1, &FindCoordinatorRequest::default().with_key(StrBytes::from_static_str("group")));
+        world.run();
+        assert_eq!(world.closed(connection).is_some(), is_closed, "slow: {is_drained_slow}, led: {is_led}");
+    }
+}
+
+#[test]
+fn a_broker_with_a_handicap_names_a_controller_that_may_run() {
+    let silent = Some(millrace_types::BrokerId(2));
+    for (handicap, controller) in [(Handicap::Stuck, 3), (Handicap::Isolated(silent), 2), (Handicap::Isolated(None), 1)]
+    {
+        let (mut world, connection, _) = fixture();
+        world.shared.directory.vitals().set_handicap(Some(handicap));
+        assert_eq!(world.request(connection, 12, &all().with_topics(Some(Vec::new()))).controller_id.0, controller);
+    }
 }
 
 fn row(world: &mut World, connection: ConnectionId, version: i16) -> Option<PartitionProduceResponse> {

@@ -324,3 +324,14 @@ fn no_transaction_begins_before_the_upgrade_is_finalized() {
     fixture.send(0, 0);
     assert_eq!((fixture.produced(), fixture.world.routed.len()), (Some((ErrorCode::InvalidTxnState, -1)), 0));
 }
+
+#[test]
+fn an_isolated_former_leader_redirects_the_producer_without_asking_the_coordinator() {
+    let mut fixture = Fixture::new(9);
+    fixture.world.follow(fixture.partition, 5, None);
+    fixture.world.shared.directory.vitals().set_handicap(Some(millrace_cluster::vitals::Handicap::Isolated(None)));
+    fixture.send(0, 0);
+    fixture.world.advance(1_000);
+    assert!(fixture.world.routed.is_empty());
+    assert_eq!(fixture.produced(), Some((ErrorCode::NotLeaderOrFollower, -1)));
+}

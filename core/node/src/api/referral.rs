@@ -1,0 +1,114 @@
+//! Refers clients to other brokers while this one is degraded or cut off (rule V8).
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_cluster::leaders::LeaderQuery;
+use millrace_cluster::vitals::Handicap;
+use millrace_metadata::{Command, Topic};
+use millrace_mutation::mutation;
+use millrace_types::{BrokerId, TopicPartition};
+
+use super::Context;
+use super::elections::{NeededLeaders, Read};
+use crate::wire::WireError;
+
+/// The tagged field of a Metadata response in which a broker names itself, so that our client prefers others.
+pub(super) const AVOID_TAG: i32 = 10_006;
+/// A broker that is cut off answers for this long, so that a new client learns the other brokers, and a tool the state.
+const MAX_STRANDED: Duration = Duration::from_secs(2);
+
+/// Whether other brokers would probably serve this client better.
+pub(super) fn is_unfit(cx: &Context<'_>) -> bool {
+    let vitals = cx.directory.vitals();
+    vitals.is_slow(cx.settings.broker_id) || vitals.handicap().is_some()
+}
+
+/// The broker to which clients send admin requests. Any broker can serve them, so a fit one names itself.
+pub(super) fn controller(cx: &Context<'_>) -> BrokerId {
+    let (me, image) = (cx.settings.broker_id, cx.image());
+    let listening = image.brokers().values().filter(|it| it.endpoint(&cx.connection.origin.listener).is_some());
+    let mut others = listening.map(|it| it.id).filter(|id| *id != me);
+    let other = match cx.directory.vitals().handicap() {
+        Some(Handicap::Isolated(silent)) => others.find(|id| Some(*id) == silent),
+        _ if is_unfit(cx) => others.find(|id| cx.directory.is_reachable(*id)),
+        _ => None,
+    };
+    other.unwrap_or(me)
+}
+
+/// The running broker that Metadata omits. Clients then drop it, whereas they return after a closed connection.
+pub(super) fn hidden(cx: &Context<'_>) -> Option<BrokerId> {
+    cx.directory.vitals().hidden().filter(|id| !cx.connection.origin.is_local && *id != controller(cx))
+}
+
+/// Notes a Metadata request, and withholds its topics if they are stale. A client would take a missing partition as
+/// final. After the first request only producers, which `may_create` topics, are refused: librdkafka's consumer would
+/// not ask again.
+pub(super) fn refuse_topics(cx: &mut Context<'_>, may_create: bool) -> Option<Refusal> {
+    let is_meant = may_create || cx.connection.first_metadata_at.is_none();
+    let is_new = cx.now.instant < cx.connection.first_metadata_at.get_or_insert(cx.now.instant).after(MAX_STRANDED);
+    let is_stale = !cx.connection.origin.is_local && cx.directory.vitals().handicap() == Some(Handicap::Stale);
+    (is_meant && is_stale).then_some(if is_new { Refusal::Error } else { Refusal::Close })
+}
+
+fn is_stuck(cx: &Context<'_>) -> bool {
+    !cx.connection.origin.is_local
+        && matches!(cx.directory.vitals().handicap(), Some(Handicap::Stuck | Handicap::Stale))
+}
+
+/// The way in which a broker refuses a request.
+pub(super) enum Refusal {
+    Error,
+    Close,
+}
+
+/// Refuses a change that would get stuck. Clients look for the controller only for some commands, and librdkafka only
+/// after a closed connection.
+pub(super) fn refuse_change(cx: &mut Context<'_>, command: &Command) -> Option<Refusal> {
+    if !is_stuck(cx) {
+        return None;
+    }
+    let is_for_controller = matches!(
+        command,
+        Command::CreateTopics(_)
+            | Command::DeleteTopics(_)
+            | Command::CreatePartitions(_)
+            | Command::AlterReassignments(_)
+    );
+    let is_first = cx.connection.stranded_since.replace(cx.now.instant).is_none();
+    Some(if is_for_controller && is_first { Refusal::Error } else { Refusal::Close })
+}
+
+/// Whether a topic that a lookup would create must be reported as missing, since the client would wait too long here.
+pub(super) fn leaves_creation_to_others(cx: &Context<'_>) -> bool {
+    !cx.connection.origin.is_local && cx.directory.vitals().is_slow(cx.settings.broker_id)
+}
+
+/// Whether to close the connection, so that the client asks another broker (rule V8).
+#[mutation(KeepClientsWhenCutOff => Ok(false))]
+pub(super) fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, WireError> {
+    let vitals = cx.directory.vitals();
+    if cx.connection.origin.is_local || !(vitals.is_cut_off() || is_unfit(cx)) {
+        cx.connection.stranded_since = None;
+        return Ok(false);
+    }
+    let (NeededLeaders { asked, changes_nothing: knows_all }, image) = (read(cx, body.clone())?, cx.image());
+    let is_led = |partition: &TopicPartition| cx.directory.leader(partition).is_some();
+    let is_all_led = |topic: &Topic| (0..topic.partition_count()).all(|at| is_led(&TopicPartition::new(topic.id, at)));
+    // The client knows the brokers by now, and librdkafka leaves a broker only after several connections have failed.
+    let has_better = vitals.is_slow(cx.settings.broker_id) || (knows_all && vitals.drained().is_some());
+    let is_final = matches!(asked, LeaderQuery::Partitions(_)) && has_better;
+    let wait = if is_final { Duration::ZERO } else { MAX_STRANDED };
+    let can_help = knows_all
+        && match asked {
+            LeaderQuery::All => image.unsorted_topics().all(|topic| is_all_led(topic)),
+            LeaderQuery::Topics(ids) => BTreeSet::from_iter(ids)
+                .into_iter()
+                .filter_map(|id| image.topic_by_id(id))
+                .all(|topic| is_all_led(topic)),
+            LeaderQuery::Partitions(partitions) => partitions.iter().all(is_led),
+        };
+    Ok(!can_help && cx.connection.stranded_since.get_or_insert(cx.now.instant).after(wait) <= cx.now.instant)
+}
