@@ -64,6 +64,35 @@ fn an_address_that_refuses_connections_is_skipped() {
 }
 
 #[test]
+fn a_degraded_broker_is_asked_only_if_no_other_answers() {
+    for (dead, stopped, is_other) in [(vec![], vec![], true), (vec![9002], vec![], false), (vec![], vec![9002], false)]
+    {
+        let (mut net, mut machine) = (Net::new(&[]), bare("x:7001"));
+        (net.dead, net.stopped, net.manual) = (dead, stopped, true);
+        net.run(&mut machine);
+        let (sent, metadata) = (net.next(), net.metadata().with_unknown_tagged_field(10_006, vec![0, 0, 0, 1].into()));
+        net.answer(&mut machine, &sent, ResponseKind::Metadata(metadata));
+        net.manual = false;
+        machine.0.send(net.now.instant, Target::Any, list(), SECOND * 5);
+        net.pass(&mut machine, SECOND);
+        assert_eq!(net.next_of(ApiKey::ListGroups).expect("it is sent").port == 9002, is_other);
+    }
+}
+
+#[test]
+fn late_metadata_count_if_no_other_broker_has_answered() {
+    let (mut net, mut machine) = (Net::new(&[]), bare("x:7001,y:7002"));
+    net.manual = true;
+    net.pass(&mut machine, 2 * SECOND);
+    for _ in 0..2 {
+        let sent = net.next();
+        net.answer(&mut machine, &sent, ResponseKind::Metadata(net.metadata()));
+        net.run(&mut machine);
+        assert_eq!(machine.0.metadata.version, 1);
+    }
+}
+
+#[test]
 fn a_connection_closed_during_negotiation_is_a_retriable_error() {
     let mut net = Net::new(&[]);
     let mut machine = bare("x:7001");

@@ -37,9 +37,14 @@ impl Cluster {
     ///
     /// The connection must be below its in-flight limit. It must not lead to an unresponsive broker, unless no other
     /// broker is known. A bootstrap address could belong to the unresponsive broker too. So while any broker is
-    /// unresponsive, a connection to a bootstrap address is used only as a last resort.
+    /// unresponsive, a connection to a bootstrap address is used only as a last resort. The same holds for a broker
+    /// that has called itself degraded.
     pub(super) fn may_answer(&self, now: Instant, key: LinkKey, connection: &Connection) -> bool {
         if matches!(key, LinkKey::Wait(..)) || !connection.has_capacity(now, self.max_in_flight) {
+            return false;
+        }
+        let others = || self.metadata.nodes.keys().any(|broker| self.is_promising(now, LinkKey::Data(*broker)));
+        if self.metadata.avoided.is_some_and(|avoided| key.broker().is_none_or(|id| id == avoided)) && others() {
             return false;
         }
         let silent = self.silent(now);
@@ -48,14 +53,16 @@ impl Cluster {
         }
         let address = |id: &ConnectionId| self.connections.get(id).map(|(_, other)| &other.address);
         let is_silent = silent.iter().any(|(id, _)| address(id) == Some(&connection.address));
-        let others = || self.metadata.nodes.keys().any(|broker| self.is_promising(now, LinkKey::Data(*broker)));
         !is_silent && (key.broker().is_some() || !others())
     }
 
-    /// Whether the broker is responsive and its last connection has not failed.
+    /// Whether the broker is responsive and not degraded, and its last connection has not failed.
     pub(super) fn is_promising(&self, now: Instant, key: LinkKey) -> bool {
         let has_failed = self.links.get(&key).is_some_and(|link| link.failures > 0);
-        !has_failed && !key.broker().is_some_and(|broker| self.is_broker_silent(now, broker))
+        !has_failed
+            && !key
+                .broker()
+                .is_some_and(|broker| self.metadata.avoided == Some(broker) || self.is_broker_silent(now, broker))
     }
 
     /// Whether a response is overdue on any connection to this broker.
@@ -91,18 +98,24 @@ impl Cluster {
             return;
         }
         // If the client's own Metadata or FindCoordinator requests are stuck at an unresponsive broker, retry them on
-        // another broker.
+        // another broker. The first response counts, since all brokers may be that slow.
         let stuck = silent.iter().filter_map(|(id, _)| self.connections.get(id));
         let stuck: Vec<RequestId> = stuck.flat_map(|(_, connection)| connection.unanswered()).collect();
         for id in stuck {
-            match self.own.remove(&id) {
-                Some(InternalRequest::Metadata) => self.metadata.invalidate_now(now),
-                Some(own @ InternalRequest::FindCoordinator(_)) => {
-                    let error = ClientError::timeout("FindCoordinator", None);
-                    self.coordinators.answered.push_back((own, Err(error)));
+            let late = match self.own.remove(&id) {
+                Some(InternalRequest::Metadata) => {
+                    self.metadata.invalidate_now(now);
+                    InternalRequest::LateMetadata(self.metadata.version)
                 }
-                Some(InternalRequest::Probe(_)) | None => {}
-            }
+                Some(InternalRequest::FindCoordinator(key)) => {
+                    let error = ClientError::timeout("FindCoordinator", None);
+                    self.coordinators.answered.push_back((InternalRequest::FindCoordinator(key.clone()), Err(error)));
+                    InternalRequest::LateCoordinator(key)
+                }
+                Some(late @ (InternalRequest::LateMetadata(_) | InternalRequest::LateCoordinator(_))) => late,
+                Some(InternalRequest::Probe(_)) | None => continue,
+            };
+            self.own.insert(id, late);
         }
         if self.doubt.next > now {
             return;
@@ -140,6 +153,19 @@ impl Cluster {
             self.metadata.add_node(found.id, &found.host, found.port, None);
             self.give_up_link(now, LinkKey::Group(known));
             self.coordinators.forget(group);
+        }
+    }
+
+    /// Takes the response to a request that was repeated elsewhere, unless it is an error or another came first.
+    pub(super) fn late_answer(&mut self, now: Instant, late: &InternalRequest, result: Result<ResponseKind>) {
+        match late {
+            InternalRequest::LateMetadata(version) if *version == self.metadata.version && result.is_ok() => {
+                self.metadata_answer(now, result)
+            }
+            InternalRequest::LateCoordinator(key) if self.coordinators.known(key).is_none() && result.is_ok() => {
+                self.coordinator_answer(now, key, result)
+            }
+            _ => {}
         }
     }
 

@@ -434,12 +434,13 @@ impl Cluster {
                 InternalRequest::Metadata => self.metadata_answer(now, result),
                 InternalRequest::FindCoordinator(group) => self.coordinator_answer(now, &group, result),
                 InternalRequest::Probe(group) => self.probe_answer(now, &group, result),
+                late => self.late_answer(now, &late, result),
             }
         }
         self.give_up_left(now);
     }
 
-    fn metadata_answer(&mut self, now: Instant, result: Result<ResponseKind>) {
+    pub(super) fn metadata_answer(&mut self, now: Instant, result: Result<ResponseKind>) {
         let (first, longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
         match result {
             Ok(ResponseKind::Metadata(response)) => {
@@ -461,7 +462,7 @@ impl Cluster {
         }
     }
 
-    fn coordinator_answer(&mut self, now: Instant, group: &CoordinatorKey, result: Result<ResponseKind>) {
+    pub(super) fn coordinator_answer(&mut self, now: Instant, group: &CoordinatorKey, result: Result<ResponseKind>) {
         let (first, longest) = (self.config.retry_backoff, self.config.retry_backoff_max);
         let pause = self.random.backoff(first, longest, self.coordinators.failures(group));
         let found = coordinators::read(result);

@@ -17,6 +17,8 @@ use crate::wire::text;
 
 /// Time without use after which a producer removes a topic from the cache (`metadata.max.idle.ms`).
 const INTEREST_MAX_IDLE: Duration = Duration::from_secs(300);
+/// The tagged field in which a Millrace broker names itself if others would serve the client better.
+const AVOID_TAG: i32 = 10_006;
 
 /// Number of metadata refreshes that use a shorter backoff after a partition has lost its leader. An election takes
 /// only a few hundred milliseconds, so the new leader should be known soon.
@@ -77,6 +79,8 @@ pub(crate) struct Metadata {
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) cluster_id: Option<Arc<str>>,
     pub(crate) controller: i32,
+    /// The last broker that has called itself degraded or cut off.
+    pub(super) avoided: Option<i32>,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// Version of the cache, incremented with each Metadata response.
     pub(crate) version: u64,
@@ -110,6 +114,7 @@ impl Metadata {
             nodes: BTreeMap::new(),
             cluster_id: None,
             controller: -1,
+            avoided: None,
             topics: BTreeMap::new(),
             version: 0,
             applied_at: Instant::ZERO,
@@ -260,6 +265,8 @@ impl Metadata {
         self.expires = now.after(max_age);
         self.cluster_id = response.cluster_id.as_ref().map(|id| Arc::from(id.as_str()));
         self.controller = response.controller_id.0;
+        let avoided = response.unknown_tagged_fields.get(&AVOID_TAG).and_then(|id| id.first_chunk().copied());
+        self.avoided = avoided.map(i32::from_be_bytes).or(self.avoided);
         if !response.brokers.is_empty() {
             self.nodes.clear();
         }

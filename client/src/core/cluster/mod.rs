@@ -126,6 +126,10 @@ enum InternalRequest {
     FindCoordinator(CoordinatorKey),
     /// A FindCoordinator request that checks whether an unresponsive coordinator has been replaced.
     Probe(CoordinatorKey),
+    /// A Metadata request that was repeated elsewhere, while the cache had this version.
+    LateMetadata(u64),
+    /// A FindCoordinator request that was repeated elsewhere.
+    LateCoordinator(CoordinatorKey),
 }
 
 #[cfg(test)]
