@@ -26,11 +26,11 @@ from time import monotonic
 from typing import NoReturn
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from brokers import until
 from degraded_site import NET, PARTITIONS, Load, Site, describe, detour, drop, percentile, repeat
-from machine import attempt, isolate, need, need_root
+from machine import attempt, isolate, need, need_root, run
 from raw import dial, frame
 
 Step = Callable[[Site], object]
@@ -114,6 +114,14 @@ def switched_off(site: Site) -> None:
     assert 3 in site.leaders(), "the broker was drained"
 
 
+def hung_stop(site: Site) -> None:
+    relieved(lambda _: site.fault(3, "flush", 3_600_000))(site)
+    process = site.process(3)
+    process.terminate()
+    site.timed("the stop", lambda: process.poll() == 1, 100)
+    site.brokers[2].process = None
+
+
 def all_disks_slow(site: Site) -> None:
     load = site.serve()
     for broker in (1, 2, 3):
@@ -191,7 +199,7 @@ def open_transaction(site: Site, number: int) -> Producer:
     return producer
 
 
-def cut_link(site: Site) -> None:
+def transacted(site: Site, fault: Callable[[], object]) -> None:
     load, commits = site.serve(), [0.0] * 6
 
     def transact(number: int) -> None:
@@ -202,10 +210,36 @@ def cut_link(site: Site) -> None:
     for number in range(len(commits)):
         repeat(partial(transact, number), 1)
     until("the first commits", lambda: all(commits))
-    drop("iifname b1 oifname b3", "iifname b3 oifname b1")
+    fault()
     await_relief(site, load)
     since = monotonic()
     site.timed("transactions", lambda: min(commits) > since)
+
+
+def administered(site: Site, fault: Step) -> None:
+    """Changes and reads the metadata with clients that have met the faulty broker first."""
+    load, faulty = site.serve(), site.brokers[2].bootstrap
+    # librdkafka turns to a random broker after the bootstrap.
+    admins = (AdminClient(site.client | {"bootstrap.servers": faulty}) for _ in range(50))
+    earlier = next(admin for admin in admins if admin.list_topics(timeout=10).controller_id == 3)
+    fault(site)
+    await_relief(site, load, window=15)
+    for name, admin in {"old": earlier, "new": AdminClient(site.client | {"bootstrap.servers": faulty})}.items():
+        admin.create_topics([NewTopic(name, 1)])[name].result(10)
+    sound = AdminClient(site.client | {"bootstrap.servers": site.bootstrap})
+    assert set(sound.list_topics(timeout=10).brokers) == {1, 2}
+    for line in ("consume new -e", "topic create a", "kv create b", "queue create c", "lock d -- true"):
+        run("env", f"MILLRACE_BOOTSTRAP={faulty}", site.binary, *line.split())
+
+
+def hung_duties(site: Site) -> None:
+    """Broker 1 has the cluster's duties, since it has the lowest id."""
+    site.found()
+    site.fault(1, "flush", 3_600_000)
+    time.sleep(10)
+    for verb in ("drain", "decommission"):
+        run("timeout", "60", site.binary, "cluster", verb, "1", f"--bootstrap={site.brokers[1].bootstrap}")
+    site.brokers.pop(0)
 
 
 def distant_failover(site: Site) -> None:
@@ -342,6 +376,8 @@ SCENARIOS: dict[str, Step] = {
     "flush-500": relieved(lambda site: site.fault(3, "flush", 500)),
     "flush-hangs": relieved(lambda site: site.fault(3, "flush", 3_600_000)),
     "flush-fails": relieved(lambda site: site.fault(3, "errno", errno.EIO), longest_ms=3000),
+    "hung-stop": hung_stop,
+    "hung-duties": hung_duties,
     "explained": explained,
     "returns": returns,
     "switched-off": switched_off,
@@ -354,7 +390,11 @@ SCENARIOS: dict[str, Step] = {
     "short-cuts": relieved(lambda _: pulse(impair, drop, 0.8, 9), window=20),
     "large-packets": relieved(lambda _: impair("meta length > 1400"), window=15),
     "pauses": relieved(pauses),
-    "cut-link": cut_link,
+    "cut-link": partial(transacted, fault=lambda: drop("iifname b1 oifname b3", "iifname b3 oifname b1")),
+    "isolated-transactions": partial(transacted, fault=impair),
+    "isolated-admin": partial(administered, fault=lambda _: impair()),
+    "hung-admin": partial(administered, fault=lambda site: site.fault(3, "flush", 3_600_000)),
+    "failed-admin": partial(administered, fault=lambda site: site.fault(3, "errno", errno.EIO)),
     "isolated": isolated,
     "listener-lost": listener_lost,
     "no-descriptors": no_descriptors,
@@ -368,7 +408,7 @@ SCENARIOS: dict[str, Step] = {
     "rack-restart": rack_restart,
 }
 STRAINS: dict[str, Step] = {"busy-cores": saturate, "hot-partition": flood, "catching-up": catch_up}
-SIZES = {"failed-coordinator": 1, "clock-single": 1, "rack-restart": 5}
+SIZES = {"failed-coordinator": 1, "clock-single": 1, "rack-restart": 5, "hung-duties": 4}
 
 
 def play(binary: Path, name: str, minutes: float) -> NoReturn:
