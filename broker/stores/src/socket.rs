@@ -1,5 +1,6 @@
 //! The connection to a store or to its proxy. It fails only when no byte moves, so a slow link ends no call.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
@@ -15,6 +16,11 @@ use crate::proxy::Proxies;
 
 /// The most bytes of a proxy's answer to CONNECT.
 const MAX_HEAD: usize = 16 << 10;
+
+thread_local! {
+    /// Whether the end of this thread's request was discarded. ureq gives its caller no access to the connection.
+    pub(crate) static IS_TRUNCATED: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Makes the connections of one agent.
 #[derive(Debug)]
@@ -32,6 +38,8 @@ struct Socket {
     sent: Option<(Instant, u64)>,
     /// For a proxy without a tunnel: the scheme and the host that each request must name, and the proxy's header.
     forward: Option<(String, String)>,
+    /// Whether a write has failed. The socket then discards all output, and reads only the bytes that have arrived.
+    is_broken: bool,
 }
 
 impl std::fmt::Debug for Socket {
@@ -56,7 +64,7 @@ impl Connector for Dialer {
             None => {}
         }
         let buffers = LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        let socket = Socket { stream, buffers, timeout: self.timeout, sent: None, forward };
+        let socket = Socket { stream, buffers, timeout: self.timeout, sent: None, forward, is_broken: false };
         self.protection.protect(details, Box::new(socket)).map(Some)
     }
 }
@@ -123,11 +131,17 @@ impl Transport for Socket {
         let first = self.forward.as_ref().filter(|_| self.sent.is_none()).and_then(|to| forwarded(output, to));
         self.sent.get_or_insert_with(|| (Instant::now(), 0)).1 += amount as u64;
         let mut rest = first.as_deref().unwrap_or(output);
-        while !rest.is_empty() {
+        while !rest.is_empty() && !self.is_broken {
             progress::expect(self.timeout);
             match self.stream.write(rest) {
                 Ok(0) => return Err(io::Error::from(ErrorKind::WriteZero).into()),
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                // A service may refuse a put before it has read the body. ureq reads no response after a failed write.
+                Err(_) if self.stream.set_nonblocking(true).is_ok() && matches!(self.stream.peek(&mut [0]), Ok(1)) => {
+                    self.is_broken = true;
+                    IS_TRUNCATED.set(true);
+                    progress::expect(self.timeout);
+                }
                 written => rest = &rest[written.map_err(stalled)?..],
             }
         }
@@ -137,7 +151,10 @@ impl Transport for Socket {
     fn await_input(&mut self, _: NextTimeout) -> Result<bool, Error> {
         let wait =
             self.sent.take().map_or(self.timeout, |(began, bytes)| confirmation(self.timeout, bytes, began.elapsed()));
-        self.stream.set_read_timeout(Some(wait))?;
+        // macOS refuses to set an option after a reset.
+        if !self.is_broken {
+            self.stream.set_read_timeout(Some(wait))?;
+        }
         loop {
             progress::expect(wait);
             match self.stream.read(self.buffers.input_append_buf()) {
@@ -154,7 +171,8 @@ impl Transport for Socket {
     fn is_open(&mut self) -> bool {
         let is_silent =
             |stream: &TcpStream| stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
-        self.stream.set_nonblocking(true).is_ok()
+        !self.is_broken
+            && self.stream.set_nonblocking(true).is_ok()
             && is_silent(&self.stream)
             && self.stream.set_nonblocking(false).is_ok()
     }

@@ -23,7 +23,7 @@ use crate::options::{Environment, OpenError, StoreOptions};
 use crate::policy::RateLimiter;
 use crate::progress;
 use crate::proxy::Proxies;
-use crate::socket::Dialer;
+use crate::socket::{Dialer, IS_TRUNCATED};
 use crate::store::{MAX_GET, refused, timed_out, too_large, unavailable};
 
 /// Bodies from this size on get their memory from [`BufferPool`].
@@ -142,7 +142,11 @@ fn run(
     pace: &RateLimiter,
     spare: &Arc<BufferPool>,
 ) -> Result<Response<Bytes>, Error> {
+    IS_TRUNCATED.set(false);
     let (head, body) = agent.run(request)?.into_parts();
+    if IS_TRUNCATED.get() && head.status.is_success() {
+        return Err(Error::Io(io::Error::other("the connection ended before the whole request was sent")));
+    }
     let (expected, most) =
         if head.status.is_success() { (body.content_length().unwrap_or(0), MAX_GET) } else { (0, MAX_ERROR) };
     if expected > MAX_GET {
@@ -168,6 +172,10 @@ struct RateLimitedBody<R, P>(R, P);
 
 impl<R: Read, P: Borrow<RateLimiter>> Read for RateLimitedBody<R, P> {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        // Discarded bytes use no bandwidth, and must not delay the refusal or other calls.
+        if IS_TRUNCATED.get() {
+            return self.0.read(into);
+        }
         self.0.read(into).inspect(|amount| self.1.borrow().pass(*amount))
     }
 }

@@ -18,6 +18,11 @@ pub(super) fn response(status: u16, body: &str) -> String {
     format!("HTTP/1.1 {status} X\r\n{headers}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
+/// Like [`response`], but the mock leaves the request's body unread and closes the connection.
+pub(super) fn early(status: u16, body: &str) -> String {
+    response(status, body).replacen(" X\r\n", " Early\r\nconnection: close\r\n", 1)
+}
+
 impl Mock {
     /// Answers one request with each response, and no later one. It serves one connection at a time.
     pub(super) fn new(responses: impl Into<Vec<String>>) -> Self {
@@ -27,7 +32,7 @@ impl Mock {
         std::thread::spawn(move || {
             for (number, socket) in listener.incoming().enumerate() {
                 let mut socket = BufReader::new(socket.unwrap());
-                while let Some(request) = read(&mut socket) {
+                while let Some(request) = read(&mut socket, responses.as_slice().first().map(String::as_str)) {
                     seen.lock().push((number, request));
                     let response = responses.next().unwrap_or_default();
                     if socket.get_mut().write_all(response.as_bytes()).is_err() || response.contains(": close") {
@@ -52,10 +57,13 @@ impl Mock {
     }
 }
 
-fn read(socket: &mut impl BufRead) -> Option<String> {
+fn read(socket: &mut impl BufRead, response: Option<&str>) -> Option<String> {
     let mut request = String::new();
     while !request.ends_with("\r\n\r\n") {
         socket.read_line(&mut request).ok().filter(|len| *len > 0)?;
+    }
+    if response.is_some_and(|response| response.contains(" Early\r\n")) {
+        return Some(request);
     }
     let len = request.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     socket.take(len.unwrap_or(0)).read_to_string(&mut request).ok()?;

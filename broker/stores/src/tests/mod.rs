@@ -5,6 +5,7 @@ mod directory;
 mod mock;
 mod network;
 mod policy;
+mod services;
 
 use millrace_tier::Request;
 

@@ -1,0 +1,52 @@
+//! Behaviour that is particular to S3, Azure or HDFS. Every address is that of a mock.
+
+use millrace_tier::{Failure, Outcome, Request};
+
+use super::mock::{Mock, early, response};
+use super::network::{KEYS, options};
+use crate::open::open_in;
+
+const S3: (&str, &str) = ("s3://bucket", KEYS);
+const AZURE: (&str, &str) = ("az://account/box", "sas_token=sig=hush");
+
+/// The outcome of `request` at a service that gives `answer`.
+fn outcome((url, keys): (&str, &str), answer: String, request: &Request) -> Outcome {
+    let (_file, options) = options(url, &Mock::new([answer]), keys);
+    open_in(&options, &|_| None).unwrap().call(request)
+}
+
+fn xml(code: &str) -> String {
+    format!("<Error><Code>{code}</Code></Error>")
+}
+
+fn exception(name: &str, message: &str) -> String {
+    format!(r#"{{"RemoteException":{{"exception":"{name}","message":"{message}"}}}}"#)
+}
+
+fn redirect(datanode: &Mock) -> String {
+    format!("HTTP/1.1 307 X\r\nlocation: {}/a\r\ncontent-length: 0\r\n\r\n", datanode.url())
+}
+
+/// A put that exceeds the buffers of both sockets.
+fn large_put() -> Request {
+    Request::Put("a".to_owned(), vec![vec![0_u8; 16 << 20].into()])
+}
+
+#[test]
+fn an_early_refusal_of_a_put_names_its_code() {
+    for service in [S3, AZURE] {
+        let error = outcome(service, early(403, &xml("QuotaExceeded")), &large_put()).unwrap_err();
+        assert!(error.failure == Failure::Refused && error.cause.contains("403, QuotaExceeded"), "{error}");
+    }
+    let datanode = Mock::new([early(403, &exception("DSQuotaExceededException", ""))]);
+    let namenode = Mock::new([redirect(&datanode), response(200, "")]);
+    let (_file, options) = options(&format!("webhdfs://{}/root", namenode.address), &namenode, "delegation=hush");
+    let error = open_in(&options, &|_| None).unwrap().call(&large_put()).unwrap_err();
+    assert!(error.cause.contains("403, DSQuotaExceededException"), "{error}");
+}
+
+#[test]
+fn an_early_success_does_not_confirm_a_put() {
+    let error = outcome(S3, early(200, ""), &large_put()).unwrap_err();
+    assert!(error.failure == Failure::Unavailable && error.cause.contains("before the whole request"), "{error}");
+}
