@@ -103,6 +103,10 @@ fn rejection(response: &Response<Bytes>) -> StoreError {
             refused(format!("the bucket has another region or endpoint: {summary}"))
         }
         (_, "RequestTimeTooSkewed") => refused(format!("this machine's clock differs from the store's: {summary}")),
+        (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated") => refused(format!(
+            "the object is archived; move it back to an online storage class, and remove the rule that archives \
+             objects: {summary}"
+        )),
         (407, _) => refused(format!("the proxy refuses the login: {summary}")),
         (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidIdentityToken") => {
             refused(format!("the store refuses the credentials: {summary}"))

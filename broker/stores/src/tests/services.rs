@@ -2,6 +2,7 @@
 
 use millrace_tier::{Failure, Outcome, Request};
 
+use super::get;
 use super::mock::{Mock, early, response};
 use super::network::{KEYS, options};
 use crate::open::open_in;
@@ -49,4 +50,15 @@ fn an_early_refusal_of_a_put_names_its_code() {
 fn an_early_success_does_not_confirm_a_put() {
     let error = outcome(S3, early(200, ""), &large_put()).unwrap_err();
     assert!(error.failure == Failure::Unavailable && error.cause.contains("before the whole request"), "{error}");
+}
+
+#[test]
+fn an_archived_object_is_named_as_archived() {
+    for (service, status, code) in
+        [(S3, 403, "InvalidObjectState"), (AZURE, 409, "BlobArchived"), (AZURE, 409, "BlobBeingRehydrated")]
+    {
+        let error = outcome(service, response(status, &xml(code)), &get("a")).unwrap_err();
+        assert_eq!(error.failure, Failure::Refused, "{error}");
+        assert!(error.cause.starts_with("the object is archived; move it") && error.cause.contains(code), "{error}");
+    }
 }
