@@ -46,8 +46,15 @@ impl HttpService for Transport {
         }
         let (is_change, query) = (matches!(head.method, Method::PUT | Method::DELETE), head.uri.query().unwrap_or(""));
         let is_listing = query.split('&').any(|pair| matches!(pair, "list-type=2" | "comp=list"));
+        let is_batch = query.split('&').any(|pair| pair == "comp=batch");
         let response = self.web.send(Request::from_parts(head, parts)).map_err(failed)?;
         let (status, text) = (response.status(), || String::from_utf8_lossy(response.body()));
+        if is_batch
+            && status.is_success()
+            && let Some(error) = batch_rejection(&text())
+        {
+            return Err(failed(error));
+        }
         if matches!(status.as_u16(), 300..=400) {
             let header = response.headers().get("x-amz-bucket-region").and_then(|value| value.to_str().ok());
             let named = header.map(str::to_owned).or_else(|| element(&text(), "Region").map(str::to_owned));
@@ -62,7 +69,7 @@ impl HttpService for Transport {
             }
             status if status.is_success() => Ok(response.map(Into::into)),
             StatusCode::RANGE_NOT_SATISFIABLE => Err(failed(BeyondEnd)),
-            _ => Err(failed(rejection(&response))),
+            _ => Err(failed(rejection(status.as_u16(), &code(&response)))),
         }
     }
 }
@@ -90,10 +97,21 @@ fn failed(error: impl Error + Send + Sync + 'static) -> HttpError {
     HttpError::new(HttpErrorKind::Unknown, error)
 }
 
-fn rejection(response: &Response<Bytes>) -> StoreError {
-    let (status, code) = (response.status().as_u16(), code(response));
-    let summary = summary(status, &code);
-    match (status, code.as_str()) {
+/// The error of the only deletion in a batch of Azure. The batch itself succeeds, and the library drops the code.
+fn batch_rejection(text: &str) -> Option<StoreError> {
+    let status = text.lines().find_map(|line| line.strip_prefix("HTTP/1.1 "))?.get(..3)?.parse::<u16>().ok()?;
+    let mut headers = text.lines().filter_map(|line| line.split_once(':'));
+    let header = headers.find(|(name, _)| name.eq_ignore_ascii_case("x-ms-error-code"));
+    match (status, header.map(|(_, code)| code.trim()).or_else(|| element(text, "Code"))) {
+        // Within a batch, even a bare 404 comes from the service. The library reports it as a missing object.
+        (200..300, _) | (404, None) => None,
+        (_, code) => Some(rejection(status, code.unwrap_or_default())),
+    }
+}
+
+fn rejection(status: u16, code: &str) -> StoreError {
+    let summary = summary(status, code);
+    match (status, code) {
         // A bare 404 may come from a proxy or a wrong endpoint, and does not prove that the object is missing.
         (404, "NoSuchKey" | "BlobNotFound") => not_found(),
         (_, "NoSuchBucket" | "ContainerNotFound" | "InvalidBucketName") => {
@@ -107,6 +125,9 @@ fn rejection(response: &Response<Bytes>) -> StoreError {
             "the object is archived; move it back to an online storage class, and remove the rule that archives \
              objects: {summary}"
         )),
+        (_, "BlobImmutableDueToPolicy" | "BlobImmutableDueToLegalHold" | "SnapshotsPresent") => {
+            refused(format!("the store protects the object against changes: {summary}"))
+        }
         (407, _) => refused(format!("the proxy refuses the login: {summary}")),
         (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidIdentityToken") => {
             refused(format!("the store refuses the credentials: {summary}"))

@@ -1,6 +1,6 @@
 //! Behaviour that is particular to S3, Azure or HDFS. Every address is that of a mock.
 
-use millrace_tier::{Failure, Outcome, Request};
+use millrace_tier::{Failure, Outcome, Request, Response};
 
 use super::get;
 use super::mock::{Mock, early, response};
@@ -60,5 +60,26 @@ fn an_archived_object_is_named_as_archived() {
         let error = outcome(service, response(status, &xml(code)), &get("a")).unwrap_err();
         assert_eq!(error.failure, Failure::Refused, "{error}");
         assert!(error.cause.starts_with("the object is archived; move it") && error.cause.contains(code), "{error}");
+    }
+}
+
+#[test]
+fn a_deletion_in_azure_has_the_outcome_of_its_part_of_the_batch() {
+    let delete = |status: u16, header: &str| {
+        let body = format!("--b\r\nContent-ID: 0\r\n\r\nHTTP/1.1 {status} X\r\n{header}\r\n\r\n--b--\r\n");
+        let answer = response(202, &body).replacen("\r\n", "\r\ncontent-type: multipart/mixed; boundary=b\r\n", 1);
+        outcome(AZURE, answer, &Request::Delete("a".to_owned()))
+    };
+    assert_eq!(delete(202, "x-ms-request-id: 1"), Ok(Response::Done));
+    assert_eq!(delete(404, "x-ms-request-id: 1"), Ok(Response::Done));
+    assert_eq!(delete(404, "x-ms-error-code: BlobNotFound"), Ok(Response::Done));
+    for (status, code, failure) in [
+        (403, "AuthorizationPermissionMismatch", Failure::Refused),
+        (404, "ContainerNotFound", Failure::Refused),
+        (409, "BlobImmutableDueToPolicy", Failure::Refused),
+        (503, "ServerBusy", Failure::Unavailable),
+    ] {
+        let error = delete(status, &format!("x-ms-error-code: {code}")).unwrap_err();
+        assert!(error.failure == failure && error.cause.contains(code), "{error}");
     }
 }
