@@ -3,6 +3,7 @@
 use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, Read};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -72,6 +73,14 @@ impl StoreHttpClient {
         let spare = shared.upgrade().unwrap_or_default();
         *shared = Arc::downgrade(&spare);
         spare
+    }
+
+    /// The first IPv4 address of the host in `url`.
+    pub(crate) fn ipv4_of(&self, url: &str) -> Option<IpAddr> {
+        progress::expect(self.timeout);
+        let timeout = NextTimeout { after: self.timeout.into(), ..NextTimeout::default() };
+        let found = DefaultResolver::default().resolve(&url.parse::<Uri>().ok()?, self.plain.config(), timeout).ok()?;
+        found.iter().map(SocketAddr::ip).find(IpAddr::is_ipv4)
     }
 
     /// Sends `request`, and returns the whole response of any status.

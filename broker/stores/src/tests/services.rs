@@ -2,9 +2,9 @@
 
 use millrace_tier::{Failure, Outcome, Request, Response};
 
-use super::get;
 use super::mock::{Mock, early, response};
 use super::network::{KEYS, options};
+use super::{get, put};
 use crate::open::open_in;
 
 const S3: (&str, &str) = ("s3://bucket", KEYS);
@@ -82,4 +82,26 @@ fn a_deletion_in_azure_has_the_outcome_of_its_part_of_the_batch() {
         let error = delete(status, &format!("x-ms-error-code: {code}")).unwrap_err();
         assert!(error.failure == failure && error.cause.contains(code), "{error}");
     }
+}
+
+#[test]
+fn hdfs_avoids_a_failed_datanode_while_there_is_another() {
+    let broken = Mock::new(["HTTP/1.1 200 OK\r\nconnection: close\r\n".to_owned()]);
+    let datanode = Mock::new(vec![response(200, "bytes"); 3]);
+    let namenode = Mock::new([
+        redirect(&broken),
+        response(200, ""),
+        redirect(&datanode),
+        response(403, &exception("IOException", "No active nodes contain this block")),
+        redirect(&datanode),
+        redirect(&datanode),
+    ]);
+    let (_file, options) = options(&format!("webhdfs://{}/root", namenode.address), &namenode, "delegation=hush");
+    let store = open_in(&options, &|_| None).unwrap();
+    assert_eq!(store.call(&put("a")).unwrap_err().failure, Failure::Unavailable);
+    for _ in 0..3 {
+        assert_eq!(store.call(&Request::Get("a".to_owned(), Some(0..5))), Ok(Response::Bytes("bytes".into())));
+    }
+    let excludes: Vec<_> = namenode.requests().iter().map(|it| it.contains("&excludedatanodes=127.0.0.1 ")).collect();
+    assert_eq!(excludes, [false, false, true, true, false, false]);
 }

@@ -1,5 +1,6 @@
 //! HDFS through its REST interface, WebHDFS. The namenode redirects reads and writes to a datanode.
 
+use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use millrace_storage::DirEntry;
-use millrace_tier::{Outcome, Request, StoreError};
+use millrace_tier::{Failure, Outcome, Request, StoreError};
 use parking_lot::Mutex;
 use serde_json::Value;
 use ureq::http::header::{CONTENT_TYPE, LOCATION};
@@ -28,6 +29,12 @@ const RENEWALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)
 /// The time after a renewal that has failed.
 const RENEWAL_RETRY: Duration = Duration::from_mins(5);
 
+/// How long an unreachable datanode is avoided. By default, the namenode takes about as long to declare it dead.
+const EXCLUSION: Duration = Duration::from_mins(10);
+
+/// The most datanodes that are avoided at once.
+const MAX_EXCLUDED: usize = 32;
+
 pub(crate) struct Hdfs {
     namenodes: Vec<Url>,
     /// The one that has answered last.
@@ -35,6 +42,8 @@ pub(crate) struct Hdfs {
     user: Option<String>,
     token: Option<String>,
     next_renewal: Mutex<Instant>,
+    /// The unreachable datanodes with the time of their last failure, the latest first.
+    excluded: Mutex<Vec<(IpAddr, Instant)>>,
     /// The store's absolute path in HDFS, without a slash at its end.
     root: String,
     web: Arc<StoreHttpClient>,
@@ -67,6 +76,7 @@ impl Hdfs {
             user: Some(url.username().to_owned()).filter(|name| !name.is_empty()),
             token: token.map(str::to_owned),
             next_renewal: Mutex::new(Instant::now()),
+            excluded: Mutex::default(),
             root: url.path().trim_end_matches('/').to_owned(),
             web,
             objects: Objects::default(),
@@ -136,6 +146,37 @@ impl Hdfs {
         self.ask_active(&method, &parts, &Vec::from_iter(login.into_iter().chain(query.iter().copied())))
     }
 
+    /// Asks for a redirect to a datanode, if possible to one that has not failed recently.
+    fn locate(&self, method: Method, path: &str, query: &[(&str, &str)]) -> Result<Response<Bytes>, StoreError> {
+        self.excluded.lock().retain(|(_, since)| since.elapsed() < EXCLUSION);
+        let hosts = self.excluded.lock().iter().map(|(ip, _)| ip.to_string()).collect::<Vec<_>>().join(",");
+        if hosts.is_empty() {
+            return self.ask(method, path, query);
+        }
+        let mut excluding = query.to_vec();
+        excluding.push(("excludedatanodes", hosts.as_str()));
+        let response = self.ask(method.clone(), path, &excluding)?;
+        if matches!(response.status(), StatusCode::TEMPORARY_REDIRECT | StatusCode::NOT_FOUND) {
+            return Ok(response);
+        }
+        // The namenode fails if all candidates are excluded, although one of them may be back.
+        let response = self.ask(method, path, query)?;
+        if response.status() == StatusCode::TEMPORARY_REDIRECT {
+            self.excluded.lock().clear();
+        }
+        Ok(response)
+    }
+
+    /// The namenode redirects to a name and an HTTP port, but finds an excluded datanode only by its address. It takes
+    /// any colon for the start of the data port, which rules out IPv6.
+    fn exclude(&self, url: &str) {
+        let Some(ip) = self.web.ipv4_of(url) else { return };
+        let mut excluded = self.excluded.lock();
+        excluded.retain(|(other, _)| *other != ip);
+        excluded.insert(0, (ip, Instant::now()));
+        excluded.truncate(MAX_EXCLUDED);
+    }
+
     /// Sends `body` to the datanode that `redirect` names.
     fn follow(
         &self,
@@ -150,7 +191,11 @@ impl Hdfs {
         if self.namenodes[0].scheme() == "https" && !url.starts_with("https://") {
             return Err(refused("the namenode redirects to a datanode without TLS"));
         }
-        self.send(method, url, body)
+        self.send(method, url, body).inspect_err(|error| {
+            if error.failure == Failure::Unavailable {
+                self.exclude(url);
+            }
+        })
     }
 
     fn json(&self, method: Method, path: &str, query: &[(&str, &str)]) -> Result<Value, StoreError> {
@@ -162,7 +207,7 @@ impl Hdfs {
 impl Files for Hdfs {
     fn write(&self, path: &str, parts: &[Bytes]) -> Result<(), StoreError> {
         // Without `sync_block`, the datanodes acknowledge from their page caches.
-        let redirect = self.ask(Method::PUT, path, &[("op", "CREATE"), ("createflag", "create,sync_block")])?;
+        let redirect = self.locate(Method::PUT, path, &[("op", "CREATE"), ("createflag", "create,sync_block")])?;
         accepted(self.follow(Method::PUT, &redirect, parts)?).map(drop)
     }
 
@@ -178,7 +223,7 @@ impl Files for Hdfs {
 
     fn read(&self, path: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
         let (offset, length) = (range.start.to_string(), (range.end - range.start).min(MAX_GET + 1).to_string());
-        let redirect = self.ask(Method::GET, path, &[("op", "OPEN"), ("offset", &offset), ("length", &length)])?;
+        let redirect = self.locate(Method::GET, path, &[("op", "OPEN"), ("offset", &offset), ("length", &length)])?;
         let read = self.follow(Method::GET, &redirect, &[]).and_then(accepted);
         if read.as_ref().is_ok_and(|bytes| bytes.len() as u64 == range.end - range.start) {
             return read;
