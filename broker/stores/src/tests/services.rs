@@ -105,3 +105,25 @@ fn hdfs_avoids_a_failed_datanode_while_there_is_another() {
     let excludes: Vec<_> = namenode.requests().iter().map(|it| it.contains("&excludedatanodes=127.0.0.1 ")).collect();
     assert_eq!(excludes, [false, false, true, true, false, false]);
 }
+
+#[test]
+fn hdfs_uses_a_token_that_it_cannot_renew_and_names_its_expiry() {
+    let datanode = Mock::new([response(200, "bytes")]);
+    let secured = exception("IOException", "Delegation Token can be renewed only with kerberos or web authentication");
+    let namenode = Mock::new([
+        response(403, &secured),
+        redirect(&datanode),
+        response(403, &exception("InvalidToken", "token hush is expired")),
+        response(403, &exception("SecurityException", "SecretManager$InvalidToken: token hush is expired")),
+        response(403, &secured),
+    ]);
+    let (_file, options) = options(&format!("webhdfs://me@{}/root", namenode.address), &namenode, "delegation=hush");
+    let store = open_in(&options, &|_| None).unwrap();
+    assert_eq!(store.call(&Request::Get("a".to_owned(), Some(0..5))), Ok(Response::Bytes("bytes".into())));
+    for words in ["renew the token outside", "renew the token outside", "demands Kerberos"] {
+        let error = store.call(&Request::Delete("a".to_owned())).unwrap_err();
+        assert_eq!(error.failure, Failure::Refused, "{error}");
+        assert!(error.cause.contains(words) && !error.cause.contains("hush"), "{error}");
+    }
+    assert_eq!(namenode.requests().iter().filter(|it| it.contains("RENEWDELEGATIONTOKEN")).count(), 1);
+}

@@ -29,6 +29,9 @@ const RENEWALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_hours(1)
 /// The time after a renewal that has failed.
 const RENEWAL_RETRY: Duration = Duration::from_mins(5);
 
+/// A secured namenode renews a token only after a login with Kerberos, which the broker cannot make.
+const TOKEN_REMEDY: &str = "renew the token outside the broker, or put a new one in remote.credentials.file";
+
 /// How long an unreachable datanode is avoided. By default, the namenode takes about as long to declare it dead.
 const EXCLUSION: Duration = Duration::from_mins(10);
 
@@ -89,6 +92,13 @@ impl Hdfs {
         let Some(mut next) = self.next_renewal.try_lock().filter(|next| **next <= Instant::now()) else { return };
         let query = [("user.name", user), ("op", "RENEWDELEGATIONTOKEN"), ("token", token)];
         let body = self.ask_active(&Method::PUT, &[""], &query).and_then(accepted);
+        if let Err(cause) = &body
+            && cause.failure == Failure::Refused
+        {
+            tracing::warn!(%cause, remedy = TOKEN_REMEDY, "HDFS refuses to renew the delegation token");
+            *next = Instant::now() + RENEWALS[1];
+            return;
+        }
         let ends = body.and_then(|body| {
             serde_json::from_slice::<Value>(&body).ok().and_then(|it| it["long"].as_u64()).ok_or_else(unexpected)
         });
@@ -285,9 +295,15 @@ fn rejection(response: &Response<Bytes>) -> StoreError {
     let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
     let (status, code) = (response.status().as_u16(), body["RemoteException"]["exception"].as_str().unwrap_or(""));
     let summary = summary(status, code);
+    let message = body["RemoteException"]["message"].as_str().unwrap_or("");
     match (status, code) {
         (_, "FileNotFoundException") => not_found(),
-        (401, _) | (_, "AccessControlException" | "SecurityException" | "InvalidToken") => {
+        // The namenode may wrap this exception in another.
+        _ if code == "InvalidToken" || message.contains("$InvalidToken") => {
+            refused(format!("the delegation token has expired or is invalid; {TOKEN_REMEDY}: {summary}"))
+        }
+        _ if message.contains("only with kerberos") => refused(format!("the namenode demands Kerberos: {summary}")),
+        (401, _) | (_, "AccessControlException" | "SecurityException") => {
             refused(format!("the store refuses the credentials: {summary}"))
         }
         // WebHDFS gives 403 to every IOException, also to those of safe mode and of a standby.
