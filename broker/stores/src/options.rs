@@ -86,6 +86,9 @@ pub enum OpenError {
     /// The region could not be part of a host name.
     #[error("the store's region may have only letters, digits and hyphens")]
     Region,
+    /// A listing continues after its last path, so it needs the paths in order.
+    #[error("a directory bucket of S3 lists its objects out of order; use a general purpose bucket")]
+    DirectoryBucket,
     /// The proxy has another form.
     #[error(
         "the store's proxy must be http://host:port, perhaps with a user and a password; remote.store.proxy=none \

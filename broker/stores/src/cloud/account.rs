@@ -60,6 +60,8 @@ impl Account {
         let host = Some(url.authority()).filter(is_name).ok_or(OpenError::Url)?;
         let mut parts = url.path().split('/').filter(|part| !part.is_empty());
         let (provider, bucket) = match url.scheme() {
+            // Amazon reserves these endings for directory buckets and their access points.
+            "s3" if host.ends_with("--x-s3") || host.ends_with("--xa-s3") => return Err(OpenError::DirectoryBucket),
             "s3" => (Provider::S3, host),
             "gs" => (Provider::Google, host),
             "az" => (Provider::Azure { account: host.to_owned() }, parts.next().ok_or(OpenError::Url)?),

@@ -121,6 +121,8 @@ fn unusable_settings_are_refused_without_being_repeated() {
         ("ftp://bucket", KEYS, "URL must be"),
         ("s3://bucket", &KEYS.repeat(2), "twice"),
         ("s3://bucket", "aws_access_key_id=hush", "no line aws_secret_access_key"),
+        ("s3://logs--usw2-az1--x-s3/prefix", KEYS, "directory bucket"),
+        ("s3://logs--usw2-az1--xa-s3", KEYS, "directory bucket"),
         ("gs://bucket", "\"hush\"", "format"),
         ("az://account/box", KEYS, "account_key"),
     ] {
