@@ -89,6 +89,7 @@ impl Account {
                 let of_file = if let Identity::File(text) = identity { optional(text, "region")? } else { None };
                 let region = self.region.as_deref().or(of_file).unwrap_or("us-east-1").to_owned();
                 is_region(&region).then_some(()).ok_or(OpenError::Region)?;
+                self.check_endpoints(&region, identity)?;
                 let (named, prefix) = (Arc::clone(&transport.named_region), self.prefix.clone());
                 let builder = self.s3(identity)?.with_region(&region).with_http_connector(transport).with_retry(once);
                 let builder = builder.clone().with_credentials(lasting(built(builder.build())?.credentials(), timeout));
@@ -106,6 +107,19 @@ impl Account {
                 let tokens = lasting(built(builder.clone().build())?.credentials(), timeout);
                 bucket(builder.with_credentials(tokens).build(), &self.prefix)
             }
+        }
+    }
+
+    /// The library derives only hosts in `amazonaws.com`, which has no region in China. Other providers have regions
+    /// with the same prefix, so the broker does not guess the host.
+    fn check_endpoints(&self, region: &str, identity: Identity<'_>) -> Result<(), OpenError> {
+        match identity {
+            _ if !region.starts_with("cn-") => Ok(()),
+            _ if self.endpoint.is_none() => Err(OpenError::Conflict(
+                "a region in China needs remote.store.endpoint, such as https://s3.cn-north-1.amazonaws.com.cn",
+            )),
+            Identity::Web(environment) => variable(environment, "AWS_ENDPOINT_URL_STS").map(drop),
+            _ => Ok(()),
         }
     }
 

@@ -6,6 +6,7 @@ use super::mock::{Mock, early, response};
 use super::network::{KEYS, options};
 use super::{get, put};
 use crate::open::open_in;
+use crate::{Credentials, StoreOptions};
 
 const S3: (&str, &str) = ("s3://bucket", KEYS);
 const AZURE: (&str, &str) = ("az://account/box", "sas_token=sig=hush");
@@ -126,4 +127,17 @@ fn hdfs_uses_a_token_that_it_cannot_renew_and_names_its_expiry() {
         assert!(error.cause.contains(words) && !error.cause.contains("hush"), "{error}");
     }
     assert_eq!(namenode.requests().iter().filter(|it| it.contains("RENEWDELEGATIONTOKEN")).count(), 1);
+}
+
+#[test]
+fn a_region_in_china_needs_its_endpoints() {
+    let (_file, options) = options("s3://bucket", &Mock::new([response(200, "")]), KEYS);
+    let options = StoreOptions { region: Some("cn-north-1".to_owned()), ..options };
+    assert_eq!(open_in(&options, &|_| None).unwrap().call(&put("a")), Ok(Response::Done));
+    // Opening a store makes no request.
+    let refusal = |options: &StoreOptions| open_in(options, &|_| None).err().unwrap().to_string();
+    assert!(refusal(&StoreOptions { endpoint: None, ..options.clone() }).contains("remote.store.endpoint"));
+    assert!(
+        refusal(&StoreOptions { credentials: Credentials::WebIdentity, ..options }).contains("AWS_ENDPOINT_URL_STS")
+    );
 }
