@@ -12,7 +12,8 @@ const S3: (&str, &str) = ("s3://bucket", KEYS);
 const AZURE: (&str, &str) = ("az://account/box", "sas_token=sig=hush");
 
 /// The outcome of `request` at a service that gives `answer`.
-fn outcome((url, keys): (&str, &str), answer: String, request: &Request) -> Outcome {
+fn outcome(service: (&str, &str), answer: String, request: &Request) -> Outcome {
+    let (url, keys) = service;
     let (_file, options) = options(url, &Mock::new([answer]), keys);
     open_in(&options, &|_| None).unwrap().call(request)
 }
