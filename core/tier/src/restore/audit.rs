@@ -76,6 +76,7 @@ impl Archive<'_> {
                 Some(_) => {}
             }
         }
+        audit.note(self.touch_oldest(partition_path, &survey.entries))?;
         let Some(latest) = audit.note(self.survey(partition_path))? else { return Ok(audit) };
         let (was_used, is_used) = (paths(partition_path, &survey), paths(partition_path, &latest));
         audit.flaws.retain(|path, _| is_used.contains(path));
@@ -122,6 +123,11 @@ impl Archive<'_> {
             }
         }
         Ok(all)
+    }
+
+    /// Reads one byte of the first object. A listing shows archived objects like any other, and they are archived by age.
+    pub(super) fn touch_oldest(self, partition_path: &PartitionPath, entries: &[Entry]) -> Result<(), RestoreError> {
+        entries.first().map_or(Ok(()), |first| self.get(&partition_path.data(first.name), Some(0..1)).map(drop))
     }
 
     /// Checks the footer and the snapshot of an object, and if `has_blocks`, its records.

@@ -196,6 +196,7 @@ impl Archive<'_> {
                 return Err(RestoreError::Corrupt(path, FormatError::Checksum));
             }
         }
+        self.touch_oldest(partition_path, entries)?;
         self.verify(&partition_path.data(last.name), last, last.bytes <= VERIFIED_BYTES)
     }
 }

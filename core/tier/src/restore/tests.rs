@@ -244,3 +244,17 @@ fn an_audit_tells_the_flaws_apart_in_listings_of_one_name() {
     );
     assert_eq!(archive.children("c/t/").unwrap(), ["0/", "1/", "10/", "x"]);
 }
+
+#[test]
+fn an_archived_oldest_object_fails_the_preview_and_the_audit() {
+    let store = store();
+    let oldest = partition_path().data(pin(&store).entries[0].name);
+    let archive = Archive(&|request| match request {
+        crate::Request::Get(path, _) if *path == oldest => {
+            Err(StoreError { failure: Failure::Refused, cause: "archived".into() })
+        }
+        _ => store.lock().call(request),
+    });
+    assert!(matches!(archive.origin(&partition_path(), ALL, 1), Err(RestoreError::Store(_))));
+    assert!(matches!(archive.audit(&partition_path(), false), Err(RestoreError::Store(_))));
+}
