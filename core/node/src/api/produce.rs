@@ -170,7 +170,12 @@ fn accept(
         check_delay_capacity(cx, partition, &records)?;
     }
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
-    let check = CheckJob::new(records, limits(target.topic, cx.version), cx.now.wall);
+    let mut limits = limits(target.topic, cx.version);
+    if cx.connection.lacks_time {
+        // The refusal of a timestamp is final, and this broker's clock may be the wrong one.
+        (limits.before_max_ms, limits.after_max_ms) = (i64::MAX, i64::MAX);
+    }
+    let check = CheckJob::new(records, limits, cx.now.wall);
     let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();
     let check = if is_undecided { check.refusing_conditions() } else { check };
     Ok((Append { partition, acks: target.acks, deadline: target.deadline, at }, check))

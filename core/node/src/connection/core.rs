@@ -211,6 +211,11 @@ impl Connection {
         }
     }
 
+    /// Sets [`ConnectionState::lacks_time`].
+    pub(crate) const fn set_lacks_time(&mut self, lacks_time: bool) {
+        self.state.lacks_time = lacks_time;
+    }
+
     fn begin(&mut self, now: Now, at: usize, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Held(body) = &mut request.state else { return Ok(()) };

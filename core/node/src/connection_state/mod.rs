@@ -74,6 +74,8 @@ pub struct ConnectionState {
     pub(crate) stranded_since: Option<Instant>,
     /// When the client has sent its first Metadata request.
     pub(crate) first_metadata_at: Option<Instant>,
+    /// Whether this broker has no certain time, since it has heard no other clock yet (rule V10).
+    pub(crate) lacks_time: bool,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
 }
@@ -95,6 +97,7 @@ impl ConnectionState {
             confirmed: ConfirmedTransactions::default(),
             stranded_since: None,
             first_metadata_at: None,
+            lacks_time: false,
             share_sessions: BTreeMap::new(),
         }
     }

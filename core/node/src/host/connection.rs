@@ -35,7 +35,8 @@ impl HostedConnection {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
         let (id, caller) = (self.id, Caller::Connection(self.id));
-        let now = host.context().front.directory.clock().correct(now);
+        let (now, doubt) = host.context().front.directory.clock().read(now);
+        self.core.set_lacks_time(doubt > 0 && doubt >= now.wall);
         self.core.step(now, event, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {
