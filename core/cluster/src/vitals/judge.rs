@@ -83,6 +83,7 @@ impl Judge {
             let wavers = self.verdict.is_some_and(|own| own.is_over || self.wavers_until.is_some());
             self.wavers_until = wavers.then(|| now.after(WAVERING));
             let is_drained = self.verdict.is_some_and(|own| own.is_drained);
+            let symptom = self.verdict.map_or(symptom, |own| widened(own.symptom, symptom));
             self.verdict = Some(Degradation { broker: seen.me, symptom, is_over: false, is_drained });
         }
         let Some(own) = &mut self.verdict else { return };
@@ -94,6 +95,15 @@ impl Judge {
             tracing::info!("this broker is no longer degraded");
             (self.verdict, self.remembered_until) = (None, now.after(MEMORY));
         }
+    }
+}
+
+/// Narrow links are slow in turn, since each one recovers as soon as its leaders stop waiting for it.
+fn widened(earlier: Symptom, symptom: Symptom) -> Symptom {
+    match (earlier, symptom) {
+        (Symptom::SlowLinks(_), Symptom::SlowLink(_, delay)) => Symptom::SlowLinks(delay),
+        (Symptom::SlowLink(one, _), Symptom::SlowLink(other, delay)) if one != other => Symptom::SlowLinks(delay),
+        _ => symptom,
     }
 }
 
