@@ -89,6 +89,8 @@ impl Role {
     pub(crate) fn limit_wait(&mut self, latest: Instant) {
         match self {
             Self::Unattached(unattached) => unattached.limit_wait(latest),
+            // Its wait begins only when its own vote is durable.
+            Self::Candidate(Candidate { until: Instant::NEVER, .. }) => {}
             Self::Prospective(Prospective { until, .. })
             | Self::Candidate(Candidate { until, .. })
             | Self::Resigned(Resigned { until }) => *until = latest.min(*until),

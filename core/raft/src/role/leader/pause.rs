@@ -90,8 +90,9 @@ impl Leader {
         }
         let (until, has_outsider) = (|| now.after(state.proving_time()), self.progress.len() >= self.in_sync.len());
         if let Some(commit) = self.commit.filter(|_| has_outsider) {
+            let goal = (commit, until());
             for (_, progress) in self.progress.iter_mut() {
-                progress.pace.settle(now, progress.matched(), (commit, until()));
+                progress.pace.settle(now, progress.matched(), goal);
             }
         }
         if let Some(target) = (has_outsider || self.pauses.is_wanted).then(|| self.due_target(now, state)).flatten() {
