@@ -35,3 +35,6 @@ pub use header::{BatchHeader, CRC_START, HEADER_LEN, HeaderError, TimestampType}
 pub use raw_record::{HeaderFields, RawHeaders, RawRecord, RecordFields};
 pub use record::{Record, RecordError, RecordIter};
 pub use varint::{FieldError, put_unsigned, take_unsigned};
+
+/// The tagged field of a Metadata response in which a broker names itself if others would serve the client better.
+pub const AVOID_TAG: i32 = 10_006;

@@ -80,6 +80,17 @@ fn a_degraded_broker_is_asked_only_if_no_other_answers() {
 }
 
 #[test]
+fn a_degraded_broker_is_tried_again_after_a_minute() {
+    let (net, mut machine) = (Net::new(&[]), bare("x:7001"));
+    let (metadata, now) = (&mut machine.0.metadata, net.now.instant);
+    metadata.apply(now, net.metadata().with_unknown_tagged_field(10_006, vec![0, 0, 0, 1].into()), SECOND, SECOND);
+    for (seconds, avoided) in [(59, Some(1)), (60, None)] {
+        metadata.apply(now.after(SECOND * seconds), net.metadata(), SECOND, SECOND);
+        assert_eq!(metadata.avoided, avoided);
+    }
+}
+
+#[test]
 fn late_metadata_count_if_no_other_broker_has_answered() {
     let (mut net, mut machine) = (Net::new(&[]), bare("x:7001,y:7002"));
     net.manual = true;

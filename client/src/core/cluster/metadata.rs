@@ -7,6 +7,7 @@ use std::time::Duration;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use kafka_protocol::messages::{MetadataRequest, MetadataResponse, ProduceResponse, TopicName};
+use millrace_protocol::AVOID_TAG;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch};
 use uuid::Uuid;
 
@@ -17,8 +18,8 @@ use crate::wire::text;
 
 /// Time without use after which a producer removes a topic from the cache (`metadata.max.idle.ms`).
 const INTEREST_MAX_IDLE: Duration = Duration::from_secs(300);
-/// The tagged field in which a Millrace broker names itself if others would serve the client better.
-const AVOID_TAG: i32 = 10_006;
+/// A broker that has called itself degraded is tried again after this time.
+const AVOIDANCE: Duration = Duration::from_secs(60);
 
 /// Number of metadata refreshes that use a shorter backoff after a partition has lost its leader. An election takes
 /// only a few hundred milliseconds, so the new leader should be known soon.
@@ -81,6 +82,7 @@ pub(crate) struct Metadata {
     pub(crate) controller: i32,
     /// The last broker that has called itself degraded or cut off.
     pub(super) avoided: Option<i32>,
+    avoided_until: Instant,
     pub(crate) topics: BTreeMap<Arc<str>, Topic>,
     /// Version of the cache, incremented with each Metadata response.
     pub(crate) version: u64,
@@ -115,6 +117,7 @@ impl Metadata {
             cluster_id: None,
             controller: -1,
             avoided: None,
+            avoided_until: Instant::ZERO,
             topics: BTreeMap::new(),
             version: 0,
             applied_at: Instant::ZERO,
@@ -266,7 +269,9 @@ impl Metadata {
         self.cluster_id = response.cluster_id.as_ref().map(|id| Arc::from(id.as_str()));
         self.controller = response.controller_id.0;
         let avoided = response.unknown_tagged_fields.get(&AVOID_TAG).and_then(|id| id.first_chunk().copied());
-        self.avoided = avoided.map(i32::from_be_bytes).or(self.avoided);
+        if avoided.is_some() || self.avoided_until <= now {
+            (self.avoided, self.avoided_until) = (avoided.map(i32::from_be_bytes), now.after(AVOIDANCE));
+        }
         if !response.brokers.is_empty() {
             self.nodes.clear();
         }
