@@ -71,7 +71,9 @@ async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
             Some(address) => {
                 reach(config.clone(), address, cluster_id, timeout).await.map_err(|error| error.to_string())
             }
-            None => Err("the cluster does not reach this broker, or hides it as degraded; `millrace cluster status` tells which".to_owned()),
+            None => Err("the cluster does not reach this broker, or hides it as degraded; \
+                         `millrace cluster status` tells which"
+                .to_owned()),
         };
         (id, row, reached)
     };

@@ -176,6 +176,12 @@ impl Directory {
         self.image.load().local().broker == Some(broker) || self.hints.is_reachable(broker)
     }
 
+    /// Whether this broker reaches a majority of the acceptors, which may be a minority of the brokers.
+    #[must_use]
+    pub fn reaches_acceptors(&self, image: &Image) -> bool {
+        2 * image.acceptors().iter().filter(|one| self.is_reachable(one.broker)).count() > image.acceptors().len()
+    }
+
     /// Returns the partition's leader according to the local replica or the hints of other brokers, whichever has the
     /// greater epoch. `None` if the leader is unknown or unreachable.
     #[must_use]

@@ -180,9 +180,8 @@ impl Sessions {
             PeerSession { broker, process, count, has_vitals, is_registered: image.broker(broker).is_some() }
         };
         let peers: Vec<_> = self.peers.iter().map(session).collect();
-        let acceptors = image.acceptors().iter().filter(|one| self.directory.is_reachable(one.broker));
         let state = OwnState {
-            can_decide: 2 * acceptors.count() > image.acceptors().len(),
+            can_decide: self.directory.reaches_acceptors(&image),
             may_drain: image.layers().get(BROKER_DEGRADED_DRAIN_ENABLE),
             epoch: image.epoch(),
             leads_nothing: self.directory.vitals().is_slow(self.local.broker)

@@ -104,6 +104,13 @@ impl ClusterClock {
         self.state.lock().hold
     }
 
+    /// Whether the last reading was within the usual wait for another clock after a start.
+    #[must_use]
+    pub fn is_starting(&self) -> bool {
+        let state = self.state.lock();
+        state.confirmed.is_none() && state.hold.is_none()
+    }
+
     /// Returns the results of [`ClusterClock::correct`] and [`ClusterClock::doubt`].
     #[must_use]
     pub fn read(&self, raw: Now) -> (Now, i64) {

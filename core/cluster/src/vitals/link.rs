@@ -39,7 +39,7 @@ pub(crate) struct PeerSession {
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) process: ReplicaInstance,
-    /// The number of the session that was up at the last sample.
+    /// The number of the session that was up at the last tick.
     session: Option<u64>,
     /// Since when there has been no session.
     pub(super) lost_at: Option<Instant>,
@@ -84,21 +84,24 @@ impl Link {
         self.session.is_some()
     }
 
-    /// Takes a sample. `session` is the number of the session that is up.
-    pub(super) fn sample(&mut self, now: Instant, session: Option<u64>) {
+    pub(super) fn sample(&mut self, now: Instant) {
         let usual = 2 * self.distance.unwrap_or(FARTHEST);
         let age = |sent: &Instant| millis(now.since(*sent));
         let round_trip = std::mem::take(&mut self.longest).max(self.pending.first().map_or(0, age));
-        self.lost_at = session.is_none().then(|| self.lost_at.unwrap_or(now));
-        self.was_closed &= session.is_none();
         self.round_trips.add(round_trip);
         self.delays.add(round_trip.saturating_sub(usual));
+        if self.pending.extract_if(.., |sent| age(sent) >= usual + LOST).count() > 0 {
+            self.suspect_until = now.after(LARGE_PING_INTERVAL);
+        }
+    }
+
+    /// Takes the number of the session that is up.
+    pub(super) fn set_session(&mut self, now: Instant, session: Option<u64>) {
+        self.lost_at = session.is_none().then(|| self.lost_at.unwrap_or(now));
+        self.was_closed &= session.is_none();
         if std::mem::replace(&mut self.session, session).is_some_and(|before| Some(before) != session) {
             self.delays.add_peak(LOST);
             self.pending.clear();
-        }
-        if self.pending.extract_if(.., |sent| age(sent) >= usual + LOST).count() > 0 {
-            self.suspect_until = now.after(LARGE_PING_INTERVAL);
         }
     }
 

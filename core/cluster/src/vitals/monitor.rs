@@ -58,6 +58,8 @@ pub(crate) struct Monitor {
     clock: Arc<ClusterClock>,
     ticks: u64,
     next_tick: Instant,
+    /// An earlier tick only reports a change of the sessions, since the windows of V1 and V5 count samples.
+    next_sample: Instant,
     flushes: Samples,
     flush_began: Option<Instant>,
     /// The time of the last flush, or `None` if it has failed.
@@ -77,6 +79,7 @@ impl Monitor {
             clock,
             ticks: 0,
             next_tick: Instant::ZERO,
+            next_sample: Instant::ZERO,
             flushes: Samples::default(),
             flush_began: None,
             last_flush: Some(Duration::ZERO),
@@ -159,11 +162,16 @@ impl Monitor {
     /// Samples, judges and publishes.
     pub(crate) fn tick(&mut self, raw: Now, peers: &[PeerSession], state: OwnState) -> Outgoing {
         let now = raw.instant;
-        (self.ticks, self.next_tick) = (self.ticks + 1, now.after(INTERVAL));
+        let is_sampled = self.next_sample <= now;
+        if is_sampled {
+            self.next_sample = now.after(INTERVAL);
+            self.sample(now);
+        }
+        (self.ticks, self.next_tick) = (self.ticks + 1, self.next_sample);
         if peers.is_empty() {
             (self.next_tick, self.judge) = (Instant::NEVER, Judge::default());
         }
-        let mut own = self.sample(now, peers, state);
+        let mut own = self.report(now, peers, state);
         // Peers of an earlier release tell no time.
         let has_only_old_peers = self.links.is_empty() && peers.iter().any(|peer| peer.process.is_some());
         self.clock.start(peers.is_empty() || has_only_old_peers);
@@ -183,7 +191,9 @@ impl Monitor {
                 .verdict
                 .is_some_and(|own| !own.is_over && own.symptom == Symptom::ListenerLost),
         };
-        self.judge.sample(now, &seen, &degraded, state.may_drain);
+        if is_sampled {
+            self.judge.sample(now, &seen, &degraded, state.may_drain);
+        }
         own.verdicts = degraded.iter().take(first_hand).copied().chain(self.judge.verdict).collect();
         degraded.extend(self.judge.verdict);
         degraded.sort_by_key(|one| one.broker);
@@ -212,9 +222,13 @@ impl Monitor {
         }
     }
 
-    /// Returns this broker's report, without verdicts.
-    fn sample(&mut self, now: Instant, peers: &[PeerSession], state: OwnState) -> Report {
+    fn sample(&mut self, now: Instant) {
         self.flushes.add(millis(self.last_flush.max(self.flush_began.map(|at| now.since(at))).unwrap_or_default()));
+        self.links.values_mut().for_each(|link| link.sample(now));
+    }
+
+    /// Returns this broker's report, without verdicts.
+    fn report(&mut self, now: Instant, peers: &[PeerSession], state: OwnState) -> Report {
         self.links.retain(|id, _| peers.iter().any(|peer| peer.broker == *id && peer.has_vitals));
         let mut links = Vec::new();
         for peer in peers {
@@ -223,7 +237,7 @@ impl Monitor {
                 None => self.links.get_mut(&peer.broker),
             };
             let figure = link.map_or(0, |link| {
-                link.sample(now, peer.process.map(|_| peer.count));
+                link.set_session(now, peer.process.map(|_| peer.count));
                 link.delays.figure()
             });
             let figure = peer.process.map_or(BROKEN, |_| figure);

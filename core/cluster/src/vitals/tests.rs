@@ -366,3 +366,26 @@ fn broken_rules_are_noticed() {
         ],
     );
 }
+
+#[test]
+fn closed_sessions_do_not_hasten_a_verdict() {
+    let mut cluster = Cluster::sound(3);
+    cluster.brokers[1].flush = None;
+    cluster.run(1);
+    for _ in 0..20 {
+        cluster.brokers[1].monitor.session_closed(time(cluster.now, 0).instant, BrokerId(2));
+        cluster.step(1);
+    }
+    assert_eq!(cluster.brokers[1].vitals.degraded(), []);
+    cluster.run(2);
+    assert_eq!(cluster.drained(), [1]);
+}
+
+#[test]
+fn the_wait_for_another_clock_ends() {
+    let alone = broker(0, 0);
+    for (now, is_starting) in [(0, true), (9_000, true), (11_000, false)] {
+        assert!(alone.clock.doubt(time(now, 0)) > 0);
+        assert_eq!(alone.clock.is_starting(), is_starting);
+    }
+}

@@ -123,7 +123,7 @@ fn may_be_outdated(cx: &Context<'_>, image: &Image) -> bool {
     }
     image.broker(me).is_none_or(|own| own.incarnation != cx.settings.incarnation)
         || cx.directory.observed().halt().is_some()
-        || 2 * acceptors.iter().filter(|one| cx.directory.is_reachable(one.broker)).count() <= acceptors.len()
+        || !cx.directory.reaches_acceptors(image)
 }
 
 /// Refuses the kinds of topics to which this client may not write. [`accept`] refuses a mirror, once the leader is known.
@@ -154,8 +154,7 @@ fn accept(
     // Only a leader is sure to know the cut, and the refusal is final.
     let is_read_only = adopted::is_read_only(target.topic, &view);
     // A broker that is cut off may never learn the leader, and the errors of later checks would keep the client here.
-    let is_stranded = || cx.directory.vitals().is_cut_off() || super::referral::is_unfit(cx);
-    if !leads && (view.leader().is_some() || is_read_only || is_stranded()) {
+    if !leads && (view.leader().is_some() || is_read_only || super::referral::strands_clients(cx)) {
         return Err(PartitionResult::refused(ErrorCode::NotLeaderOrFollower).at(partition));
     }
     if is_read_only {

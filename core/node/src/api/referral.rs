@@ -14,8 +14,6 @@ use super::Context;
 use super::elections::{NeededLeaders, Read};
 use crate::wire::WireError;
 
-/// The tagged field of a Metadata response in which a broker names itself, so that our client prefers others.
-pub(super) const AVOID_TAG: i32 = 10_006;
 /// A broker that is cut off answers for this long, so that a new client learns the other brokers, and a tool the state.
 const MAX_STRANDED: Duration = Duration::from_secs(2);
 
@@ -23,6 +21,11 @@ const MAX_STRANDED: Duration = Duration::from_secs(2);
 pub(super) fn is_unfit(cx: &Context<'_>) -> bool {
     let vitals = cx.directory.vitals();
     vitals.is_slow(cx.settings.broker_id) || vitals.handicap().is_some()
+}
+
+/// Whether a client may wait here in vain for a leader that other brokers know.
+pub(super) fn strands_clients(cx: &Context<'_>) -> bool {
+    cx.directory.vitals().is_cut_off() || is_unfit(cx)
 }
 
 /// The broker to which clients send admin requests. Any broker can serve them, so a fit one names itself.
@@ -90,7 +93,7 @@ pub(super) fn leaves_creation_to_others(cx: &Context<'_>) -> bool {
 #[mutation(KeepClientsWhenCutOff => Ok(false))]
 pub(super) fn sends_away(cx: &mut Context<'_>, body: &Bytes, read: Read) -> Result<bool, WireError> {
     let vitals = cx.directory.vitals();
-    if cx.connection.origin.is_local || !(vitals.is_cut_off() || is_unfit(cx)) {
+    if cx.connection.origin.is_local || !strands_clients(cx) {
         cx.connection.stranded_since = None;
         return Ok(false);
     }

@@ -35,8 +35,9 @@ impl HostedConnection {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
         let (id, caller) = (self.id, Caller::Connection(self.id));
-        let (now, doubt) = host.context().front.directory.clock().read(now);
-        self.core.set_lacks_time(doubt > 0 && doubt >= now.wall);
+        let clock = host.context().front.directory.clock();
+        let (now, doubt) = clock.read(now);
+        self.core.set_lacks_time(doubt > 0 && clock.is_starting());
         self.core.step(now, event, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {

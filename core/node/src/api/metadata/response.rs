@@ -196,7 +196,7 @@ fn response(
         .with_brokers(named.filter_map(broker).collect())
         .with_cluster_id(Some(StrBytes::from_string(told.image.cluster_id().to_owned())))
         .with_controller_id(BrokerId(referral::controller(cx).0))
-        .with_unknown_tagged_fields(avoid.map(|id| (referral::AVOID_TAG, id)).into_iter().collect())
+        .with_unknown_tagged_fields(avoid.map(|id| (millrace_protocol::AVOID_TAG, id)).into_iter().collect())
         .with_topics(topics)
         .with_cluster_authorized_operations(operations)
 }
