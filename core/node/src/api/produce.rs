@@ -170,9 +170,10 @@ fn accept(
     }
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let mut limits = limits(target.topic, cx.version);
-    if cx.connection.lacks_time {
-        // The refusal of a timestamp is final, and this broker's clock may be the wrong one.
-        (limits.before_max_ms, limits.after_max_ms) = (i64::MAX, i64::MAX);
+    // The refusal of a timestamp is final, and this broker's time may be the wrong one.
+    limits.before_max_ms = limits.before_max_ms.saturating_add(cx.connection.clock_doubt);
+    if cx.connection.clock_doubt == i64::MAX {
+        limits.after_max_ms = i64::MAX;
     }
     let check = CheckJob::new(records, limits, cx.now.wall);
     let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();

@@ -211,9 +211,9 @@ impl Connection {
         }
     }
 
-    /// Sets [`ConnectionState::lacks_time`].
-    pub(crate) const fn set_lacks_time(&mut self, lacks_time: bool) {
-        self.state.lacks_time = lacks_time;
+    /// Sets [`ConnectionState::clock_doubt`].
+    pub(crate) const fn set_clock_doubt(&mut self, clock_doubt: i64) {
+        self.state.clock_doubt = clock_doubt;
     }
 
     fn begin(&mut self, now: Now, at: usize, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {

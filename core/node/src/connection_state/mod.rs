@@ -74,8 +74,8 @@ pub struct ConnectionState {
     pub(crate) stranded_since: Option<Instant>,
     /// When the client has sent its first Metadata request.
     pub(crate) first_metadata_at: Option<Instant>,
-    /// Whether this broker has no certain time, since it has heard no other clock yet (rule V10).
-    pub(crate) lacks_time: bool,
+    /// The milliseconds by which the time may be ahead (rule V10), or `i64::MAX` while it may also be behind.
+    pub(crate) clock_doubt: i64,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
 }
@@ -97,7 +97,7 @@ impl ConnectionState {
             confirmed: ConfirmedTransactions::default(),
             stranded_since: None,
             first_metadata_at: None,
-            lacks_time: false,
+            clock_doubt: 0,
             share_sessions: BTreeMap::new(),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_cluster::Directory;
 use millrace_replica::{Caller, ConnectionId, Core, ReplicaEvent, ReplyTo};
 use millrace_types::Now;
 
@@ -35,9 +36,9 @@ impl HostedConnection {
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
         let (id, caller) = (self.id, Caller::Connection(self.id));
-        let clock = host.context().front.directory.clock();
-        let (now, doubt) = clock.read(now);
-        self.core.set_lacks_time(doubt > 0 && clock.is_starting());
+        let directory = &host.context().front.directory;
+        let (now, doubt) = directory.clock().read(now);
+        self.core.set_clock_doubt(timestamp_doubt(directory, now, doubt));
         self.core.step(now, event, &mut self.effects);
         for effect in self.effects.drain(..) {
             match effect {
@@ -74,4 +75,15 @@ impl HostedConnection {
             }
         }
     }
+}
+
+/// The doubt for the limits of timestamps. A broker that has heard no other clock is about to, if it has just started or
+/// reaches a peer. Otherwise it is really alone, and its own clock counts.
+fn timestamp_doubt(directory: &Directory, now: Now, doubt: i64) -> i64 {
+    if doubt == 0 || doubt < now.wall {
+        return doubt;
+    }
+    let image = directory.image();
+    let has_peer = image.brokers().keys().any(|id| Some(*id) != image.local().broker && directory.is_reachable(*id));
+    if has_peer || directory.clock().is_starting() { i64::MAX } else { 0 }
 }
