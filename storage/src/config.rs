@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_protocol::TimestampType;
-use millrace_types::{FolderId, TierSettings, TopicPartition};
+use millrace_types::{FolderId, LeaderEpoch, TierSettings, TopicPartition};
 
 use crate::disk::Disk;
 use crate::integrity::Scrubber;
 use crate::poison::Poison;
+use crate::producer_state::ProducerLimits;
 use crate::segment::{OpenSegments, SegmentDirectory};
 use crate::shared_journal::SharedJournal;
 
@@ -118,6 +119,9 @@ pub struct LogConfig {
     /// Maximum number of known producers; those idle for the longest time are forgotten first. Producers with an open
     /// transaction are never forgotten, and the same limit applies to them separately.
     pub max_producers: usize,
+    /// The batches of lower leader epochs are restored ones, whose producers the log forgets. It is fixed while the log
+    /// is open.
+    pub restored_below: LeaderEpoch,
     /// Whether small appends become durable in `journal`. Earlier releases cannot open the directory afterwards.
     pub is_journaled: bool,
     /// The shared journal of the disk.
@@ -127,6 +131,12 @@ pub struct LogConfig {
     /// The rate limit and statistics of the scrub, which reads sealed segments in the background to find corruption.
     /// Shared by all logs of the broker.
     pub integrity: Scrubber,
+}
+
+impl ProducerLimits {
+    pub(crate) const fn of(config: &LogConfig) -> Self {
+        Self { count: config.max_producers, restored_below: config.restored_below }
+    }
 }
 
 impl Default for LogConfig {
@@ -153,6 +163,7 @@ impl Default for LogConfig {
             file_delete_delay_ms: 60_000,
             producer_expiration_ms: 24 * 3_600_000,
             max_producers: 10_000,
+            restored_below: 0,
             is_journaled: true,
             journal: SharedJournal::default(),
             open_segments: OpenSegments::default(),

@@ -67,7 +67,7 @@ pub use log::{
     CorruptRangeDone, CorruptRangeJob, CorruptRangeStep, CorruptRangeWork, Export, ExportError, SnapshotJob, TailJob,
 };
 pub use poison::Poison;
-pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot};
+pub use producer_state::{OpenTransaction, ProducerSummary, is_snapshot, restored_snapshot};
 pub use recovery::{Recovery, RecoveryInput, TruncatedTail};
 pub use repair::{LogRepair, first_key, recover_log, repair_set_aside};
 pub use segment::{OpenSegments, Walk, WalkedBatch, intact_prefix, search_batches};

@@ -1,16 +1,17 @@
-//! `millrace backup`: takes and lists the restore points of a running cluster.
+//! `millrace backup`: takes, shows and deletes the restore points of a running cluster.
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use millrace_services::backup::{PointOrder, RestorePoints, Step, StepResult};
+use millrace_services::backup::{Erasure, PointContents, PointOrder, RestorePoint, RestorePoints, Step, StepResult};
 use serde_json::{Value, json};
 
 use crate::CliResult;
 use crate::admin::AdminFlags;
 use crate::connect::{print, quietly, table};
 use crate::error::CliError;
-use crate::exit_code::EXIT_UNREACHABLE;
+use crate::exit_code::{EXIT_REFUSED, EXIT_UNREACHABLE};
+use crate::http::segment;
 use crate::remote::time;
 
 const PATH: &str = "restore-points";
@@ -31,6 +32,9 @@ pub struct BackupArgs {
 enum BackupCommand {
     /// Take a restore point with all that is acknowledged by now, and wait until the store has it.
     Create {
+        /// Name the point. It then stays until it is deleted.
+        #[arg(long)]
+        name: Option<String>,
         /// How long to wait for the point.
         #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = crate::values::seconds)]
         wait: u64,
@@ -40,6 +44,24 @@ enum BackupCommand {
     },
     /// List the restore points.
     List,
+    /// Show the topics and groups of a restore point.
+    Show {
+        /// Path or name of the point.
+        point: String,
+    },
+    /// Delete a restore point.
+    Delete {
+        /// Path or name of the point.
+        point: String,
+    },
+    /// Erase a topic from all restore points, so that its deleted records leave the store.
+    Erase {
+        /// Name of the topic. Each topic that has had this name is erased.
+        topic: String,
+        /// Confirm that this cannot be undone.
+        #[arg(long, required = true)]
+        yes: bool,
+    },
 }
 
 /// Runs the command.
@@ -47,16 +69,51 @@ enum BackupCommand {
 /// # Errors
 /// The cluster cannot take a point, or has not done so in time.
 pub(super) fn run(args: &BackupArgs) -> CliResult {
-    let found = match args.command {
-        BackupCommand::Create { wait, end_restore } => {
-            if end_restore {
-                args.admin.ask::<StepResult>("POST", "restore", Some(&json!(Step::End)))?;
+    quietly(dispatch(&args.admin, &args.command))
+}
+
+fn dispatch(admin: &AdminFlags, command: &BackupCommand) -> Result<(), CliError> {
+    match command {
+        BackupCommand::Create { name, wait, end_restore } => {
+            if *end_restore {
+                admin.ask::<StepResult>("POST", "restore", Some(&json!(Step::End)))?;
             }
-            create(&|order| args.admin.ask("POST", PATH, Some(order)), Duration::from_secs(wait))
+            let found =
+                create_named(&|order| admin.ask("POST", PATH, Some(order)), name.clone(), Duration::from_secs(*wait))?;
+            let printed = print(admin.json, &json!(found), || lines(&found));
+            if found.left_out.is_empty() {
+                return printed;
+            }
+            let text =
+                format!("the point is published, but lacks the newest records of\n  {}", found.left_out.join("\n  "));
+            Err(CliError::with_code(EXIT_REFUSED, text))
         }
-        BackupCommand::List => args.admin.ask("GET", PATH, None),
-    };
-    quietly(found.and_then(|found| print(args.admin.json, &json!(found), || lines(&found))))
+        BackupCommand::List => {
+            let found: RestorePoints = admin.ask("GET", PATH, None)?;
+            print(admin.json, &json!(found), || lines(&found))
+        }
+        BackupCommand::Show { point } => {
+            let found: PointContents = admin.ask("GET", &format!("{PATH}/{}", segment(point)), None)?;
+            print(admin.json, &json!(found), || contents(&found))
+        }
+        BackupCommand::Delete { point } => {
+            let gone: RestorePoint = admin.ask("DELETE", &format!("{PATH}/{}", segment(point)), None)?;
+            print(admin.json, &json!(gone), || format!("deleted {}", gone.path))
+        }
+        // The broker waits for some seconds in each request.
+        BackupCommand::Erase { topic, yes: _ } => loop {
+            let erasure: Erasure = admin.ask("DELETE", &format!("topics/{}/{PATH}", segment(topic)), None)?;
+            if erasure.points == Some(0) {
+                return Err(CliError::missing(format!("no restore point has a topic {topic}")));
+            }
+            if let Some(count) = erasure.points {
+                let note = if erasure.exists { "; the topic exists, so later points can have it again" } else { "" };
+                return print(admin.json, &json!(erasure), || {
+                    format!("erased {topic} from {count} restore point(s){note}")
+                });
+            }
+        },
+    }
 }
 
 /// Orders a point through `post`, and waits for it.
@@ -64,15 +121,27 @@ pub(crate) fn create(
     post: &dyn Fn(&Value) -> Result<RestorePoints, CliError>,
     wait: Duration,
 ) -> Result<RestorePoints, CliError> {
-    let (mut waited, ask) = (Duration::ZERO, |since| post(&json!(PointOrder { since })));
-    let RestorePoints { now: since, points: earlier, .. } = ask(None)?;
+    create_named(post, None, wait)
+}
+
+/// The new point is the first of the result, even if the schedule has taken a later one.
+fn create_named(
+    post: &dyn Fn(&Value) -> Result<RestorePoints, CliError>,
+    name: Option<String>,
+    wait: Duration,
+) -> Result<RestorePoints, CliError> {
+    let (mut waited, mut order) = (Duration::ZERO, PointOrder { since: None, name });
+    let RestorePoints { now, points: earlier, .. } = post(&json!(order))?;
+    // A point that was there before is from a clock that is ahead.
+    order.since = Some(earlier.first().map_or(now, |old| now.max(old.taken_at + 1)));
     loop {
         let pause = (waited / 4).clamp(POLLS[0], POLLS[1]);
         std::thread::sleep(pause);
         waited += pause;
-        // A point that was there before is from a clock that is ahead.
-        let found: RestorePoints = ask(Some(earlier.first().map_or(since, |old| since.max(old.taken_at + 1))))?;
-        if found.points.iter().any(|one| one.taken_at >= since && earlier.iter().all(|old| old.path != one.path)) {
+        let mut found = post(&json!(order))?;
+        let is_new = |one: &RestorePoint| order.is_met_by(one) && earlier.iter().all(|old| old.path != one.path);
+        if let Some(at) = found.points.iter().position(is_new) {
+            found.points[..=at].rotate_right(1);
             return Ok(found);
         }
         if waited >= wait {
@@ -83,15 +152,40 @@ pub(crate) fn create(
     }
 }
 
+fn contents(point: &PointContents) -> Vec<String> {
+    let mut rows = vec![["TOPIC", "PARTITION", "START", "END", "NOTE"].map(str::to_owned).to_vec()];
+    for topic in &point.topics {
+        let note = if topic.deleted { "deleted since" } else { "" };
+        if topic.partitions.is_empty() {
+            rows.push([topic.name.as_str(), "-", "-", "-", "only its settings"].map(str::to_owned).to_vec());
+        }
+        rows.extend(topic.partitions.iter().enumerate().map(|(number, one)| {
+            vec![topic.name.clone(), number.to_string(), one.start.to_string(), one.end.to_string(), note.to_owned()]
+        }));
+    }
+    let mut lines = vec![format!("{}, taken at {}", point.path, time(point.taken_at))];
+    lines.extend(table(&rows));
+    lines.extend(point.groups.iter().map(|group| {
+        format!("{}group {}: {}", if group.share { "share " } else { "" }, group.id, group.topics.join(", "))
+    }));
+    lines.extend(point.left_out.iter().map(|one| format!("left out: {one}")));
+    lines
+}
+
 fn lines(found: &RestorePoints) -> Vec<String> {
-    let mut rows = vec![["TAKEN AT", "AGE", "POINT"].map(str::to_owned).to_vec()];
+    let mut rows = vec![["TAKEN AT", "AGE", "POINT", "KIND", "EXPIRES BY"].map(str::to_owned).to_vec()];
     rows.extend(found.points.iter().map(|point| {
-        vec![time(point.taken_at), format!("{} s", (found.now - point.taken_at).max(0) / 1_000), point.path.clone()]
+        let age = format!("{} s", (found.now - point.taken_at).max(0) / 1_000);
+        let kind = point.name.as_ref().map(|name| format!("named {name}")).or_else(|| point.kind.clone());
+        let [kind, expiry] = [kind, point.expires_at.map(time)].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
+        vec![time(point.taken_at), age, point.path.clone(), kind, expiry]
     }));
     let mut lines =
         if found.points.is_empty() { vec!["the cluster has no restore point".to_owned()] } else { table(&rows) };
     let untiered = (!found.untiered.is_empty()).then(|| found.untiered.join(", "));
     lines.extend(untiered.map(|names| format!("not tiered, so empty after a restore: {names}")));
+    let hint = "  remote.backup.all.enable=true on the cluster backs up every topic";
+    lines.extend((!found.untiered.is_empty()).then(|| hint.to_owned()));
     let stopped = (!found.without_uploads.is_empty()).then(|| found.without_uploads.join(", "));
     lines.extend(stopped.map(|names| format!("uploads are disabled, so a restore lacks their newer records: {names}")));
     let local = "the store is in the broker's data directory, and is lost with it: set remote.store.url";

@@ -16,6 +16,7 @@ use super::group_describe::describe;
 use super::http::segment;
 use super::lag::{self, behind, records};
 use super::missing::{Kind, explain};
+use super::undo;
 
 /// Flags of `millrace group`.
 #[derive(Debug, Args)]
@@ -63,6 +64,9 @@ enum GroupCommand {
                             millrace group reset-offsets readers --to-timestamp 2026-01-31T14:00:00+01:00")]
     #[command(alias = "reset")]
     ResetOffsets(ResetArgs),
+    /// Move a group that has no members to its offsets in a restore point.
+    #[command(after_help = "Example:\n  millrace group restore readers --before -2h --dry-run")]
+    Restore(undo::GroupRestoreArgs),
 }
 
 #[derive(Debug, Args)]
@@ -151,6 +155,7 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &GroupCommand)
             })
         }
         GroupCommand::ResetOffsets(args) => reset(connect, admin, args).await,
+        GroupCommand::Restore(args) => undo::restore_group(connect, admin, args).await,
     }
 }
 

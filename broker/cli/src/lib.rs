@@ -55,6 +55,7 @@ mod topic_describe;
 mod topic_space;
 mod topic_tiers;
 mod transaction;
+mod undo;
 mod user;
 mod values;
 

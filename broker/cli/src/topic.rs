@@ -1,4 +1,4 @@
-//! `millrace topic`: create, list, describe, alter and delete topics.
+//! `millrace topic`: create, list, describe, alter, delete and restore topics.
 
 use clap::{Args, Subcommand};
 use millrace_client::admin::{ConfigChange, NewTopic, Resource, TopicDescription};
@@ -13,6 +13,7 @@ use super::error::CliError;
 use super::exit_code::EXIT_REFUSED;
 use super::missing::{Kind, explain};
 use super::topic_describe::{describe, topic_json};
+use super::undo;
 
 /// Flags of `millrace topic`.
 #[derive(Debug, Args)]
@@ -92,7 +93,7 @@ enum TopicCommand {
     /// Show the bytes of each topic on the brokers' disks, the largest first.
     #[command(after_help = "Example:\n  millrace topic sizes --json")]
     Sizes,
-    /// Delete the oldest records of a topic. This cannot be undone.
+    /// Delete the oldest records of a topic. Only an earlier restore point brings them back.
     #[command(after_help = "Examples:\n  millrace topic delete-records orders --before -2h\n  \
                             millrace topic delete-records orders --partition 3 --before 1000")]
     DeleteRecords {
@@ -105,13 +106,17 @@ enum TopicCommand {
         #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
         partition: Option<i32>,
     },
-    /// Delete topics with all their records.
+    /// Delete topics with all their records, and say whether that can be undone.
     #[command(after_help = "Example:\n  millrace topic delete orders payments")]
     Delete {
         /// Names of the topics.
         #[arg(required = true)]
         topics: Vec<String>,
     },
+    /// Bring a topic back from a restore point, with the offsets of its groups.
+    #[command(after_help = "Examples:\n  millrace topic restore orders\n  \
+                            millrace topic restore orders --before -2h --as orders-earlier")]
+    Restore(undo::TopicRestoreArgs),
 }
 
 /// Runs the command.
@@ -159,11 +164,8 @@ async fn dispatch(connect: &ConnectFlags, admin: &Admin, command: &TopicCommand)
         TopicCommand::DeleteRecords { topic, before, partition } => {
             super::topic_space::delete_records(connect, admin, topic, before, *partition).await
         }
-        TopicCommand::Delete { topics } => {
-            let names: Vec<&str> = topics.iter().map(String::as_str).collect();
-            let outcomes = admin.delete_topics(&names).await?;
-            settle(connect, "deleted", explain(admin, Kind::Topic, outcomes).await)
-        }
+        TopicCommand::Delete { topics } => undo::delete_topics(connect, admin, topics).await,
+        TopicCommand::Restore(args) => undo::restore_topic(connect, admin, args, plain(&args.configs)?).await,
     }
 }
 

@@ -1,14 +1,38 @@
-//! The routes for restore points, and for the steps of a restore.
+//! The routes for restore points, for undos, and for the steps of a restore.
 
-use actix_web::web::Json;
-use actix_web::{get, post};
-use millrace_services::backup::{self, PointOrder, RestorePoints, Step, StepResult};
+use actix_web::dev::JsonBody;
+use actix_web::web::{Json, Path, Payload, Query};
+use actix_web::{HttpRequest, delete, get, post};
+use millrace_services::backup::{
+    self, Erasure, GroupRestore, GroupRestoreOrder, PointContents, PointOrder, RestorePoint, RestorePoints,
+    RestoreProgress, Step, StepResult, TopicRestore, TopicRestoreOrder, UndoOutlook,
+};
 use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use utoipa::IntoParams;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::route::{Route, RouteAccess};
+
+/// The largest step of a restore, in bytes. It can carry a part of an object.
+const STEP_MAX: usize = 4 << 20;
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+struct OfOrder {
+    /// The `epoch` of the order. Without it, a broker that lags can show an earlier restore.
+    epoch: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+struct OfFolder {
+    /// After the deletion: the `folder` of an earlier answer.
+    folder: Option<String>,
+}
 
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
@@ -16,6 +40,13 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(list_restore_points, RouteAccess::Cluster(Operation::Describe)).for_commands(),
         Route::new(take_restore_point, RouteAccess::Cluster(Operation::Alter)).for_commands(),
         Route::new(restore_step, RouteAccess::Cluster(Operation::Alter)).for_commands(),
+        Route::new(show_point, RouteAccess::Cluster(Operation::Describe)).for_commands(),
+        Route::new(delete_point, RouteAccess::Cluster(Operation::Alter)).for_commands(),
+        Route::new(erase_topic, RouteAccess::Cluster(Operation::Alter)).for_commands(),
+        Route::new(restore_topic, RouteAccess::Topic(Operation::Read)).for_commands(),
+        Route::new(restore_progress, RouteAccess::Login).for_commands(),
+        Route::new(undo_outlook, RouteAccess::Topic(Operation::Describe)).for_commands(),
+        Route::new(restore_group, RouteAccess::Login).for_commands(),
     ]
 }
 
@@ -28,7 +59,7 @@ async fn list_restore_points(caller: Caller) -> Result<Json<RestorePoints>, ApiE
 }
 
 /// Begins a restore point, and lists those that are published. Repeat it with the first answer's `now` as `since`, until
-/// the newest point is from that time or later.
+/// a point that is not `scheduled` is from that time or later.
 #[utoipa::path(tag = "cluster", request_body = PointOrder,
     responses((status = 200, body = RestorePoints), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/restore-points")]
@@ -36,10 +67,80 @@ async fn take_restore_point(caller: Caller, order: Json<PointOrder>) -> Result<J
     Ok(Json(backup::restore_points(caller.user, Some(order.into_inner())).await?))
 }
 
-/// Takes one step of `millrace restore --from`. Use that command: it also claims the partitions in the store.
+/// Takes one step of `millrace restore --from`. Use that command: it also copies or claims the records in the store.
 #[utoipa::path(tag = "cluster", request_body = Object,
     responses((status = 200, body = Object), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/restore")]
-async fn restore_step(caller: Caller, step: Json<Step>) -> Result<Json<StepResult>, ApiError> {
-    Ok(Json(backup::restore_step(caller.user, step.into_inner()).await?))
+async fn restore_step(caller: Caller, request: HttpRequest, body: Payload) -> Result<Json<StepResult>, ApiError> {
+    let step = JsonBody::<Step>::new(&request, &mut body.into_inner(), None, true).limit(STEP_MAX);
+    let step = step.await.map_err(|error| ApiError::bad(&error))?;
+    Ok(Json(backup::restore_step(caller.user, step).await?))
+}
+
+/// The topics and groups of a restore point.
+#[utoipa::path(tag = "cluster", params(("id", description = "The point's path or name")),
+    responses((status = 200, body = PointContents), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/restore-points/{id}")]
+async fn show_point(caller: Caller, id: Path<String>) -> Result<Json<PointContents>, ApiError> {
+    Ok(Json(backup::show_point(caller.user, id.into_inner()).await?))
+}
+
+/// Deletes a restore point.
+#[utoipa::path(tag = "cluster", params(("id", description = "The point's path or name")),
+    responses((status = 200, body = RestorePoint), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/restore-points/{id}")]
+async fn delete_point(caller: Caller, id: Path<String>) -> Result<Json<RestorePoint>, ApiError> {
+    Ok(Json(backup::delete_point(caller.user, id.into_inner()).await?))
+}
+
+/// Erases each topic of this name from all restore points. Repeat it while `points` is `null`.
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
+    responses((status = 200, body = Erasure), (status = "default", body = ErrorBody)))]
+#[delete("/api/v1/topics/{name}/restore-points")]
+async fn erase_topic(caller: Caller, name: Path<String>) -> Result<Json<Erasure>, ApiError> {
+    Ok(Json(backup::erase_topic(caller.user, name.into_inner()).await?))
+}
+
+/// Begins to bring a topic back from a restore point.
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name")), request_body = TopicRestoreOrder,
+    responses((status = 200, body = TopicRestore), (status = "default", body = ErrorBody)))]
+#[post("/api/v1/topics/{name}/restore")]
+async fn restore_topic(
+    caller: Caller,
+    name: Path<String>,
+    order: Json<TopicRestoreOrder>,
+) -> Result<Json<TopicRestore>, ApiError> {
+    Ok(Json(backup::restore_topic(caller.user, name.into_inner(), order.into_inner()).await?))
+}
+
+/// The progress of the restore that creates this topic.
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name"), OfOrder),
+    responses((status = 200, body = RestoreProgress), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/topics/{name}/restore")]
+async fn restore_progress(
+    caller: Caller,
+    name: Path<String>,
+    of: Query<OfOrder>,
+) -> Result<Json<RestoreProgress>, ApiError> {
+    Ok(Json(backup::restore_progress(caller.user, name.into_inner(), of.epoch.unwrap_or(0)).await?))
+}
+
+/// Whether, and until when, the deletion of a topic can be undone.
+#[utoipa::path(tag = "topics", params(("name", description = "The topic's name"), OfFolder),
+    responses((status = 200, body = UndoOutlook), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/topics/{name}/undo")]
+async fn undo_outlook(caller: Caller, name: Path<String>, of: Query<OfFolder>) -> Json<UndoOutlook> {
+    Json(backup::undo_outlook(caller.user, name.into_inner(), of.into_inner().folder).await)
+}
+
+/// Moves a group without members to its offsets in a restore point, or shows them.
+#[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = GroupRestoreOrder,
+    responses((status = 200, body = GroupRestore), (status = "default", body = ErrorBody)))]
+#[post("/api/v1/groups/{id}/restore")]
+async fn restore_group(
+    caller: Caller,
+    id: Path<String>,
+    body: Json<Box<RawValue>>,
+) -> Result<Json<GroupRestore>, ApiError> {
+    Ok(Json(backup::restore_group(caller.user, id.into_inner(), body.into_inner()).await?))
 }

@@ -10,6 +10,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use kafka_protocol::protocol::StrBytes;
+use millrace_services::backup::undo_outlook;
 use millrace_services::codec::topic_name;
 use millrace_services::configs::{self, ConfigValue};
 use millrace_services::error::ErrorBody;
@@ -135,7 +136,7 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
     let configs = configs::of_topic(&caller, &name).await?;
     let image = caller.node.directory.image();
     let settings = image.topic(&name).map(|topic| &topic.settings);
-    let store = settings.is_some_and(|it| it.compact && it.conditional_bytes > Some(0) && it.tier.is_none());
+    let store = settings.is_some_and(|it| it.compact && it.conditional_bytes > Some(0));
     let mirror = image.topic(&name).is_some_and(|topic| topic.is_mirror());
     Ok(Json(TopicDescription { summary: summary(&topic), store, mirror, configs }))
 }
@@ -187,11 +188,13 @@ async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> R
     response.results.iter().try_for_each(|result| ApiError::check(result.error_code, result.error_message.as_deref()))
 }
 
-/// Deletes a topic with its data.
+/// Deletes a topic with its data. The header `Millrace-Undo` says whether and how that can be undone.
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/topics/{name}")]
 async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
+    let outlook = |folder| undo_outlook(caller.user.clone(), name.to_string(), folder);
+    let mut undo = outlook(None).await;
     let topic = DeleteTopicState::default().with_name(Some(topic_name(&name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = caller.call(&request, 6).await?;
@@ -199,7 +202,11 @@ async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiE
         ApiError::check(deleted.error_code, deleted.error_message.as_deref())?;
     }
     caller.changed(format!("deleted topic {name}"));
-    Ok(HttpResponse::NoContent().finish())
+    if undo.folder.is_some() {
+        let last = outlook(undo.folder.clone()).await;
+        undo = if last.possible.is_some() { last } else { undo };
+    }
+    Ok(HttpResponse::NoContent().insert_header(("millrace-undo", undo.message)).finish())
 }
 
 fn summary(topic: &MetadataResponseTopic) -> TopicSummary {

@@ -64,7 +64,7 @@ pub(crate) struct TopicTiers {
 /// Asks nobody unless the topic `name` is tiered. A broker that is down or slow is left out.
 pub(crate) async fn gather(caller: &Caller, name: &str) -> TopicTiers {
     let image = caller.node.directory.image();
-    let assignments = image.topic(name).filter(|topic| topic.settings.tier.is_some()).map(|topic| &topic.partitions);
+    let assignments = image.topic(name).filter(|topic| topic.is_tiered()).map(|topic| &topic.partitions);
     let brokers: BTreeSet<BrokerId> = assignments.into_iter().flatten().flat_map(|one| one.involved()).collect();
     let ask = async |id| from_json::<Answer>(&caller.question_within(id, KIND, to_json(&name), TIMEOUT).await?);
     let mut all = Answer::default();

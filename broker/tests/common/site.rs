@@ -11,6 +11,9 @@ use super::{Broker, program, until};
 pub const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 pub const PROMPT: (&str, &str) = ("remote.segment.ms", "50");
 
+/// Settings with which restore points release a deleted topic at once.
+pub const BRIEF_POINTS: [&str; 2] = ["remote.backup.interval.ms=200", "remote.backup.retention.ms=0"];
+
 /// A folder with a store, keys and data directories.
 pub struct Site(pub TempDir);
 
@@ -80,6 +83,11 @@ impl Site {
         let obstacle = self.path("store/old/points");
         std::fs::create_dir_all(self.path("store/old")).and_then(|()| std::fs::write(&obstacle, "")).expect("written");
         TempPath::try_from_path(obstacle).expect("an absolute path")
+    }
+
+    /// Lets a takeover watch the stopped `cluster` as briefly as one with frequent points.
+    pub fn shorten_watch(&self, cluster: &str) {
+        std::fs::write(self.path("store").join(cluster).join("alive"), "0 0").expect("written");
     }
 
     pub fn await_backup(&self, cluster: &str, text: &str) -> String {

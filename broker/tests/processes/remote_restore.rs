@@ -115,7 +115,12 @@ fn users_return_only_with_the_key_and_only_an_administrator_restores() {
 fn refusals_and_findings_name_their_cause() {
     let (site, line) = (Site::new(), "restore --from ./store --without-users");
     lose_secured_cluster(&site);
-    site.ends(&Broker::start(&site.path("elsewhere"), &[]), line, 5, "the brokers have another store");
+    site.ends(
+        &Broker::start(&site.path("elsewhere"), &[]),
+        &format!("{line} --take-over"),
+        5,
+        "the brokers have another store",
+    );
     site.ends(&site.start("old.again", &[]), line, 5, "with another id");
     let (other, new) = (site.start("other", &[]), site.start("new", &[]));
     create(&other, "t", 1, &[TIERED]);
@@ -144,7 +149,8 @@ fn refusals_and_findings_name_their_cause() {
     std::fs::rename(&object, site.path("store/stray")).expect("moved");
     let found = site.ends(&new, "remote check ./store --no-probes", 5, "unknown stray");
     assert!(found.contains("missing old/"), "{found}");
-    site.ends(&new, &format!("{line} --cluster old --wait 0"), 3, "has no leader yet");
+    site.ends(&new, &format!("{line} --cluster old"), 5, "--accept-loss");
+    site.ends(&new, &format!("{line} --cluster old --take-over --wait 0"), 3, "has no leader yet");
     new.logged("is missing in the store");
     std::fs::create_dir_all(folder.join("0/data")).expect("created");
     std::fs::rename(site.path("store/stray"), &object).expect("moved");

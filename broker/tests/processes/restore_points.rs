@@ -37,9 +37,10 @@ async fn a_point_has_whole_transactions_with_their_offsets_and_later_records_sta
     assert_eq!(old.connect().produce("later", 0, &["after"]), Ok(1));
     await_tiered(&old, "later", 2);
     old.kill();
+    site.shorten_watch("old");
 
     let (new, point) = (site.start("new", &["remote.sweep.interval.ms=50"]), point["path"].as_str());
-    let line = format!("restore --from ./store --point {}", point.expect("a point"));
+    let line = format!("restore --from ./store --take-over --point {}", point.expect("a point"));
     let preview = site.ends(&new, &format!("{line} --dry-run"), 0, "with --latest: later");
     assert!(preview.contains("verified, chosen") && preview.contains("filled them: plain"), "{preview}");
     site.ends(&new, "restore --from ./store --latest --dry-run --json", 0, r#""end":2,"#);
@@ -204,11 +205,16 @@ fn the_commands_name_what_a_restore_lacks_and_clean_finds_later_keys() {
     site.ok(&old, "topic delete gone");
     site.ok(&old, "backup create");
     old.kill();
+    site.shorten_watch("old");
 
-    let (new, line) =
-        (site.start("new", &[RARELY]), format!("restore --from ./store --point {}", point.as_str().expect("a path")));
+    let (new, line) = (
+        site.start("new", &[RARELY]),
+        format!("restore --from ./store --take-over --point {}", point.as_str().expect("a path")),
+    );
     site.ends(&new, &format!("{line} --topic table --dry-run"), 0, "the schemas are left out");
-    site.ends(&new, &line, 0, "at the point are gone: gone");
+    site.ends(&new, &line, 0, "and restored: gone");
+    site.ends(&new, "remote clean ./store --yes", 0, "unexplained objects: 0");
+    std::fs::remove_dir_all(site.path("store/old/points")).expect("removed");
     for _ in 0..4 {
         put(&new);
         site.ok(&new, "backup create");

@@ -6,6 +6,8 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{ListOffsetsRequest, TopicName};
 
 use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::site::BRIEF_POINTS;
+use crate::common::site::{Site, TIERED, create};
 use crate::common::{Broker, text, until};
 
 const TOPIC: &str = "t";
@@ -88,10 +90,46 @@ fn a_lone_broker_needs_only_the_key_of_the_topic() {
     fill(&broker, &mut written);
     assert!(bytes_below(&store) > 480_000 && broker.metric("millrace_store_bytes_total") > 480_000.0);
     broker.kill();
-    let broker = Broker::start(directory.path(), &[OFTEN]);
+    let broker = Broker::start(directory.path(), &[&[OFTEN][..], &BRIEF_POINTS].concat());
     reads_back(&broker, &written);
 
     assert!(broker.http("DELETE", "/api/v1/topics/t", "").0 < 300);
     until("the topic's objects are deleted", || (bytes_below(&store) < 20_000).then_some(()));
     assert!(broker.stop().success());
+}
+
+/// Flips a bit of `word` in each segment below `path` that has it, and returns the number of those.
+fn corrupt(path: &Path, word: &[u8]) -> usize {
+    if let Ok(entries) = std::fs::read_dir(path) {
+        return entries.flatten().map(|entry| corrupt(&entry.path(), word)).sum();
+    }
+    let mut bytes = std::fs::read(path).expect("read");
+    let Some(at) = bytes.windows(word.len()).position(|window| window == word) else { return 0 };
+    bytes[at] ^= 4;
+    std::fs::write(path, bytes).expect("written");
+    1
+}
+
+#[test]
+fn the_store_repairs_the_active_segments_of_a_lone_broker() {
+    let (site, rarely) = (Site::new(), ["remote.backup.interval.ms=1h"]);
+    let broker = site.start("old", &rarely);
+    create(&broker, TOPIC, 1, &[TIERED]);
+    for value in ["first", "precious", "last"] {
+        broker.connect().produce(TOPIC, 0, &[value]).expect("accepted");
+    }
+    for line in
+        ["kv create s", "topic alter s --config remote.storage.enable=true", "kv put s a precious", "backup create"]
+    {
+        site.ok(&broker, line);
+    }
+    assert!(broker.stop().success());
+    assert_eq!(corrupt(&site.path("old/topics"), b"precious"), 2);
+
+    let broker = site.start("old", &rarely);
+    for line in ["consume t --from-beginning --exit-at-end --timeout 2", "kv get s a --timeout 2"] {
+        until("the repair", || site.run(&broker, line, "").1.contains("precious").then_some(()));
+    }
+    assert_eq!(until("a write", || broker.connect().produce(TOPIC, 0, &["later"]).ok()), 3);
+    site.ok(&broker, "kv put s a later");
 }

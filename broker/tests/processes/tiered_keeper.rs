@@ -5,6 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::common::cluster::{Cluster, SharedTopic};
+use crate::common::site::BRIEF_POINTS;
 use crate::common::{Broker, until};
 
 const TIERED: &[(&str, &str)] =
@@ -48,7 +49,7 @@ fn a_lone_broker_keeps_its_records_beside_a_wrong_store_and_purges_the_right_one
     assert!(broker.metric("millrace_tiered_trouble") > 0.0);
     broker.stop();
 
-    let broker = Broker::start(data.path(), &["remote.sweep.interval.ms=100"]);
+    let broker = Broker::start(data.path(), &[&["remote.sweep.interval.ms=100"][..], &BRIEF_POINTS].concat());
     await_tiers(&broker, |tiers| tiers["local_start_offset"] == 2);
     let id = get(&broker, "topics/t")["id"].as_str().expect("an id").to_owned();
     for (deletes, status) in [("false", 400), ("true", 200)] {
@@ -64,7 +65,11 @@ fn a_lone_broker_keeps_its_records_beside_a_wrong_store_and_purges_the_right_one
 fn any_broker_names_the_one_with_another_directory_and_a_survivor_purges() {
     let stores = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
     let [shared, other] = stores.each_ref().map(|store| format!("remote.store.url={}", store.path().display()));
-    let mut cluster = Cluster::start(3, &[SharedTopic { name: "t", partitions: 1, configs: TIERED }], &[&shared]);
+    let mut cluster = Cluster::start(
+        3,
+        &[SharedTopic { name: "t", partitions: 1, configs: TIERED }],
+        &[&[&*shared][..], &BRIEF_POINTS].concat(),
+    );
     until("a record", || cluster.broker(cluster.leader("t", 0, None)).connect().produce("t", 0, &["a"]).ok());
     (1..=3).for_each(|id| drop(await_tiers(cluster.broker(id), |tiers| tiers["tiered_offset"].is_number())));
     cluster.stop(1);

@@ -1,7 +1,9 @@
 //! The two folders with a cluster's backups and its restore points.
 //!
 //! An object's name is `<metadata epoch>-<time>-<store id>.json`. The epoch comes first, so that a broker with stale
-//! metadata never has the newest.
+//! metadata never has the newest. A point of a command has `-manual` or `-named-<name>` after the time.
+
+use std::collections::BTreeMap;
 
 use millrace_metadata::Image;
 use millrace_metadata::tiering::cluster_folder;
@@ -12,8 +14,8 @@ use crate::error::{Error, Result};
 use crate::format::Backup;
 use crate::host::Host;
 
-/// The number of objects that stay in a folder.
-const OBJECTS_KEPT: usize = 3;
+/// The number of objects that always stay in a folder.
+pub(crate) const OBJECTS_KEPT: usize = 3;
 
 /// One of the two folders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,6 +26,40 @@ pub enum BackupFolder {
     Points,
 }
 
+/// The reason why a point was taken, which decides how long it stays (rule B23).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PointKind<'a> {
+    /// The schedule. Such points are thinned.
+    Scheduled,
+    /// A command. The point stays for the whole retention.
+    Manual,
+    /// A command with this name. The point stays until it is deleted.
+    Named(&'a str),
+}
+
+impl<'a> PointKind<'a> {
+    /// The kind of the point at `path`.
+    #[must_use]
+    pub fn of(path: &'a str) -> Self {
+        let label = path.rsplit('/').next().and_then(|name| name.splitn(3, '-').nth(2)?.rsplit_once('-'));
+        label.map_or(Self::Scheduled, |(label, _)| label.strip_prefix("named-").map_or(Self::Manual, Self::Named))
+    }
+
+    /// Whether `given` is the path or the name of the point at `path`.
+    #[must_use]
+    pub fn matches(path: &str, given: &str) -> bool {
+        path == given || PointKind::of(path) == PointKind::Named(given)
+    }
+
+    fn label(self) -> String {
+        match self {
+            Self::Scheduled => String::new(),
+            Self::Manual => "-manual".to_owned(),
+            Self::Named(name) => format!("-named-{name}"),
+        }
+    }
+}
+
 /// The time in the name of a backup or a point.
 #[must_use]
 pub fn taken_at(path: &str) -> Option<Timestamp> {
@@ -31,8 +67,8 @@ pub fn taken_at(path: &str) -> Option<Timestamp> {
 }
 
 /// A new cluster that was given the same id must not delete the objects of the lost one.
-fn owner(image: &Image) -> String {
-    format!("-{:016x}.json", image.tiering().store_id.unwrap_or(0))
+pub(crate) fn owner(image: &Image) -> String {
+    format!("-{:016x}.json", image.tiering().first_store_id.or(image.tiering().store_id).unwrap_or(0))
 }
 
 impl BackupFolder {
@@ -51,55 +87,54 @@ impl BackupFolder {
     /// # Errors
     /// The store fails.
     pub async fn list(self, host: &dyn Host, image: &Image) -> Result<Vec<String>> {
-        Ok(own(self.list_all(host, image).await?, image))
+        Ok(list(host, &self.folder(image)).await?.into_keys().filter(|path| path.ends_with(&owner(image))).collect())
     }
 
-    /// Like [`Self::list`], but an empty listing must prove that it is no lie: the folder has an empty object for that.
-    pub(crate) async fn list_surely(self, host: &dyn Host, image: &Image) -> Result<Vec<String>> {
-        let (witness, mut paths) = (format!("{}witness", self.folder(image)), self.list_all(host, image).await?);
-        if !paths.contains(&witness) {
-            host.store(Request::Put(witness.clone(), Vec::new())).await?;
-            paths = self.list_all(host, image).await?;
-        }
-        let lacks = || Error::Interrupted(format!("a listing of the store lacks {witness}, which was just put"));
-        paths.contains(&witness).then(|| own(paths, image)).ok_or_else(lacks)
-    }
-
-    async fn list_all(self, host: &dyn Host, image: &Image) -> Result<Vec<String>> {
-        let mut paths = Vec::new();
-        loop {
-            let request = Request::List { folder: self.folder(image), after: paths.last().cloned() };
-            let Response::Page { objects, has_more } = host.store(request).await? else { return Ok(paths) };
-            paths.extend(objects.into_iter().map(|object| object.path));
-            if !has_more {
-                return Ok(paths);
-            }
-        }
-    }
-
-    /// Puts `backup` with the users of `image` under the time `named_at`, and returns its path.
+    /// Puts `backup` with the users of `image` under the time `named_at`, and returns its path and size.
     pub(crate) async fn put(
         self,
         host: &dyn Host,
         image: &Image,
         mut backup: Backup,
         named_at: Timestamp,
-    ) -> Result<String> {
+        kind: PointKind<'_>,
+    ) -> Result<(String, u64)> {
         let (credentials, keys) = (image.security().credentials().cloned().collect::<Vec<_>>(), host.keys());
         let encode = move || {
             keys.iter().try_for_each(|(keys, nonce)| backup.seal(&credentials, keys, *nonce))?;
             backup.encode()
         };
         let bytes = host.apart(encode).await?.map_err(|error| Error::Interrupted(error.to_string()))?;
-        let path = format!("{}{:012}-{named_at:014}{}", self.folder(image), image.epoch(), owner(image));
+        let path =
+            format!("{}{:012}-{named_at:014}{}{}", self.folder(image), image.epoch(), kind.label(), owner(image));
+        let size = bytes.len() as u64;
         host.store(Request::Put(path.clone(), vec![bytes.into()])).await?;
-        Ok(path)
+        Ok((path, size))
     }
 }
 
-fn own(mut paths: Vec<String>, image: &Image) -> Vec<String> {
-    paths.retain(|path| path.ends_with(&owner(image)));
-    paths
+/// Returns the size of each object in `folder`.
+pub(crate) async fn list(host: &dyn Host, folder: &str) -> Result<BTreeMap<String, u64>> {
+    let mut all = BTreeMap::<String, u64>::new();
+    loop {
+        let request = Request::List { folder: folder.to_owned(), after: all.keys().next_back().cloned() };
+        let Response::Page { objects, has_more } = host.store(request).await? else { return Ok(all) };
+        all.extend(objects.into_iter().map(|object| (object.path, object.size)));
+        if !has_more {
+            return Ok(all);
+        }
+    }
+}
+
+/// Like [`list`], but a short listing must prove that it is no lie: the folder ends with an empty object for that.
+pub(crate) async fn list_surely(host: &dyn Host, folder: &str) -> Result<BTreeMap<String, u64>> {
+    let (witness, mut all) = (format!("{folder}witness"), list(host, folder).await?);
+    if !all.contains_key(&witness) {
+        host.store(Request::Put(witness.clone(), Vec::new())).await?;
+        all = list(host, folder).await?;
+    }
+    let lacks = || Error::Interrupted(format!("a listing of the store lacks {witness}, which was just put"));
+    all.remove(&witness).map(|_| all).ok_or_else(lacks)
 }
 
 /// Reads a backup or a point. Returns `None` if it is missing, or corrupt twice.

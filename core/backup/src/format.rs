@@ -44,6 +44,41 @@ pub struct Backup {
     /// Only in a restore point: the partitions with records, by their topic's folder and their number.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub ends: BTreeMap<String, BTreeMap<i32, SavedEnd>>,
+    /// Whether this is a point that pins all its objects. Those of 0.1.3 follow later deletions.
+    #[serde(default)]
+    pub is_pinned: bool,
+    /// The highest generation of a restore into the cluster.
+    #[serde(default)]
+    pub generation: u32,
+    /// The partitions that are as in an earlier point, or empty.
+    #[serde(default)]
+    pub left_out: Vec<LeftOut>,
+    /// The topics with records that no point waits for: those without a folder or without uploads, and mirrors.
+    #[serde(default)]
+    pub unsaved: Vec<String>,
+    /// The topics that took writes while the ends were measured, and so can be ahead of the others.
+    #[serde(default)]
+    pub unheld: Vec<String>,
+    /// The folders that were erased from the point.
+    #[serde(default)]
+    pub erased: Vec<String>,
+}
+
+/// A partition whose newest records a point lacks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeftOut {
+    /// The topic.
+    pub topic: String,
+    /// The number of the partition.
+    pub partition: i32,
+    /// The cause.
+    pub cause: String,
+}
+
+impl std::fmt::Display for LeftOut {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "partition {} of {}: {}", self.partition, self.topic, self.cause)
+    }
 }
 
 /// A partition in a restore point.
@@ -86,6 +121,19 @@ pub struct SavedTopic {
     /// Whether it was a mirror of another cluster's topic.
     #[serde(default)]
     pub mirror: bool,
+    /// The folder from which it was restored by a copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<String>,
+}
+
+impl SavedTopic {
+    /// The age at which the topic deletes its records, if it does.
+    #[must_use]
+    pub fn retention_ms(&self) -> Option<i64> {
+        let value = |key| self.overrides.get(key).or_else(|| self.retention.get(key));
+        value(CLEANUP_POLICY.name).filter(|policy| policy.contains("delete"))?;
+        value(RETENTION_MS.name)?.parse().ok().filter(|limit| *limit >= 0)
+    }
 }
 
 /// A group in a backup.
@@ -133,6 +181,7 @@ impl Backup {
             retention: retention(&topic.settings),
             folder: topic.tiering.folder.as_ref().map(|folder| folder.path.clone()),
             mirror: topic.is_mirror(),
+            copy_of: topic.tiering.folder.as_ref().and_then(|folder| Some(folder.source.as_ref()?.folder.clone())),
         };
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();
@@ -145,8 +194,42 @@ impl Backup {
             quotas: image.security().quotas().cloned().collect(),
             users,
             groups,
+            generation: image.tiering().generation,
             ..Self::default()
         }
+    }
+
+    /// The topic `name`, if it has a folder, and that folder.
+    #[must_use]
+    pub fn saved(&self, name: &str) -> Option<(&SavedTopic, &str)> {
+        self.topics.iter().find(|topic| topic.name == name).and_then(|topic| Some((topic, topic.folder.as_deref()?)))
+    }
+
+    /// The reason why the point lacks records that the topic `name` had at its time, if it does.
+    #[must_use]
+    pub fn lack(&self, name: &str) -> Option<String> {
+        let unsaved = || {
+            self.unsaved
+                .iter()
+                .find(|own| *own == name)
+                .map(|_| format!("{name} was a mirror, or its uploads were disabled"))
+        };
+        self.left_out.iter().find(|one| one.topic == name).map(LeftOut::to_string).or_else(unsaved)
+    }
+
+    /// Whether the partition is left out. The store may then have lost some of its objects.
+    pub(crate) fn leaves_out(&self, name: &str, number: i32) -> bool {
+        self.left_out.iter().any(|one| one.topic == name && one.partition == number)
+    }
+
+    /// Removes the topic `name` with its records and the offsets in it.
+    pub(crate) fn remove(&mut self, name: &str) -> Option<SavedTopic> {
+        let topic = self.topics.remove(self.topics.iter().position(|topic| topic.name == name)?);
+        self.ends.remove(topic.folder.as_deref().unwrap_or_default());
+        self.left_out.retain(|one| one.topic != name);
+        self.groups.values_mut().for_each(|group| group.offsets.retain(|(own, ..)| own != name));
+        self.groups.retain(|_, group| !group.offsets.is_empty());
+        Some(topic)
     }
 
     pub(crate) fn seal(
@@ -167,7 +250,11 @@ impl Backup {
         serde_json::from_slice(Secret::new(keys?.open_backup(&STANDARD.decode(sealed).ok()?)?).expose()).ok()
     }
 
-    pub(crate) fn encode(&self) -> serde_json::Result<Vec<u8>> {
+    /// The bytes in the store.
+    ///
+    /// # Errors
+    /// A value has no JSON form.
+    pub fn encode(&self) -> serde_json::Result<Vec<u8>> {
         let backup = &to_raw_value(self)?;
         serde_json::to_vec(&Envelope { version: VERSION, checksum: crc32c(backup.get().as_bytes()), backup })
     }

@@ -1,12 +1,18 @@
-//! Reads the offsets of all groups.
+//! Reads the offsets of all groups, and restores those of one group.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use kafka_protocol::messages::{ListGroupsRequest, OffsetFetchRequest, RequestKind, ResponseKind};
+use millrace_ask::{Failure, RetryBudget, routed};
 use millrace_client::core::raw::Target;
-use millrace_types::{BrokerId, ErrorCode};
+use millrace_cluster::calls::RoutedCall;
+use millrace_coordinator::Import;
+use millrace_metadata::membership::Feature;
+use millrace_metadata::{CONSUMER_OFFSETS, Command};
+use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 
 use crate::error::{Error, Result};
 use crate::format::SavedGroup;
@@ -14,6 +20,18 @@ use crate::host::Host;
 
 /// The most groups in one request.
 const GROUPS_PER_REQUEST: usize = 200;
+
+/// How long a restore waits for a coordinator to be elected, to load, and to learn of the topics.
+const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The codes with which a coordinator refuses restored offsets permanently.
+const REFUSALS: [(ErrorCode, &str); 5] = [
+    (ErrorCode::InconsistentGroupProtocol, "a group of another kind has its id"),
+    (ErrorCode::GroupMaxSizeReached, "its coordinator is full"),
+    (ErrorCode::PolicyViolation, "its coordinator is full"),
+    (ErrorCode::OffsetMetadataTooLarge, "their metadata do not fit into a record of __consumer_offsets"),
+    (ErrorCode::InvalidRequest, "its id is too long"),
+];
 
 pub(crate) type Groups = BTreeMap<String, SavedGroup>;
 
@@ -62,4 +80,39 @@ async fn gather_from(host: &dyn Host, coordinator: BrokerId, groups: &mut Groups
         }
     }
     result
+}
+
+/// Gives the group `id` its saved offsets in restored topics, and creates the group if necessary.
+///
+/// The group may have members. It keeps each offset that it already has in those topics, so the call can be repeated.
+pub(crate) async fn put_back(host: &dyn Host, id: &str, group: &SavedGroup) -> Result<()> {
+    if group.offsets.is_empty() {
+        return Ok(());
+    }
+    let refused = |cause: &str| Error::Refused(format!("the offsets of group {id} cannot be restored: {cause}"));
+    let interrupted =
+        |cause: String| Error::Interrupted(format!("the offsets of group {id} are not restored yet: {cause}"));
+    // Stale metadata could lack a topic, or have the id of the deleted one.
+    let image = host.latest_image().await.map_err(|error| interrupted(error.to_string()))?;
+    // An older coordinator would ignore the offsets and report success.
+    if !image.membership().supports(Feature::Undo) {
+        return Err(refused("the cluster's upgrade is not finalized"));
+    }
+    let mut import =
+        Import { epoch: image.epoch(), is_share: group.is_share, is_restore: true, offsets: BTreeMap::new() };
+    for (name, partition, offset, metadata) in &group.offsets {
+        let topic = image.topic(name).ok_or_else(|| refused(&format!("topic {name} does not exist")))?;
+        import.offsets.insert(TopicPartition::new(topic.id, *partition), (*offset, metadata.as_str().into()));
+    }
+    if image.topic(CONSUMER_OFFSETS).is_none() {
+        let create = Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() };
+        host.commit(create).await.map_err(|error| interrupted(error.to_string()))?;
+    }
+    let call = RoutedCall::Import { group: id.into(), body: import.encode() };
+    let (retry_budget, codes) = (RetryBudget::new(host, COORDINATOR_TIMEOUT), REFUSALS.map(|(code, _)| code));
+    let answer = routed(&|call| host.call(call), retry_budget, call, &codes, |_| Some(())).await;
+    answer.map_err(|(Failure::Refused(code) | Failure::Unknown(code))| {
+        let refusal = REFUSALS.iter().find(|(known, _)| *known == code);
+        refusal.map_or_else(|| interrupted(code.to_string()), |(_, cause)| refused(cause))
+    })
 }

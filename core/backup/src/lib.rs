@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod alive;
 mod backup_folder;
 mod error;
 mod format;
@@ -14,16 +15,17 @@ mod host;
 pub mod mutation;
 pub mod point;
 pub mod restore;
+pub mod undo;
 mod writer;
 
-use futures_util::future::{LocalBoxFuture, join};
+use futures_util::future::{LocalBoxFuture, join4};
 
-pub use backup_folder::{BackupFolder, taken_at};
+pub use backup_folder::{BackupFolder, PointKind, taken_at};
 pub use error::Error;
-pub use format::{Backup, SavedEnd, SavedGroup, SavedTopic};
+pub use format::{Backup, LeftOut, SavedEnd, SavedGroup, SavedTopic};
 pub use host::{Host, Work};
 
-/// Takes backups and restore points for as long as it is polled.
+/// Takes backups and restore points, and carries undos out, for as long as it is polled.
 pub fn run(host: &dyn Host) -> LocalBoxFuture<'_, ()> {
-    Box::pin(async move { join(writer::run(host), point::run(host)).await.0 })
+    Box::pin(async move { join4(writer::run(host), point::run(host), undo::run(host), alive::run(host)).await.0 })
 }

@@ -12,8 +12,16 @@ pub enum Mutation {
     OffsetsAfterEnds,
     /// The schemas are measured before the records that use them (rule B19).
     SchemasBeforeRecords,
-    /// Retention deletes the records that the groups of a point have yet to read (rule B20).
+    /// A point pins no object, so it follows deletions (rule B20).
     DeleteUnreadInput,
+    /// Clients append while the ends of the logs are measured (rule B19).
+    MeasureWithoutHold,
+    /// The folder of a deleted topic is emptied although a point has it (rule B23).
+    PurgePinnedFolder,
+    /// A cluster that has taken folders over ignores the points of their earlier cluster (rule B23).
+    IgnoreInheritedPoints,
+    /// A restore takes the topics of the newest backup, and not those of its point (rule B23).
+    TopicsOfNewestBackup,
     /// A point leaves out the stores of keys and the schemas (rule B19).
     LeaveOutNumbers,
     /// A second restore from one store has the generation of the first (rule B21).

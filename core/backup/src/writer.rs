@@ -9,7 +9,7 @@ use millrace_metadata::security::UserCredential;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_types::{BrokerId, Instant, TopicPartition};
 
-use crate::backup_folder::{self, BackupFolder};
+use crate::backup_folder::{self, BackupFolder, PointKind};
 use crate::error::{Error, Result};
 use crate::format::Backup;
 use crate::groups::{self, Groups};
@@ -83,7 +83,9 @@ async fn back_up(host: &dyn Host, image: &Image, written: &mut Option<LastBackup
         // Pruning goes by name, and an earlier clock may have been ahead (rule V10).
         let newest = paths.last().and_then(|path| backup_folder::taken_at(path));
         let named_at = newest.map_or(taken_at, |newest| taken_at.max(newest + 1));
-        let path = BackupFolder::Backups.put(host, image, Backup { taken_at, ..values.0.clone() }, named_at).await?;
+        let (path, _) = BackupFolder::Backups
+            .put(host, image, Backup { taken_at, ..values.0.clone() }, named_at, PointKind::Scheduled)
+            .await?;
         host.directory().store().allow_purges(Some(values.0.purges.iter().cloned().collect()));
         paths.push(path.clone());
         *written = Some((path, values));

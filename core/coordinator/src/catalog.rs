@@ -48,6 +48,11 @@ pub trait Catalog: Debug + Send + Sync {
         false
     }
 
+    /// Whether an undo of the topic `name` has yet to restore the groups' offsets. The topic may not exist here yet.
+    fn awaits_offsets(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Whether all brokers keep the topic ids of offsets up to date.
     fn has_offset_topic_ids(&self) -> bool {
         false

@@ -13,6 +13,8 @@ pub struct Import {
     pub epoch: u64,
     /// Whether these are the start offsets of a share group.
     pub is_share: bool,
+    /// Whether the offsets come from a restore point instead. They apply to any topic, and replace no offset.
+    pub is_restore: bool,
     /// Each partition, with our own topic id, has an offset and the metadata of its commit.
     /// A negative offset says that the source has none.
     pub offsets: BTreeMap<TopicPartition, (Offset, Arc<str>)>,

@@ -8,6 +8,7 @@ use crate::broker::Broker;
 use crate::force::ForceOrder;
 use crate::identity::Acceptor;
 use crate::membership::MembershipCommand;
+pub use crate::new_topic::NewTopic;
 use crate::security::SecurityCommand;
 use crate::tiering::StoreReport;
 
@@ -74,31 +75,6 @@ pub struct CreateTopics {
     pub topics: Vec<NewTopic>,
     /// Whether the command is only checked and changes nothing.
     pub validate_only: bool,
-}
-
-/// One topic to create.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NewTopic {
-    /// The topic name, not validated yet.
-    pub name: String,
-    /// The number of partitions, or `-1` for the broker's `num.partitions`. Must be `-1` if `assignments` is given.
-    pub partitions: i32,
-    /// The number of replicas, or `-1` for the broker's `default.replication.factor`. Must be `-1` if `assignments` is
-    /// given.
-    pub replication_factor: i16,
-    /// The client's manual assignment, as (partition number, replicas) in request order. Empty if the cluster should
-    /// place the replicas.
-    pub assignments: Vec<(i32, Vec<BrokerId>)>,
-    /// Configuration by key. A null value is refused, as in Kafka.
-    pub configs: Vec<(String, Option<String>)>,
-}
-
-impl NewTopic {
-    /// A topic with the broker's defaults.
-    #[must_use]
-    pub fn with_defaults(name: impl Into<String>) -> Self {
-        Self { name: name.into(), partitions: -1, replication_factor: -1, assignments: Vec::new(), configs: Vec::new() }
-    }
 }
 
 /// Topics to delete.

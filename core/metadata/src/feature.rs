@@ -101,6 +101,8 @@ features! {
     OffsetTopicIds = 4,
     /// Replicas tell each other of their next intact batch, so that corrupt records can be given up.
     GivingUpRecords = 4,
+    /// Restore points pin their objects, a restore copies them, and one setting backs up all topics.
+    Undo = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

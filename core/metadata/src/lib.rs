@@ -35,6 +35,7 @@ pub mod moves;
 pub mod mutation;
 mod name;
 mod named;
+mod new_topic;
 mod outcome;
 mod placement;
 mod plan;

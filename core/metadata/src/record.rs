@@ -239,7 +239,18 @@ fn tiering_changes(image: &Image) -> impl Iterator<Item = TieringChange> {
     let purges = image.tiering.purges.iter().map(|(path, at)| TieringChange::SetPurge(path.clone(), *at));
     let (generation, is_restoring) = (image.tiering.generation, image.tiering.is_restoring);
     let restored = (generation > 0).then_some(TieringChange::SetRestored(generation, is_restoring));
-    topics.chain(purges).chain(image.tiering.store_id.map(TieringChange::SetStore)).chain(restored)
+    let copies = image
+        .tiering
+        .copies
+        .iter()
+        .map(|(name, copy)| TieringChange::SetCopy(name.clone(), Some(Box::new(copy.clone()))));
+    let backups = [
+        image.tiering.backs_up_all.then_some(TieringChange::SetBackUpAll(true)),
+        image.tiering.first_store_id.map(TieringChange::SetFirstStore),
+        image.tiering.store_id.map(TieringChange::SetStore),
+        restored,
+    ];
+    topics.chain(purges).chain(copies).chain(backups.into_iter().flatten())
 }
 
 /// The approximate size of a change in bytes, used only to split a snapshot into parts.

@@ -6,6 +6,11 @@ use millrace_types::{FolderId, Timestamp, TopicId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::new_topic::NewTopic;
+
+/// No topic gets a folder while this many purges wait.
+pub(crate) const MAX_PURGES: usize = 10_000;
+
 /// A topic's folder in the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Folder {
@@ -15,15 +20,69 @@ pub struct Folder {
     pub path: String,
     /// Whether the folder had its records before the topic was created (rule B18).
     pub is_restored: bool,
+    /// The source of these records, if they were copied (rule B25).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<CopySource>,
+}
+
+/// The records from which a topic is copied.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopySource {
+    /// The path of the restore point, or nothing for all uploaded records.
+    pub point: String,
+    /// The folder of the old topic.
+    pub folder: String,
+}
+
+/// A topic whose records are being copied into its folder (rule B25).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicCopy {
+    /// The records.
+    pub source: CopySource,
+    /// The new folder. The planner chooses it.
+    pub folder: String,
+    /// The first generation of the new topic.
+    pub generation: u32,
+    /// Set if the cluster makes the copy by itself. Otherwise `millrace restore` does.
+    pub undo: Option<Undo>,
+}
+
+/// The order to bring a topic back into the running cluster (rule B26).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undo {
+    /// The new topic.
+    pub topic: NewTopic,
+    /// The topic of the same name that is deleted when the copy is complete.
+    pub replaces: Option<TopicId>,
+    /// Whether the topic gives tokens or ids, so that no later one may have its generation.
+    pub is_numbered: bool,
+    /// The reason why the cluster has given the undo up.
+    pub failure: Option<String>,
+}
+
+impl TopicCopy {
+    /// The order, unless it has failed or a command makes the copy.
+    #[must_use]
+    pub fn running_undo(&self) -> Option<&Undo> {
+        self.undo.as_ref().filter(|undo| undo.failure.is_none())
+    }
 }
 
 /// The tiering state of one topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicTiering {
-    /// The folder. A topic has one exactly while `remote.storage.enable` is true.
+    /// The folder. A topic has one while `remote.storage.enable` is true, or only for restore points (rule B27).
     pub folder: Option<Box<Folder>>,
     /// The greatest folder that the topic has given up, or 0.
     pub gone_folder: FolderId,
+}
+
+impl TopicTiering {
+    /// Whether the topic's folder has this path.
+    #[must_use]
+    pub fn has(&self, path: &str) -> bool {
+        self.folder.as_ref().is_some_and(|folder| folder.path == path)
+    }
 }
 
 /// The stored form of a topic's tiering state, which also carries the topic's first generation.
@@ -47,13 +106,19 @@ pub struct Tiering {
     pub generation: u32,
     /// Whether that restore has yet to end. A restore point would then lack topics or the offsets of groups.
     pub is_restoring: bool,
+    /// The id in the names of the cluster's backups and points, once the store has got another one.
+    pub first_store_id: Option<u64>,
+    /// Whether each topic gets a folder (`remote.backup.all.enable`).
+    pub backs_up_all: bool,
+    /// The copies, by the name of the new topic.
+    pub copies: BTreeMap<String, TopicCopy>,
 }
 
 impl Tiering {
     /// Whether the cluster needs its store.
     #[must_use]
     pub fn is_used(&self) -> bool {
-        self.topics > 0 || !self.purges.is_empty()
+        self.topics > 0 || !self.purges.is_empty() || self.backs_up_all
     }
 }
 
@@ -72,6 +137,14 @@ pub enum TieringChange {
     EndPurge(String),
     /// Sets the generation of a restore, and whether it has yet to end.
     SetRestored(u32, bool),
+    /// Sets [`Tiering::first_store_id`].
+    SetFirstStore(u64),
+    /// Sets whether each topic gets a folder.
+    SetBackUpAll(bool),
+    /// Gives a topic its folder, or takes it, if that is due.
+    FollowBackUpAll(TopicId),
+    /// Sets or ends the copy for the topic of this name.
+    SetCopy(String, Option<Box<TopicCopy>>),
 }
 
 /// A broker's report about the store. One that comes too late changes nothing.
@@ -87,6 +160,12 @@ pub enum StoreReport {
     Restored(u32),
     /// The restore has ended, or is given up.
     RestoreEnded,
+    /// `remote.backup.all.enable` has this value.
+    BackUpAll(bool),
+    /// A copy for the topic of this name begins, unless the same one is under way.
+    CopyBegins(String, Box<TopicCopy>),
+    /// The undo into this folder has ended, or has failed for this reason.
+    UndoEnded(String, Option<String>),
 }
 
 /// The folder with all that the cluster writes, with a slash at its end. A character of the id that some store cannot

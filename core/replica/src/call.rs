@@ -1,5 +1,7 @@
 //! Calls to a partition's replica: the caller, the operation, and the answer.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use millrace_protocol::ValidBatches;
 use millrace_protocol::conditional::{Query, Refusal};
@@ -125,6 +127,16 @@ pub enum PartitionOp {
     /// Tell the end of the log, for a restore point or before a coordinator's read. Answered with
     /// [`PartitionAnswer::Point`] once that end is committed and a majority has confirmed the leader.
     Measure,
+    /// Append no records of clients until the [`PartitionOp::Cut`]. Answered at once with [`PartitionAnswer::Point`].
+    Hold {
+        /// Identifies the attempt to take a restore point.
+        stamp: u64,
+        /// The time after which the hold ends by itself. The replica allows two seconds at most.
+        limit: Duration,
+    },
+    /// End the hold with this stamp. Answered like [`PartitionOp::Measure`] if this leader has appended no records of
+    /// clients since the hold began, and otherwise with [`PointAnswer::Overtaken`]. A repeat gets the same extent.
+    Cut(u64),
     /// Upload the records of a restore point, and keep their manifest. Answered at once with [`PartitionAnswer::Point`].
     Anchor(Box<ManifestRequest>),
     /// Statistics about the replica: sizes, producers.

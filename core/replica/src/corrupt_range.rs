@@ -7,6 +7,8 @@
 //!
 //! No replica may have the lowest one any more, since it was deleted. So a replica that is about to give its corrupt
 //! range up first serves the intact batches behind it.
+//!
+//! The remote store is asked for a batch that no replica sends, before anything is given up.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -16,11 +18,13 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_raft::{Configuration, Message, RepairRequest, RepairResponse, ReplicaKey, UncleanRecovery};
 use millrace_storage::{CorruptRangeWork, Corruption};
+use millrace_tier::RepairAnswer;
 use millrace_types::{BrokerId, Instant, Offset};
 
 use crate::event::ReplicaEffect;
 use crate::hard_state::HardState;
 use crate::state::State;
+use crate::tiering::Tiering;
 
 /// The time between two requests for the same batch, and between two jobs on a full disk.
 const RETRY: Duration = Duration::from_millis(250);
@@ -46,6 +50,10 @@ pub(crate) struct CorruptRangeRepair {
     pub(crate) is_forced: bool,
     /// Whether the log has refused to give its corrupt records up.
     pub(crate) is_kept: bool,
+    /// Whether the only voter has begun to give its corrupt records up.
+    pub(crate) gives_up: bool,
+    /// Whether the remote store has supplied batches.
+    pub(crate) has_used_store: bool,
     /// The replica that has announced itself as the leader.
     pub(crate) leader: Option<ReplicaKey>,
     /// Whether a job or a write is under way, or the replica has not started.
@@ -67,6 +75,8 @@ struct Missing {
     /// Since when no replica is left that may have the batch.
     hopeless_since: Option<Instant>,
     has_tried_deleted: bool,
+    /// Whether a job has had the batch of the remote store.
+    has_tried_store: bool,
     /// The requests for records behind the corrupt range. A job serves the first one.
     borrowers: VecDeque<(ReplicaKey, RepairRequest)>,
 }
@@ -81,6 +91,8 @@ impl CorruptRangeRepair {
             may_end: false,
             is_forced: false,
             is_kept: false,
+            gives_up: false,
+            has_used_store: false,
             leader: None,
             is_busy: true,
             due: Instant::ZERO,
@@ -113,6 +125,7 @@ impl CorruptRangeRepair {
         now: Instant,
         state: &State,
         strategy: UncleanRecovery,
+        tiering: Option<&mut Tiering>,
         out: &mut Vec<ReplicaEffect>,
     ) -> Option<CorruptRangeWork> {
         let Range { start: from, end: upto } = state.log.stored().corrupt_range().filter(|_| self.deadline() <= now)?;
@@ -129,8 +142,25 @@ impl CorruptRangeRepair {
         }
         let limit =
             if let UncleanRecovery::After(wait) = strategy { self.missing.since.after(wait) } else { Instant::NEVER };
+        // Batches that this log has compacted have other sizes in the store.
+        let store = tiering.filter(|_| !self.missing.has_tried_store && from >= state.log.compacted().compared);
+        let asks_again = if store.is_some() { now.after(RETRY) } else { Instant::NEVER };
+        let is_turn = state.is_alone() || self.is_turn_of_store(now);
+        let answer = store.filter(|_| is_turn).map(|store| store.read_for_repair(now, from..upto, state, out));
+        let awaits_store = match answer {
+            Some(RepairAnswer::Found { records, compared, .. }) if from >= compared => {
+                (self.missing.has_tried_store, self.has_used_store) = (true, true);
+                return Some(CorruptRangeWork::Fill { records, may_end: self.may_end });
+            }
+            Some(RepairAnswer::Found { .. }) => {
+                self.missing.has_tried_store = true;
+                false
+            }
+            Some(RepairAnswer::Pending | RepairAnswer::Unavailable) => true,
+            _ => false,
+        };
         if state.is_alone() {
-            self.due = if self.is_kept { Instant::NEVER } else { limit };
+            self.due = if self.is_kept || awaits_store { asks_again } else { limit.min(asks_again) };
             return (self.due <= now).then_some(CorruptRangeWork::WeighGivingUp);
         }
         if let Some((repair_source, records)) = self.missing.offers.pop_first() {
@@ -144,7 +174,9 @@ impl CorruptRangeRepair {
         }
         let me = state.raft.me().key;
         let voters: BTreeSet<ReplicaKey> = state.raft.configuration().data_voters().filter(|key| *key != me).collect();
-        if self.is_lost(now, &voters, limit <= now || state.lifecycle.retires()) {
+        // A leader has all committed records or repairs them itself, so its follower does not wait for the store.
+        let waits = awaits_store && self.leader.is_none() && !self.is_forced && !state.lifecycle.retires();
+        if self.is_lost(now, &voters, limit <= now || state.lifecycle.retires()) && !waits {
             return Some(CorruptRangeWork::SetAside);
         }
         self.due = now.after(RETRY);
@@ -157,6 +189,11 @@ impl CorruptRangeRepair {
         let ask = |to| ReplicaEffect::Send { to, message: message.clone(), records: Bytes::new(), catch_up: false };
         out.extend(repair_sources.into_iter().map(ask));
         None
+    }
+
+    /// Whether the other replicas have had their chance to send the missing batch.
+    fn is_turn_of_store(&self, now: Instant) -> bool {
+        self.has_used_store || self.missing.hopeless_since.is_some() || self.missing.since.after(TIMEOUT) <= now
     }
 
     /// Whether the missing batch cannot be borrowed. A leader has all committed records, so its word is enough.
@@ -231,6 +268,7 @@ impl CorruptRangeRepair {
     /// Notes that the missing batch has arrived, but could not be written yet.
     pub(crate) fn postponed(&mut self) {
         (self.missing.hopeless_since, self.missing.lacking) = (None, BTreeSet::new());
+        self.missing.has_tried_store = false;
         self.missing.borrowers.clear();
     }
 }

@@ -32,6 +32,15 @@ impl From<Vec<Voter>> for TargetVoters {
     }
 }
 
+/// Leads the outcome of a call of the store back to its caller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StoreTicket {
+    /// The leader's uploader.
+    Upload(Ticket),
+    /// The repair of corrupt records.
+    Repair,
+}
+
 /// An input to the replica's state machine.
 #[derive(Debug)]
 pub enum ReplicaEvent {
@@ -70,7 +79,7 @@ pub enum ReplicaEvent {
     /// The result of [`ReplicaEffect::ReadHardState`].
     HardStateRead(Box<Result<wal::HardState, DiskError>>),
     /// A [`ReplicaEffect::Store`] has ended.
-    Stored(Ticket, Outcome),
+    Stored(StoreTicket, Outcome),
     /// The timer set by the latest `Timer` effect has fired.
     Timer,
     /// The topic's settings changed.
@@ -166,10 +175,10 @@ pub enum ReplicaEffect {
     Job(DiskJob),
     /// Do a job on a storage thread, such as the removal of files. No event reports its end.
     DetachedJob(StorageJob),
-    /// Call the remote store; completes as [`ReplicaEvent::Stored`]. A leader has at most two calls under way.
+    /// Call the remote store; completes as [`ReplicaEvent::Stored`]. A replica has at most three calls under way.
     Store {
         /// Identifies the call in its event.
-        ticket: Ticket,
+        ticket: StoreTicket,
         /// The lane.
         lane: Lane,
         /// The request.

@@ -1,5 +1,5 @@
 //! Finds and repairs corruption in flushed records. A background scrub looks for corruption, suspect ranges are
-//! checked, and corrupt records are replaced with copies from another replica.
+//! checked, and corrupt records are replaced with copies from another replica or the remote store.
 //!
 //! A replica with corrupt records keeps its offsets and epochs, so it votes and acknowledges as before, and no
 //! committed record is forgotten. It does not lead while another replica can serve the records (`eligibility.rs`).
@@ -24,6 +24,7 @@ use self::repair_reads::RepairReads;
 use crate::event::ReplicaEffect;
 use crate::log::LogFailed;
 use crate::state::State;
+use crate::tiering::Tiering;
 
 /// The maximum number of queued repairs. Any further corruption is found again by a later scrub.
 const MAX_REPAIRS: usize = 64;
@@ -104,12 +105,19 @@ impl IntegrityTasks {
 
     /// Starts the next job that is due: a check of suspected corruption, a repair, or a step of the scrub.
     /// `gives_up` is [`crate::Replication::gives_up_corrupt`].
-    pub(crate) fn settle(&mut self, now: Now, gives_up: bool, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+    pub(crate) fn settle(
+        &mut self,
+        now: Now,
+        gives_up: bool,
+        tiering: Option<&mut Tiering>,
+        state: &mut State,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
         if let Some(offset) = state.view.log.take_suspect() {
             self.check_later(offset);
         }
         self.check_suspicious(now, state, out);
-        self.repair(now, gives_up, state, out);
+        self.repair(now, gives_up, tiering, state, out);
         let discard = |files: Rebuild| StorageJob::background("discard a repair", move || files.discard());
         out.extend(self.abandoned.drain(..).map(discard).map(ReplicaEffect::DetachedJob));
         if self.scrub_due == Instant::NEVER && !self.is_busy {

@@ -78,7 +78,7 @@ mod witness;
 
 pub use self::core::Core;
 pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo, SourceBatches};
-pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, ReplicaEvent, TargetVoters};
+pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, ReplicaEvent, StoreTicket, TargetVoters};
 pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
 pub use keys::{KeyMemory, Loaded};

@@ -23,7 +23,7 @@ use crate::consensus;
 use crate::core::Core;
 use crate::corrupt_range::CorruptRangeRepair;
 use crate::eligibility::Eligibility;
-use crate::event::{ReplicaEffect, ReplicaEvent};
+use crate::event::{ReplicaEffect, ReplicaEvent, StoreTicket};
 use crate::fetching::FetchState;
 use crate::force::Force;
 use crate::hard_state::HardState;
@@ -253,8 +253,12 @@ impl Replica {
             ReplicaEvent::HardStateRead(stored) => self.hard_state_read(now, *stored, out),
             ReplicaEvent::Stored(ticket, outcome) => {
                 self.jobs.end();
-                if let Some(uploader) = self.uploader() {
-                    uploader.answered(ticket, outcome);
+                if let Some(tiering) = &mut self.tiering {
+                    tiering.answered(ticket, outcome);
+                }
+                if ticket == StoreTicket::Repair {
+                    self.integrity.wake(now.instant);
+                    self.corrupt_range.iter_mut().for_each(|corrupt_range| corrupt_range.wake(now.instant));
                 }
             }
             ReplicaEvent::Timer => self.timer = Instant::NEVER,
@@ -397,7 +401,7 @@ impl Replica {
             Ok(Written::Copied) => self.refetch_if_written(now, out),
             Ok(Written::Truncated { end }) => self.deliver_running(now, Event::TruncationDone { end }, out),
             Ok(Written::TruncateToCorruption) => self.start_truncated(now, out),
-            Ok(Written::BeforeCorruptRange) if self.state.is_alone() => {
+            Ok(Written::BeforeCorruptRange) if self.corrupt_range.as_ref().is_some_and(|range| range.gives_up) => {
                 self.work_on_corrupt_range(now, CorruptRangeWork::GiveUp, out)
             }
             Ok(Written::BeforeCorruptRange) => {

@@ -10,6 +10,7 @@
 //! | a write before this replica leads | the outcome of the election | `early.rs` |
 //! | a write or copy to an adopted topic | a majority that holds the configuration | `early.rs` |
 //! | read by key, failed condition, end of a restore point | the high watermark, and a probe | `held.rs` |
+//! | produce during a hold | the cut of the restore point | `points.rs` |
 //! | produce that may wait for a key | the deletion of the key | `contenders.rs` |
 
 mod admission;
@@ -20,6 +21,7 @@ mod deletions;
 mod early;
 mod held;
 mod last_stable;
+mod points;
 mod purgatory;
 mod removals;
 mod watchers;
@@ -29,13 +31,14 @@ use std::time::Duration;
 use millrace_mutation::mutation;
 use millrace_raft::Refusal;
 use millrace_storage::{AppendError, Appended};
-use millrace_tier::point::{Extent, PointAnswer};
+use millrace_tier::point::PointAnswer;
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, MarkerSpan, Now, Offset};
 
+use self::admission::NotAdmitted;
 use self::conditional::Conditional;
 use self::deletions::{Deletions, TO_HIGH_WATERMARK};
 use self::early::EarlyWrites;
-use self::held::HeldAnswers;
+use self::points::Points;
 use self::purgatory::{Purgatory, Reply, Waiting};
 use self::watchers::Watchers;
 use crate::call::{Acks, PartitionAnswer, PartitionOp, ReplicaDescription, ReplyTo};
@@ -98,8 +101,8 @@ pub(crate) struct Requests {
     is_searching: bool,
     watchers: Watchers,
     early: EarlyWrites,
-    /// The ends of restore points.
-    measured: HeldAnswers,
+    /// Only leaders that have been measured or held pay for it.
+    points: Option<Box<Points>>,
     /// Only replicas with conditional appends pay for it.
     conditional: Option<Box<Conditional>>,
 }
@@ -114,10 +117,15 @@ impl Requests {
         state: &mut State,
         out: &mut Vec<ReplicaEffect>,
     ) -> Next {
-        let Err(reason) = self.admit(&op, state) else { return self.dispatch(now, from, op, state, out) };
-        match reason.error() {
-            Some(error) => refuse(out, from, error),
-            None => self.keep_early(now, from, op, out),
+        match self.admit(&op, state).map_err(NotAdmitted::error) {
+            Ok(()) if self.awaits_cut(&op, now.instant) => {
+                if let Err(from) = self.keep_for_cut(now.instant, from, op) {
+                    refuse(out, from, ErrorCode::NotLeaderOrFollower);
+                }
+            }
+            Ok(()) => return self.dispatch(now, from, op, state, out),
+            Err(Some(error)) => refuse(out, from, error),
+            Err(None) => self.keep_early(now, from, op, out),
         }
         Next::Nothing
     }
@@ -149,10 +157,12 @@ impl Requests {
                 self.delete_records(now, from, before, deadline, state, out);
             }
             PartitionOp::Watch { beyond, log_start } => self.watch(from, beyond, log_start, state, out),
-            PartitionOp::Measure => {
-                self.measured.push(from, PartitionAnswer::Point(Box::new(measure(state))), state, now.instant);
-                return Next::Probe;
+            PartitionOp::Measure => return self.measure(now.instant, from, state),
+            PartitionOp::Hold { stamp, limit } => {
+                self.hold(now.instant, stamp, limit, state);
+                answer(out, from, PartitionAnswer::Point(Box::new(PointAnswer::Held)));
             }
+            PartitionOp::Cut(stamp) => return self.cut(now.instant, from, stamp, state, out),
             // A leader with an uploader has passed the anchor to it, and does not get here.
             PartitionOp::Anchor(_) => refuse(out, from, ErrorCode::NotLeaderOrFollower),
             PartitionOp::DescribeProducers => {
@@ -252,6 +262,9 @@ impl Requests {
         };
         if !appended.duplicate {
             state.view.received.add(bytes, records.into());
+            if let (Some(points), None) = (&mut self.points, &ended) {
+                points.note_client_records();
+            }
         }
         let waits_for_others = acks == Acks::All && !state.is_alone();
         let waiting = Waiting {
@@ -290,8 +303,11 @@ impl Requests {
         }
     }
 
-    /// Returns, in arrival order, the writes that were waiting for this replica to become the leader.
+    /// Returns, in arrival order, the writes that were waiting for this replica to become the leader, or for a cut.
     pub(crate) fn take_early(&mut self) -> impl Iterator<Item = (ReplyTo, PartitionOp)> + use<> {
+        if let Some(points) = &mut self.points {
+            points.has_queued = false;
+        }
         self.early.take().into_iter()
     }
 
@@ -327,7 +343,9 @@ impl Requests {
 
     /// Fails the requests whose deadline has passed. Records already appended stay in the log and may still commit.
     pub(crate) fn expire(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
-        self.measured.release(state, now.instant, out);
+        if let Some(points) = &mut self.points {
+            points.expire(now.instant, state, out);
+        }
         for requests in [&mut self.awaiting_commit, &mut self.awaiting_flush] {
             while let Some(request) = requests.expire(now.instant) {
                 refuse(out, request.from, ErrorCode::RequestTimedOut);
@@ -345,7 +363,8 @@ impl Requests {
     /// The earliest deadline of a request.
     pub(crate) fn deadline(&self) -> Instant {
         let produced = self.awaiting_commit.deadline().min(self.awaiting_flush.deadline());
-        produced.min(self.deletions.deadline()).min(self.early.deadline()).min(self.measured.deadline())
+        let points = self.points.as_deref().map_or(Instant::NEVER, Points::deadline);
+        produced.min(self.deletions.deadline()).min(self.early.deadline()).min(points)
     }
 
     /// Fails the waiting acks=all produces when too few replicas are in sync, since their records may not commit for a
@@ -374,7 +393,7 @@ impl Requests {
     pub(crate) fn stop(&mut self, out: &mut Vec<ReplicaEffect>) {
         self.refuse_early(out);
         self.conditional.iter_mut().for_each(|conditional| conditional.refuse_all(ErrorCode::NotLeaderOrFollower, out));
-        for from in self.watchers.take().chain(self.measured.take()) {
+        for from in self.take_measures().chain(self.watchers.take()) {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
         }
     }
@@ -382,11 +401,10 @@ impl Requests {
     /// Answers every request with `error`.
     pub(crate) fn refuse_all(&mut self, error: ErrorCode, out: &mut Vec<ReplicaEffect>) {
         self.conditional.iter_mut().for_each(|conditional| conditional.refuse_all(error, out));
+        let measures = self.take_measures();
         let early = self.early.take().into_iter().map(|(from, _)| from);
         let produced = self.awaiting_commit.take().chain(self.awaiting_flush.take()).map(|request| request.from);
-        for from in
-            early.chain(produced).chain(self.deletions.take()).chain(self.watchers.take()).chain(self.measured.take())
-        {
+        for from in early.chain(produced).chain(self.deletions.take()).chain(self.watchers.take()).chain(measures) {
             refuse(out, from, error);
         }
     }
@@ -449,15 +467,6 @@ fn produced(request: &Waiting, state: &State, out: &mut Vec<ReplicaEffect>) {
         }
     };
     answer(out, request.from, produced);
-}
-
-fn measure(state: &State) -> PointAnswer {
-    let (log, view) = (state.log.stored(), &state.view.log);
-    let (start, end) = (log.log_start(), log.log_end());
-    let stable = view.open_transactions().iter().map(|open| open.first_offset).fold(end, Offset::min).max(start);
-    let tiered = log.config().tier.as_ref().map_or(0, |tier| log.tiered().offset_in(tier.folder));
-    let (broker, epoch) = (state.raft.me().key.broker, state.raft.epoch());
-    PointAnswer::Measured(Extent { broker, epoch, start, stable, end, last_epoch: view.epoch_at(end - 1), tiered })
 }
 
 fn describe(state: &State) -> ReplicaDescription {

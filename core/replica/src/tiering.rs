@@ -1,19 +1,21 @@
 //! A replica's part in tiered storage: the leader hosts the uploader, and every replica keeps its tiered offset and
 //! deletes the local segments below it (rules B3, B6, B9, B15).
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_raft::Tiers;
+use millrace_raft::{Raft, Tiers};
 use millrace_storage::wal::TierState;
 use millrace_storage::{Log, LogError};
-use millrace_tier::point::{ManifestRequest, PointAnswer};
+use millrace_tier::point::{ManifestRequest, OPEN_TRANSACTION, PointAnswer, UPLOADING};
 use millrace_tier::{
-    EpochMark, Manifest, StoreHealth, TierStatus, TieringProblem, UploadContext, UploadEffect, Uploader,
+    EpochMark, Lane, Manifest, Outcome, RepairAnswer, RepairContext, RepairReader, StoreHealth, TierStatus,
+    TieringProblem, UploadContext, UploadEffect, Uploader,
 };
 use millrace_types::{Instant, Now, Offset, TierSettings, Tiered, restore_epoch};
 
-use crate::event::ReplicaEffect;
+use crate::event::{ReplicaEffect, StoreTicket};
 use crate::job::DiskJob;
 use crate::state::State;
 
@@ -25,6 +27,7 @@ const POLL: Duration = Duration::from_secs(1);
 pub(crate) struct Tiering {
     store: Arc<StoreHealth>,
     uploader: Option<Box<Uploader>>,
+    repair: Option<Box<RepairReader>>,
     /// The base offset of the active segment, and since when that has had records.
     filling: Option<(Offset, Instant)>,
     eviction: Eviction,
@@ -52,7 +55,16 @@ const UNCHECKED: Eviction = Eviction::Checked(Instant::ZERO, -1);
 impl Tiering {
     pub(crate) const fn new(store: Arc<StoreHealth>) -> Self {
         let deadline = Instant::NEVER;
-        Self { store, uploader: None, filling: None, eviction: UNCHECKED, given_up: 0, shown: None, deadline }
+        Self {
+            store,
+            uploader: None,
+            repair: None,
+            filling: None,
+            eviction: UNCHECKED,
+            given_up: 0,
+            shown: None,
+            deadline,
+        }
     }
 
     /// Whether `log` has or had a folder.
@@ -68,6 +80,33 @@ impl Tiering {
     pub(crate) fn uploader(&mut self) -> Option<&mut Uploader> {
         self.shown = None;
         self.uploader.as_deref_mut()
+    }
+
+    /// Takes the outcome of a call of the store.
+    pub(crate) fn answered(&mut self, ticket: StoreTicket, outcome: Outcome) {
+        if let StoreTicket::Upload(ticket) = ticket {
+            if let Some(uploader) = self.uploader() {
+                uploader.answered(ticket, outcome);
+            }
+        } else if let Some(reader) = &mut self.repair {
+            reader.answered(outcome);
+        }
+    }
+
+    /// Asks the store for the first batches of `offsets`, which are corrupt on the disk (rule B9).
+    pub(crate) fn read_for_repair(
+        &mut self,
+        now: Instant,
+        offsets: Range<Offset>,
+        state: &State,
+        out: &mut Vec<ReplicaEffect>,
+    ) -> RepairAnswer {
+        let (epochs, recovered) = (epoch_marks(&state.raft), restore_epoch(state.raft.newest_generation()));
+        let (log, is_verified) = (state.log.stored(), self.store.is_verified());
+        let context = RepairContext { now, log, epochs: &epochs, recovered, is_verified };
+        let (answer, call) = self.repair.get_or_insert_default().read(offsets, &context);
+        out.extend(call.map(|request| ReplicaEffect::Store { ticket: StoreTicket::Repair, lane: Lane::Read, request }));
+        answer
     }
 
     /// Takes the request of a restore point to the uploader (rule B20).
@@ -90,7 +129,9 @@ impl Tiering {
         }
         uploader.and_then(|uploader| uploader.anchor(want)).unwrap_or_else(|| {
             let problem = state.view.tier_status().and_then(|status| status.problem.clone());
-            let usual = if is_open { "a transaction is open" } else { "its records are being uploaded" };
+            // Deletions that fail delay no point.
+            let problem = problem.filter(|problem| !matches!(problem, TieringProblem::Sweep(_)));
+            let usual = if is_open { OPEN_TRANSACTION } else { UPLOADING };
             PointAnswer::Waiting(problem.map_or_else(|| usual.to_owned(), |problem| problem.to_string()))
         })
     }
@@ -127,6 +168,7 @@ impl Tiering {
     /// Does all that is due. The log is writable and not being truncated.
     pub(crate) fn settle(&mut self, now: Now, state: &mut State, is_corrupt: bool, out: &mut Vec<ReplicaEffect>) {
         let (log, known) = (state.log.stored(), state.log.tier_state());
+        self.repair.take_if(|reader| !is_corrupt && !reader.is_calling());
         let has_remote = known.local_start > log.log_start();
         if known.tiered.folder == TierState::UNKNOWN_FOLDER {
             // The directory counts as restored, so its replicas run only on current metadata (rule W10). Folder 0 is gone.
@@ -183,15 +225,26 @@ impl Tiering {
         let has_work = state.leads() && raft.latest().is_some() && log.log_end() > 0;
         let Some(deleted) = raft.deleted_everywhere().filter(|_| has_work) else { return };
         let new = || Box::new(Uploader::new(settings, log.partition().partition, raft.epoch()));
-        let marks = || raft.epochs().map(|one| EpochMark { epoch: one.epoch, start: one.start, nonce: one.nonce });
         let (is_compacting, check_interval) = (state.log.is_compacting(), state.log.check_interval());
-        let (epochs, recovered) = (&|| marks().collect(), restore_epoch(raft.newest_generation()));
-        let context = UploadContext { now, log, settings, epochs, deleted, recovered, is_compacting, check_interval };
+        let (epochs, recovered) = (&|| epoch_marks(raft), restore_epoch(raft.newest_generation()));
+        let context = UploadContext {
+            now,
+            log,
+            settings,
+            epochs,
+            deleted,
+            recovered,
+            is_compacting,
+            check_interval,
+            store: &self.store,
+        };
         let mut effects = Vec::new();
         self.deadline = self.deadline.min(self.uploader.get_or_insert_with(new).advance(&context, &mut effects));
         for effect in effects {
             match effect {
-                UploadEffect::Call(ticket, lane, request) => out.push(ReplicaEffect::Store { ticket, lane, request }),
+                UploadEffect::Call(ticket, lane, request) => {
+                    out.push(ReplicaEffect::Store { ticket: StoreTicket::Upload(ticket), lane, request })
+                }
                 UploadEffect::Pack(ticket, pack) => out.push(ReplicaEffect::Job(DiskJob::pack(ticket, pack))),
                 UploadEffect::RaiseStart(start) => state.log.write_log_start(start, out),
             }
@@ -269,6 +322,10 @@ impl Tiering {
             problem,
         }));
     }
+}
+
+fn epoch_marks(raft: &Raft) -> Vec<EpochMark> {
+    raft.epochs().map(|one| EpochMark { epoch: one.epoch, start: one.start, nonce: one.nonce }).collect()
 }
 
 /// The tiered offset of a follower. While it is behind, the offset rises once for each segment and not for each fetch.

@@ -1,6 +1,9 @@
 //! The state of this broker's work in the store, above all whether the store is that of its cluster (rule B16).
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use millrace_types::{Instant, Timestamp};
@@ -17,6 +20,33 @@ pub struct StoreHealth {
     /// The folders that a backup names as deleted; `None` for a host without backups.
     announced: RwLock<Option<BTreeSet<String>>>,
     points: RwLock<PointStatus>,
+    /// The folders that no restore point needs; `None` for a host without points.
+    released: RwLock<Option<BTreeSet<String>>>,
+    merging: Arc<AtomicU64>,
+}
+
+/// The most bytes that a broker merges at a time.
+const MAX_MERGING: u64 = 32 << 20;
+
+/// A share of [`MAX_MERGING`], which is returned when it is dropped.
+#[derive(Debug)]
+pub(crate) struct MergePermit(Arc<AtomicU64>, u64);
+
+impl Drop for MergePermit {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
+    }
+}
+
+/// The work on restore points for which commands wait, besides a new point.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PointOrders {
+    /// The name of the wanted point.
+    pub name: Option<String>,
+    /// The topic to erase from all points, and the end of that order.
+    pub erase: Option<(String, Option<Result<usize, String>>)>,
+    /// The time of that end.
+    pub erased_at: Instant,
 }
 
 /// This broker's work on restore points.
@@ -33,6 +63,10 @@ pub struct PointStatus {
     pub wanted: Option<Timestamp>,
     /// The reason why the last attempt has failed, or why the present one waits.
     pub problem: Option<String>,
+    /// The partitions that the newest point lacks, with the cause.
+    pub incomplete: Option<String>,
+    /// Further orders.
+    pub orders: PointOrders,
 }
 
 impl PointStatus {
@@ -41,6 +75,7 @@ impl PointStatus {
         self.since = self.since.or(Some((now, Duration::ZERO))).filter(|_| is_scheduled);
         self.exists &= is_scheduled;
         self.is_unknown &= is_scheduled;
+        self.incomplete.take_if(|_| !is_scheduled);
     }
 
     /// Notes a point that had `age` at the time `at`.
@@ -69,10 +104,13 @@ impl PointStatus {
         interval.saturating_mul(3).saturating_add(Duration::from_mins(1))
     }
 
-    /// Describes a newest point that is out of date.
+    /// Describes a newest point that is out of date or incomplete.
     #[must_use]
     pub fn overdue(&self, now: Instant, interval: Duration) -> Option<String> {
-        let minutes = self.age(now).filter(|age| *age > Self::limit(interval))?.as_secs() / 60;
+        let Some(minutes) = self.age(now).filter(|age| *age > Self::limit(interval)).map(|age| age.as_secs() / 60)
+        else {
+            return self.incomplete.as_ref().map(|lack| format!("the newest restore point is incomplete: {lack}"));
+        };
         let cause = self.problem.as_deref().unwrap_or("the store is slow");
         Some(if self.is_unknown {
             format!("the age of the newest restore point is unknown: {cause}")
@@ -90,6 +128,8 @@ impl Default for StoreHealth {
             backup_failure: RwLock::default(),
             announced: RwLock::new(Some(BTreeSet::new())),
             points: RwLock::default(),
+            released: RwLock::new(Some(BTreeSet::new())),
+            merging: Arc::default(),
         }
     }
 }
@@ -133,11 +173,24 @@ impl StoreHealth {
     /// Lets the keeper empty these folders, which a backup names as deleted, or with `None` all. A restore would
     /// otherwise take a deleted topic for damage.
     pub fn allow_purges(&self, folders: Option<BTreeSet<String>>) {
+        self.released.write().take_if(|_| folders.is_none());
         *self.announced.write() = folders;
     }
 
+    /// Lets the keeper empty only these folders, which no restore point needs (rule B23).
+    pub fn release_purges(&self, folders: BTreeSet<String>) {
+        *self.released.write() = Some(folders);
+    }
+
+    pub(crate) fn permit_merge(&self, bytes: u64) -> Option<MergePermit> {
+        let (before, permit) = (self.merging.fetch_add(bytes, Relaxed), MergePermit(Arc::clone(&self.merging), bytes));
+        (before + bytes <= MAX_MERGING).then_some(permit)
+    }
+
     pub(crate) fn may_purge(&self, folder: &str) -> bool {
-        self.announced.read().as_ref().is_none_or(|folders| folders.contains(folder))
+        [&self.announced, &self.released]
+            .iter()
+            .all(|it| it.read().as_ref().is_none_or(|folders| folders.contains(folder)))
     }
 
     /// The state of the restore points.

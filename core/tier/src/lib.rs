@@ -1,12 +1,13 @@
 //! Tiered storage: the formats in the store, and the state machines that upload, read and delete.
 //!
-//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B22 are in
+//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B28 are in
 //! `docs/internals/tiered_storage.md`.
 
 #![forbid(unsafe_code)]
 
 mod edit;
 mod health;
+mod join;
 pub mod keeper;
 mod manifest;
 mod memory;
@@ -21,12 +22,12 @@ mod store;
 mod upload;
 mod wire;
 
-pub use health::{PointStatus, StoreHealth};
+pub use health::{PointOrders, PointStatus, StoreHealth};
 pub use manifest::{Anchor, Entry, EpochMark, Manifest, Page};
 pub use memory::MemoryStore;
 pub use name::{Name, PartitionPath};
 pub use object::{Block, Footer};
-pub use read::{Miss, PartId, ReadStats, Reader, RemoteLog, Search};
+pub use read::{Miss, PartId, ReadStats, Reader, RemoteLog, RepairAnswer, RepairContext, RepairReader, Search};
 pub use status::{TierStatus, TieringProblem};
 pub use store::{Backoff, Call, Failure, Lane, ListedObject, Outcome, Request, Response, StoreError};
 pub use upload::{Pack, Packed, Ticket, UploadContext, UploadEffect, Uploader};

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use millrace_types::generation_of;
 use millrace_types::{BrokerId, LeaderEpoch, Offset, Timestamp, fields};
 
 use crate::name::Name;
@@ -46,6 +47,11 @@ impl Entry {
     #[must_use]
     pub fn snapshot(&self) -> Range<u64> {
         self.footer().end..self.footer().end + u64::from(self.snapshot_len)
+    }
+
+    /// The time from which the object expires.
+    pub(crate) const fn newest(&self) -> Timestamp {
+        if self.max_timestamp < 0 { self.stored_at } else { self.max_timestamp }
     }
 
     /// The entry without the offsets from `end` on.
@@ -122,14 +128,14 @@ pub struct EpochMark {
     pub nonce: u32,
 }
 
-/// A manifest that a restore point names. Sweeps spare it, and the objects that the point's groups have yet to read.
+/// A manifest that a restore point names. Sweeps spare it and its objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Anchor {
     /// The name of that manifest.
     pub name: Name,
     /// The objects from this name up to the manifest's stay, even if their records have expired.
     pub first: Option<Name>,
-    /// The lowest offset that a group of the point has yet to read.
+    /// The offset in the object `first`. It is 0, unless an earlier release has taken the point.
     pub needed: Offset,
     /// The log start offset of that manifest.
     pub log_start: Offset,
@@ -139,6 +145,12 @@ pub struct Anchor {
     pub copied_at: Timestamp,
     /// The broker that has asked for it.
     pub taker: BrokerId,
+}
+
+impl Anchor {
+    fn spares(&self, object: Name) -> bool {
+        self.first.is_some_and(|first| (first..self.name).contains(&object))
+    }
 }
 
 /// A partition's log in the store. Invariant: `pages` and then `entries` cover their offsets without a gap.
@@ -194,8 +206,16 @@ impl Manifest {
     /// Whether a restore point needs the manifest `name`, or else the object `name`.
     #[must_use]
     pub fn is_anchored(&self, name: Name, is_manifest: bool) -> bool {
-        let spares = |anchor: &Anchor| anchor.first.is_some_and(|first| (first..anchor.name).contains(&name));
-        self.anchors.iter().any(|anchor| if is_manifest { anchor.name == name } else { spares(anchor) })
+        self.anchors.iter().any(|anchor| if is_manifest { anchor.name == name } else { anchor.spares(name) })
+    }
+
+    /// Whether a restore point may list the object `name`, which the listed object `successor` has replaced. The later
+    /// points of the same cluster list the successor instead.
+    pub(crate) fn is_anchored_before(&self, name: Name, successor: Name) -> bool {
+        let is_later = |anchor: &Anchor| {
+            successor < anchor.name && generation_of(successor.epoch) == generation_of(anchor.name.epoch)
+        };
+        self.anchors.iter().any(|anchor| anchor.spares(name) && !is_later(anchor))
     }
 
     /// The offset after the last record, or the log start offset if there is none.

@@ -26,6 +26,8 @@ pub enum Mutation {
     SweepUnexplained,
     /// A sweep deletes the manifest and the objects of a restore point (rule B20).
     SweepAnchored,
+    /// A sweep deletes a merged object that an earlier restore point lists (rule B24).
+    SweepMerged,
     /// A restore point takes a copy that was compacted with later records (rule B20).
     AnchorLaterCompaction,
     /// A broker's attempts release the anchors that another broker is about to publish (rule B20).

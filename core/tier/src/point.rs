@@ -19,6 +19,10 @@ pub enum PointCall {
     Measure,
     /// Asks for a manifest that stays. The leader answers at once, so the caller repeats this until it has one.
     Anchor(Box<ManifestRequest>),
+    /// Lets appends wait for the `Cut` with this stamp, but at most so many milliseconds.
+    Hold((u64, u32)),
+    /// Ends the hold with this stamp, and measures the log unless a client has appended since.
+    Cut(u64),
 }
 
 /// The answer to a [`PointCall`].
@@ -32,9 +36,16 @@ pub enum PointAnswer {
     Waiting(String),
     /// The manifest is confirmed.
     Anchored(Anchor),
-    /// Compaction or a recovery has changed the records below the end.
+    /// Compaction or a recovery has changed the records below the end, or a hold has ended early.
     Overtaken,
+    /// Appends wait.
+    Held,
 }
+
+/// The cause of a [`PointAnswer::Waiting`] for the end of a transaction.
+pub const OPEN_TRANSACTION: &str = "a transaction is open";
+/// That of one for an upload. All other causes are faults.
+pub const UPLOADING: &str = "its records are being uploaded";
 
 /// The state of a transaction coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,22 +82,43 @@ pub struct Extent {
 pub struct ManifestRequest {
     /// The log that it must have.
     pub extent: Extent,
-    /// The lowest offset that a group of the point has yet to read, or `Offset::MAX`.
+    /// The objects from this offset on are pinned. Only earlier releases ask for more than 0.
     pub needed: Offset,
-    /// The manifests of the published points. Older ones are released.
+    /// The manifests of the published points.
     pub published: Vec<Name>,
     /// The broker that takes the point.
     pub taker: BrokerId,
+    /// The manifest of the oldest point that expires by age. Older ones are released unless they are published.
+    pub floor: Option<Name>,
+    /// The leader compares the store with its manifest whenever this number rises (rule B28).
+    pub check: u64,
 }
 
-fields!(Stored, PausedCoordinator { epoch, stamp, missing }, ManifestRequest { extent, needed, published, taker });
+fields!(Stored, PausedCoordinator { epoch, stamp, missing });
 fields!(Stored, Extent { broker, epoch, start, stable, end, last_epoch, tiered });
-millrace_types::layout!(Stored, Box<ManifestRequest>, |want, out| out.put(&**want), |from, name| from
-    .get(name)
-    .map(Self::new));
-kinds!(Stored, PointCall { 0 => Pause(millis), 1 => Measure, 2 => Anchor(want) });
+millrace_types::layout!(
+    Stored,
+    Box<ManifestRequest>,
+    |want, out| out
+        .put(&want.extent)
+        .put(&want.needed)
+        .put(&want.published)
+        .put(&want.taker)
+        .put(&want.floor)
+        .put(&want.check),
+    |from, name| {
+        let (extent, needed, published, taker) =
+            (from.get(name)?, from.get(name)?, from.get::<Vec<Name>>(name)?, from.get(name)?);
+        // Earlier releases end here.
+        let (floor, check) =
+            if from.rest().is_empty() { (published.iter().min().copied(), 0) } else { from.get(name)? };
+        Ok(Self::new(ManifestRequest { extent, needed, published, taker, floor, check }))
+    }
+);
+kinds!(Stored, PointCall { 0 => Pause(millis), 1 => Measure, 2 => Anchor(want), 3 => Hold(hold), 4 => Cut(stamp) });
 kinds!(Stored, PointAnswer {
     0 => Paused(state), 1 => Measured(extent), 2 => Waiting(cause), 3 => Anchored(anchor), 4 => Overtaken,
+    5 => Held,
 });
 
 fn encode(message: &impl Field<Stored>) -> Bytes {

@@ -34,10 +34,15 @@ pub enum TieringProblem {
     Local(String),
     /// Another leader has claimed the partition.
     #[error(
-        "the leader of epoch {0} has claimed the partition in the store; another cluster uses its folder, or this one runs on old copies of its data directories"
+        "the leader of epoch {0} has claimed the partition in the store; another cluster uses its folder, or this one has lost all replicas or runs on old copies of its data directories; `millrace topic restore` copies the topic from a restore point into a new folder"
     )]
     Fenced(LeaderEpoch),
     /// Records are in neither tier (rule B7).
     #[error("offsets {0} to {last} are neither in the store nor on the leader's disk; put the objects back, or delete the records below offset {1}", last = .1 - 1)]
     Gap(Offset, Offset),
+    /// The store has lost an object, and the leader cannot upload it again (rule B28).
+    #[error(
+        "the store has lost {0}, and its records cannot be uploaded again; put the object back, or delete the records below offset {1}"
+    )]
+    Lost(String, Offset),
 }

@@ -194,7 +194,7 @@ impl Rewriting {
         if let Some(offset) = plan.view.first_unreadable(from.max(plan.view.local_start())..end) {
             return Err(Stop::Corrupt(offset, "the producers cannot be replayed".to_owned()));
         }
-        let mut producers = rebuild(home, &plan.segments, end, plan.max_producers, &snapshots, plan.markers_from)?;
+        let mut producers = rebuild(home, &plan.segments, end, plan.producer_limits, &snapshots, plan.markers_from)?;
         producers.expire(now.saturating_sub(plan.clock_doubt), plan.producer_expiration_ms);
         let groups = plan.take_groups(mapped.end);
         Ok(Self {

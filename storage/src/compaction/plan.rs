@@ -11,6 +11,7 @@ use millrace_types::{Offset, Timestamp, TopicPartition};
 use crate::config::{CompactionConfig, LogConfig};
 use crate::epoch_cache::EpochCache;
 use crate::index::NO_MAX;
+use crate::producer_state::ProducerLimits;
 use crate::segment::Segment;
 use crate::segment_lock::Permit;
 use crate::view::LogView;
@@ -96,7 +97,7 @@ pub(crate) struct Plan {
     /// If segments are also deleted by their age: the length of the periods within which they may be merged.
     period_ms: Option<i64>,
     pub(super) max_decompressed: usize,
-    pub(super) max_producers: usize,
+    pub(super) producer_limits: ProducerLimits,
     pub(super) producer_expiration_ms: i64,
 }
 
@@ -140,7 +141,7 @@ impl Plan {
             segment_bytes,
             period_ms: (log_config.retention_ms >= 0).then_some(log_config.segment_ms.max(1)),
             max_decompressed: RecordIter::MAX_DECOMPRESSED.max(log_config.max_message_bytes),
-            max_producers: log_config.max_producers,
+            producer_limits: ProducerLimits::of(log_config),
             producer_expiration_ms: log_config.producer_expiration_ms,
         })
     }

@@ -22,7 +22,7 @@ use crate::aborted::AbortedTransaction;
 use crate::disk::DiskError;
 use crate::epoch_cache::EpochCache;
 use crate::intact_runs::is_one_data_batch;
-use crate::producer_state::{list_snapshots, rebuild};
+use crate::producer_state::{ProducerLimits, list_snapshots, rebuild};
 use crate::segment::{Segment, Walk};
 use crate::swap::Swap;
 use crate::view::{LogView, PublishedLog};
@@ -178,7 +178,7 @@ impl Rebuild {
     #[mutation(GiveUpMarker => Ok(false))]
     fn has_open_transaction(&self) -> Result<bool, DiskError> {
         let (home, segments) = (self.swap.home(), self.published.segments.load_full());
-        let before = rebuild(home, &segments, self.offsets().start, usize::MAX, &list_snapshots(home)?, 0)?;
+        let before = rebuild(home, &segments, self.offsets().start, ProducerLimits::NONE, &list_snapshots(home)?, 0)?;
         let is_left_open = before.open_transactions().any(|open| !self.ended.contains(&open.producer.id));
         Ok(is_left_open || !self.open.is_empty())
     }

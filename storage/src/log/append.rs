@@ -15,7 +15,7 @@ use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::AppendError;
 use crate::failure::Activity;
-use crate::producer_state::Sequence;
+use crate::producer_state::{ProducerLimits, Sequence};
 use crate::segment::{Content, Segment};
 
 /// The result of an append.
@@ -60,7 +60,14 @@ impl Log {
             return Err(AppendError::RecordListTooLarge { size, limit });
         }
         let token = token.filter(|token| token.leader_epoch == epoch);
-        let sequence = self.producers.check(batches.header(), token, self.config.max_producers)?;
+        let sequence = match self.producers.check(batches.header(), token, self.config.max_producers) {
+            Err(AppendError::OutOfOrderSequence { .. })
+                if self.config.restored_below > 0 && self.producers.follows_only_markers(batches.header(), token) =>
+            {
+                Sequence::Due
+            }
+            checked => checked?,
+        };
         if let Sequence::Duplicate { base_offset, last_offset, timestamp } = sequence {
             let log_append_time = if batches.is_stamped() { timestamp } else { -1 };
             return Ok(Appended { base_offset, last_offset, log_append_time, duplicate: true });
@@ -224,7 +231,7 @@ impl Log {
         self.published.add_size(header.size() as u64);
         self.ahead.pace.appended(header.size() as u64, now.instant);
         self.add_epoch(header.leader_epoch, header.base_offset);
-        if let Some(transition) = self.producers.update(header, payload, self.config.max_producers) {
+        if let Some(transition) = self.producers.apply(header, payload, ProducerLimits::of(&self.config)) {
             self.publish_transition(header, transition);
         } else if header.is_transactional() {
             self.published.unstable.extend(header.producer_id, header.base_offset);

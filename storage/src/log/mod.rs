@@ -132,10 +132,11 @@ impl Log {
     }
 
     /// Replaces the settings, but keeps `journal`, `tier_sizes`, `open_segments` and `integrity`, which all logs share.
+    /// It also keeps `restored_below`, from which the producer state was built.
     pub fn set_config(&mut self, config: LogConfig) {
         self.published.set_max_message_bytes(config.batch_limit());
-        let LogConfig { journal, tier_sizes, open_segments, integrity, .. } = self.config.clone();
-        self.config = LogConfig { journal, tier_sizes, open_segments, integrity, ..config };
+        let LogConfig { journal, tier_sizes, open_segments, integrity, restored_below, .. } = self.config.clone();
+        self.config = LogConfig { journal, tier_sizes, open_segments, integrity, restored_below, ..config };
     }
 
     fn segments(&self) -> Vec<Arc<Segment>> {

@@ -8,7 +8,9 @@ use super::Log;
 use super::prepare::SnapshotTurn;
 use crate::error::LogError;
 use crate::flusher::StorageJob;
-use crate::producer_state::{decode_snapshot, encode_snapshot, list_snapshots, read_snapshot, rebuild, replay_start};
+use crate::producer_state::{
+    ProducerLimits, decode_snapshot, encode_snapshot, list_snapshots, read_snapshot, rebuild, replay_start,
+};
 use crate::recovery::remove_snapshot;
 use crate::segment::SegmentDirectory;
 use crate::view::LogView;
@@ -20,7 +22,7 @@ pub struct SnapshotJob {
     view: LogView,
     turn: SnapshotTurn,
     offset: Offset,
-    max_producers: usize,
+    producer_limits: ProducerLimits,
     markers_from: Offset,
 }
 
@@ -42,7 +44,7 @@ impl Log {
             view: self.view(),
             turn: self.ahead.snapshot_turn(),
             offset,
-            max_producers: self.config.max_producers,
+            producer_limits: ProducerLimits::of(&self.config),
             markers_from: self.compacted.markers_from(self.log_start()),
         }
     }
@@ -101,7 +103,7 @@ impl SnapshotJob {
             let dir = home.dir.display();
             return Err(LogError::Layout(format!("{dir}: the records below offset {offset} are deleted or corrupt")));
         }
-        let state = rebuild(home, &segments, *offset, self.max_producers, &snapshots, self.markers_from)?;
+        let state = rebuild(home, &segments, *offset, self.producer_limits, &snapshots, self.markers_from)?;
         Ok(encode_snapshot(*offset, &state).into())
     }
 }

@@ -11,7 +11,7 @@ use crate::corruption::Corruption;
 use crate::disk::DiskError;
 use crate::error::LogError;
 use crate::failure::Activity;
-use crate::producer_state::{ProducerState, list_snapshots, rebuild};
+use crate::producer_state::{ProducerLimits, ProducerState, list_snapshots, rebuild};
 use crate::recovery::{Producers, flush_truncated, sync_removed, zero_from};
 use crate::recovery::{remove_segment, remove_segments_but, remove_snapshot, remove_snapshots_above};
 use crate::segment::{Content, FileKind, START_SNAPSHOT, Segment, SegmentDirectory, file_name};
@@ -205,7 +205,7 @@ impl Log {
         self.corrupt_range = None;
         self.grown_from = to;
         self.published.truncate_quarantine(if drops_all { Offset::MIN } else { to });
-        let max_producers = self.config.max_producers;
+        let producer_limits = ProducerLimits::of(&self.config);
         TruncationJob {
             home: self.home.clone(),
             truncation,
@@ -216,7 +216,7 @@ impl Log {
             has_new_segment,
             index_interval_bytes,
             limit,
-            max_producers,
+            producer_limits,
             markers_from: self.compacted.markers_from(self.log_start()),
         }
     }
@@ -290,7 +290,7 @@ pub struct TruncationJob {
     has_new_segment: bool,
     index_interval_bytes: u32,
     limit: u64,
-    max_producers: usize,
+    producer_limits: ProducerLimits,
     /// Transaction markers below this offset may have been removed by compaction.
     markers_from: Offset,
 }
@@ -337,7 +337,7 @@ impl TruncationJob {
         if let Some(last) = last {
             self.truncate_segment(last, to)?;
         }
-        rebuild(&self.home, &self.kept, to, self.max_producers, &list_snapshots(&self.home)?, self.markers_from)
+        rebuild(&self.home, &self.kept, to, self.producer_limits, &list_snapshots(&self.home)?, self.markers_from)
     }
 
     /// A replay of the shared journal would bring the removed records back (rule F3).

@@ -6,6 +6,7 @@
 
 mod entry;
 mod rebuild;
+mod restored;
 mod snapshot;
 mod start_snapshot;
 mod summary;
@@ -21,6 +22,8 @@ use crate::error::AppendError;
 
 use entry::Entry;
 pub(crate) use rebuild::{find_aborted, list_snapshots, read_snapshot, rebuild, replay_start};
+pub(crate) use restored::ProducerLimits;
+pub use restored::restored_snapshot;
 pub use snapshot::is_snapshot;
 pub(crate) use snapshot::{decode_snapshot, encode_snapshot};
 pub(crate) use start_snapshot::{keep_start_snapshot, read_start_snapshot};

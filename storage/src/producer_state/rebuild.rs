@@ -7,7 +7,7 @@ use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_types::Offset;
 
-use super::{ProducerState, Transition, decode_snapshot, read_start_snapshot};
+use super::{ProducerLimits, ProducerState, Transition, decode_snapshot, read_start_snapshot};
 use crate::aborted::AbortedList;
 use crate::disk::DiskError;
 use crate::segment::{FileKind, Segment, SegmentDirectory, file_name, parse_file_name, read_whole};
@@ -28,13 +28,13 @@ pub(crate) fn rebuild(
     home: &SegmentDirectory,
     segments: &[Arc<Segment>],
     upto: Offset,
-    max_producers: usize,
+    limits: ProducerLimits,
     snapshots: &[Offset],
     markers_from: Offset,
 ) -> Result<ProducerState, DiskError> {
     let (mut state, from) = replay_start(home, segments, upto, snapshots, markers_from)?;
     for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
-        replay(&mut state, segment, from..upto, max_producers)?;
+        replay(&mut state, segment, from..upto, limits)?;
     }
     Ok(state)
 }
@@ -77,7 +77,7 @@ pub(crate) fn find_aborted(
     home: &SegmentDirectory,
     segments: &[Arc<Segment>],
     end: Offset,
-    max_producers: usize,
+    limits: ProducerLimits,
     snapshots: &[Offset],
     markers_from: Offset,
 ) -> Result<Option<ProducerState>, DiskError> {
@@ -85,9 +85,9 @@ pub(crate) fn find_aborted(
     for segment in segments.iter().filter(|segment| segment.content().read().has_added_markers()) {
         let (start, mut state) = match replayed.take() {
             Some((offsets, state)) if offsets.end == segment.base() => (offsets.start, state),
-            _ => (segment.base(), rebuild(home, segments, segment.base(), max_producers, snapshots, markers_from)?),
+            _ => (segment.base(), rebuild(home, segments, segment.base(), limits, snapshots, markers_from)?),
         };
-        let aborted = replay(&mut state, segment, segment.base()..Offset::MAX, max_producers)?;
+        let aborted = replay(&mut state, segment, segment.base()..Offset::MAX, limits)?;
         segment.content().write().set_aborted(aborted);
         replayed = Some((start..segment.next(), state));
     }
@@ -101,7 +101,7 @@ fn replay(
     state: &mut ProducerState,
     segment: &Arc<Segment>,
     offsets: Range<Offset>,
-    max_producers: usize,
+    limits: ProducerLimits,
 ) -> Result<AbortedList, DiskError> {
     let mut aborted = AbortedList::default();
     if segment.used() == 0 {
@@ -112,7 +112,7 @@ fn replay(
         if offsets.contains(&walked.header.base_offset) {
             // Only a transaction marker's payload is needed, since it holds the outcome.
             let payload = if walked.header.is_control() { walk.payload(&walked)? } else { &[] };
-            if let Some(Transition::Aborted(transaction)) = state.update(&walked.header, payload, max_producers) {
+            if let Some(Transition::Aborted(transaction)) = state.apply(&walked.header, payload, limits) {
                 aborted.push(transaction);
             }
         }

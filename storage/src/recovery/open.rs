@@ -19,7 +19,7 @@ use crate::corruption::Corruption;
 use crate::disk::{DiskError, ReadAhead, read_around_errors};
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
-use crate::producer_state::{ProducerState, find_aborted, rebuild};
+use crate::producer_state::{ProducerLimits, ProducerState, find_aborted, rebuild};
 use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
 use crate::wal;
 
@@ -378,10 +378,10 @@ impl OpeningLog<'_> {
         let snapshots = std::mem::take(&mut self.snapshots);
         let odd_snapshot = snapshots.last().copied().filter(|offset| !self.has(*offset));
         let markers_from = self.known.compacted.markers_from(start);
-        let max_producers = self.config.max_producers;
-        let producers = match find_aborted(self.home, &self.segments, end, max_producers, &snapshots, markers_from)? {
+        let limits = ProducerLimits::of(self.config);
+        let producers = match find_aborted(self.home, &self.segments, end, limits, &snapshots, markers_from)? {
             Some(producers) => producers,
-            None => rebuild(self.home, &self.segments, end, max_producers, &snapshots, markers_from)?,
+            None => rebuild(self.home, &self.segments, end, limits, &snapshots, markers_from)?,
         };
         let suffix_lost = self.lacks_acknowledged();
         let truncated = self.tail.as_ref().filter(|_| self.corruption.is_none()).map(|tail| TruncatedTail {

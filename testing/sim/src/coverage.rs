@@ -113,10 +113,32 @@ pub enum Case {
     LostId,
     /// A listing has lacked objects.
     WrongListing,
+    /// A restore has copied the records.
+    RestoredByCopy,
+    /// A restore has taken the folders over.
+    TakenOver,
+    /// A broker has deleted a point.
+    ExpiredPoint,
+    /// A broker has put a point with a name.
+    NamedPoint,
+    /// A point has had a topic that is not tiered.
+    UntieredInPoint,
+    /// A point was restored into another store.
+    Drill,
+    /// That point has had a folder that its topic had given up.
+    DrillOfDeleted,
+    /// A topic has returned under its own name.
+    Undo,
+    /// A topic has returned under a new name.
+    RenamingUndo,
+    /// A group has got its offset back.
+    UndoneOffset,
+    /// A cluster with the id of a lost one has taken points.
+    ReusedId,
 }
 
 /// The names of the cases, in their order.
-const NAMES: [&str; 53] = [
+const NAMES: [&str; 64] = [
     "uploads",
     "pages",
     "remote reads",
@@ -170,6 +192,17 @@ const NAMES: [&str; 53] = [
     "inputs deleted after a point",
     "lost schema ids",
     "wrong listings",
+    "restores by copy",
+    "takeovers",
+    "expired points",
+    "named points",
+    "points with untiered topics",
+    "drills",
+    "drills with deleted folders",
+    "undos",
+    "undos with a new name",
+    "offsets of undos",
+    "reused cluster ids",
 ];
 
 /// How often each [`Case`] has happened.

@@ -40,6 +40,7 @@ const TERMINALS: &[&str] = &[
 /// so.
 const POLLS: &[&str] = &[
     "broker/cli/src/backup.rs",
+    "broker/cli/src/restore/from_store.rs",
     "broker/stores/src/progress.rs",
     "testing/kit/src/waiting.rs",
     "bench/",

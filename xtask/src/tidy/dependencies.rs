@@ -163,7 +163,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         folder: "backup",
-        uses: &["types", "protocol", "mutation", "metadata", "tier", "cluster", "client", "ask"],
+        uses: &["types", "protocol", "mutation", "metadata", "coordinator", "tier", "cluster", "client", "ask"],
         others: Some(&["base64", "futures-util", "kafka-protocol", "serde", "serde_json", "thiserror", "tracing"]),
     },
     Rule {

@@ -88,7 +88,10 @@ impl<'a> Checked<'a> {
         // as cleanly stopped, as broker startup does.
         let unknown = RecoveryInput { clean: true, ..RecoveryInput::default() };
         let known = state.map_or(unknown, |state| RecoveryInput::from_state(state, is_clean));
-        let config = topic.map(|topic| log_config(&topic.settings, image)).unwrap_or_default();
+        let mut config = topic.map(|topic| log_config(&topic.settings, image)).unwrap_or_default();
+        if let Some(topic) = topic {
+            config.restored_below = topic.restored_below();
+        }
         // A restore fills a log before it has a state, and begins again after an interruption.
         Self { disk: data_dir.disk(), image, partition, config, known, is_sole: is_sole && state.is_some() }
     }

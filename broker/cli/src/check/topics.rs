@@ -61,7 +61,7 @@ pub(super) fn recreate(
         report.topics.extend(traces.recreate(&mut opened.image, broker, id, &lost)?);
     }
     for (log, state) in opened.wal.partitions() {
-        if recall_tiering(&mut opened.image, log.topic, state.tier.known_folder())? {
+        if recall_tiering(&mut opened.image, log.topic, state.tier.known_folder(), state.tier.local_start > 0)? {
             report.repair(&partition_dir(log), "turns tiering on again for its topic, since the store has its records");
         }
     }

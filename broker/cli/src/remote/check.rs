@@ -1,6 +1,6 @@
 //! `millrace remote check`: tests a store, and compares its objects with the manifests and the backups.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
@@ -10,7 +10,7 @@ use millrace_backup::{Backup, BackupFolder, taken_at};
 use millrace_metadata::tiering::{is_cluster_folder, topic_of_folder};
 use millrace_stores::contract;
 use millrace_tier::restore::{Archive, Discrepancy, RestoreError};
-use millrace_tier::{ListedObject, PartitionPath, Request, Response};
+use millrace_tier::{ListedObject, Name, PartitionPath, Request, Response};
 use serde::Serialize;
 use serde_json::json;
 
@@ -101,9 +101,8 @@ impl Report {
 pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
     let (store, mut report) = (args.store.open(&args.url)?, Report::default());
     let archive = Archive(&|request| store.call(request));
-    let (clusters, partition_paths) = partition_paths(archive, &mut report)?;
-    clusters.iter().try_for_each(|cluster| check_backups(archive, cluster, &mut report))?;
-    if clusters.is_empty() && (args.no_probes || args.checksums) {
+    let Contents { partitions, points, .. } = contents(archive, &mut report)?;
+    if report.clusters == 0 && (args.no_probes || args.checksums) {
         return Err(CliError::missing("the store has no folder of a cluster, so there is nothing to check"));
     }
     let probes = if args.no_probes { &[] } else { contract::PROBES };
@@ -112,36 +111,57 @@ pub(super) fn run(args: &CheckArgs) -> Result<(), CliError> {
             report.add("probe", probe.name.to_owned(), reason);
         }
     }
-    let (bar, read) = (bar("partitions", partition_paths.len()), AtomicU64::new(0));
+    let (bar, read) = (bar("partitions", partitions.len()), AtomicU64::new(0));
     let counted = |request: &Request| {
         store.call(request).inspect(|response| {
             let len = if let Response::Bytes(bytes) = response { bytes.len() as u64 } else { 0 };
             bar.set_message(format!("({} read)", HumanBytes(read.fetch_add(len, Ordering::Relaxed) + len)));
         })
     };
-    for audit in each(&bar, &partition_paths, |partition_path| Archive(&counted).audit(partition_path, args.checksums))?
-    {
+    let audits = each(&bar, &partitions, |(partition_path, manifests)| {
+        Archive(&counted).audit_with_points(partition_path, manifests, args.checksums)
+    })?;
+    let mut broken = BTreeMap::new();
+    for ((partition_path, _), audit) in partitions.iter().zip(audits) {
+        broken.extend(audit.broken.into_iter().map(|(name, error)| ((partition_path.clone(), name), error)));
         (report.objects, report.bytes) = (report.objects + audit.objects, report.bytes.saturating_add(audit.bytes));
         audit.flaws.into_iter().for_each(|(path, flaw)| report.flaw(path, flaw));
     }
     drop(bar);
-    (report.probes, report.clusters, report.partitions) = (probes.len(), clusters.len(), partition_paths.len());
+    if !broken.is_empty() {
+        // The points are read again, since a running cluster may have deleted some with their objects.
+        for path in points {
+            let Some(point) = read_backup(archive, &path, &mut report)? else { continue };
+            let causes: Vec<_> = manifests_of(&point).iter().filter_map(|manifest| broken.get(manifest)).collect();
+            if let Some(first) = causes.first() {
+                report.add("point", path, format!("{} partition(s) cannot be restored: {first}", causes.len()));
+            }
+        }
+    }
+    (report.probes, report.partitions) = (probes.len(), partitions.len());
     let printed = print(args.json, &json!(report), || report.lines());
     if report.errors > 0 { Err(CliError::with_code(EXIT_REFUSED, "")) } else { printed }
 }
 
-/// The listings of a cluster's backups and of its restore points.
-type Backups = [Vec<ListedObject>; 2];
+/// The partitions and restore points of all clusters in a store.
+#[derive(Default)]
+pub(super) struct Contents {
+    /// Each partition, with the manifests that points name. A folder that is being purged counts only if a point has it.
+    pub(super) partitions: Vec<(PartitionPath, BTreeSet<Name>)>,
+    /// The paths of the readable points.
+    points: Vec<String>,
+    /// The path of a point that cannot be decoded.
+    pub(super) corrupt_point: Option<String>,
+}
 
-/// Returns the backups of each cluster, and the partitions of all folders that are not being purged.
-pub(super) fn partition_paths(
-    archive: Archive<'_>,
-    report: &mut Report,
-) -> Result<(Vec<Backups>, Vec<PartitionPath>), RestoreError> {
-    let (mut clusters, mut folders, mut used, mut purged) = (Vec::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
+/// Lists the folders, and decodes all backups and points.
+pub(super) fn contents(archive: Archive<'_>, report: &mut Report) -> Result<Contents, RestoreError> {
+    let (mut found, mut partitions) = (Contents::default(), BTreeMap::<_, BTreeSet<_>>::new());
+    let (mut folders, mut used, mut purged, mut pinned) =
+        (Vec::new(), BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for cluster in archive.children("")?.into_iter().filter(|name| name != contract::FOLDER && name != RESTORES) {
         let names = if is_cluster_folder(&cluster) { archive.children(&cluster)? } else { Vec::new() };
-        let is_own = |name: &String| matches!(name.as_str(), "backups/" | "points/" | "ids/");
+        let is_own = |name: &String| matches!(name.as_str(), "backups/" | "points/" | "ids/" | "restoring/" | "alive");
         if !names.iter().any(|name| is_own(name) || topic_of_folder(&format!("{cluster}{name}")).is_some()) {
             report.flaw(cluster, Discrepancy::Unknown);
             continue;
@@ -150,9 +170,8 @@ pub(super) fn partition_paths(
         let points = BackupFolder::Points.of(&cluster);
         let listed = [archive.list(&BackupFolder::Backups.of(&cluster))?, archive.list(&points)?];
         let newest = newest_backup(&cluster, |folder| Ok(listed[usize::from(folder == points)].clone()))?;
-        clusters.push(listed);
         match newest.map(|path| archive.decode(path, None, Backup::decode)).transpose() {
-            // `check_backups` reports it.
+            // `read_backup` reports it.
             Err(RestoreError::Corrupt(..)) => {}
             backup => {
                 let backup = backup?.unwrap_or_default();
@@ -160,39 +179,65 @@ pub(super) fn partition_paths(
                 purged.extend(backup.purges);
             }
         }
+        report.clusters += 1;
+        for ListedObject { path, .. } in listed.into_iter().flatten().filter(|one| taken_at(&one.path).is_some()) {
+            let (is_point, errors) = (path.starts_with(&points), report.errors);
+            report.points += usize::from(is_point);
+            match read_backup(archive, &path, report)? {
+                Some(point) if is_point => {
+                    for (partition_path, name) in manifests_of(&point) {
+                        partitions.entry(partition_path).or_default().insert(name);
+                    }
+                    pinned.extend(point.topics.into_iter().filter_map(|topic| topic.folder));
+                    found.points.push(path);
+                }
+                None if is_point && report.errors > errors => found.corrupt_point = Some(path),
+                _ => {}
+            }
+        }
     }
-    folders.retain(|folder| !purged.contains(folder));
+    folders.retain(|folder| !purged.contains(folder) || pinned.contains(folder));
     let (folders, foreign): (Vec<_>, Vec<_>) = folders.into_iter().partition(|path| topic_of_folder(path).is_some());
     foreign.into_iter().for_each(|path| report.flaw(path, Discrepancy::Unknown));
-    let mut partition_paths = Vec::new();
     let children = each(&bar("topics", folders.len()), &folders, |folder| archive.children(folder))?;
     for (folder, names) in folders.iter().zip(children) {
-        if !used.contains(folder) {
-            report.add("unknown", folder.clone(), "no cluster has this folder in its newest backup".to_owned());
+        if !used.contains(folder) && !pinned.contains(folder) {
+            report.add(
+                "unknown",
+                folder.clone(),
+                "no cluster has this folder in its newest backup or a point".to_owned(),
+            );
         }
         for name in names {
             match PartitionPath::partition_of(&name) {
-                Some(partition) => partition_paths.push(PartitionPath::new(folder, partition)),
+                Some(partition) => _ = partitions.entry(PartitionPath::new(folder, partition)).or_default(),
                 None => report.flaw(format!("{folder}{name}"), Discrepancy::Unknown),
             }
         }
     }
-    Ok((clusters, partition_paths))
+    Ok(Contents { partitions: partitions.into_iter().collect(), ..found })
 }
 
-/// Counts the restore points of a cluster, and decodes them and its backups.
-fn check_backups(archive: Archive<'_>, [backups, points]: &Backups, report: &mut Report) -> Result<(), RestoreError> {
-    let is_backup = |object: &&ListedObject| taken_at(&object.path).is_some();
-    report.points += points.iter().filter(is_backup).count();
-    for object in backups.iter().chain(points).filter(is_backup) {
-        match archive.decode(object.path.clone(), None, Backup::decode) {
-            Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Discrepancy::Corrupt(error)),
-            // A running cluster deletes its oldest ones.
-            Ok(_) | Err(RestoreError::Missing(_)) => {}
-            Err(error) => return Err(error),
+/// Decodes a backup or a point, and reports it if it is corrupt.
+fn read_backup(archive: Archive<'_>, path: &str, report: &mut Report) -> Result<Option<Backup>, RestoreError> {
+    match archive.decode(path.to_owned(), None, Backup::decode) {
+        Err(RestoreError::Corrupt(path, error)) => report.flaw(path, Discrepancy::Corrupt(error)),
+        // A running cluster deletes its oldest ones.
+        Err(RestoreError::Missing(_)) => {}
+        other => return other.map(Some),
+    }
+    Ok(None)
+}
+
+fn manifests_of(point: &Backup) -> Vec<(PartitionPath, Name)> {
+    let mut all = Vec::new();
+    for (folder, ends) in &point.ends {
+        for (partition, saved) in ends {
+            let (epoch, counter) = saved.manifest;
+            all.push((PartitionPath::new(folder, *partition), Name { epoch, counter }));
         }
     }
-    Ok(())
+    all
 }
 
 #[cfg(test)]
@@ -211,8 +256,7 @@ mod tests {
             _ => Ok(Response::Bytes("x".into())),
         };
         let mut report = Report::default();
-        let (clusters, _) = partition_paths(Archive(&store), &mut report).unwrap();
-        check_backups(Archive(&store), &clusters[0], &mut report).unwrap();
+        contents(Archive(&store), &mut report).unwrap();
         assert_eq!((listings.load(Ordering::Relaxed), report.errors), (1, 1));
     }
 }

@@ -5,7 +5,7 @@ use millrace_tier::Request;
 use millrace_tier::restore::{Archive, Discrepancy};
 use serde_json::json;
 
-use super::check::{Report, partition_paths};
+use super::check::{Contents, Report, contents};
 use super::store::StoreFlags;
 use super::work::{bar, each};
 use crate::connect::print;
@@ -33,13 +33,19 @@ pub(super) struct CleanArgs {
 pub(super) fn run(args: &CleanArgs) -> Result<(), CliError> {
     let store = args.store.open(&args.url)?;
     let archive = Archive(&|request| store.call(request));
-    let (_, mut partition_paths) = partition_paths(archive, &mut Report::default())?;
-    partition_paths.retain(|partition_path| {
+    let Contents { mut partitions, corrupt_point, .. } = contents(archive, &mut Report::default())?;
+    if let Some(path) = corrupt_point {
+        let text = format!(
+            "{path} cannot be read and may need any object, so nothing is deleted\n  Put it back, or delete it."
+        );
+        return Err(CliError::with_code(EXIT_REFUSED, text));
+    }
+    partitions.retain(|(partition_path, _)| {
         partition_path.folder().starts_with(&args.below) || args.below.starts_with(partition_path.folder())
     });
     let mut paths = Vec::new();
-    for audit in each(&bar("partitions", partition_paths.len()), &partition_paths, |partition_path| {
-        archive.audit(partition_path, false)
+    for audit in each(&bar("partitions", partitions.len()), &partitions, |(partition_path, manifests)| {
+        archive.audit_with_points(partition_path, manifests, false)
     })? {
         // The unexplained objects of a damaged partition may be its only whole copy.
         let is_damaged =

@@ -7,12 +7,14 @@ use std::time::Duration;
 use clap::Args;
 use millrace_backup::Backup;
 use millrace_backup::restore::{Plan, RESTORES, RestoreChoices, Source, Step, newest_backup};
+use millrace_backup::{alive, taken_at};
 use millrace_metadata::tiering::{cluster_folder, is_cluster_folder};
 use millrace_stores::contract;
 use millrace_tier::Request;
 use millrace_tier::restore::Archive;
 use serde_json::json;
 
+use super::copy;
 use super::report::{Report, Scope};
 use super::target::Target;
 use crate::connect::{ConnectFlags, Failures, key_value, print};
@@ -20,12 +22,15 @@ use crate::error::CliError;
 use crate::exit_code::EXIT_REFUSED;
 use crate::remote::{StoreFlags, bar, each, time};
 
+/// A cluster of an earlier release counts as gone after two restore points are missing.
+const SILENCE_MS: i64 = 660_000;
+
 /// Flags of `millrace restore --from`.
 #[derive(Debug, Args)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct FromStore {
-    /// The store of the lost cluster, as `remote.store.url`. The new cluster takes its folders over, so the old one
-    /// must be gone.
+    /// The store of the lost cluster, as `remote.store.url`. The command only reads it, and copies the records into the
+    /// store of the new cluster.
     #[arg(long, value_name = "URL", required = true)]
     from: Option<String>,
     /// Restore only this topic and the offsets of groups in it. May be repeated.
@@ -34,8 +39,8 @@ pub(super) struct FromStore {
     /// The id of the lost cluster, if the store has several.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster: Option<String>,
-    /// The path of a restore point [default: the newest that can be verified].
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["cluster", "latest", "backup"], allow_hyphen_values = true)]
+    /// The path or name of a restore point [default: the newest that can be verified].
+    #[arg(long, value_name = "POINT", conflicts_with_all = ["latest", "backup"], allow_hyphen_values = true)]
     point: Option<String>,
     /// Restore all uploaded records, also those after the newest point. Transactions can then be partial, and groups
     /// process records again.
@@ -53,6 +58,13 @@ pub(super) struct FromStore {
     /// Restore a partition that has objects but no manifest as empty. Its objects stay in the store.
     #[arg(long)]
     accept_empty: bool,
+    /// Succeed although the point lacks a sick partition, or topics that groups may have filled. With --latest, let a
+    /// partition begin after a lost object.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Take the old cluster's folders over instead of copying them. It must be gone, and have had the same store.
+    #[arg(long)]
+    take_over: bool,
     /// The number of replicas of each topic [default: as in the backup].
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
@@ -86,20 +98,61 @@ pub(super) fn run(args: &FromStore) -> Result<(), CliError> {
         print(false, &json!(null), || report.preview())?;
     }
     if !args.dry_run {
-        // A bucket of an earlier release needs nothing that a cluster lacks before its upgrade is finalized.
-        let has_begun = match target.take(&Step::Begin { generation: plan.generation }) {
-            Err(error) if error.code != EXIT_REFUSED || plan.point.is_some() => return Err(error),
-            Err(error) => {
-                crate::complain(&format!("new stores and schemas may repeat tokens and ids: {error}"));
-                false
-            }
-            Ok(_) => true,
-        };
-        plan.claim(archive, &in_parallel)?;
+        let has_begun = if plan.is_copy() {
+            copy::run(&mut plan, archive, &target, &in_parallel).map(|()| true)
+        } else {
+            take_over(&mut plan, archive, &target)
+        }?;
         report = Report::of(&plan, scope);
         report.groups = carry_out(args, &plan, &target, scope, has_begun)?;
     }
-    args.connect.print(&json!(report), || report.summary())
+    args.connect.print(&json!(report), || report.summary())?;
+    let losses = plan.losses().join("\n  ");
+    if losses.is_empty() || args.accept_loss {
+        return Ok(());
+    }
+    let text = format!(
+        "the restore is incomplete: {losses}\n  Reset the groups whose output is missing, or choose another point. --accept-loss accepts this."
+    );
+    Err(CliError::with_code(EXIT_REFUSED, text))
+}
+
+/// Claims the old folders. Returns whether the cluster knows of the restore.
+fn take_over(plan: &mut Plan, archive: Archive<'_>, target: &Target) -> Result<bool, CliError> {
+    // A bucket of an earlier release needs nothing that a cluster lacks before its upgrade is finalized.
+    let has_begun = match target.take(&Step::Begin { generation: plan.generation }) {
+        Err(error) if error.code != EXIT_REFUSED || plan.point.is_some() => return Err(error),
+        Err(error) => {
+            crate::complain(&format!("new stores and schemas may repeat tokens and ids: {error}"));
+            false
+        }
+        Ok(_) => true,
+    };
+    plan.claim(archive, &in_parallel)?;
+    Ok(has_begun)
+}
+
+/// Refuses a takeover while a cluster that has the folders shows signs of life.
+fn check_gone(source: &Source, archive: Archive<'_>) -> Result<(), CliError> {
+    for cluster in source.owners() {
+        crate::complain(&format!("watching {cluster} for signs of life, for a minute at most"));
+        let sign = match alive::watch(archive, cluster, &std::thread::sleep)? {
+            Some(runs) => runs.then(|| "still runs. Stop it".to_owned()),
+            None => {
+                let newest = newest_backup(cluster, |folder| archive.list(folder))?.and_then(|path| taken_at(&path));
+                let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+                let until = newest.map(|at| at + SILENCE_MS).filter(|until| now < until.unsigned_abs().into());
+                until.map(|until| format!("has just written to the store. Wait until {}", time(until)))
+            }
+        };
+        if let Some(sign) = sign {
+            let text = format!(
+                "the cluster in {cluster} {sign}, or copy its records: omit --take-over, in a finalized cluster"
+            );
+            return Err(CliError::with_code(EXIT_REFUSED, text));
+        }
+    }
+    Ok(())
 }
 
 fn in_parallel(
@@ -113,38 +166,48 @@ fn in_parallel(
 /// Makes all checks.
 fn plan(args: &FromStore, archive: Archive<'_>, target: &Target, scope: Scope) -> Result<Plan, CliError> {
     let (own, given) = (target.cluster_id()?, args.point.as_ref().or(args.backup.as_ref()));
-    let cluster = match given {
-        Some(path) => path.split_inclusive('/').next().unwrap_or_default().to_owned(),
-        None => lost_cluster(args, archive, &own)?,
+    let (present, seed) = (target.take(&Step::Survey)?.present, millrace_server::random::seed());
+    let nonce = (args.take_over || !present.can_copy).then_some(seed);
+    let cluster = match given.and_then(|path| path.split_once('/')) {
+        Some((cluster, _)) => format!("{cluster}/"),
+        None => lost_cluster(args, archive, &own, nonce)?,
     };
-    let source = Source::read(archive, &cluster, &own, args.backup.as_deref(), millrace_server::random::seed())?;
-    check_store(archive, target, &source.path, scope.has_users)?;
+    let mut source = Source::read(archive, &cluster, &own, args.backup.as_deref(), nonce)?;
+    let has_claims = source.is_taken_over();
+    if has_claims && nonce.is_none() {
+        source = Source::read(archive, &cluster, &own, args.backup.as_deref(), Some(seed))?;
+    }
+    if has_claims || nonce.is_some() {
+        check_store(archive, target, &source.path)?;
+    }
     let choices = RestoreChoices {
         topics: args.topic.clone(),
         point: args.point.clone(),
         is_latest: args.latest || args.backup.is_some(),
         has_offsets_of_backup: args.backup.is_some(),
         accepts_empty: args.accept_empty,
+        accepts_loss: args.accept_loss,
         replication_factor: args.replication_factor,
         configs: args.config.clone(),
     };
-    let mut plan = Plan::new(source, choices)?;
-    let check = |plan: &mut Plan| {
-        for at in bar("checking topics", plan.topics.len()).wrap_iter(0..plan.topics.len()) {
-            plan.topics[at].checked = target.take(&plan.step(at, true))?;
-        }
-        Ok::<_, CliError>(())
-    };
-    check(&mut plan)?;
+    let mut plan = Plan::new(source, choices, present);
     plan.choose(archive, &in_parallel)?;
-    check(&mut plan).map(|()| plan)
+    target.take(&Step::Keys { sealed: plan.metadata().1.credentials.clone().filter(|_| scope.has_users) })?;
+    for at in bar("checking topics", plan.topics.len()).wrap_iter(0..plan.topics.len()) {
+        plan.topics[at].checked = target.take(&plan.step(at, true))?;
+    }
+    if !plan.is_copy() && plan.topics.iter().any(|topic| !topic.checked.exists) {
+        check_gone(&plan.source, archive)?;
+    }
+    Ok(plan)
 }
 
 /// Creates the topics, the groups and the rest. Returns the number of groups.
 fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope, has_begun: bool) -> Result<usize, CliError> {
-    let (mut failures, backup) = (Failures::default(), || plan.source.path.clone());
+    let (mut failures, backup) = (Failures::default(), plan.metadata().0.to_owned());
+    let backup = if scope.is_whole && plan.is_copy() { copy::hand_over(plan.metadata().1, target)? } else { backup };
     if scope.is_whole {
-        failures.keep(target.take(&Step::Settings { backup: backup() }));
+        failures.keep(target.take(&Step::Settings { backup: backup.clone() }));
     }
     for at in bar("creating topics", plan.topics.len()).wrap_iter(0..plan.topics.len()) {
         target.take(&plan.step(at, false))?;
@@ -152,7 +215,9 @@ fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope, has_b
     let names: Vec<&str> = plan.topics.iter().map(|topic| topic.saved.name.as_str()).collect();
     let partitions = plan.topics.iter().map(|topic| topic.origins.len()).sum();
     target.await_leaders(&names, partitions, Duration::from_secs(args.wait))?;
-    let groups: Vec<_> = plan.offsets().0.into_iter().filter(|(_, group)| !group.is_share).collect();
+
+    let groups: Vec<_> =
+        plan.offsets().0.into_iter().filter(|(_, group)| !group.is_share || plan.present.can_copy).collect();
     let commit = |(id, group): &(String, _)| match target.commit(id, group) {
         Err(error) if error.code != EXIT_REFUSED => Err(error),
         result => Ok(result),
@@ -165,16 +230,15 @@ fn carry_out(args: &FromStore, plan: &Plan, target: &Target, scope: Scope, has_b
     }
     // This comes last, since the ACLs may lock the operator out.
     if scope.is_whole {
-        failures.keep(target.take(&Step::Security { backup: backup(), users: scope.has_users }));
+        failures.keep(target.take(&Step::Security { backup, users: scope.has_users }));
     }
     let advice = "The topics are restored. Run the command again for the rest.";
     failures.end().map(|()| count).map_err(|error| CliError::with_code(error.code, format!("{error}\n  {advice}")))
 }
 
 /// The folder of the cluster to restore.
-fn lost_cluster(args: &FromStore, archive: Archive<'_>, own: &str) -> Result<String, CliError> {
+fn lost_cluster(args: &FromStore, archive: Archive<'_>, own: &str, nonce: Option<u64>) -> Result<String, CliError> {
     // A listing that lags or lies must not leave an older cluster as the only choice.
-    let nonce = millrace_server::random::seed();
     let clusters =
         args.cluster.as_ref().map_or_else(|| archive.root_probed(nonce), |id| Ok(vec![cluster_folder(id)]))?;
     let mut found = Vec::new();
@@ -201,10 +265,11 @@ fn lost_cluster(args: &FromStore, archive: Archive<'_>, own: &str) -> Result<Str
 }
 
 /// Lets a broker look for a new object. A copy of the bucket would have the backup too, but not the claims.
-fn check_store(archive: Archive<'_>, target: &Target, backup: &str, users: bool) -> Result<(), CliError> {
+fn check_store(archive: Archive<'_>, target: &Target, backup: &str) -> Result<(), CliError> {
     let probe = format!("{}{:016x}/restore", contract::FOLDER, millrace_server::random::seed());
     archive.call(&Request::Put(probe.clone(), vec!["probe".into()]))?;
-    let checked = target.take(&Step::Check { probe: probe.clone(), backup: backup.to_owned(), users });
-    let deleted = archive.call(&Request::Delete(probe));
-    checked.and_then(|_| Ok(deleted.map(drop)?))
+    let checked = target.take(&Step::Check { probe: probe.clone(), backup: backup.to_owned(), users: false });
+    // A bucket may forbid deletions.
+    let _left = archive.call(&Request::Delete(probe));
+    checked.map(drop)
 }

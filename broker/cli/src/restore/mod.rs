@@ -1,6 +1,7 @@
 //! `millrace restore`: restores a cluster from its remote store, declares a data directory as restored, and gets back
 //! committed records that were set aside.
 
+mod copy;
 mod from_store;
 mod records;
 mod report;

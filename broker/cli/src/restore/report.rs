@@ -74,17 +74,18 @@ impl Report {
         let mut report = Self {
             dry_run: scope.dry_run,
             cluster_id: source.backup.cluster_id.clone(),
-            backup: source.path.clone(),
-            taken_at: source.backup.taken_at,
+            backup: plan.metadata().0.to_owned(),
+            taken_at: plan.metadata().1.taken_at,
             point: chosen.cloned(),
             points: source.points.iter().map(point).collect(),
             partitions: plan.topics.iter().flat_map(extents).collect(),
-            groups: groups.values().filter(|group| !group.is_share).count(),
+            groups: groups.values().filter(|group| !group.is_share || plan.present.can_copy).count(),
             offsets_cut,
             ..Self::default()
         };
         report.note_records(plan);
-        for (id, group) in groups.iter().filter(|(_, group)| group.is_share) {
+        report.note_topics(plan);
+        for (id, group) in groups.iter().filter(|(_, group)| group.is_share && !plan.present.can_copy) {
             let places: Vec<_> =
                 group.offsets.iter().map(|(topic, at, offset, _)| format!("{topic}-{at} at {offset}")).collect();
             report.notes.push(format!(
@@ -99,26 +100,16 @@ impl Report {
     }
 
     fn note_records(&mut self, plan: &Plan) {
-        let names = |is_meant: &dyn Fn(&PlannedTopic) -> bool| -> Vec<&str> {
-            plan.topics
-                .iter()
-                .filter(|topic| !topic.checked.exists && is_meant(topic))
-                .map(|topic| &*topic.saved.name)
-                .collect()
-        };
         self.notes.extend(plan.source.unread.iter().map(|error| format!("newer metadata is left out: {error}")));
         self.notes.extend(plan.flaws.iter().map(|error| format!("records cannot be read: {error}")));
         if let Some((_, point)) = &plan.point {
             self.notes.push(format!("all that was written after {} is missing", time(point.taken_at)));
-            let later = names(&|topic| topic.origins.iter().any(|origin| origin.later > 0));
-            self.note(
-                "the store has later records, which stay there; only a new cluster can take them, with --latest",
-                &later,
-            );
+            let later = names(plan, &|topic| topic.origins.iter().any(|origin| origin.later > 0));
+            self.note("the store has later records, which stay there; take them with --latest", &later);
             let is_known = |topic: &PlannedTopic| point.topics.iter().any(|own| own.folder == topic.saved.folder);
             self.note(
                 "created or tiered after the point, so empty",
-                &names(&|topic| topic.saved.folder.is_some() && !is_known(topic)),
+                &names(plan, &|topic| topic.saved.folder.is_some() && !is_known(topic)),
             );
             let is_gone = |own: &&SavedTopic| {
                 plan.source
@@ -128,11 +119,18 @@ impl Report {
                     .all(|topic| topic.name != own.name || (own.folder.is_some() && topic.folder != own.folder))
             };
             let gone: Vec<&str> = point.topics.iter().filter(is_gone).map(|own| &*own.name).collect();
-            self.note("deleted or no longer tiered after the point, so their records at the point are gone", &gone);
+            let is_planned = |name: &&str| plan.topics.iter().any(|one| one.saved.name == *name && is_known(one));
+            let (back, gone): (Vec<_>, Vec<_>) = gone.into_iter().partition(is_planned);
+            self.note("deleted or no longer tiered after the point, and restored", &back);
+            self.note("deleted or no longer tiered after the point, and not restored", &gone);
+            self.notes.extend(plan.follows_deletions.then(|| {
+                "the point is of an earlier release, and lacks the records that were deleted after it".to_owned()
+            }));
+
             let ends = |topic: &PlannedTopic| point.ends.get(topic.saved.folder.as_deref().unwrap_or_default());
             let is_uncut =
                 |topic: &PlannedTopic| ends(topic).is_some_and(|ends| ends.values().any(|end| end.undecided.is_none()));
-            self.note("end with their last upload, and not at the point", &names(&is_uncut));
+            self.note("end with their last upload, and not at the point", &names(plan, &is_uncut));
         } else {
             let cause =
                 if self.points.is_empty() { "the store has no restore point" } else { "no restore point is used" };
@@ -142,9 +140,24 @@ impl Report {
                 time(plan.groups.1)
             ));
         }
-        let untiered = names(&|topic| topic.saved.folder.is_none());
+    }
+
+    fn note_topics(&mut self, plan: &Plan) {
+        let now = i64::try_from(std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(0);
+        let is_expired = |topic: &PlannedTopic| {
+            topic
+                .origins
+                .iter()
+                .filter_map(|origin| origin.ends_at.zip(topic.saved.retention_ms()))
+                .any(|(at, limit)| now - at > limit)
+        };
+        self.note(
+            "retention will empty partitions of these at once, unless you add --config retention.ms=-1",
+            &names(plan, &is_expired),
+        );
+        let untiered = names(plan, &|topic| topic.saved.folder.is_none());
         self.note("not tiered, so empty, although groups keep the offsets of the input that filled them", &untiered);
-        self.note("were mirrors, and take writes now", &names(&|topic| topic.saved.mirror));
+        self.note("were mirrors, and take writes now", &names(plan, &|topic| topic.saved.mirror));
         let existing: Vec<&str> =
             plan.topics.iter().filter(|one| one.checked.exists).map(|one| &*one.saved.name).collect();
         let is_schemas = |topic: &SavedTopic| topic.name == SCHEMAS && topic.folder.is_some() && !topic.mirror;
@@ -165,7 +178,7 @@ impl Report {
     }
 
     fn note_cluster(&mut self, plan: &Plan, has_users: bool) {
-        let backup = &plan.source.backup;
+        let backup = plan.metadata().1;
         let mirrors: Vec<&str> = backup.topics.iter().filter(|topic| topic.mirror).map(|topic| &*topic.name).collect();
         self.note("mirrors are left out; adopt their source again, or restore them with --topic", &mirrors);
         let later: Vec<&str> =
@@ -227,4 +240,13 @@ fn extents(topic: &PlannedTopic) -> impl Iterator<Item = Extent> {
         bytes: origin.bytes,
         later: origin.later,
     })
+}
+
+/// The names among the topics that this run creates.
+fn names<'a>(plan: &'a Plan, is_meant: &dyn Fn(&PlannedTopic) -> bool) -> Vec<&'a str> {
+    plan.topics
+        .iter()
+        .filter(|topic| !topic.checked.exists && is_meant(topic))
+        .map(|topic| &*topic.saved.name)
+        .collect()
 }

@@ -50,7 +50,18 @@ impl Target {
 
     pub(super) fn take(&self, step: &Step) -> Result<StepResult, CliError> {
         self.post("restore", &json!(step)).map_err(|error| match step {
-            Step::Topic { topic, .. } => CliError::with_code(error.code, format!("topic {}: {error}", topic.name)),
+            Step::Topic { topic, .. } => CliError::with_code(
+                error.code,
+                format!(
+                    "topic {}: {error}{}",
+                    topic.name,
+                    if error.to_string().contains("eplication factor") {
+                        "\n  Lower it with --replication-factor."
+                    } else {
+                        ""
+                    }
+                ),
+            ),
             _ => error,
         })
     }
@@ -87,6 +98,9 @@ impl Target {
 
     /// Commits the `saved` offsets where the group has none, so that a second run does not move it back.
     pub(super) fn commit(&self, group: &str, saved: &SavedGroup) -> Result<(), CliError> {
+        if saved.is_share {
+            return self.take(&Step::ShareGroup { id: group.to_owned(), group: saved.clone() }).map(drop);
+        }
         let commit = |(topic, partition, offset, text): &(String, i32, i64, String)| {
             (
                 TopicPartition::new(topic.as_str(), *partition),

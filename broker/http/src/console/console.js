@@ -8,6 +8,7 @@ import { Empty, Loaded } from "./console/shared/parts.js";
 import { Shell } from "./console/shared/shell.js";
 import { drawWith, isLoggedOut, read } from "./console/shared/store.js";
 import { AdoptedTopic, Adoption } from "./console/pages/adoption.js";
+import { Backups, Point } from "./console/pages/backups.js";
 import { Broker } from "./console/pages/broker.js";
 import { Brokers } from "./console/pages/brokers.js";
 import { Group } from "./console/pages/group.js";
@@ -29,6 +30,7 @@ const SECTIONS = [
   { id: "transactions", title: "Transactions", list: Transactions },
   { id: "schemas", title: "Schemas", list: Schemas, one: Subject },
   { id: "brokers", title: "Brokers", list: Brokers, one: Broker, needs: ["DESCRIBE"], alias: "cluster" },
+  { id: "backups", title: "Backups", list: Backups, one: Point, needs: ["DESCRIBE"] },
   { id: "adoption", title: "Adoption", list: Adoption, one: AdoptedTopic, needs: ["DESCRIBE"] },
   { id: "security", title: "Security", list: Security, needs: ["DESCRIBE", "DESCRIBE_CONFIGS"] },
 ];

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use millrace_node::metadata_core::{MetadataCore, MetadataEvent};
 use millrace_raft::ReplicaKey;
-use millrace_types::Instant;
+use millrace_types::{DirectoryId, Instant};
 
 use super::reminder::WarningTimer;
 use crate::inbox::message::ArbiterMessage;
@@ -22,8 +22,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// How often that wait checks the sessions.
 const INTERVAL: Duration = Duration::from_millis(5);
 
-/// How long changes of the store wait for an answer, since a late refusal cannot undo them. The wait has an end since
-/// a leader must put its claim before it reads remote records.
+/// How long the only acceptor's changes of the store wait for an answer, since a late refusal cannot undo them. The wait
+/// has an end because that broker runs the cluster while the others are down, and its backups must go on.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a broker checks the sessions if it has begun to serve without one.
@@ -77,23 +77,31 @@ pub(super) async fn release_registration(shared: Arc<ServerState>, start: Instan
     hold(false);
 }
 
-/// Lets the broker change the store once it has a session, or [`STORE_TIMEOUT`] after its `start` without a refusal
-/// (tiered storage B16). A copy leads the same partitions with one replica as its original, and would overwrite their
-/// objects.
-pub(super) async fn release_store(shared: Arc<ServerState>, start: Instant) {
+/// Lets the broker change the store once it has a session (tiered storage B16). A copy leads the same partitions with
+/// one replica as its original, and would overwrite their objects.
+pub(super) async fn release_store(shared: Arc<ServerState>, directory: DirectoryId, start: Instant) {
     let mut reminder = WarningTimer::new(start);
     while !is_accepted(&shared.peers) {
         let now = shared.clock.instant();
         let is_refused = shared.life.was_refused_as_duplicate() || shared.life.removal_reason().is_some();
-        if !is_refused && now >= start.after(STORE_TIMEOUT) {
+        let is_only_acceptor = shared.node.directory.image().is_only_acceptor(directory);
+        if may_change_store_alone(is_only_acceptor, is_refused, now.since(start)) {
             break;
         }
-        if is_refused && shared.store.has_held_changes() && reminder.is_due(now) {
-            tracing::warn!("not changing the remote store: another broker takes this data directory for a copy");
+        if shared.store.has_held_changes() && reminder.is_due(now) {
+            tracing::warn!(
+                is_refused,
+                "not changing the remote store until another broker accepts this one: its data directory may be a copy"
+            );
         }
         tokio::time::sleep(SERVING_INTERVAL).await;
     }
     shared.store.release_changes();
+}
+
+/// Whether a broker without a session may change the store. Only the only acceptor has a majority without one.
+fn may_change_store_alone(is_only_acceptor: bool, is_refused: bool, waited: Duration) -> bool {
+    is_only_acceptor && !is_refused && waited >= STORE_TIMEOUT
 }
 
 async fn stop_if_refused(shared: Arc<ServerState>) {
@@ -108,4 +116,17 @@ async fn stop_if_refused(shared: Arc<ServerState>) {
 /// Whether this process has ever had a session with another broker.
 fn is_accepted(peers: &PeerState) -> bool {
     peers.report().sessions.iter().any(|(_, status)| status.sessions > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_opens_the_store_only_to_an_only_acceptor_that_nobody_refuses() {
+        assert!(may_change_store_alone(true, false, STORE_TIMEOUT));
+        assert!(!may_change_store_alone(true, false, TIMEOUT));
+        assert!(!may_change_store_alone(true, true, Duration::MAX));
+        assert!(!may_change_store_alone(false, false, Duration::MAX));
+    }
 }

@@ -26,6 +26,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
     majority::start(shared);
     actix_rt::spawn(super::listener_probes::run(Arc::clone(shared)));
+    actix_rt::spawn(super::lost_logs::run(Arc::clone(shared)));
     actix_rt::spawn(super::referral::run(Arc::clone(shared)));
     actix_rt::spawn(watch_disk_space(Arc::clone(shared)));
     actix_rt::spawn(super::reserve::keep(Arc::clone(shared)));

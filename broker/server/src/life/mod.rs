@@ -9,6 +9,7 @@ mod initial_users;
 pub(crate) mod janitor;
 mod journals;
 mod listener_probes;
+mod lost_logs;
 mod majority;
 mod member;
 mod metadata;

@@ -251,7 +251,7 @@ async fn led(
     if is_restored {
         restored::until_registered(shared).await;
     }
-    actix_rt::spawn(duplicate::release_store(Arc::clone(shared), start));
+    actix_rt::spawn(duplicate::release_store(Arc::clone(shared), data_dir.identity().directory_id, start));
     if data_dir.identity().joined.is_some() {
         majority::until_open(shared).await;
     }

@@ -14,8 +14,9 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
     }
     if tiers.unexplained_objects > 0 {
         let count = tiers.unexplained_objects;
-        sizes =
-            format!("{sizes} {count} objects may have records that the log lacks; `millrace remote check` lists them.");
+        sizes = format!(
+            "{sizes} {count} objects may have records that the log lacks; `millrace remote check` lists them, and `millrace topic restore` brings back those of a restore point."
+        );
     }
     if let Some(cause) = &tiers.problem {
         findings.say(format!("Uploads are stalled: {cause}."));

@@ -76,20 +76,46 @@ type Plan = BTreeMap<(String, i32), Target>;
 /// Moves the offsets of a group without members, or shows where they would go.
 pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'static, ResetResult> {
     Box::pin(async move {
-        #[derive(Deserialize)]
-        struct Intent {
-            dry_run: bool,
-        }
-        // The permission comes first, so that a refusal does not depend on the rest of the body.
-        let is_dry = serde_json::from_str(body.get()).is_ok_and(|intent: Intent| intent.dry_run);
-        let operation = if is_dry { Operation::Describe } else { Operation::Read };
-        caller.require(operation, ResourceType::Group, &id)?;
+        permit_reset(&caller, &id, &body)?;
         let reset: Reset = serde_json::from_str(body.get()).map_err(|error| ServiceError::bad(&error))?;
+        let is_exact = reset.offsets.is_some();
+        apply(caller, id, reset, is_exact).await
+    })
+}
+
+/// Checks the permission on the group. It comes first, so that a refusal does not depend on the rest of the body.
+pub(crate) fn permit_reset(caller: &Caller, id: &str, body: &RawValue) -> Result<(), ServiceError> {
+    #[derive(Deserialize)]
+    struct Intent {
+        dry_run: bool,
+    }
+    let is_dry = serde_json::from_str(body.get()).is_ok_and(|intent: Intent| intent.dry_run);
+    caller.require(operation(is_dry), ResourceType::Group, id)
+}
+
+const fn operation(is_dry: bool) -> Operation {
+    if is_dry { Operation::Describe } else { Operation::Read }
+}
+
+/// Moves a group as near to `offsets` as the logs allow. The caller has passed [`permit_reset`].
+pub(crate) fn reset_near(
+    caller: Caller,
+    id: String,
+    offsets: impl Iterator<Item = (String, i32, i64)>,
+    share: bool,
+    dry_run: bool,
+) -> Reply<'static, ResetResult> {
+    let offsets = offsets.map(|(topic, partition, offset)| MovedOffset { topic, partition, old: None, offset });
+    apply(caller, id, Reset { to: None, topics: Vec::new(), offsets: Some(offsets.collect()), dry_run, share }, false)
+}
+
+fn apply(caller: Caller, id: String, reset: Reset, is_exact: bool) -> Reply<'static, ResetResult> {
+    Box::pin(async move {
         let group = summary::load(&caller, &id).await?.map(|(_, group)| group);
         let plan = plan(&caller, &id, &reset, group.as_ref())?;
         let image = caller.node.directory.image();
         for topic in plan.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>() {
-            caller.require(operation, ResourceType::Topic, topic)?;
+            caller.require(operation(reset.dry_run), ResourceType::Topic, topic)?;
         }
         let exists = |(name, number): &&(String, i32)| {
             image.topic(name).is_some_and(|topic| topic.assignment(*number).is_some())
@@ -98,7 +124,7 @@ pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
             let message = format!("there is no partition {number} of a topic {name}");
             return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message));
         }
-        let offsets = resolve(&caller, plan, group.as_ref(), reset.offsets.is_some()).await?;
+        let offsets = resolve(&caller, plan, group.as_ref(), is_exact).await?;
         let described = group.as_ref().map(|group| &group.described);
         match (described.and_then(|group| obstacle("the group", group.members.len())), reset.dry_run) {
             (blocked_by, true) => Ok(ResetResult { applied: false, blocked_by, offsets }),

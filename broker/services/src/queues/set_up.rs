@@ -9,8 +9,8 @@ use millrace_ask::{RetryBudget, text};
 use millrace_metadata::Image;
 use millrace_metadata::config::{
     DEAD_LETTER_COPY, DEAD_LETTER_PREFIX, DEAD_LETTER_TOPIC, DELIVERY_MODE, GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT,
-    MAX_MESSAGE_BYTES, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT, SHARE_ISOLATION_LEVEL,
-    SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS,
+    MAX_MESSAGE_BYTES, REMOTE_STORAGE_ENABLE, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT,
+    SHARE_ISOLATION_LEVEL, SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS,
 };
 use millrace_node::group::JobCounts;
 use millrace_protocol::crc32c;
@@ -138,7 +138,11 @@ pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Qu
         ensure_topic(&caller, &name, wanted.partitions.unwrap_or(-1), if wanted.delayed { &scheduled } else { &[] })
             .await?;
         if let Some(target) = target {
-            ensure_topic(&caller, &target, 1, &DEAD_LETTER_TOPIC_CONFIGS).await?;
+            // A restore must not bring the jobs back without their dead letters.
+            let is_tiered = image.topic(&name).is_some_and(|jobs| REMOTE_STORAGE_ENABLE.is_true_in(&jobs.overrides));
+            let tiering = is_tiered.then_some((REMOTE_STORAGE_ENABLE.name, "true"));
+            let configs: Vec<_> = DEAD_LETTER_TOPIC_CONFIGS.into_iter().chain(tiering).collect();
+            ensure_topic(&caller, &target, 1, &configs).await?;
         }
         alter_group(&caller, &id, changes, false).await?;
         caller.changed(format!("set up queue {id} on topic {name}"));

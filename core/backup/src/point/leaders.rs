@@ -9,6 +9,7 @@ use millrace_tier::point::{Extent, PointAnswer, PointCall};
 use millrace_types::{ErrorCode, TopicPartition};
 
 use crate::error::{Error, Result};
+use crate::format::LeftOut;
 use crate::host::Host;
 
 /// The most calls in flight.
@@ -37,6 +38,10 @@ impl Part {
 
     pub(super) fn explain(&self, cause: impl std::fmt::Display) -> String {
         format!("partition {} of {}: {cause}", self.number, self.topic.name)
+    }
+
+    pub(super) fn left_out(&self, cause: String) -> LeftOut {
+        LeftOut { topic: self.topic.name.to_string(), partition: self.number, cause }
     }
 
     pub(super) fn interrupt(&self, cause: impl std::fmt::Display) -> Error {
@@ -83,4 +88,24 @@ pub(super) async fn ask<T>(
 pub(super) async fn measure(host: &dyn Host, parts: &[Part]) -> Result<Vec<Extent>> {
     let read = |answer| if let PointAnswer::Measured(extent) = answer { Some(extent) } else { None };
     ask(host, parts, PointCall::Measure, read).await
+}
+
+/// Returns the log of each of `parts`, or the reason why its leader does not tell it.
+pub(super) async fn survey(host: &dyn Host, parts: Vec<Part>) -> Vec<(Part, std::result::Result<Extent, String>)> {
+    let (led, unled): (Vec<_>, Vec<_>) =
+        parts.into_iter().partition(|part| host.directory().leader(&part.id()).is_some());
+    let answers =
+        call_all(host, led.iter().map(|part| (part.id(), PointCall::Measure))).await.into_iter().map(|answer| {
+            match answer {
+                Ok(PointAnswer::Measured(extent)) => Ok(extent),
+                other => {
+                    Err(format!("its leader does not answer ({})", other.err().unwrap_or(ErrorCode::CorruptMessage)))
+                }
+            }
+        });
+    unled
+        .into_iter()
+        .map(|part| (part, Err("it has no leader".to_owned())))
+        .chain(led.into_iter().zip(answers))
+        .collect()
 }

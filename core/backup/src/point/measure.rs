@@ -3,6 +3,7 @@
 //! The transaction coordinators pause their markers, so each transaction is in all its partitions or open in all. Then
 //! come the offsets of groups, the ends of the logs, and the end of the schemas. Each can depend only on the later ones.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,9 +11,11 @@ use millrace_ask::RetryBudget;
 use millrace_metadata::{CONSUMER_OFFSETS, Image, SCHEMAS, TRANSACTION_STATE};
 use millrace_mutation::mutation;
 use millrace_tier::point::{Extent, PausedCoordinator, PointAnswer, PointCall};
+use millrace_types::TopicPartition;
 
 use super::leaders::{self, Part};
 use super::schedule::lacks_folder;
+use super::survey::Survey;
 use crate::error::{Error, Result};
 use crate::groups::{self, Groups};
 use crate::host::Host;
@@ -40,28 +43,26 @@ fn changed(what: &str) -> Error {
 }
 
 /// Measures the cluster. Transactions end at most `pause` later for it.
-pub(super) async fn measure(host: &dyn Host, pause: Duration) -> Result<ClusterSnapshot> {
+pub(super) async fn measure(host: &dyn Host, survey: &mut Survey, pause: Duration) -> Result<ClusterSnapshot> {
     let image = host.latest_image().await?;
     check_restore(&image, &image)?;
-    let coordinators = parts_of(&image, TRANSACTION_STATE);
-    // No transaction should wait for a point that cannot succeed.
-    let mut all =
-        tiered(&image, |_| true).into_iter().chain(parts_of(&image, CONSUMER_OFFSETS)).chain(coordinators.clone());
-    if let Some(part) = all.find(|part| host.directory().leader(&part.id()).is_none()) {
-        return Err(part.interrupt("it has no leader"));
-    }
+    let all_coordinators = parts_of(&image, TRANSACTION_STATE);
+    survey
+        .take(host, [tiered(&image, |_| true), parts_of(&image, CONSUMER_OFFSETS), all_coordinators.clone()].concat())
+        .await?;
+    let coordinators = survey.sound(all_coordinators.clone());
     // The pause of an earlier attempt may still hold back the markers of acknowledged commits.
     ask_to_pause(host, &coordinators, Duration::ZERO).await?;
     let measured = async {
-        let before = drain(host, &coordinators, pause).await?;
-        Ok::<_, Error>((read(host, &image, &before).await?, before))
+        let before = drain(host, survey, &coordinators, pause).await?;
+        Ok::<_, Error>((read(host, survey, &image, &before).await?, before))
     };
     let (measured, after) = (measured.await, ask_to_pause(host, &coordinators, Duration::ZERO).await);
     let ((measured, before), after) = (measured?, after?);
     check_restore(&image, &measured.image)?;
     // A deposed coordinator would have paused while its successor wrote markers.
     let leaders = leaders::measure(host, &coordinators).await?;
-    let has_same_topic = parts_of(&measured.image, TRANSACTION_STATE).len() == coordinators.len();
+    let has_same_topic = parts_of(&measured.image, TRANSACTION_STATE).len() == all_coordinators.len();
     let mut states = before.iter().zip(&after).zip(&leaders);
     if !has_same_topic || !states.all(|((before, after), leader)| has_paused(before, after, leader)) {
         return Err(changed("transactions have ended"));
@@ -97,11 +98,16 @@ async fn ask_to_pause(host: &dyn Host, coordinators: &[Part], pause: Duration) -
 }
 
 /// Pauses the coordinators, and waits for the markers that have begun.
-async fn drain(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Result<Vec<PausedCoordinator>> {
+async fn drain(
+    host: &dyn Host,
+    survey: &Survey,
+    coordinators: &[Part],
+    pause: Duration,
+) -> Result<Vec<PausedCoordinator>> {
     let retry_budget = RetryBudget::new(host, pause / 2);
     loop {
         let paused = ask_to_pause(host, coordinators, pause).await?;
-        match unmarked(&paused, &host.directory().image()) {
+        match unmarked(&paused, survey, &host.directory().image()) {
             None => return Ok(paused),
             Some(error) if !retry_budget.pause().await => return Err(error),
             Some(_) => {}
@@ -111,23 +117,46 @@ async fn drain(host: &dyn Host, coordinators: &[Part], pause: Duration) -> Resul
 
 /// Names a partition of the point that lacks the marker of a commit. Other partitions may be down for long.
 #[mutation(MeasureAmongMarkers => None)]
-fn unmarked(paused: &[PausedCoordinator], image: &Image) -> Option<Error> {
+fn unmarked(paused: &[PausedCoordinator], survey: &Survey, image: &Image) -> Option<Error> {
     let is_saved =
         |name: &str| name == CONSUMER_OFFSETS || image.topic(name).is_some_and(|topic| topic.tiering.folder.is_some());
-    let (topic, number) = paused.iter().flat_map(|one| &one.missing).find(|(topic, _)| is_saved(topic))?;
+    let is_sick = |name: &str, number| {
+        image.topic(name).is_some_and(|topic| survey.sick.contains_key(&TopicPartition::new(topic.id, number)))
+    };
+    let (topic, number) =
+        paused.iter().flat_map(|one| &one.missing).find(|(topic, at)| is_saved(topic) && !is_sick(topic, *at))?;
     Some(Error::Interrupted(format!("partition {number} of {topic}: a committed transaction waits for its marker")))
 }
 
-async fn read(host: &dyn Host, first: &Image, paused: &[PausedCoordinator]) -> Result<ClusterSnapshot> {
-    let mut groups = offsets(host, first).await?;
+async fn read(
+    host: &dyn Host,
+    survey: &mut Survey,
+    first: &Image,
+    paused: &[PausedCoordinator],
+) -> Result<ClusterSnapshot> {
+    let mut groups = offsets(host, survey, first).await?;
     let image = host.latest_image().await?;
-    unmarked(paused, &image).map_or(Ok(()), Err)?;
-    let mut logs = ends(host, tiered(&image, |name| (name == SCHEMAS) == are_schemas_first())).await?;
+    unmarked(paused, survey, &image).map_or(Ok(()), Err)?;
+    let mut logs =
+        survey.cut(host, survey.sound(tiered(&image, |name| (name == SCHEMAS) == are_schemas_first()))).await?;
     let image = host.latest_image().await?;
     let is_late = |name: &str| (name == SCHEMAS) != are_schemas_first();
-    logs.extend(ends(host, tiered(&image, is_late)).await?);
+    let known: BTreeSet<_> = logs.iter().map(|(part, _)| (part.id(), part.folder())).collect();
+    let mut rest = survey.sound(tiered(&image, |_| true));
+    rest.retain(|part| !known.contains(&(part.id(), part.folder())));
+    let rest = ends(host, rest).await?;
+    if let Some((part, _)) = rest.iter().find(|(part, extent)| extent.end > 0 && !is_late(&part.topic.name)) {
+        return Err(part.interrupt("it is new, and has taken writes while the point was measured"));
+    }
+    logs.extend(rest);
+    let is_unsettled = |image: &Image| {
+        image.unsorted_topics().any(|one| image.tiering().is_folder_due(one) || image.tiering().awaits_offsets(one))
+    };
+    if is_unsettled(first) || is_unsettled(&image) {
+        return Err(changed("a topic has waited for its folder or its offsets"));
+    }
     if are_offsets_last() {
-        groups = offsets(host, first).await?;
+        groups = offsets(host, survey, first).await?;
     }
     let id = |image: &Image, name: &str| image.topic(name).map(|topic| topic.id);
     if id(first, CONSUMER_OFFSETS) != id(&image, CONSUMER_OFFSETS) {
@@ -158,10 +187,11 @@ async fn ends(host: &dyn Host, parts: Vec<Part>) -> Result<Vec<(Part, Extent)>> 
 }
 
 /// Reads the offsets from coordinators that lead before and after, since a deposed one would have older offsets.
-async fn offsets(host: &dyn Host, image: &Image) -> Result<Groups> {
-    let parts = parts_of(image, CONSUMER_OFFSETS);
+async fn offsets(host: &dyn Host, survey: &Survey, image: &Image) -> Result<Groups> {
+    let parts = survey.sound(parts_of(image, CONSUMER_OFFSETS));
     let before = leaders::measure(host, &parts).await?;
     let (groups, result) = groups::gather(host, &before.iter().map(|leader| leader.broker).collect()).await;
+    let result = if parts.len() < parts_of(image, CONSUMER_OFFSETS).len() { Ok(()) } else { result };
     let after = result.and(leaders::measure(host, &parts).await)?;
     let is_same = before.iter().zip(&after).all(|(before, after)| before.epoch == after.epoch);
     if is_same { Ok(groups) } else { Err(changed("a coordinator of groups has moved")) }

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use millrace_metadata::config::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
+use millrace_metadata::config::{CLEANUP_POLICY, REMOTE_BACKUP_ALL_ENABLE, REMOTE_STORAGE_ENABLE};
 use millrace_metadata::membership::Feature;
+use millrace_metadata::tiering::StoreReport;
 use millrace_metadata::{
-    Broker, Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs,
-    Topic,
+    Command, ConfigOperation, ConfigOperationKind, ConfigResource, Image, ResourceChange, SCHEMAS, SetConfigs, Topic,
 };
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, FolderId, Instant, Timestamp, TopicId};
 
-use super::measure::RESTORING;
+use super::full_disk::{is_store_full, make_room};
 use super::publish::PointWriter;
 use crate::error::{Error, Result};
 use crate::host::Host;
@@ -35,13 +35,14 @@ fn scope(image: &Image) -> Scope {
 pub(super) fn lacks_folder(topic: &Topic) -> bool {
     let is_meant = &*topic.name == SCHEMAS || topic.settings.conditional_bytes.is_some_and(|bytes| bytes > 0);
     is_meant
+        && topic.tiering.folder.is_none()
         && topic.settings.compact
         && !topic.is_mirror()
         && !topic.overrides.contains_key(REMOTE_STORAGE_ENABLE.name)
 }
 
 /// Tiers the stores and the schemas. They are compacted, so their records stay on the disks.
-async fn add_folders(host: &dyn Host) -> Result<()> {
+pub(super) async fn add_folders(host: &dyn Host) -> Result<()> {
     let change = |topic: &Topic| {
         let policy = if topic.settings.delete { "compact,delete" } else { "compact" };
         let policy = (!topic.overrides.contains_key(CLEANUP_POLICY.name)).then_some((CLEANUP_POLICY.name, policy));
@@ -51,35 +52,49 @@ async fn add_folders(host: &dyn Host) -> Result<()> {
         ResourceChange { resource, operation: ConfigOperation::Incremental(values.collect()) }
     };
     let image = host.directory().image();
-    let resources: Vec<_> = image.topics().filter(|topic| lacks_folder(topic)).map(|topic| change(topic)).collect();
+    let resources: Vec<_> = image
+        .topics()
+        .filter(|topic| lacks_folder(topic) && !image.tiering().backs_up_all)
+        .map(|topic| change(topic))
+        .collect();
     if resources.is_empty() {
         return Ok(());
     }
     host.commit(Command::SetConfigs(SetConfigs { resources, validate_only: false })).await
 }
 
-/// Lets this broker take a point that begins at `since` or later.
-///
-/// # Errors
-/// The cluster or this broker cannot take points.
-pub async fn request(host: &dyn Host, since: Timestamp) -> Result<()> {
-    let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
+/// Enters `remote.backup.all.enable` into the metadata, and gives the existing topics their folders (rule B27).
+pub(super) async fn follow_setting(host: &dyn Host) -> Result<()> {
     let image = host.directory().image();
-    if !image.membership().supports(Feature::RestorePoints) {
-        return refuse("restore points need a finalized upgrade: run `millrace cluster finalize`");
+    let (tiering, is_on) = (image.tiering(), image.layers().get(REMOTE_BACKUP_ALL_ENABLE));
+    let is_due = is_on != tiering.backs_up_all
+        || (tiering.is_used() && image.unsorted_topics().any(|topic| tiering.is_folder_due(topic)));
+    if is_due && host.is_executor() && image.membership().supports(Feature::Undo) {
+        host.commit(Command::ReportStore(StoreReport::BackUpAll(is_on))).await?;
     }
-    if !image.local().broker.and_then(|id| image.broker(id)).is_some_and(Broker::holds_data) {
-        return refuse("this broker is a witness, and reaches no broker that holds data");
-    }
-    if host.latest_image().await?.tiering().is_restoring {
-        return refuse(RESTORING);
-    }
-    let added = add_folders(host).await;
-    if host.directory().image().tiering().topics == 0 {
-        return added.and_then(|()| refuse("no topic is tiered: set remote.storage.enable=true on those to back up"));
-    }
-    host.directory().store().note_points(|status| status.wanted = status.wanted.max(Some(since)));
     Ok(())
+}
+
+/// Does the work between two points. `followed` is the last metadata epoch that has needed none.
+async fn tend(host: &dyn Host, taker: &mut PointWriter, followed: &mut Option<u64>) {
+    let (image, health) = (host.directory().image(), host.directory().store());
+    if *followed != Some(image.epoch()) && host.is_executor() && follow_setting(host).await.is_ok() {
+        *followed = Some(image.epoch());
+        if !image.membership().supports(Feature::RestorePoints) {
+            health.release_purges(image.tiering().purges.keys().cloned().collect());
+        }
+    }
+    if is_store_full(host)
+        && let Err(cause) = make_room(host, &mut taker.catalog).await
+    {
+        health.note_points(|status| status.problem = Some(cause.to_string()));
+    }
+    if let Some((topic, None)) = health.points().orders.erase {
+        let end = taker.catalog.erase(host, &topic).await.map_err(|error| error.to_string());
+        health.note_points(|status| {
+            (status.orders.erase, status.orders.erased_at) = (Some((topic, Some(end))), host.now().instant)
+        });
+    }
 }
 
 /// The executor's plan.
@@ -110,13 +125,14 @@ pub(crate) async fn run(host: &dyn Host) {
         let image = directory.image();
         image.tiering().is_used() && image.membership().supports(Feature::RestorePoints) && host.is_executor()
     };
+    let mut followed = None;
     loop {
         host.sleep(POLL_INTERVAL.min(interval)).await;
+        tend(host, &mut taker, &mut followed).await;
         let (now, is_scheduled_now) = (host.now(), is_scheduled());
         schedule = schedule.filter(|_| is_scheduled_now);
         health.note_points(|status| status.follow_schedule(is_scheduled_now, now.instant));
-        let wanted = health.points().wanted;
-        let is_wanted = wanted.is_some();
+        let is_wanted = health.points().wanted.is_some();
         let is_due =
             is_scheduled_now && schedule.as_mut().is_none_or(|own| own.is_due(now.instant, &directory.image()));
         if !is_wanted && (!is_due || now.instant < retry_at) {
@@ -141,9 +157,12 @@ pub(crate) async fn run(host: &dyn Host) {
                 }
                 result => result.map(|()| false)?,
             };
-            let goes_on = || is_scheduled() || health.points().wanted.is_some();
+            let goes_on = || {
+                (is_scheduled() || health.points().wanted.is_some())
+                    && !matches!(health.points().orders.erase, Some((_, None)))
+                    && !is_store_full(host)
+            };
             let image = taker.take(host, is_refused, &goes_on).await?;
-            health.note_points(|status| status.wanted = status.wanted.filter(|since| Some(*since) != wanted));
             Ok::<_, Error>((Duration::ZERO, Some((scope(&image), image.epoch()))))
         };
         match attempt.await {

@@ -166,7 +166,7 @@ fn a_point_is_taken_on_request_before_the_finalization_of_a_later_release() {
     let mut schedule = super::run(&world).boxed_local();
     world.pass(&mut schedule, 3 * POLL_INTERVAL);
     let before = world.points();
-    super::request(&world, world.now().wall).now_or_never().unwrap().unwrap();
+    super::request(&world, world.now().wall, None).now_or_never().unwrap().unwrap();
     world.pass(&mut schedule, POLL_INTERVAL);
     assert_eq!(world.points(), before + 1);
 }

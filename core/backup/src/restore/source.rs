@@ -1,7 +1,8 @@
 //! Finds the backups and the points of a lost cluster, and the restores that came before (rule B21).
 //!
 //! Each restore leaves an object `restores/<generation>.<new cluster>.<lost cluster>` with the path of its point. So a
-//! second run goes on with the same point, and another cluster takes a higher generation.
+//! second run goes on with the same point, and another cluster takes a higher generation. That of a copy ends
+//! with `.copy`, is empty, and lies in the store of the new cluster.
 
 use millrace_metadata::tiering::cluster_folder;
 use millrace_mutation::mutation;
@@ -18,22 +19,24 @@ pub const RESTORES: &str = "restores/";
 
 /// An earlier restore.
 #[derive(Debug)]
-struct Restore {
-    generation: u32,
-    into: String,
-    from: String,
+pub(crate) struct Restore {
+    pub(crate) generation: u32,
+    pub(crate) into: String,
+    pub(crate) from: String,
+    /// Whether it has left the old folders alone.
+    pub(crate) is_copy: bool,
 }
 
 impl Restore {
-    fn path(&self) -> String {
+    pub(super) fn path(&self) -> String {
         let [into, from] = [&self.into, &self.from].map(|folder| folder.trim_end_matches('/'));
-        format!("{RESTORES}{:04}.{into}.{from}", self.generation)
+        format!("{RESTORES}{:04}.{into}.{from}{}", self.generation, if self.is_copy { ".copy" } else { "" })
     }
 
-    fn of(path: &str) -> Option<Self> {
+    pub(crate) fn of(path: &str) -> Option<Self> {
         let mut parts = path.strip_prefix(RESTORES)?.split('.');
         let (generation, mut folder) = (parts.next()?.parse().ok()?, || Some(format!("{}/", parts.next()?)));
-        Some(Self { generation, into: folder()?, from: folder()? })
+        Some(Self { generation, into: folder()?, from: folder()?, is_copy: parts.next().is_some() })
     }
 }
 
@@ -49,10 +52,12 @@ pub struct Source {
     /// The paths of the points, the newest first.
     pub points: Vec<String>,
     /// The folders of the lost cluster and of the new one.
-    from: String,
+    pub(super) from: String,
     into: String,
+    /// The takeovers, and the highest generation of all restores.
     restores: Vec<Restore>,
-    pub(super) nonce: u64,
+    pub(super) highest: u32,
+    pub(super) nonce: Option<u64>,
 }
 
 /// The path of the backup or point with the newest metadata in the folder of a cluster.
@@ -76,27 +81,65 @@ fn newest_first(paths: impl Iterator<Item = String>) -> Vec<String> {
 #[allow(clippy::missing_errors_doc, reason = "each method fails as Error describes")]
 impl Source {
     /// Reads the cluster with the folder `from` for a restore into the cluster `into`. It takes the metadata of the
-    /// backup `chosen`, if there is one. `nonce` names its probes.
-    pub fn read(archive: Archive<'_>, from: &str, into: &str, chosen: Option<&str>, nonce: u64) -> Result<Self> {
+    /// backup `chosen`, if there is one. A takeover has a `nonce`, which names its probes; a copy writes nothing.
+    pub fn read(
+        archive: Archive<'_>,
+        from: &str,
+        into: &str,
+        chosen: Option<&str>,
+        nonce: Option<u64>,
+    ) -> Result<Self> {
         // An old point must not be taken because a listing lags or lies.
         let list =
             |folder: &str| archive.list_probed(folder, nonce).map(|all| all.into_iter().map(|object| object.path));
-        let (points, backups) =
-            (newest_first(list(&BackupFolder::Points.of(from))?), list(&BackupFolder::Backups.of(from))?);
-        let restores = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
+        let (folder, witness) = (BackupFolder::Points.of(from), format!("{}witness", BackupFolder::Points.of(from)));
+        let mut points: Vec<_> = list(&folder)?.collect();
+        if !points.contains(&witness) && !matches!(archive.get(&witness, None), Err(RestoreError::Missing(_))) {
+            points = archive.list_with(&folder, &witness)?.into_iter().map(|object| object.path).collect();
+        }
+        let (points, backups) = (newest_first(points.into_iter()), list(&BackupFolder::Backups.of(from))?);
+        let mut restores: Vec<_> = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
+        let highest = restores.iter().map(|one| one.generation).max().unwrap_or(0);
+        restores.retain(|one| !one.is_copy);
         let newest = || newest_first(points.iter().cloned().chain(backups));
         let mut unread = Vec::new();
         for path in chosen.map_or_else(newest, |path| vec![path.to_owned()]) {
             match archive.decode(path.clone(), None, Backup::decode) {
                 Ok(backup) => {
                     let (from, into) = (from.to_owned(), cluster_folder(into));
-                    return Ok(Self { path, backup, unread, points, from, into, restores, nonce });
+                    return Ok(Self { path, backup, unread, points, from, into, restores, highest, nonce });
                 }
                 Err(error @ RestoreError::Store(_)) => return Err(error.into()),
                 Err(error) => unread.push(error),
             }
         }
         Err(unread.into_iter().next().map_or_else(|| Error::Missing("the store has no backup".to_owned()), Error::from))
+    }
+
+    /// Whether the new cluster has begun to take the folders over.
+    #[must_use]
+    pub fn is_taken_over(&self) -> bool {
+        self.own().is_some()
+    }
+
+    /// The folders of the other clusters that have used the lost cluster's folders, with that one first.
+    #[must_use]
+    pub fn owners(&self) -> Vec<&str> {
+        let mut all = vec![&*self.from];
+        for one in &self.restores {
+            if all.contains(&&*one.from) && !all.contains(&&*one.into) && one.into != self.into {
+                all.push(&one.into);
+            }
+        }
+        all
+    }
+
+    /// Refuses to guess between two clusters that have had the same id. The later one begins with lower epochs.
+    pub(super) fn check_one_cluster(&self) -> Result<()> {
+        let newest = self.points.first().zip(self.points.iter().max_by_key(|path| taken_at(path)));
+        newest.filter(|(a, b)| a.rsplit('-').next() != b.rsplit('-').next()).map_or(Ok(()), |(earlier, later)| {
+Err(Error::Refused(format!("two clusters have had this id; choose the last point of one with --point\n  {earlier}\n  {later} (the later cluster)")))
+})
     }
 
     fn own(&self) -> Option<&Restore> {
@@ -125,14 +168,14 @@ impl Source {
     /// than that of the earlier run needs a new one.
     #[mutation(RepeatGeneration => least)]
     pub(super) fn generation(&self, least: u32, is_same_choice: bool) -> u32 {
-        let highest = self.restores.iter().map(|one| one.generation).max().unwrap_or(0);
+        let highest = self.highest;
         let is_own = self.own().is_some_and(|own| own.generation == highest && is_same_choice);
         least.max(if is_own { highest } else { highest + 1 })
     }
 
     /// Leaves the object of this restore in the store.
     pub(super) fn register(&self, archive: Archive<'_>, generation: u32, choice: &str) -> Result<()> {
-        let path = Restore { generation, into: self.into.clone(), from: self.from.clone() }.path();
+        let path = Restore { generation, into: self.into.clone(), from: self.from.clone(), is_copy: false }.path();
         let text = format!("{choice}\n{}", checksum_of(choice));
         Ok(archive.call(&Request::Put(path, vec![text.into()])).map(drop)?)
     }
@@ -167,7 +210,7 @@ mod tests {
             .insert("a/backups/1-1-1.json".to_owned(), Backup::default().encode().unwrap().into());
         let archive = Archive(&|request| store.lock().unwrap().call(request));
         let restore = |into, choice: &str| {
-            let source = Source::read(archive, "a/", into, None, 7).unwrap();
+            let source = Source::read(archive, "a/", into, None, Some(7)).unwrap();
             let generation = source.generation(1, source.earlier_choice(archive).unwrap().as_deref() == Some(choice));
             source.register(archive, generation, choice).unwrap();
             generation

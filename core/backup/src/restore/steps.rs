@@ -2,17 +2,18 @@
 
 use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::security::UserCredential;
-use millrace_metadata::tiering::{StoreReport, cluster_folder};
+use millrace_metadata::tiering::{CopySource, Folder, StoreReport, cluster_folder};
 use millrace_metadata::{Command, CreateTopics, Image, NewTopic, RestoreTopic};
 use millrace_tier::PartitionPath;
 use millrace_tier::restore::pinned;
 use millrace_types::{generation_above, restore_epoch};
 use serde::{Deserialize, Serialize};
 
+use super::copies::{self, Present};
 use super::settings;
 use crate::backup_folder;
 use crate::error::{Error, Result};
-use crate::format::{Backup, SavedTopic, retention};
+use crate::format::{Backup, SavedGroup, SavedTopic, retention};
 use crate::host::Host;
 
 /// A step of a restore.
@@ -46,6 +47,55 @@ pub enum Step {
         claimed: i32,
         /// Only checks the topic.
         dry_run: bool,
+        /// The point from which it is copied, or nothing for the uploaded records; `None` for a takeover.
+        #[serde(default)]
+        copied_from: Option<String>,
+    },
+    /// Returns the results of earlier restores.
+    Survey,
+    /// Checks that the cluster key opens these credentials.
+    Keys {
+        /// The sealed credentials of a backup.
+        sealed: Option<String>,
+    },
+    /// Chooses and returns the generation of a copy, and begins as `begin` does.
+    Register {
+        /// The folder of the lost cluster.
+        from: String,
+        /// The lowest generation.
+        least: u32,
+    },
+    /// Returns the new folder of a topic.
+    Copy {
+        /// The name of the topic.
+        name: String,
+        /// Its records.
+        source: CopySource,
+        /// The generation of the restore.
+        generation: u32,
+    },
+    /// Puts an object of a copy, for a command that cannot write to the cluster's store.
+    Put {
+        /// The path.
+        path: String,
+        /// One part of the bytes, in Base64.
+        data: String,
+        /// The index of that part.
+        part: u8,
+        /// The number of parts.
+        parts: u8,
+    },
+    /// Returns whether such an object exists.
+    Has {
+        /// The path.
+        path: String,
+    },
+    /// Gives a share group its start offsets in restored topics.
+    ShareGroup {
+        /// The id.
+        id: String,
+        /// The offsets.
+        group: SavedGroup,
     },
     /// Lets the cluster take restore points again.
     End,
@@ -58,13 +108,20 @@ pub enum Step {
     },
 }
 
-/// The result of the step `topic`. The other steps return the default values.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+/// The result of a step. A value that the step does not return is the default.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StepResult {
     /// Whether the topic was there before this step.
     pub exists: bool,
     /// The leader epoch under which the manifests are pinned.
     pub epoch: i32,
+    /// The result of `register`.
+    pub generation: u32,
+    /// That of `copy`.
+    pub folder: String,
+    /// That of `survey`.
+    pub present: Present,
 }
 
 /// Takes one step of `millrace restore --from`. `changed` gets a text for the audit log after each change.
@@ -72,18 +129,45 @@ pub struct StepResult {
 /// # Errors
 /// The store or the metadata log fails, or the step is refused.
 pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) -> Result<StepResult> {
-    let image = || host.directory().image();
+    let (image, mut result) = (|| host.directory().image(), StepResult::default());
+    let begin = |generation| {
+        (vec![Command::ReportStore(StoreReport::Restored(generation))], format!("into generation {generation}"))
+    };
     let (commands, change) = match step {
-        Step::Topic { topic, claimed, dry_run } => return create(host, topic, claimed, dry_run, changed).await,
+        Step::Topic { topic, claimed, dry_run, copied_from } => {
+            return create(host, topic, (claimed, copied_from), dry_run, changed).await;
+        }
+        Step::Survey => return Ok(StepResult { present: copies::present(&*host.latest_image().await?), ..result }),
+        Step::Keys { sealed } => {
+            return unseal(host, &Backup { credentials: sealed, ..Backup::default() }).map(|_| result);
+        }
+        Step::Register { from, least } => {
+            result.generation = copies::register(host, from, least).await?;
+            begin(result.generation)
+        }
+        Step::Copy { name, source, generation } => {
+            return Ok(StepResult { folder: copies::begin(host, name, source, generation).await?, ..result });
+        }
+        Step::Put { path, data, part, parts } => {
+            return copies::put(host, path, &data, part, parts).await.map(|()| result);
+        }
+        Step::Has { path } => {
+            copies::check_path(host, &path).await?;
+            return Ok(StepResult { exists: host.get(path, Some(0..1)).await?.is_some(), ..result });
+        }
+        Step::ShareGroup { id, group } if group.is_share && host.latest_image().await?.tiering().is_restoring => {
+            return crate::groups::put_back(host, &id, &group).await.map(|()| result);
+        }
+        Step::ShareGroup { .. } => {
+            return Err(refuse("only a share group gets offsets in this way, and only during a restore"));
+        }
         Step::Check { probe, backup, users } => {
             if host.get(probe, Some(0..1)).await?.is_none() {
                 return Err(refuse("the brokers have another store. Start them with this one as remote.store.url"));
             }
             return read(host, &backup, users).await.map(|_| StepResult::default());
         }
-        Step::Begin { generation } => {
-            (vec![Command::ReportStore(StoreReport::Restored(generation))], format!("into generation {generation}"))
-        }
+        Step::Begin { generation } => begin(generation),
         Step::End => (vec![Command::ReportStore(StoreReport::RestoreEnded)], "all that is to be restored".to_owned()),
         Step::Settings { backup: path } => {
             (settings::configs(&read(host, &path, false).await?.0, &image()), format!("the settings of {path}"))
@@ -97,7 +181,7 @@ pub async fn take_step(host: &dyn Host, step: Step, changed: &dyn Fn(String)) ->
         host.commit(command).await?;
         changed(format!("restored {change}"));
     }
-    Ok(StepResult::default())
+    Ok(result)
 }
 
 fn refuse(message: &str) -> Error {
@@ -107,32 +191,49 @@ fn refuse(message: &str) -> Error {
 async fn read(host: &dyn Host, path: &str, users: bool) -> Result<(Backup, Vec<UserCredential>)> {
     let gone = || refuse("the backup is gone or corrupt. If the old cluster still runs, stop it");
     let backup = backup_folder::read(host, path).await?.ok_or_else(gone)?;
-    let credentials =
-        if users { backup.unseal(host.keys().as_ref().map(|(keys, _)| &**keys)) } else { Some(Vec::new()) };
+    let credentials = if users { unseal(host, &backup)? } else { Vec::new() };
+    Ok((backup, credentials))
+}
+
+fn unseal(host: &dyn Host, backup: &Backup) -> Result<Vec<UserCredential>> {
     let advice = "no cluster key of the broker opens the users of the backup. Add the old cluster's key to \
         cluster.key.file, or use --without-users";
-    Ok((backup, credentials.ok_or_else(|| refuse(advice))?))
+    backup.unseal(host.keys().as_ref().map(|(keys, _)| &**keys)).ok_or_else(|| refuse(advice))
 }
 
 async fn create(
     host: &dyn Host,
-    saved: SavedTopic,
-    claimed: i32,
+    mut saved: SavedTopic,
+    origin: (i32, Option<String>),
     validate_only: bool,
     changed: &dyn Fn(String),
 ) -> Result<StepResult> {
     // A broker that has not heard of the topic yet would let the command claim it again, and so stop its leaders.
-    let image = if validate_only { host.latest_image().await? } else { host.directory().image() };
-    if saved.folder.as_ref().is_some_and(|path| path.starts_with(&cluster_folder(image.cluster_id()))) {
-        let advice = "a cluster with this cluster's id has written it, and their producer ids would collide. Restore \
+    let (image, (claimed, copied_from)) = (host.latest_image().await?, origin);
+    let is_own_point = copied_from.as_ref().is_some_and(|point| point.ends_with(&backup_folder::owner(&image)));
+    if !is_own_point && saved.folder.as_ref().is_some_and(|path| path.starts_with(&cluster_folder(image.cluster_id())))
+    {
+        let advice = "a cluster with this cluster's id has written it, and their restore points would mix. Restore \
             into a new cluster with another id";
         return Err(refuse(advice));
     }
+    let source = copied_from.zip(saved.folder.clone()).map(|(point, folder)| CopySource { point, folder });
     if let Some(topic) = image.topic(&saved.name) {
-        if saved.folder.is_some() && topic.tiering.folder.as_ref().map(|own| &own.path) != saved.folder.as_ref() {
+        let is_same = |own: &Folder| {
+            if source.is_some() { own.source == source } else { Some(&own.path) == saved.folder.as_ref() }
+        };
+        if saved.folder.is_some() && !topic.tiering.folder.as_deref().is_some_and(is_same) {
             return Err(Error::NameTaken);
         }
-        return Ok(StepResult { exists: true, epoch: restore_epoch(topic.first_generation) });
+        return Ok(StepResult { exists: true, epoch: restore_epoch(topic.first_generation), ..StepResult::default() });
+    }
+    if let Some(source) = source {
+        let copy = image.tiering().copies.get(&saved.name).filter(|copy| copy.source == source && copy.undo.is_none());
+        // A check comes before the copy, so any free folder serves.
+        let free = validate_only
+            .then(|| format!("{}ffffffff-ffff-4fff-bfff-ffffffffffff-1/", cluster_folder(image.cluster_id())));
+        let folder = free.or_else(|| Some(copy?.folder.clone()));
+        saved.folder = Some(folder.ok_or_else(|| refuse("its records are not copied. Use `millrace restore --from`"))?);
     }
     let (topic, generation) = (new_topic(&saved, &image), generation_above(claimed));
     // Only a user who may write to the store can take a folder over. It may belong to another cluster that runs.
@@ -149,15 +250,19 @@ async fn create(
     if !validate_only {
         changed(format!("restored topic {}", saved.name));
     }
-    Ok(StepResult { exists: false, epoch: restore_epoch(generation) })
+    Ok(StepResult { exists: false, epoch: restore_epoch(generation), ..StepResult::default() })
 }
 
-fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
+pub(crate) fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
     let (defaults, mut configs) = (retention(&image.defaults().topic), saved.retention.clone());
     // A shorter default of this cluster would delete the restored records at once.
     configs.retain(|key, value| defaults.get(key) != Some(value));
     configs.extend(saved.overrides.clone());
+    let is_tiered = REMOTE_STORAGE_ENABLE.is_true_in(&configs);
     configs.remove(REMOTE_STORAGE_ENABLE.name);
+    configs.extend(
+        (saved.folder.is_some() && !is_tiered).then(|| (REMOTE_STORAGE_ENABLE.name.to_owned(), "false".to_owned())),
+    );
     NewTopic {
         partitions: saved.partitions,
         replication_factor: saved.replication_factor,

@@ -6,13 +6,17 @@ use super::FormatError;
 use super::flexible::{decode, encode, read_all, read_partition, write_partition};
 use crate::import::{HeldImports, Import, ImportResult};
 
+/// The bits of an import's kind.
+const SHARE: i8 = 1;
+const RESTORE: i8 = 2;
+
 impl Import {
     /// Encodes the import for another broker.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         encode(|writer| {
             writer.int64(self.epoch.cast_signed());
-            writer.int8(self.is_share.into());
+            writer.int8((if self.is_share { SHARE } else { 0 }) | (if self.is_restore { RESTORE } else { 0 }));
             writer.count(self.offsets.len());
             for (partition, (offset, metadata)) in &self.offsets {
                 write_partition(writer, *partition);
@@ -29,9 +33,11 @@ impl Import {
     /// When the bytes are not an import.
     pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         decode(bytes, "Import", |reader| {
+            let (epoch, kind) = (reader.int64("epoch")?.cast_unsigned(), reader.int8("kind")?);
             Ok(Self {
-                epoch: reader.int64("epoch")?.cast_unsigned(),
-                is_share: reader.int8("kind")? != 0,
+                epoch,
+                is_share: kind & SHARE != 0,
+                is_restore: kind & RESTORE != 0,
                 offsets: read_all(reader, 29, "offsets", |reader| {
                     Ok((read_partition(reader)?, (reader.int64("offset")?, reader.string("metadata")?.into())))
                 })?,

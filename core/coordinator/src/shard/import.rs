@@ -1,4 +1,4 @@
-//! Takes over the offsets that a group has at the source of an adoption (rule E10).
+//! Takes over the offsets that a group has at the source of an adoption (rule E10), or in a restore point.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl GroupShard {
         import: Import,
         out: &mut Outcome,
     ) -> Result<ImportResult, ErrorCode> {
-        let Import { epoch, is_share, offsets } = import;
+        let Import { epoch, is_share, is_restore, offsets } = import;
         let (catalog, group) = (&*self.catalog, self.groups.get(id));
         let (mut kept, mut writes, mut gone) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (offset, metadata)) in offsets {
@@ -45,12 +45,16 @@ impl GroupShard {
                 |name: &Arc<str>| catalog.topic(name).is_some_and(|(_, count)| (0..count).contains(&at.partition));
             let topic = match catalog.topic_name(at.topic).filter(has_partition) {
                 None if catalog.version() < epoch.cast_signed() => return Err(ErrorCode::CoordinatorNotAvailable),
-                Some(name) if catalog.adopted(&name).is_some_and(|topic| topic.is_mirror) => name,
+                Some(name) if is_restore || catalog.adopted(&name).is_some_and(|topic| topic.is_mirror) => name,
                 _ => continue,
             };
             let found = match group {
                 None if is_share => self.shares.find(id, at, offset),
                 None if !self.is_share_group(id) => ExistingOffset::Nothing,
+                // `follow_topic_ids` has removed the offsets of an earlier topic, so one without a mark counts too.
+                Some(group) if !is_share && is_restore && group.metadata_len(&topic, at.partition).is_some() => {
+                    ExistingOffset::Commit
+                }
                 Some(group) if !is_share => group.find(&topic, at, offset, &metadata),
                 _ => return Err(ErrorCode::InconsistentGroupProtocol),
             };
@@ -61,7 +65,7 @@ impl GroupShard {
             }
             if offset < 0 {
                 gone.extend(found.is_older(epoch).then_some((topic, at)));
-            } else if found == ExistingOffset::Nothing && epoch < self.listed_in {
+            } else if found == ExistingOffset::Nothing && !is_restore && epoch < self.listed_in {
                 return Err(ErrorCode::FencedStateEpoch);
             } else if found.gives_way(epoch) {
                 writes.push((topic, at, offset, metadata));
@@ -73,9 +77,11 @@ impl GroupShard {
         if writes.is_empty() {
             return Ok(ImportResult { kept });
         }
+        // A restored offset is stored as a commit, so it expires and no repetition replaces it.
+        let imported_in = (!is_restore).then_some(epoch);
         if is_share {
             let starts = writes.into_iter().map(|(_, at, start, _)| (at, start));
-            self.with_shares(now, out, |shares, env| shares.import(id, epoch, starts, env))?;
+            self.with_shares(now, out, |shares, env| shares.import(id, imported_in, starts, env))?;
             return Ok(ImportResult { kept });
         }
         self.check_offsets(id, writes.iter().map(|(topic, at, _, metadata)| (&**topic, at.partition, &**metadata)))?;
@@ -84,7 +90,7 @@ impl GroupShard {
             self.groups.insert(id.clone(), Group::new(id.clone()));
         }
         self.with_group(now, id, out, |group, work| {
-            let (commit_timestamp, mark) = (now.wall, Some(OffsetMark::Imported(epoch)));
+            let (commit_timestamp, mark) = (now.wall, imported_in.map(OffsetMark::Imported));
             for (topic, at, offset, metadata) in writes {
                 let value =
                     OffsetValue { offset, leader_epoch: -1, metadata, commit_timestamp, expire_timestamp: None, mark };

@@ -81,10 +81,13 @@ impl GroupShard {
         if self.groups.len() < self.config.max_groups { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
     }
 
-    /// Checks that the request names no share group, and that the shard has room for its offsets.
+    /// Checks that the request names no share group and no topic of an unfinished undo, and that its offsets fit.
     pub(super) fn check_commit(&self, request: &CommitOffsets) -> Result<(), ErrorCode> {
         if self.is_share_group(&request.group) {
             return Err(ErrorCode::GroupIdNotFound);
+        }
+        if request.topics.iter().any(|topic| self.catalog.awaits_offsets(&topic.name)) {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         let offsets = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|offset| (&*topic.name, offset.partition, &*offset.metadata))

@@ -13,7 +13,9 @@ use crate::request::{
     CommitOffsets, CommitTopic, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup, LeaveGroup,
     LeavingMember, SyncGroup,
 };
-use crate::response::{CommittedTopic, FetchedOffsets, GroupResponse, LeftGroup, LeftMember, ListedGroup};
+use crate::response::{
+    CommittedTopic, FetchedOffsets, FetchedTopic, GroupResponse, LeftGroup, LeftMember, ListedGroup,
+};
 use crate::share::ShareGroups;
 use crate::state::GroupState;
 
@@ -181,7 +183,24 @@ impl GroupShard {
         if request.require_stable {
             group.hide_unstable(&mut topics);
         }
+        if request.topics.is_some() {
+            self.hide_awaited(&mut topics, request.require_stable)?;
+        }
         Ok(FetchedOffsets { group: request.group, topics })
+    }
+
+    /// Makes a consumer retry until an undo has restored its offsets. Otherwise the consumer would reset its position.
+    fn hide_awaited(&self, topics: &mut [FetchedTopic], require_stable: bool) -> Result<(), ErrorCode> {
+        for topic in topics.iter_mut().filter(|topic| self.catalog.awaits_offsets(&topic.name)) {
+            // Only a client that asks for stable offsets expects a retriable error for a single partition.
+            if !require_stable {
+                return Err(ErrorCode::CoordinatorLoadInProgress);
+            }
+            for fetched in &mut topic.partitions {
+                (fetched.offset, fetched.error) = (-1, ErrorCode::UnstableOffsetCommit);
+            }
+        }
+        Ok(())
     }
 
     fn delete_offsets(&mut self, now: Now, request: DeleteOffsets, out: &mut Outcome) -> GroupResponse {
@@ -215,7 +234,8 @@ impl GroupShard {
     /// Deletes the committed offsets of deleted topics. Otherwise consumers of a new topic with the same name would
     /// resume at the old topic's offsets.
     pub fn forget_topics(&mut self, now: Now, topics: &BTreeSet<Arc<str>>, out: &mut Outcome) {
-        self.delete_offsets_of(now, topics, out);
+        let deleted = topics.iter().filter(|name| !self.has_successor(name)).cloned().collect();
+        self.delete_offsets_of(now, &deleted, out);
         self.with_shares(now, out, ShareGroups::forget_deleted_topics);
     }
 

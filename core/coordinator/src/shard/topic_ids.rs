@@ -103,9 +103,18 @@ impl GroupShard {
         self.catalog.has_deleted(known.id) || (is_taken && is_newer(self.catalog.version(), known))
     }
 
+    /// Whether the offsets under the name of a deleted topic belong to a later topic. The report of a deletion can
+    /// follow those offsets, for example at a new coordinator whose metadata is behind.
+    pub(super) fn has_successor(&self, name: &str) -> bool {
+        self.topic_ids.get(name).is_some_and(|known| {
+            self.catalog.version() < known.version || self.catalog.topic(name).is_some_and(|(id, _)| id == known.id)
+        })
+    }
+
     /// Deletes the offsets of an earlier topic of this name, and stores the id of the present one.
     fn check_topic_id(&mut self, now: Now, name: &Arc<str>, out: &mut Outcome) {
-        if self.is_deleted(name) {
+        // An undo stores the id before the first offset, so offsets without an id belong to the deleted topic.
+        if self.is_deleted(name) || (self.catalog.awaits_offsets(name) && !self.topic_ids.contains_key(name)) {
             self.delete_offsets_of(now, &BTreeSet::from([Arc::clone(name)]), out);
         } else if self.topic_ids.contains_key(name) || !self.catalog.has_offset_topic_ids() {
             return;

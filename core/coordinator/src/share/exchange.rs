@@ -155,9 +155,11 @@ impl ShareGroup {
         let (partition, has_acks) = (request.partition, !request.acknowledgements.is_empty());
         let (mut position, mut error) = (SharePosition::Blocked, ErrorCode::None);
         if self.members.contains_key(&lock.owner) && !self.partitions.contains_key(&partition) {
+            let catalog = work.env.catalog;
+            let may_begin = catalog.topic_name(partition.topic).is_some_and(|name| !catalog.awaits_offsets(&name));
             match if self.was_added(partition) { Some(request.log_start.max(0)) } else { request.initial } {
                 None => position = SharePosition::Unset,
-                Some(initial) if work.env.catalog.topic_name(partition.topic).is_some() => {
+                Some(initial) if may_begin => {
                     self.begin_partition(partition, initial, Leader::default(), work);
                 }
                 Some(_) => {}

@@ -39,18 +39,18 @@ impl ShareGroups {
         }
     }
 
-    /// Sets start offsets that were read in the metadata's `epoch`, and creates the group if necessary.
+    /// Sets start offsets, and creates the group if necessary. `imported_in` is the epoch of an adoption's read.
     pub(crate) fn import(
         &mut self,
         id: &Arc<str>,
-        epoch: u64,
+        imported_in: Option<u64>,
         mut starts: impl Iterator<Item = (TopicPartition, Offset)>,
         env: &mut Env<'_>,
     ) -> Result<(), ErrorCode> {
         self.create(id, env).map_err(|refusal| refusal.error)?;
         let had_capacity = self.with_group(id, env, |group, work| {
             starts.all(|(at, start)| {
-                let source = Leader { imported_in: Some(epoch), ..Leader::default() };
+                let source = Leader { imported_in, ..Leader::default() };
                 let has_capacity = group.begin_partition(at, start, source, work);
                 group.store(at, work);
                 has_capacity

@@ -8,6 +8,7 @@ use millrace_types::{FolderId, TopicId};
 use super::{ApplyError, find};
 use crate::config::{TopicSettings, is_tiered};
 use crate::image::Image;
+use crate::membership::Feature;
 use crate::tiering::{Folder, TieringChange, TopicTiering, cluster_folder};
 use crate::topic::Topic;
 
@@ -15,6 +16,9 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
     match change {
         TieringChange::SetTopic(id, record) => {
             let mut topic = find(image, *id)?;
+            let count = &mut Arc::make_mut(&mut image.tiering).topics;
+            *count =
+                (*count + usize::from(record.folder.is_some())).saturating_sub(topic.tiering.folder.is_some().into());
             topic.tiering = TopicTiering { folder: record.folder.clone(), gone_folder: record.gone_folder };
             topic.first_generation = record.first_generation;
             topic.settings = TopicSettings::with_tiering(&topic.overrides, &topic.tiering, &image.layers());
@@ -33,6 +37,24 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
         TieringChange::SetPurge(path, emptied_at) => {
             Arc::make_mut(&mut image.tiering).purges.insert(path.clone(), *emptied_at);
         }
+        TieringChange::SetFirstStore(id) => Arc::make_mut(&mut image.tiering).first_store_id = Some(*id),
+        TieringChange::SetBackUpAll(is_on) => {
+            if *is_on {
+                forget_unused_store(image);
+            }
+            Arc::make_mut(&mut image.tiering).backs_up_all = *is_on;
+        }
+        TieringChange::FollowBackUpAll(id) => {
+            let mut topic = find(image, *id)?;
+            topic.settings = TopicSettings::resolve(&topic.overrides, &image.layers());
+            follow_overrides(image, &mut topic);
+            image.put(topic);
+        }
+        TieringChange::SetCopy(name, copy) => {
+            let copies = &mut Arc::make_mut(&mut image.tiering).copies;
+            copies.remove(name);
+            copies.extend(copy.as_deref().map(|copy| (name.clone(), copy.clone())));
+        }
         TieringChange::EndPurge(path) => {
             Arc::make_mut(&mut image.tiering).purges.remove(path);
         }
@@ -42,24 +64,31 @@ pub(super) fn apply(image: &mut Image, change: &TieringChange) -> Result<(), App
 
 /// Creates or gives up the folder of a topic as its overrides require, and completes its settings.
 pub(super) fn follow_overrides(image: &mut Image, topic: &mut Topic) {
-    let own = &mut topic.tiering;
-    if !is_tiered(&topic.overrides) {
-        if let Some(folder) = own.folder.take() {
-            own.gone_folder = folder.id;
-            purge(image, &folder);
-        }
-    } else if own.folder.is_none() {
-        // One entry can hold several commands, and so several folders of one topic.
-        let id = image.epoch.max(own.gone_folder) + 1;
-        own.folder = Some(Box::new(Folder { id, path: path(image, topic.id, id), is_restored: false }));
-        let tiering = Arc::make_mut(&mut image.tiering);
-        // No record depends on the store while no topic is tiered, so the operator may have chosen another.
-        if tiering.topics == 0 {
-            tiering.store_id = None;
-        }
-        tiering.topics += 1;
+    let was_tiered = image.topic_by_id(topic.id).is_some_and(|old| is_tiered(&old.overrides));
+    let is_ended = (was_tiered && !is_tiered(&topic.overrides)) || image.tiering.is_folder_due(topic);
+    if let Some(folder) = topic.tiering.folder.take_if(|_| is_ended) {
+        topic.tiering.gone_folder = folder.id;
+        purge(image, &folder);
     }
-    topic.settings.add_tiering(&topic.overrides, own, &image.layers());
+    if image.tiering.is_folder_due(topic) {
+        // One entry can hold several commands, and so several folders of one topic.
+        let id = image.epoch.max(topic.tiering.gone_folder) + 1;
+        let path = path(image, topic.id, id);
+        topic.tiering.folder = Some(Box::new(Folder { id, path, is_restored: false, source: None }));
+        forget_unused_store(image);
+        Arc::make_mut(&mut image.tiering).topics += 1;
+    }
+    topic.settings.add_tiering(&topic.overrides, &topic.tiering, &image.layers());
+}
+
+/// No record depends on the store while no topic is tiered, so the operator may have chosen another.
+fn forget_unused_store(image: &mut Image) {
+    let keeps_points = image.membership().supports(Feature::Undo);
+    if image.tiering.topics == 0 && !image.tiering.backs_up_all {
+        let tiering = Arc::make_mut(&mut image.tiering);
+        let id = tiering.store_id.take().filter(|_| keeps_points);
+        tiering.first_store_id = tiering.first_store_id.or(id);
+    }
 }
 
 #[mutation(ReuseFolder => format!("{}{topic}-1/", cluster_folder(&image.cluster_id)))]

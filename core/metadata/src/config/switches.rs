@@ -86,6 +86,9 @@ pub(crate) const SWITCHES: &[Switch] = &[
     most(DEFAULT_ACK_POLICY, Safer::Value("isr")),
     most(LOG_FLUSH_INTERVAL_MESSAGES, Safer::Lower),
     most(LOG_FLUSH_INTERVAL_MS, Safer::Lower),
+    // Any broker can be the one that takes and deletes the restore points.
+    most(REMOTE_BACKUP_ALL_ENABLE, Safer::On("true")),
+    most(REMOTE_BACKUP_RETENTION_MS, Safer::Higher),
     // It is set in an emergency, when the metadata cannot change.
     most(DEFAULT_UNCLEAN_RECOVERY_STRATEGY, Safer::Own),
     // These name addresses and files of one machine. A client that does not log in is anonymous, and the ACLs bind it.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use millrace_types::TierSettings;
 
-use super::broker_keys::{key, long};
-use super::key::Unit;
+use super::broker_keys::{dynamic, key, long};
+use super::key::{Kind, Unit};
 use super::layers::Layers;
 use super::settings::TopicSettings;
 use super::typed::keys;
@@ -26,8 +26,12 @@ keys! {
     /// The keys of tiered storage, sorted by name.
     TIERING_KEYS: BrokerKey;
 
+    REMOTE_BACKUP_ALL_ENABLE: bool = dynamic("remote.backup.all.enable", Kind::Boolean(false),
+        "Whether restore points have all topics, also those that are not tiered. These keep all their records on the disks.");
     REMOTE_BACKUP_INTERVAL_MS: i64 = key("remote.backup.interval.ms", long(1, 300_000),
         "The time between two restore points in the remote store. A restore loses about this much.").unit(Unit::Millis);
+    REMOTE_BACKUP_RETENTION_MS: i64 = dynamic("remote.backup.retention.ms", long(0, 86_400_000),
+        "How long restore points without a name are kept, and with them deleted records. The newest three always stay.").unit(Unit::Millis);
     REMOTE_CACHE_BYTES: i64 = key("remote.cache.bytes", long(4 << 20, 256 << 20),
         "Memory for reads from the remote store, including downloads in progress and records that responses hold. A \
          small memory.budget.bytes lowers the default.").unit(Unit::Bytes);
@@ -58,11 +62,12 @@ impl TopicSettings {
     ) {
         self.gone_folder = own.gone_folder;
         let Some(folder) = &own.folder else { return };
-        if !overrides.contains_key(SEGMENT_BYTES.name) {
+        let is_tiered = is_tiered(overrides);
+        if is_tiered && !overrides.contains_key(SEGMENT_BYTES.name) {
             self.segment_bytes = self.segment_bytes.min(TIERED_SEGMENT_BYTES);
         }
         // A broker's file can change the default policy at any start, when records may be only remote (rule B17).
-        self.compact &= overrides.contains_key(CLEANUP_POLICY.name);
+        self.compact &= !is_tiered || overrides.contains_key(CLEANUP_POLICY.name);
         let local = |key, total| match layers.of_topic(overrides, key) {
             SAME_AS_RETENTION if self.delete => total,
             limit => limit.max(-1),
@@ -72,10 +77,10 @@ impl TopicSettings {
             path: folder.path.clone(),
             is_restored: folder.is_restored,
             copies: !REMOTE_LOG_COPY_DISABLE.is_true_in(overrides),
-            keeps_all_local: self.compact,
+            keeps_all_local: self.compact || !is_tiered,
             local_retention_ms: local(LOCAL_RETENTION_MS, self.retention_ms),
             local_retention_bytes: local(LOCAL_RETENTION_BYTES, self.retention_bytes),
-            segment_ms: layers.of_topic(overrides, REMOTE_SEGMENT_MS),
+            segment_ms: if is_tiered { layers.of_topic(overrides, REMOTE_SEGMENT_MS) } else { self.segment_ms },
             sweep_interval_ms: layers.get(REMOTE_SWEEP_INTERVAL_MS),
         }));
     }

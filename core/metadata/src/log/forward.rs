@@ -50,6 +50,9 @@ impl Log {
             Command::Membership(_) => Some(Feature::DynamicMembership),
             Command::Security(_) => Some(Feature::Security),
             Command::ReportStore(StoreReport::Restored(_)) => Some(Feature::RestorePoints),
+            Command::ReportStore(
+                StoreReport::BackUpAll(_) | StoreReport::CopyBegins(..) | StoreReport::UndoEnded(..),
+            ) => Some(Feature::Undo),
             Command::RestoreTopic(_) | Command::ReportStore(_) => Some(Feature::TieredStorage),
             Command::Adoption(command) => Some(command.extra_feature().unwrap_or(Feature::Adoption)),
             _ => None,

@@ -104,6 +104,12 @@ impl<'a> Draft<'a> {
         }
         if !self.is_copy {
             internal_config::check_not_of_registry(self.image, name)?;
+            if self.image.tiering().copies.get(name).is_some_and(|copy| copy.running_undo().is_some()) {
+                return Err(ItemError::new(
+                    ErrorCode::TopicAlreadyExists,
+                    format!("Topic '{name}' is being restored."),
+                ));
+            }
         }
         let here = || self.names.get(&ByCollidingName(Arc::from(name))).map(|colliding| &colliding.0);
         let other = self.image.colliding(name).or_else(here);

@@ -113,7 +113,7 @@ fn tiered(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
     const WHY: &str = "cannot become compacted, because some of its records may be only in the remote store";
     let name = &topic.name;
     match request {
-        _ if topic.tiering.folder.is_none() => Ok(()),
+        _ if !topic.is_tiered() => Ok(()),
         Request::Configure(new) if !is_tiered(new) && !REMOTE_LOG_DELETE_ON_DISABLE.is_true_in(new) => Err(invalid(
             "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data \
              and turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want \
@@ -137,7 +137,7 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
     const UNREADABLE: &str = "without compact in cleanup.policy, its keys could not be read any more";
     let old = &topic.settings;
     let (code, cause) = match request {
-        _ if !has_keys(old, old.tier.is_some()) => return Ok(()),
+        _ if !has_keys(old, topic.is_tiered()) => return Ok(()),
         Request::AddPartitions => {
             (ErrorCode::InvalidPartitions, "clients would send a key to another partition, where a held lock is free")
         }

@@ -83,7 +83,7 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan 
         Command::Membership(command) => switches::follow(image, brokers::plan(image, command)),
         Command::Security(command) => switches::follow(image, security::plan(image, ids, command)),
         Command::RestoreTopic(request) => restore_topic::plan(image, ids, request),
-        Command::ReportStore(report) => tiering::report(image, report),
+        Command::ReportStore(report) => tiering::report(image, ids, report),
         Command::Adoption(command) => adoption::plan(image, ids, command),
         Command::AlterReassignments(request) => reassignments::alter(image, &request),
         Command::FinishReassignment(request) => reassignments::finish(image, &request),

@@ -1,36 +1,130 @@
-//! Plans the restore of a topic from its folder in the remote store.
+//! Plans the restore of a topic from its folder in the remote store, and the copies that fill such a folder.
 
 use millrace_types::{ErrorCode, TopicId};
 
 use super::CommandPlan;
 use super::create_topics::Draft;
-use crate::command::RestoreTopic;
+use crate::command::{Command, DeleteTopics, NewTopic, RestoreTopic, TopicRef};
 use crate::config::REMOTE_STORAGE_ENABLE;
-use crate::entry::Change;
+use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
-use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{Folder, TieringChange, TieringRecord, topic_of_folder};
+use crate::membership::Feature;
+use crate::outcome::{CommandResult, CreatedTopic, ItemError, Outcome};
+use crate::tiering::{Folder, TieringChange, TieringRecord, TopicCopy, Undo, cluster_folder, topic_of_folder};
 use crate::topic_ids::TopicIds;
 
 /// The last generation whose leader epochs fit into 31 bits (rule R15).
 pub(super) const MAX_GENERATION: u32 = 2_047;
+/// The most undos that run or have failed, and the most copies of any kind.
+const MAX_UNDOS: usize = 100;
+const MAX_COPIES: usize = 100_000;
 
 pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> CommandPlan {
-    let RestoreTopic { mut topic, path, generation, validate_only } = request;
+    let RestoreTopic { topic, path, generation, validate_only } = request;
     let (name, mut changes) = (topic.name.clone(), Vec::new());
-    topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("true".to_owned())));
-    let outcome = Draft::of_copies(image).create(ids, topic).and_then(|(mut record, mut created)| {
+    let copy = image.tiering().copies.get(&name).filter(|copy| copy.folder == path);
+    let replaces = copy.and_then(|copy| copy.running_undo()?.replaces);
+    let outcome = draft(image, ids, topic, replaces).and_then(|(deletion, mut record, mut created)| {
         let id = check_restored_folder(image, &path, generation)?;
         (record.id, created.id) = (id, id);
         // The topic is new here, so every later folder gets a greater id than 1.
-        let folder = Some(Box::new(Folder { id: 1, path, is_restored: true }));
+        let folder =
+            Some(Box::new(Folder { id: 1, path, is_restored: true, source: copy.map(|copy| copy.source.clone()) }));
         let tiering = TieringRecord { folder, gone_folder: 0, first_generation: generation };
         if !validate_only {
-            changes = vec![Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))];
+            changes = deletion;
+            changes.extend([Change::CreateTopic(record), Change::Tiering(TieringChange::SetTopic(id, tiering))]);
+            let is_done = copy.is_some_and(|copy| copy.undo.is_none());
+            changes.extend(is_done.then(|| Change::Tiering(TieringChange::SetCopy(name.clone(), None))));
         }
         Ok(created)
     });
     CommandPlan::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
+}
+
+/// Returns the deletion of the topic that `topic` `replaces`, and its creation. It is tiered unless it says otherwise.
+fn draft(
+    image: &Image,
+    ids: &mut TopicIds,
+    mut topic: NewTopic,
+    replaces: Option<TopicId>,
+) -> Outcome<(Vec<Change>, TopicRecord, CreatedTopic)> {
+    super::tiering::check_new_folder(&topic.name, image)?;
+    let is_tiered = topic
+        .configs
+        .extract_if(.., |(key, _)| key == REMOTE_STORAGE_ENABLE.name)
+        .all(|(_, value)| value.as_deref() != Some("false"));
+    if is_tiered || !image.membership().supports(Feature::Undo) {
+        topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("true".to_owned())));
+    }
+    let (mut image, mut deletion) = (image.clone(), Vec::new());
+    if image.topic(&topic.name).is_some_and(|old| Some(old.id) == replaces) {
+        let topics = vec![TopicRef::Name(topic.name.clone())];
+        let planned = super::plan(&image, ids, Command::DeleteTopics(DeleteTopics { topics }));
+        let entry = planned.entry.filter(|entry| crate::apply(&mut image, entry).is_ok());
+        let text = format!("Topic '{}' may not be deleted, so it cannot be replaced.", topic.name);
+        deletion = entry.ok_or_else(|| ItemError::new(ErrorCode::PolicyViolation, text))?.changes;
+    }
+    let (record, created) = Draft::of_copies(&image).create(ids, topic)?;
+    Ok((deletion, record, created))
+}
+
+/// Gives `copy` a new folder. Another unfinished copy of a command for the same name is given up.
+pub(super) fn begin_copy(
+    image: &Image,
+    ids: &mut TopicIds,
+    name: String,
+    mut copy: TopicCopy,
+) -> Outcome<Vec<TieringChange>> {
+    let (tiering, mut changes) = (image.tiering(), Vec::new());
+    let refuse = |text: String| Err(ItemError::new(ErrorCode::PolicyViolation, text));
+    match tiering.copies.get(&name) {
+        Some(old) if (&old.source, old.generation, &old.undo) == (&copy.source, copy.generation, &copy.undo) => {
+            return Ok(changes);
+        }
+        Some(old) if old.running_undo().is_some() => {
+            return refuse(format!("Topic '{name}' is being restored from {}.", old.source.point));
+        }
+        Some(old) if old.undo.is_none() => changes.push(TieringChange::SetPurge(old.folder.clone(), None)),
+        None if tiering.copies.len() >= MAX_COPIES => {
+            return refuse(format!("{MAX_COPIES} topics are being restored."));
+        }
+        _ => {}
+    }
+    if let Some(undo) = &copy.undo {
+        let mut begun = image.clone();
+        std::sync::Arc::make_mut(&mut begun.tiering).copies.insert(name.clone(), copy.clone());
+        draft(&begun, ids, undo.topic.clone(), undo.replaces)?;
+        let mut undos = tiering.copies.iter().filter(|(_, other)| other.undo.is_some());
+        if undos.clone().count() >= MAX_UNDOS {
+            let Some((failed, _)) = undos.find(|(_, other)| other.running_undo().is_none()) else {
+                return refuse(format!("{MAX_UNDOS} topics are being restored. Wait for one of them."));
+            };
+            changes.push(TieringChange::SetCopy(failed.clone(), None));
+        }
+        if undo.is_numbered {
+            let used = tiering.generation.max(image.membership().schemas_generation.unwrap_or(0));
+            copy.generation = copy.generation.max(used + 1);
+            changes.push(TieringChange::SetRestored(copy.generation, tiering.is_restoring));
+        }
+    }
+    copy.folder = format!("{}{}-1/", cluster_folder(image.cluster_id()), super::create_topics::fresh_id(image, ids));
+    check_restored_folder(image, &copy.folder, copy.generation)?;
+    changes.push(TieringChange::SetCopy(name, Some(Box::new(copy))));
+    Ok(changes)
+}
+
+/// Ends the undo into `folder`. A failed one stays, so that any broker can tell its cause.
+pub(super) fn end_undo(image: &Image, folder: &str, failure: Option<String>) -> Vec<TieringChange> {
+    let found = image.tiering().copies.iter().find(|(_, copy)| copy.folder == folder);
+    let Some(((name, copy), undo)) = found.zip(found.and_then(|(_, copy)| copy.running_undo())) else {
+        return Vec::new();
+    };
+    let is_unused = !image.topic(name).is_some_and(|topic| topic.tiering.has(folder));
+    let purge = is_unused.then(|| TieringChange::SetPurge(folder.to_owned(), None));
+    let failed =
+        failure.is_some().then(|| Box::new(TopicCopy { undo: Some(Undo { failure, ..undo.clone() }), ..copy.clone() }));
+    purge.into_iter().chain([TieringChange::SetCopy(name.clone(), failed)]).collect()
 }
 
 /// Returns the id of the folder's topic. A purge will delete all below `path`, so no other name may pass.

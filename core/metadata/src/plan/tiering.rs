@@ -5,7 +5,7 @@ use millrace_types::ErrorCode;
 
 use super::CommandPlan;
 use super::edit::{Configs, invalid};
-use super::restore_topic::MAX_GENERATION;
+use super::restore_topic::{self, MAX_GENERATION};
 use crate::config::{
     CLEANUP_POLICY, CONDITIONAL_APPEND_ENABLE, LOCAL_RETENTION_BYTES, LOCAL_RETENTION_MS, REMOTE_LOG_COPY_DISABLE,
     REMOTE_SEGMENT_MS, REMOTE_STORE_URL, RETENTION_BYTES, RETENTION_MS, SAME_AS_RETENTION, TopicKey, is_tiered,
@@ -15,10 +15,11 @@ use crate::image::Image;
 use crate::membership::Feature;
 use crate::name::{SCHEMAS, holds_state};
 use crate::outcome::{CommandResult, ItemError, Outcome};
-use crate::tiering::{StoreReport, TieringChange};
+use crate::tiering::{MAX_PURGES, StoreReport, TieringChange};
+use crate::topic_ids::TopicIds;
 
-/// No topic gets a folder while this many purges wait.
-pub(super) const MAX_PURGES: usize = 10_000;
+/// The most topics that get or lose their folder in one entry.
+const FOLDERS_PER_ENTRY: usize = 1_000;
 
 /// Checks the new, normalized overrides of the topic `name`, which may exist already.
 pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
@@ -33,6 +34,7 @@ pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
     }
     if tiered.is_none() {
         check_new_folder(name, image)?;
+        check_purges(name, image)?;
     }
     if !new.contains_key(CLEANUP_POLICY.name) && image.defaults().topic.compact {
         return Err(invalid("A tiered topic does not inherit compaction from the broker. Set its cleanup.policy."));
@@ -42,7 +44,7 @@ pub(super) fn check(name: &str, new: &Configs, image: &Image) -> Outcome<()> {
     check_local_retention(RETENTION_MS, LOCAL_RETENTION_MS, copies, new, image)
 }
 
-fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
+pub(super) fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
     if holds_state(name) {
         return Err(invalid(&format!("The internal topic '{name}' must keep remote.storage.enable=false.")));
     }
@@ -52,7 +54,12 @@ fn check_new_folder(name: &str, image: &Image) -> Outcome<()> {
              storage. Start all brokers with the same remote.store.url.",
         ));
     }
-    if image.tiering().purges.len() >= MAX_PURGES {
+    Ok(())
+}
+
+/// A restore passes, since the deletions that it undoes may have caused the purges.
+fn check_purges(name: &str, image: &Image) -> Outcome<()> {
+    if image.tiering().purges.len() >= MAX_PURGES && !image.tiering().copies.contains_key(name) {
         let text = format!(
             "{MAX_PURGES} folders of the remote store wait for their purge. Check the store, or lower \
              remote.sweep.interval.ms."
@@ -116,13 +123,27 @@ pub(super) fn above_lost_cluster(image: &Image, mut planned: CommandPlan) -> Com
     planned
 }
 
-pub(super) fn report(image: &Image, report: StoreReport) -> CommandPlan {
+pub(super) fn report(image: &Image, ids: &mut TopicIds, report: StoreReport) -> CommandPlan {
     let tiering = image.tiering();
     let change = match report {
         StoreReport::Restored(_) if !image.membership().supports(Feature::RestorePoints) => {
             let text = "A restore needs a finalized upgrade: run `millrace cluster finalize`.";
             return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
         }
+        StoreReport::BackUpAll(_) | StoreReport::CopyBegins(..) if !image.membership().supports(Feature::Undo) => {
+            let text = "This needs a finalized upgrade: run `millrace cluster finalize`.";
+            return CommandPlan::refused(ErrorCode::UnsupportedVersion, text);
+        }
+        StoreReport::BackUpAll(is_on) if is_on != tiering.backs_up_all => Some(TieringChange::SetBackUpAll(is_on)),
+        StoreReport::BackUpAll(_) => {
+            let due = image.topics().filter(|topic| tiering.is_folder_due(topic));
+            return reported(due.take(FOLDERS_PER_ENTRY).map(|topic| TieringChange::FollowBackUpAll(topic.id)));
+        }
+        StoreReport::CopyBegins(name, copy) => {
+            let planned = restore_topic::begin_copy(image, ids, name, *copy);
+            return planned.map_or_else(|error| CommandPlan::new(Vec::new(), CommandResult::Failed(error)), reported);
+        }
+        StoreReport::UndoEnded(folder, failure) => return reported(restore_topic::end_undo(image, &folder, failure)),
         StoreReport::Restored(generation) if generation > MAX_GENERATION => {
             return CommandPlan::refused(
                 ErrorCode::InvalidRequest,
@@ -133,7 +154,11 @@ pub(super) fn report(image: &Image, report: StoreReport) -> CommandPlan {
             Some(TieringChange::SetRestored(generation.max(tiering.generation).max(1), true))
         }
         StoreReport::RestoreEnded if tiering.is_restoring => {
-            Some(TieringChange::SetRestored(tiering.generation, false))
+            let unfinished = tiering.copies.iter().filter(|(_, copy)| copy.undo.is_none());
+            let ends = unfinished.flat_map(|(name, copy)| {
+                [TieringChange::SetPurge(copy.folder.clone(), None), TieringChange::SetCopy(name.clone(), None)]
+            });
+            return reported(ends.chain([TieringChange::SetRestored(tiering.generation, false)]));
         }
         StoreReport::Marked(id) if tiering.is_used() && tiering.store_id.is_none() => Some(TieringChange::SetStore(id)),
         StoreReport::Emptied(path, at) if tiering.purges.contains_key(&path) => {
@@ -144,5 +169,9 @@ pub(super) fn report(image: &Image, report: StoreReport) -> CommandPlan {
         }
         _ => None,
     };
-    CommandPlan::new(change.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
+    reported(change)
+}
+
+fn reported(changes: impl IntoIterator<Item = TieringChange>) -> CommandPlan {
+    CommandPlan::new(changes.into_iter().map(Change::Tiering).collect(), CommandResult::StoreReported)
 }

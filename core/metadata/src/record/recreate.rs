@@ -173,13 +173,19 @@ impl Traces {
 ///
 /// # Errors
 /// An entry cannot be encoded.
-pub fn recall_tiering(image: &mut Image, id: TopicId, folder: FolderId) -> Result<bool, ApplyError> {
+pub fn recall_tiering(image: &mut Image, id: TopicId, folder: FolderId, has_evicted: bool) -> Result<bool, ApplyError> {
     let Some(topic) = image.topic_by_id(id) else { return Ok(false) };
-    if folder <= topic.tiering.folder.as_ref().map_or(topic.tiering.gone_folder, |known| known.id) {
+    let known = topic.tiering.folder.as_ref().map(|known| known.id);
+    if folder <= known.unwrap_or(topic.tiering.gone_folder)
+        && !(has_evicted && known == Some(folder) && !topic.is_tiered())
+    {
         return Ok(false);
     }
     let mut overrides = topic.overrides.clone();
-    overrides.insert(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned());
+    // A folder may be only for restore points (rule B27), unless records have left the disk.
+    if has_evicted || !image.tiering().backs_up_all {
+        overrides.insert(REMOTE_STORAGE_ENABLE.name.to_owned(), "true".to_owned());
+    }
     let changes = vec![Change::SetTopicConfig { id, overrides }, set_folder(image, id, folder)];
     apply(image, &Entry::new(changes))?;
     // A folder is named after an epoch, and the topic's next one must be greater.
@@ -189,7 +195,7 @@ pub fn recall_tiering(image: &mut Image, id: TopicId, folder: FolderId) -> Resul
 
 fn set_folder(image: &Image, id: TopicId, folder: FolderId) -> Change {
     let path = format!("{}{id}-{folder}/", cluster_folder(image.cluster_id()));
-    let folder = Some(Box::new(Folder { id: folder, path, is_restored: false }));
+    let folder = Some(Box::new(Folder { id: folder, path, is_restored: false, source: None }));
     let known = image.topic_by_id(id).map(|topic| (topic.tiering.gone_folder, topic.first_generation));
     let (gone_folder, first_generation) = known.unwrap_or_default();
     Change::Tiering(TieringChange::SetTopic(id, TieringRecord { folder, gone_folder, first_generation }))

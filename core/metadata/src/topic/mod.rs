@@ -1,6 +1,7 @@
 //! A topic: its id, the assignment of its partitions, and its configuration.
 
 mod assignment;
+mod folder;
 mod reassigned;
 
 use std::collections::BTreeMap;
@@ -45,6 +46,12 @@ impl Topic {
         self.origin() == Origin::Mirror
     }
 
+    /// Whether `remote.storage.enable` is true. Any other topic with a folder keeps all its records on the disks.
+    #[must_use]
+    pub fn is_tiered(&self) -> bool {
+        crate::config::is_tiered(&self.overrides)
+    }
+
     /// The id by which clients know the topic (rule E5).
     #[must_use]
     pub fn public_id(&self) -> TopicId {
@@ -55,6 +62,13 @@ impl Topic {
     #[must_use]
     pub fn is_foreign(&self, epoch: LeaderEpoch) -> bool {
         self.adopted.is_some() && epoch >= 0 && generation_of(epoch) < self.first_generation
+    }
+
+    /// The leader epoch below which all records are restored ones (rule B21). It is 0 for an adopted topic, whose
+    /// producers continue their sequences.
+    #[must_use]
+    pub fn restored_below(&self) -> LeaderEpoch {
+        if self.adopted.is_some() { 0 } else { millrace_types::first_epoch(self.first_generation) }
     }
 
     pub(crate) fn origin(&self) -> Origin {

@@ -37,7 +37,8 @@ pub(crate) async fn import(
             let partition = TopicPartition::new(image.topic(topic)?.id, *index);
             Some((partition, (committed.offset.min(end(partition)?), committed.metadata.as_str().into())))
         });
-        (&group.id, Import { epoch: image.epoch(), is_share: group.is_share, offsets: offsets.collect() })
+        let offsets = offsets.collect();
+        (&group.id, Import { epoch: image.epoch(), is_share: group.is_share, is_restore: false, offsets })
     });
     let mut imports = imports.filter(|(_, import)| !import.offsets.is_empty()).peekable();
     if imports.peek().is_some()

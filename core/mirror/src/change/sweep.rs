@@ -110,7 +110,7 @@ impl Sweep<'_> {
         gone.retain(|at, _| self.key(*at).is_some_and(|key| !theirs.contains_key(&key)));
         if gone.values().any(|epoch| *epoch < self.epoch) {
             let offsets = gone.keys().map(|at| (*at, (-1, Arc::default()))).collect();
-            let removal = Import { epoch: self.epoch, is_share: held.is_share, offsets };
+            let removal = Import { epoch: self.epoch, is_share: held.is_share, is_restore: false, offsets };
             send(self.here, retry_budget, &held.group, removal).await?;
         }
         Ok(gone.values().any(|epoch| *epoch == self.epoch))

@@ -341,7 +341,9 @@ fn find(
         return Err(ErrorCode::OffsetNotAvailable);
     }
     let known = |offset: Option<Offset>| Ok(Lookup::Known(offset.map(|offset| (-1, offset, epoch_at(offset)))));
-    let tiered = || Some(log.tiered().offset_in(topic.settings.tier.as_ref()?.folder)).filter(|end| *end > 0);
+    let tiered = || {
+        Some(log.tiered().offset_in(topic.settings.tier.as_ref()?.folder)).filter(|end| *end > 0 && topic.is_tiered())
+    };
     match wanted.timestamp {
         LATEST if hidden => Err(ErrorCode::KafkaStorageError),
         LATEST => Ok(Lookup::Known(Some((-1, end, epoch)))),

@@ -59,6 +59,13 @@ impl Catalog for ImageCatalog {
         Some(AdoptedTopic { id: topic.id, is_mirror: topic.is_mirror() })
     }
 
+    fn awaits_offsets(&self, name: &str) -> bool {
+        let tiering = self.image.tiering();
+        // A consumer can learn of the topic from a broker whose metadata is ahead of this image.
+        tiering.copies.get(name).is_some_and(|copy| copy.undo.is_some())
+            && self.image.topic(name).is_none_or(|topic| tiering.awaits_offsets(topic))
+    }
+
     fn has_offset_topic_ids(&self) -> bool {
         self.image.membership().supports(Feature::OffsetTopicIds)
     }

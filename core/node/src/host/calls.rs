@@ -92,6 +92,10 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
                 Call::Transaction(number, TransactionRequest::Pause(Duration::from_millis(millis.into())))
             }
             Some(PointCall::Measure) => Call::Partition(partition, PartitionOp::Measure),
+            Some(PointCall::Hold((stamp, millis))) => {
+                Call::Partition(partition, PartitionOp::Hold { stamp, limit: Duration::from_millis(millis.into()) })
+            }
+            Some(PointCall::Cut(stamp)) => Call::Partition(partition, PartitionOp::Cut(stamp)),
             Some(PointCall::Anchor(want)) => Call::Partition(partition, PartitionOp::Anchor(want)),
             None => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },

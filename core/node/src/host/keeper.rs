@@ -9,7 +9,7 @@ use millrace_metadata::config::REMOTE_SWEEP_INTERVAL_MS;
 use millrace_metadata::tiering::{StoreReport, cluster_folder};
 use millrace_tier::keeper::{CallPurpose, Effect, KeeperContext, StoreKeeper};
 use millrace_tier::{Call, Outcome};
-use millrace_types::{Instant, Now};
+use millrace_types::{BrokerId, Instant, Now};
 
 use super::{Host, Message, MetadataInput};
 use crate::metadata_core::MetadataEvent;
@@ -24,14 +24,20 @@ pub(super) struct HostedKeeper {
     pub(super) clock_doubt: i64,
 }
 
-/// Whether this broker does the cluster's work in the store: it is the reachable data broker with the lowest id. A
-/// stuck one comes last.
+/// The broker that does the cluster's work in the store: the reachable data broker with the lowest id. A stuck one
+/// comes last.
 #[must_use]
-pub fn is_executor(directory: &Directory) -> bool {
+pub fn executor(directory: &Directory) -> Option<BrokerId> {
     let image = directory.image();
     let reachable = image.data_brokers().filter(|broker| directory.is_reachable(broker.id));
     let first = reachable.min_by_key(|broker| directory.vitals().stuck() == Some(broker.id));
-    first.is_some_and(|broker| Some(broker.id) == image.local().broker)
+    first.map(|broker| broker.id)
+}
+
+/// Whether this broker is the [`executor`].
+#[must_use]
+pub fn is_executor(directory: &Directory) -> bool {
+    executor(directory).is_some_and(|id| Some(id) == directory.image().local().broker)
 }
 
 impl HostedKeeper {

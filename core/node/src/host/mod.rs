@@ -51,7 +51,7 @@ pub use connection::HostedConnection;
 pub use coordinator::HostedCoordinator;
 pub use gossip::GossipInput;
 pub use journal::{JournalWrite, write_journal};
-pub use keeper::is_executor;
+pub use keeper::{executor, is_executor};
 pub use message::{Address, Message, Undeliverable};
 pub use metadata::{HostedMetadata, MetadataInput};
 pub use opened_log::{LogToOpen, OpenResult};

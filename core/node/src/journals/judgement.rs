@@ -140,8 +140,8 @@ pub fn judge(dir: &DataDir, config: &BrokerConfig, lists_others: bool) -> Result
             left.changed = hold_deletions(&mut left.image, |_| true)?;
             skip_own_numbers(&mut left.image, noted_start_number(&**dir.disk()));
             for log in left.wal.partitions() {
-                let folder = left.wal.partition(log).map_or(0, |state| state.tier.known_folder());
-                if recall_tiering(&mut left.image, log.topic, folder)?
+                let tier = left.wal.partition(log).map(|state| state.tier).unwrap_or_default();
+                if recall_tiering(&mut left.image, log.topic, tier.known_folder(), tier.local_start > 0)?
                     && let Some(topic) = left.image.topic_by_id(log.topic)
                 {
                     let name = &topic.name;

@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use millrace_metadata::tiering::TieringChange;
 use millrace_metadata::{Assignment, Broker, Change, Entry, Image, TargetReached, Topic, TopicTargets};
 use millrace_mutation::mutation;
 use millrace_raft::{ReplicaKey, Voter, VoterRole};
 use millrace_replica::{ReplicaKind, TargetVoters, log_config};
+use millrace_storage::LogConfig;
 use millrace_types::{BrokerId, DirectoryId, TopicId, TopicPartition};
 
 use super::event::MetadataEffect;
@@ -47,6 +49,7 @@ pub(super) fn follow(
     let mut moved = BTreeSet::new();
     for change in entries.iter().flat_map(|entry| &entry.changes) {
         match change {
+            Change::Tiering(TieringChange::FollowBackUpAll(id)) => _ = touched.insert(*id),
             Change::Genesis { .. }
             | Change::Proposed(_)
             | Change::SetAcceptors { .. }
@@ -203,7 +206,7 @@ fn create(
     image: &Image,
     out: &mut Vec<MetadataEffect>,
 ) {
-    let config = log_config(&topic.settings, image);
+    let config = LogConfig { restored_below: topic.restored_below(), ..log_config(&topic.settings, image) };
     out.extend(partitions.map(|partition| {
         let voters = voters(topic, partition.partition, image);
         MetadataEffect::CreateReplica { partition, config: config.clone(), voters }

@@ -372,7 +372,7 @@ impl World {
             PartitionOp::DeleteRecords { .. } => "delete",
             PartitionOp::ReadKeys { .. } => "read keys",
             PartitionOp::Copy(_) => "copy",
-            PartitionOp::Measure | PartitionOp::Anchor(_) => "point",
+            PartitionOp::Measure | PartitionOp::Hold { .. } | PartitionOp::Cut(_) | PartitionOp::Anchor(_) => "point",
             PartitionOp::Describe | PartitionOp::DescribeProducers => "describe",
         };
         self.log.push(format!("{kind} {}", partition.partition));

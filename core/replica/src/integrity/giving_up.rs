@@ -11,6 +11,8 @@ use millrace_protocol::BatchHeader;
 use millrace_raft::{Raft, ReplicaKey};
 use millrace_types::Offset;
 
+use crate::state::State;
+
 /// This bit of a request's token asks for the next intact batch, even if that begins after the requested offset. A
 /// replica that cannot tell stays silent, since an empty response would let the records be given up.
 pub(super) const WANTS_NEXT: u64 = 1 << 62;
@@ -21,11 +23,12 @@ pub(super) struct Search {
     lacking: BTreeSet<ReplicaKey>,
     /// The lowest offset at which one of them has an intact batch again.
     upto: Offset,
+    is_lacked_by_store: bool,
 }
 
 impl Default for Search {
     fn default() -> Self {
-        Self { lacking: BTreeSet::new(), upto: Offset::MAX }
+        Self { lacking: BTreeSet::new(), upto: Offset::MAX, is_lacked_by_store: false }
     }
 }
 
@@ -44,6 +47,17 @@ impl Search {
             self.upto = self.upto.min(first);
         }
         first > offset
+    }
+
+    /// Notes that the remote store lacks the batch, and all others below `upto`.
+    pub(super) fn store_lacks(&mut self, upto: Offset) {
+        (self.is_lacked_by_store, self.upto) = (true, self.upto.min(upto));
+    }
+
+    /// Whether `others` lack the batch, and so does the remote store if the topic has one.
+    pub(super) fn has_failed(&self, others: &[ReplicaKey], state: &State) -> bool {
+        let awaits_store = state.log.stored().config().tier.is_some() && !self.is_lacked_by_store;
+        !awaits_store && self.next_source(others, &state.raft).is_none()
     }
 
     /// The end of the offsets that no other replica has.

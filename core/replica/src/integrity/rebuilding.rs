@@ -20,7 +20,8 @@ use crate::state::State;
 /// A replica that has answered a repair request, and how far its log was compacted then.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RepairSource {
-    pub(super) replica: ReplicaInstance,
+    /// `None` for the remote store.
+    pub(super) replica: Option<ReplicaInstance>,
     pub(super) compacted: Compacted,
 }
 
@@ -79,7 +80,7 @@ impl RebuildState {
 
     /// Plans to give up those of the offsets `corrupt` that no replica has. Returns `None` as [`Self::begin`] does.
     pub(super) fn give_up(now: Now, corrupt: Range<Offset>, state: &mut State) -> Option<Self> {
-        let own = RepairSource { replica: state.raft.me(), compacted: state.log.compacted() };
+        let own = RepairSource { replica: Some(state.raft.me()), compacted: state.log.compacted() };
         let offsets = corrupt.start.max(state.log.stored().local_start())..corrupt.end;
         Some(Self { search: Some(Search::default()), ..Self::of(now, offsets, 0, own, state)? })
     }
@@ -166,7 +167,7 @@ impl RebuildState {
                 Some(IntegrityJob::rebuild(self.files.take()?, records.take()))
             }
             Stage::Borrow => {
-                let search = self.search.as_mut().filter(|search| search.next_source(others, &state.raft).is_none())?;
+                let search = self.search.as_mut().filter(|search| search.has_failed(others, state))?;
                 let upto = std::mem::take(search).lacked_end().min(state.high_watermark());
                 self.stage = Stage::Write(None);
                 Some(IntegrityJob::give_up(self.files.take()?, upto))

@@ -1,8 +1,10 @@
-//! Repair: corrupt records are replaced by those of another replica.
+//! Repair: corrupt records are replaced by those of another replica, or else of the remote store.
 //!
 //! A replica requests records only if it still knows their offsets and epochs. Replicas that hold a
 //! record of the same offset and epoch hold the same bytes. So any replica may be asked, leader or not, and a late
 //! response does no harm. That does not hold for compacted records: `rebuilding.rs` has the rules for them.
+
+mod from_store;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -23,6 +25,7 @@ use crate::job::DiskJob;
 use crate::lifecycle::Phase;
 use crate::log::LogFailed;
 use crate::state::State;
+use crate::tiering::Tiering;
 
 /// The timeout of a repair request to another replica.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -65,6 +68,8 @@ pub(super) struct Repair {
     is_hopeless: bool,
     /// Whether the log has refused to give the records up.
     is_kept: bool,
+    /// Whether the remote store may have the records, although this round has not got them.
+    awaits_store: bool,
 }
 
 impl Repair {
@@ -88,6 +93,7 @@ impl Repair {
             asks_again,
             is_hopeless: false,
             is_kept: false,
+            awaits_store: false,
         }
     }
 
@@ -133,7 +139,7 @@ impl Repair {
     fn give_up_if_due(&mut self, now: Now, others: &[ReplicaKey], state: &mut State) {
         let is_idle = self.rebuilding.is_none() && self.asked.is_none() && self.again_at <= now.instant;
         let is_missed = |key: &ReplicaKey| !state.raft.is_reachable(*key) && is_awaited(*key, &state.raft);
-        if is_idle && (self.is_hopeless || others.is_empty()) && !self.is_kept && !others.iter().any(is_missed) {
+        if is_idle && (self.is_hopeless || source_count(state) == 0) && !self.is_kept && !others.iter().any(is_missed) {
             self.rebuilding = RebuildState::give_up(now, self.corrupt().from..self.corrupt().to, state);
             self.is_hopeless = false;
         }
@@ -166,15 +172,15 @@ impl Repair {
         log.remaining(self.corrupt()).is_none() || self.segment.is_late()
     }
 
-    /// Counts a failed repair request, so that the next replica is asked. Once all other replicas have failed, starts a
-    /// backoff and returns `true`. `others` is the number of those replicas.
-    fn refused(&mut self, now: Instant, others: usize) -> bool {
+    /// Counts a failed repair request, so that the next replica is asked. Once all `sources` have failed, starts a
+    /// backoff and returns `true`.
+    fn refused(&mut self, now: Instant, sources: usize) -> bool {
         self.asked = None;
         if std::mem::take(&mut self.asks_again) {
             return false;
         }
         self.refusals += 1;
-        let all = self.refusals >= others.max(1);
+        let all = self.refusals >= sources.max(1);
         if all {
             (self.refusals, self.again_at) = (0, now.after(PAUSE));
         }
@@ -217,6 +223,39 @@ impl Repair {
         None
     }
 
+    /// Takes the `records` that `source` has for the wanted offsets. Returns whether the repair goes on with it.
+    fn take_records(
+        &mut self,
+        now: Now,
+        source: RepairSource,
+        records: Bytes,
+        state: &mut State,
+        abandoned: &mut Vec<Rebuild>,
+    ) -> bool {
+        let (offset, own) = (self.wanted().start, state.log.compacted());
+        let is_compacted = self.corrupt().from < own.compared.max(source.compacted.compared);
+        let may_rebuild = self.rebuilding.is_some() || self.is_committed(state);
+        match &mut self.rebuilding {
+            None if !is_compacted && !records.is_empty() => self.received = Some(records),
+            Some(rebuilding) if !records.is_empty() && rebuilding.accepts(offset, source, own) => {
+                self.asks_again = rebuilding.needs_one_repair_source(offset);
+                rebuilding.borrow(offset, source, records);
+            }
+            Some(_) if records.is_empty() => return false,
+            None if !is_compacted => return false,
+            _ if state.log.is_truncating() || !may_rebuild => return false,
+            // A rebuild begins, or begins again because this source's records do not fit to those borrowed so far.
+            _ => {
+                abandoned.extend(self.abandon_rebuild());
+                // The new plan must also cover the offset at which the previous rebuild was stuck.
+                let offsets = self.corrupt().from.min(offset)..self.corrupt().to.max(self.rebuild_upto);
+                self.rebuilding = RebuildState::begin(now, offsets, source, state);
+                return self.rebuilding.is_some();
+            }
+        }
+        true
+    }
+
     /// Restarts the repair after a backoff.
     fn begin_again(&mut self, now: Instant, segment: SegmentRepair) {
         let again_at = now.after(PAUSE);
@@ -232,7 +271,14 @@ impl Repair {
 
 impl IntegrityTasks {
     /// Advances the current repair: writes the records received from another replica, or requests more records.
-    pub(super) fn repair(&mut self, now: Now, gives_up: bool, state: &mut State, out: &mut Vec<ReplicaEffect>) {
+    pub(super) fn repair(
+        &mut self,
+        now: Now,
+        gives_up: bool,
+        tiering: Option<&mut Tiering>,
+        state: &mut State,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
         if self.is_busy {
             return;
         }
@@ -240,7 +286,7 @@ impl IntegrityTasks {
             self.repair_is_late(state.log.stored());
         }
         let Some(repair) = self.repairs.front_mut() else { return };
-        let others = others(&state.raft);
+        let (others, sources) = (others(&state.raft), source_count(state));
         if gives_up {
             repair.give_up_if_due(now, &others, state);
         } else if repair.is_giving_up() && repair.is_borrowing() {
@@ -255,7 +301,7 @@ impl IntegrityTasks {
             (self.is_busy, repair.asked) = (true, None);
             return out.push(ReplicaEffect::Job(DiskJob::integrity(job)));
         }
-        if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, others.len()) {
+        if repair.asked.is_some_and(|(_, until)| until <= now.instant) && repair.refused(now.instant, sources) {
             return self.all_refused(now, state.log.stored());
         }
         if !repair.is_borrowing() || repair.asked.is_some() || repair.again_at > now.instant {
@@ -264,10 +310,15 @@ impl IntegrityTasks {
         let is_due = repair.is_committed(state) || repair.cannot_wait(state);
         let to = match repair.rebuilding.as_ref().and_then(|rebuilding| rebuilding.search.as_ref()) {
             Some(search) => search.next_source(&others, &state.raft),
-            None => others.iter().copied().cycle().nth(repair.first_asked + repair.refusals),
+            None => others.get((repair.first_asked + repair.refusals) % sources.max(1)).copied(),
         };
+        if let Some(tiering) = tiering.filter(|_| is_due && to.is_none() && sources > others.len()) {
+            let answer = tiering.read_for_repair(now.instant, repair.wanted(), state, out);
+            self.store_answered(now, answer, state);
+            return self.repair(now, gives_up, Some(tiering), state, out);
+        }
         let Some(to) = to.filter(|_| is_due) else {
-            repair.again_at = now.instant.after(if others.is_empty() { PAUSE } else { UNTIL_COMMITTED });
+            repair.again_at = now.instant.after(if sources == 0 { PAUSE } else { UNTIL_COMMITTED });
             return;
         };
         self.last_request += 1;
@@ -298,36 +349,14 @@ impl IntegrityTasks {
         if repair.asked.is_none_or(|(token, _)| token != response.token) || response.from != repair.wanted().start {
             return;
         }
-        let (offset, own) = (response.from, state.log.compacted());
-        let repair_source = RepairSource { replica: envelope.from, compacted: response.compacted };
-        let is_compacted = repair.corrupt().from < own.compared.max(repair_source.compacted.compared);
-        let may_rebuild = repair.rebuilding.is_some() || repair.is_committed(state);
+        let repair_source = RepairSource { replica: Some(envelope.from), compacted: response.compacted };
         repair.asked = None;
         let search = repair.rebuilding.as_mut().and_then(|rebuilding| rebuilding.search.as_mut());
-        if search.is_some_and(|search| search.lacks(envelope.from.key, offset, &records)) {
+        if search.is_some_and(|search| search.lacks(envelope.from.key, response.from, &records)) {
             return;
         }
-        match &mut repair.rebuilding {
-            None if !is_compacted && !records.is_empty() => return repair.received = Some(records),
-            Some(rebuilding) if !records.is_empty() && rebuilding.accepts(offset, repair_source, own) => {
-                repair.asks_again = rebuilding.needs_one_repair_source(offset);
-                return rebuilding.borrow(offset, repair_source, records);
-            }
-            Some(_) if records.is_empty() => {}
-            None if !is_compacted => {}
-            _ if state.log.is_truncating() || !may_rebuild => {}
-            // A rebuild begins, or begins again because this replica's records do not fit to those borrowed so far.
-            _ => {
-                self.abandoned.extend(repair.abandon_rebuild());
-                // The new plan must also cover the offset at which the previous rebuild was stuck.
-                let offsets = repair.corrupt().from.min(offset)..repair.corrupt().to.max(repair.rebuild_upto);
-                repair.rebuilding = RebuildState::begin(now, offsets, repair_source, state);
-                if repair.rebuilding.is_some() {
-                    return;
-                }
-            }
-        }
-        if repair.refused(now.instant, others(&state.raft).len()) {
+        let is_taken = repair.take_records(now, repair_source, records, state, &mut self.abandoned);
+        if !is_taken && repair.refused(now.instant, source_count(state)) {
             self.all_refused(now, state.log.stored());
         }
     }
@@ -335,7 +364,8 @@ impl IntegrityTasks {
     /// Called when no replica could supply the records for the current repair. Moves on to the next queued repair.
     fn all_refused(&mut self, now: Now, log: &Log) {
         let Some(mut repair) = self.repairs.pop_front() else { return };
-        let (CorruptRange { from, to, .. }, is_hopeless) = (repair.corrupt().clone(), !repair.is_giving_up());
+        let CorruptRange { from, to, .. } = *repair.corrupt();
+        let is_hopeless = !repair.is_giving_up() && !repair.awaits_store;
         self.abandoned.extend(repair.abandon_rebuild());
         if !std::mem::replace(&mut repair.is_reported, true) {
             tracing::error!(
@@ -362,7 +392,7 @@ impl IntegrityTasks {
         step: IntegrityResult,
         state: &mut State,
     ) -> Result<(), LogFailed> {
-        let others = others(&state.raft).len();
+        let sources = source_count(state);
         if matches!(step, IntegrityResult::Rebuilt(_)) {
             state.log.count_replacement();
         }
@@ -385,7 +415,7 @@ impl IntegrityTasks {
             }
             IntegrityResult::Refused { reason } => {
                 tracing::warn!(%partition, offset = repair.wanted().start, reason, "the records sent by another replica cannot repair the log");
-                if repair.refused(now.instant, others) {
+                if repair.refused(now.instant, sources) {
                     self.all_refused(now, log);
                 }
             }
@@ -425,6 +455,11 @@ impl IntegrityTasks {
             false
         });
     }
+}
+
+/// The number of sources that a repair asks in turn: the other replicas, and then the remote store.
+fn source_count(state: &State) -> usize {
+    others(&state.raft).len() + usize::from(state.log.stored().config().tier.is_some())
 }
 
 /// The other replicas with a log, the leader first.

@@ -22,8 +22,8 @@ impl Replica {
         self.corrupt_range.is_some() && !self.state.lifecycle.is_stopping() && !has_failed()
     }
 
-    /// Begins the work that is due. The only voter serves the records below its corrupt range until an operator gives
-    /// it up.
+    /// Begins the work that is due. The only voter serves the records below its corrupt range until the store
+    /// repairs it, or an operator gives it up.
     pub(super) fn settle_corrupt_range(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         let repairs = self.repairs_corrupt_range();
         let Some(corrupt_range) =
@@ -31,7 +31,8 @@ impl Replica {
         else {
             return;
         };
-        match corrupt_range.settle(now.instant, &self.state, self.replication.unclean_recovery, out) {
+        let tiering = self.tiering.as_deref_mut();
+        match corrupt_range.settle(now.instant, &self.state, self.replication.unclean_recovery, tiering, out) {
             Some(work) => self.work_on_corrupt_range(now, work, out),
             None if self.state.is_alone() && self.state.lifecycle.phase() == Phase::Opened => {
                 let corruption = corrupt_range.corruption.clone();
@@ -108,6 +109,7 @@ impl Replica {
             Ok(CorruptRangeStep::Kept) => corrupt_range.is_kept = true,
             Ok(CorruptRangeStep::MayGiveUp) => {
                 corrupt_range.wait();
+                corrupt_range.gives_up = true;
                 self.state.log.announce_fillers(out);
             }
             Ok(CorruptRangeStep::AtEnd) => {
@@ -156,11 +158,12 @@ impl Replica {
             return;
         }
         let log = self.state.log.stored();
-        if self.state.is_alone() {
+        if corrupt_range.gives_up || (self.state.is_alone() && !corrupt_range.has_used_store) {
             log.integrity().given_up(DetectedBy::Start);
         } else {
             let bytes = log.size_bytes().saturating_sub(corrupt_range.kept);
-            tracing::info!(%partition, end = log.log_end(), "corrupt records have been repaired from other replicas");
+            let source = if corrupt_range.has_used_store { "the remote store" } else { "other replicas" };
+            tracing::info!(%partition, end = log.log_end(), "corrupt records have been repaired from {source}");
             log.integrity().repaired(DetectedBy::Start, bytes);
         }
         self.start(now, out);

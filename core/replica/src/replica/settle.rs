@@ -25,6 +25,9 @@ impl Replica {
     /// Does everything that is due after an event, and asks for the next timer.
     pub(super) fn settle(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
         self.state.log.watch_disk(now);
+        if self.tiering.is_none() && Tiering::concerns(self.state.log.stored()) {
+            self.tiering = Some(Box::new(Tiering::new(self.store.clone())));
+        }
         self.settle_corrupt_range(now, out);
         self.tick(now, out);
         self.compact(now, out);
@@ -130,9 +133,6 @@ impl Replica {
 
     /// Uploads segments, deletes uploaded ones, and tells Raft which records are where.
     fn tier(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
-        if self.tiering.is_none() && Tiering::concerns(self.state.log.stored()) {
-            self.tiering = Some(Box::new(Tiering::new(self.store.clone())));
-        }
         let Some(tiering) = &mut self.tiering else { return };
         if self.state.log.is_truncating() {
             tiering.interrupt();
@@ -160,7 +160,13 @@ impl Replica {
         {
             self.deliver(now, Event::Transfer { to }, out);
         }
-        self.integrity.settle(now, self.replication.gives_up_corrupt, &mut self.state, out);
+        self.integrity.settle(
+            now,
+            self.replication.gives_up_corrupt,
+            self.tiering.as_deref_mut(),
+            &mut self.state,
+            out,
+        );
     }
 
     /// Publishes the current leader, and answers the waiting requests that a leader change affects.

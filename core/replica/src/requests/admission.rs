@@ -60,10 +60,11 @@ impl Requests {
                 check_leader(state)?;
                 self.check_key_index(state)
             }
-            PartitionOp::Measure => {
+            PartitionOp::Measure | PartitionOp::Hold { .. } | PartitionOp::Cut(_) => {
                 check_open(state)?;
                 require(state.lifecycle.phase() == Phase::Running && state.leads(), NotAdmitted::NotLeader)?;
-                require(!self.measured.is_full(), NotAdmitted::TooManyMeasures)
+                let has_room = self.points.as_ref().is_none_or(|points| !points.measured.is_full());
+                require(has_room, NotAdmitted::TooManyMeasures)
             }
             PartitionOp::Watch { .. } | PartitionOp::Anchor(_) | PartitionOp::DescribeProducers => check_open(state),
             PartitionOp::Describe => Ok(()),

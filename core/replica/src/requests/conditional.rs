@@ -250,7 +250,8 @@ impl Requests {
 
     /// Appends the next tombstone that is due, if there is one.
     pub(crate) fn expire_key(&mut self, now: Now, state: &mut State) -> Option<Next> {
-        let conditional = self.conditional.as_mut().filter(|_| state.lifecycle.phase() == Phase::Running)?;
+        let may_expire = state.lifecycle.phase() == Phase::Running && !self.is_holding();
+        let conditional = self.conditional.as_mut().filter(|_| may_expire)?;
         let key = &conditional.expired_key(now.instant, state)?;
         // A holder cannot renew its lease while acks=all is refused, so the lease stays too.
         let append = tombstone(key, state.log.stored(), now).zip(append_epoch(Acks::All, state).ok());
@@ -275,7 +276,7 @@ impl Requests {
     /// The time of the next load, expiry, or end of a wait.
     pub(crate) fn keys_deadline(&self, state: &State) -> Instant {
         let Some(conditional) = &self.conditional else { return Instant::NEVER };
-        let expiry = conditional.next_expiry(state).unwrap_or(Instant::NEVER);
+        let expiry = conditional.next_expiry(state).filter(|_| !self.is_holding()).unwrap_or(Instant::NEVER);
         expiry.min(conditional.keys.deadline()).min(conditional.held.deadline()).min(conditional.contenders.deadline())
     }
 }

@@ -1,5 +1,6 @@
 //! Writes that arrive before the replica leads, or while it hands leadership over. They wait in a bounded queue until
-//! the new leader is known. Writes and reads wait here for the key index too, and for the cut of a mirror.
+//! the new leader is known. Writes and reads wait here for the key index too, and for the cut of a mirror or of a
+//! restore point.
 
 use std::collections::VecDeque;
 
@@ -23,19 +24,27 @@ pub(super) struct EarlyWrites {
 impl EarlyWrites {
     /// Queues a write, or returns `Err(from)` if the queue is full. `from` is the caller. If a produce has no deadline
     /// of its own, it expires at the time `latest`.
-    pub(super) fn push(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
+    pub(super) fn push(&mut self, from: ReplyTo, op: PartitionOp, latest: Instant) -> Result<(), ReplyTo> {
+        if self.calls.len() >= MAX_CALLS || self.bytes + size(&op) > MAX_BYTES {
+            return Err(from);
+        }
+        self.push_unchecked(from, op, latest);
+        Ok(())
+    }
+
+    /// As [`Self::push`], but the write may exceed the bounds. The queue must not be overfull already.
+    pub(super) fn push_unchecked(&mut self, from: ReplyTo, mut op: PartitionOp, latest: Instant) {
         if let PartitionOp::Produce { deadline, .. } | PartitionOp::WriteMarker { deadline, .. } = &mut op
             && *deadline == Instant::NEVER
         {
             *deadline = latest;
         }
-        let bytes = size(&op);
-        if self.calls.len() >= MAX_CALLS || self.bytes + bytes > MAX_BYTES {
-            return Err(from);
-        }
-        self.bytes += bytes;
+        self.bytes += size(&op);
         self.calls.push_back((from, op));
-        Ok(())
+    }
+
+    pub(super) fn is_overfull(&self) -> bool {
+        self.calls.len() > MAX_CALLS || self.bytes > MAX_BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -88,13 +97,15 @@ pub(super) fn size(op: &PartitionOp) -> usize {
         | PartitionOp::DeleteRecords { .. }
         | PartitionOp::WriteMarker { .. }
         | PartitionOp::Measure
+        | PartitionOp::Hold { .. }
+        | PartitionOp::Cut(_)
         | PartitionOp::Anchor(_)
         | PartitionOp::Describe
         | PartitionOp::DescribeProducers => 0,
     }
 }
 
-fn deadline(op: &PartitionOp) -> Instant {
+pub(super) fn deadline(op: &PartitionOp) -> Instant {
     match op {
         PartitionOp::Produce { deadline, .. }
         | PartitionOp::WriteMarker { deadline, .. }
@@ -103,6 +114,8 @@ fn deadline(op: &PartitionOp) -> Instant {
         PartitionOp::Copy(copy) => copy.deadline,
         PartitionOp::Watch { .. }
         | PartitionOp::Measure
+        | PartitionOp::Hold { .. }
+        | PartitionOp::Cut(_)
         | PartitionOp::Anchor(_)
         | PartitionOp::Describe
         | PartitionOp::DescribeProducers => Instant::NEVER,

@@ -65,7 +65,7 @@ pub struct Storage {
     /// Whether the remote store is verified.
     pub store: Arc<millrace_tier::StoreHealth>,
     /// The calls to the remote store that the test has not answered yet.
-    pub calls: Vec<(millrace_tier::Ticket, millrace_tier::Request)>,
+    pub calls: Vec<(crate::StoreTicket, millrace_tier::Request)>,
     /// Number of flushes done.
     pub flushes: usize,
     /// The cause for which a replica or witness is offline.

@@ -14,6 +14,7 @@ mod faults;
 mod forcing;
 mod full_disk;
 mod giving_up;
+mod holding;
 mod leaving;
 mod lifecycle;
 mod moving;

@@ -1,5 +1,6 @@
 //! Tiered storage on three replicas: uploads, deposed leaders, retention, and replicas that begin at the tail.
 
+mod repair;
 mod stage;
 
 use std::panic::catch_unwind;

@@ -9,6 +9,7 @@ mod download;
 mod lookup;
 mod part;
 mod records;
+mod repair;
 mod search;
 mod shares;
 #[cfg(test)]
@@ -23,6 +24,7 @@ use parking_lot::Mutex;
 
 use self::cache::Cache;
 pub use self::part::PartId;
+pub use self::repair::{RepairAnswer, RepairContext, RepairReader};
 pub use self::search::Search;
 use crate::store::Call;
 

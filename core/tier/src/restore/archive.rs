@@ -127,13 +127,16 @@ impl Archive<'_> {
         until_witnessed(witness, || self.list(folder), |object| object.path == witness)
     }
 
-    /// Lists `folder` with a probe in it, which `nonce` names.
-    pub fn list_probed(self, folder: &str, nonce: u64) -> Result<Vec<ListedObject>, RestoreError> {
+    /// Lists `folder` with a probe in it, which `nonce` names. Without one, nothing is written: the result is the union of
+    /// several listings.
+    pub fn list_probed(self, folder: &str, nonce: Option<u64>) -> Result<Vec<ListedObject>, RestoreError> {
+        let Some(nonce) = nonce else { return union(|| self.list(folder), |object| &object.path) };
         self.probed(folder, nonce, |probe| self.list_with(folder, probe))
     }
 
-    /// Lists the names in the store's root with a probe in it.
-    pub fn root_probed(self, nonce: u64) -> Result<Vec<String>, RestoreError> {
+    /// Lists the names in the store's root in the same way.
+    pub fn root_probed(self, nonce: Option<u64>) -> Result<Vec<String>, RestoreError> {
+        let Some(nonce) = nonce else { return union(|| self.children(""), |name| name) };
         self.probed("", nonce, |probe| until_witnessed(probe, || self.children(""), |name| name == probe))
     }
 
@@ -146,7 +149,9 @@ impl Archive<'_> {
         let probe = format!("{folder}probe-{nonce:016x}");
         self.call(&Request::Put(probe.clone(), Vec::new()))?;
         let listed = list(&probe);
-        self.call(&Request::Delete(probe)).and(listed)
+        // A bucket may forbid deletions, and an empty object does no harm.
+        let _left = self.call(&Request::Delete(probe));
+        listed
     }
 
     /// Lists the names directly in `folder`. That of a folder ends with a slash, and costs one call at most.
@@ -196,6 +201,13 @@ impl Archive<'_> {
     pub(super) fn has_objects(self, partition_path: &PartitionPath) -> Result<bool, RestoreError> {
         Ok(!self.page(&partition_path.objects(), None)?.0.is_empty())
     }
+}
+
+fn union<T>(list: impl Fn() -> Result<Vec<T>, RestoreError>, path: fn(&T) -> &str) -> Result<Vec<T>, RestoreError> {
+    let mut all: Vec<T> = [list()?, list()?, list()?].into_iter().flatten().collect();
+    all.sort_by(|a, b| path(a).cmp(path(b)));
+    all.dedup_by(|a, b| path(a) == path(b));
+    Ok(all)
 }
 
 fn until_witnessed<T>(

@@ -1,4 +1,5 @@
-//! Compares the objects of a partition with its greatest manifest. Its leader may upload and delete meanwhile.
+//! Compares the objects of a partition with its greatest manifest, and with those of restore points. Its leader may
+//! upload and delete meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,6 +40,8 @@ pub struct Audit {
     pub bytes: u64,
     /// The flaws, by path.
     pub flaws: BTreeMap<String, Discrepancy>,
+    /// The manifests of restore points that cannot be restored, each with its first missing or corrupt object.
+    pub broken: BTreeMap<Name, RestoreError>,
 }
 
 impl Audit {
@@ -106,6 +109,66 @@ impl Archive<'_> {
         Ok(audit)
     }
 
+    /// Like [`Self::audit`], and also checks the `manifests` that restore points name. Their objects are never
+    /// unexplained, even if the greatest manifest has lost their anchors.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn audit_with_points(
+        self,
+        partition_path: &PartitionPath,
+        manifests: &BTreeSet<Name>,
+        checksums: bool,
+    ) -> Result<Audit, RestoreError> {
+        let mut audit = self.audit(partition_path, checksums)?;
+        if manifests.is_empty() {
+            return Ok(audit);
+        }
+        let sizes: BTreeMap<_, _> =
+            self.list(&partition_path.objects())?.into_iter().map(|one| (one.path, one.size)).collect();
+        let latest = audit.note(self.survey(partition_path))?.unwrap_or_default();
+        let mut intact = paths(partition_path, &latest);
+        intact.retain(|path| !audit.flaws.contains_key(path));
+        let mut check = |entry: &Entry| -> Result<(), RestoreError> {
+            let path = partition_path.data(entry.name);
+            let Some(&size) = sizes.get(&path) else { return Err(RestoreError::Missing(path)) };
+            if size < entry.snapshot().end {
+                return Err(RestoreError::Corrupt(path, FormatError::Checksum));
+            }
+            if checksums && !intact.contains(&path) {
+                self.verify(&path, entry, true)?;
+                intact.insert(path);
+            }
+            Ok(())
+        };
+        for &name in manifests {
+            let survey = self.survey_of(partition_path, &[name]);
+            let listed = survey.as_ref().ok().map(|survey| paths(partition_path, survey));
+            // A manifest that cannot be read may list any earlier name.
+            let is_needed =
+                |path: &str| listed.as_ref().map_or_else(|| Name::of(path) <= Some(name), |all| all.contains(path));
+            audit.flaws.retain(|path, flaw| *flaw != Discrepancy::Unexplained || !is_needed(path));
+            // An anchor of an earlier release pins only unread records, and leaves the others to retention.
+            let has_expired = |object: Name, end| {
+                let newest = &latest.manifest;
+                end <= newest.log_start && newest.is_anchored(name, true) && !newest.is_anchored(object, false)
+            };
+            let entries = survey.map(|survey| survey.entries).or_else(|_| {
+                let mut manifest = self.manifest(partition_path, name)?;
+                manifest.pages.retain(|page| !has_expired(page.name, page.end));
+                self.entries(partition_path, &manifest)
+            });
+            let checked = entries.and_then(|entries| {
+                entries.iter().filter(|entry| !has_expired(entry.name, entry.end)).try_for_each(&mut check)
+            });
+            match checked {
+                Err(error @ RestoreError::Store(_)) => return Err(error),
+                checked => audit.broken.extend(checked.err().map(|error| (name, error))),
+            }
+        }
+        Ok(audit)
+    }
+
     /// The anchored manifests, and all that they list.
     fn of_points(self, partition_path: &PartitionPath, latest: &Survey) -> Result<BTreeSet<String>, RestoreError> {
         let mut all = BTreeSet::new();
@@ -146,4 +209,35 @@ impl Archive<'_> {
 fn paths(partition_path: &PartitionPath, survey: &Survey) -> BTreeSet<String> {
     let names = survey.entries.iter().map(|entry| entry.name).chain(survey.manifest.pages.iter().map(|page| page.name));
     names.map(|name| partition_path.data(name)).chain(survey.name.map(|name| partition_path.manifest(name))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::{Manifest, MemoryStore};
+
+    #[test]
+    fn a_point_without_an_anchor_keeps_its_objects_and_misses_a_lost_one() {
+        let (partition_path, name) = (PartitionPath::new("c/t/", 0), |counter| Name { epoch: 1, counter });
+        let entry = Entry { name: name(1), end: 5, bytes: 1, footer_len: 1, ..Entry::default() };
+        let of_point = Manifest { entries: vec![entry], ..Manifest::default() };
+        let greatest = Manifest { unexplained: vec![(name(1), name(3))], ..Manifest::default() };
+        let store = Mutex::new(MemoryStore::default());
+        store.lock().objects.extend([
+            (partition_path.data(name(1)), "xx".into()),
+            (partition_path.manifest(name(2)), of_point.encode()),
+            (partition_path.data(name(3)), "xx".into()),
+            (partition_path.manifest(name(4)), greatest.encode()),
+        ]);
+        let archive = Archive(&|request| store.lock().call(request));
+        let audit = || archive.audit_with_points(&partition_path, &BTreeSet::from([name(2)]), false).unwrap();
+        assert_eq!(audit().flaws, BTreeMap::from([(partition_path.data(name(3)), Discrepancy::Unexplained)]));
+        assert!(audit().broken.is_empty());
+        for lost in [partition_path.data(name(1)), partition_path.manifest(name(2))] {
+            store.lock().objects.remove(&lost);
+            assert!(matches!(&audit().broken[&name(2)], RestoreError::Missing(path) if *path == lost));
+        }
+    }
 }

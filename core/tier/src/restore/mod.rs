@@ -4,12 +4,14 @@
 //! | --- | --- |
 //! | `archive.rs` | blocking reads of a store |
 //! | `origin.rs` | the records that a restore takes, and the claim that pins their manifest |
+//! | `copy.rs` | the copy of those records into a new folder |
 //! | `seed.rs` | the steps by which a replica gets its first log from that manifest |
 //! | `unregistered_log.rs` | the files and the WAL records of that log |
 //! | `audit.rs` | the comparison of a partition's objects with its manifest |
 
 mod archive;
 mod audit;
+mod copy;
 mod origin;
 mod seed;
 #[cfg(test)]
@@ -18,5 +20,6 @@ mod unregistered_log;
 
 pub use archive::{Archive, RestoreError, Survey, pinned};
 pub use audit::{Audit, Discrepancy};
+pub use copy::{AsyncStore, PartitionCopy, Slice};
 pub use origin::{Origin, RestoreRange};
 pub use seed::{Next, Seed};

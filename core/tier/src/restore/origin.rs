@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use millrace_types::{LeaderEpoch, Offset, Timestamp, is_restore_epoch};
 
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
+use super::copy::Slice;
 use crate::edit;
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, PartitionPath};
@@ -27,7 +28,7 @@ pub enum RestoreRange {
         end: Offset,
         /// The first offset of the transactions that are open at the end. `None` lets them end as they did.
         undecided: Option<Offset>,
-        /// The lowest offset that a group of the point has yet to read.
+        /// Deleted records from this offset on are restored too.
         needed: Offset,
     },
     /// None: the partition was empty at the point, or came after it.
@@ -49,6 +50,8 @@ pub struct Origin {
     pub later: Offset,
     /// Whether there are objects, but no manifest. The first upload is incomplete, or a copy of the store is.
     pub lacks_manifest: bool,
+    /// The records, for a copy.
+    pub slice: Slice,
 }
 
 /// The manifest of an [`Origin`], and the first name that it leaves behind.
@@ -66,16 +69,28 @@ impl Archive<'_> {
         self,
         partition_path: &PartitionPath,
         reach: RestoreRange,
-        nonce: u64,
+        nonce: Option<u64>,
     ) -> Result<(Origin, Option<RestoreError>), RestoreError> {
         let find = |list: &dyn Fn(&str) -> Result<Vec<ListedObject>, RestoreError>| {
             let (origin, cut) =
-                again_if_missing(|| self.cut(partition_path, reach, &names(&list(&partition_path.manifests())?)))?;
+                match again_if_missing(|| self.cut(partition_path, reach, &names(&list(&partition_path.manifests())?)))
+                {
+                    // A copy of a point needs no later manifest.
+                    Err(RestoreError::Missing(_) | RestoreError::Corrupt(..))
+                        if nonce.is_none() && !matches!(reach, RestoreRange::Uploaded(_)) =>
+                    {
+                        self.cut(partition_path, reach, &[])?
+                    }
+                    found => found?,
+                };
             match self.verify_all(partition_path, &cut.entries) {
                 Err(error @ RestoreError::Store(_)) => Err(error),
                 verified => Ok((origin, verified.err())),
             }
         };
+        if nonce.is_none() && matches!(reach, RestoreRange::Uploaded(_)) {
+            return find(&|folder| self.list_probed(folder, None));
+        }
         match find(&|folder| self.list(folder)) {
             Ok((origin, None)) if !origin.lacks_manifest => Ok((origin, None)),
             Err(error @ RestoreError::Store(_)) => Err(error),
@@ -88,7 +103,7 @@ impl Archive<'_> {
         self,
         partition_path: &PartitionPath,
         epoch: LeaderEpoch,
-        nonce: u64,
+        nonce: Option<u64>,
     ) -> Result<Origin, RestoreError> {
         again_if_missing(|| {
             self.restored_of(partition_path, epoch, &names(&self.list_probed(&partition_path.manifests(), nonce)?))
@@ -152,7 +167,6 @@ impl Archive<'_> {
             Some(_) => newest.clone(),
             None => Manifest::default(),
         };
-        // Deleted records stay deleted, unless a group of the point has yet to read them.
         let end = end.min(whole.end());
         let start = newest.log_start.min(needed).max(whole.log_start).min(end);
         let undecided = undecided.or(whole.undecided).map(|offset| offset.clamp(start, end));
@@ -178,6 +192,7 @@ impl Archive<'_> {
             claimed: names.last().map_or(0, |last| last.epoch),
             later: (uploaded - end.max(newest.log_start)).max(0),
             lacks_manifest: newest_name.is_none() && self.has_objects(partition_path)?,
+            slice: Slice { manifest: name, offsets: start..end, undecided },
             ..describe(start..end, &entries)
         };
         Ok((origin, Cut { manifest, entries, first_left: first_left.unwrap_or(after) }))
@@ -225,7 +240,7 @@ mod tests {
         let store = Mutex::new(store);
         let reach = RestoreRange::Point { manifest: name(4), end: 16, undecided: Some(16), needed: Offset::MAX };
         let (origin, flaw) =
-            Archive(&|request| store.lock().unwrap().call(request)).origin(&partition_path, reach, 7).unwrap();
+            Archive(&|request| store.lock().unwrap().call(request)).origin(&partition_path, reach, Some(7)).unwrap();
         assert!(origin.offsets == (16..16) && flaw.is_none());
     }
 }

@@ -267,7 +267,7 @@ impl Seed {
     }
 
     fn open(&self, tail: Option<(i64, Bytes)>) -> Result<UnregisteredLog, RestoreError> {
-        UnregisteredLog::open(&self.disk, self.partition, &self.config, self.manifest.log_start, tail)
+        UnregisteredLog::open(&self.disk, self.partition, &self.config, &self.manifest, tail)
     }
 
     /// Asks for the blocks of `entry` that are left in `footer`, or for the next object, or completes the log.

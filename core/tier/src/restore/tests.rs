@@ -91,6 +91,7 @@ fn store() -> Mutex<MemoryStore> {
         deleted: 0,
         recovered: 0,
         is_compacting: false,
+        store: &crate::StoreHealth::default(),
         check_interval,
     };
     let (mut uploader, mut effects) = (Uploader::new(settings, 0, 3), Vec::new());
@@ -255,6 +256,6 @@ fn an_archived_oldest_object_fails_the_preview_and_the_audit() {
         }
         _ => store.lock().call(request),
     });
-    assert!(matches!(archive.origin(&partition_path(), ALL, 1), Err(RestoreError::Store(_))));
+    assert!(matches!(archive.origin(&partition_path(), ALL, Some(1)), Err(RestoreError::Store(_))));
     assert!(matches!(archive.audit(&partition_path(), false), Err(RestoreError::Store(_))));
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_mutation::mutation;
 use millrace_storage::wal::{CompactionState, Record, TierState};
-use millrace_storage::{Disk, Log, LogConfig, LogError, RecoveryInput, Walk, partition_dir};
+use millrace_storage::{Disk, Log, LogConfig, LogError, RecoveryInput, Walk, partition_dir, restored_snapshot};
 use millrace_types::{
     Instant, LeaderEpoch, Marker, Now, Offset, Producer, Tiered, Timestamp, TopicPartition, TransactionFlow,
     TransactionOutcome,
@@ -23,18 +23,23 @@ const LOST_OFFSETS: Offset = 1 << 30;
 pub(super) struct UnregisteredLog(Box<Log>);
 
 impl UnregisteredLog {
-    /// Opens an empty log at the offset of `tail` with its producer snapshot, or else at `log_start`.
+    /// Opens an empty log at the offset of `tail` with its producer snapshot, or else at the manifest's start.
     pub(super) fn open(
         disk: &Arc<dyn Disk>,
         partition: TopicPartition,
         config: &LogConfig,
-        log_start: Offset,
+        manifest: &Manifest,
         tail: Option<(Offset, Bytes)>,
     ) -> Result<Self, RestoreError> {
         let tier = TierState { local_start: tail.as_ref().map_or(0, |tail| tail.0), ..TierState::default() };
-        let known = RecoveryInput { log_start: Some(log_start), tier, clean: true, ..RecoveryInput::default() };
+        let known =
+            RecoveryInput { log_start: Some(manifest.log_start), tier, clean: true, ..RecoveryInput::default() };
         let open = || Log::open(disk, &partition_dir(partition), partition, config.clone(), &known, at(0));
         if let Some((offset, snapshot)) = tail {
+            // After a lost disk the topic's own producers stay, so that their retries are recognized (rule B22).
+            let is_own = config.restored_below == 0
+                || manifest.epochs.iter().any(|mark| mark.epoch >= config.restored_below && mark.start < offset);
+            let snapshot = if is_own { snapshot } else { restored_snapshot(offset, snapshot) };
             open()?.0.store_tail(offset, snapshot).run()?;
         }
         Ok(Self(Box::new(open()?.0)))

@@ -23,7 +23,9 @@ pub(super) fn find(want: &ManifestRequest, manifest: &Manifest, epoch: LeaderEpo
     let Extent { start, end, .. } = want.extent;
     let is_current = |anchor: &Anchor| anchor.name.epoch == epoch && anchor.copied_at == manifest.copied_at;
     let covers = |anchor: &Anchor| anchor.log_start >= start && anchor.end >= end && anchor.needed <= want.needed;
-    let lasts = |anchor: &Anchor| is_own(want, anchor) || want.published.contains(&anchor.name);
+    // Another taker may release its own anchors at any time, and those below the floor.
+    let newest = want.published.iter().filter(|name| name.epoch <= epoch).max();
+    let lasts = |anchor: &Anchor| is_own(want, anchor) && Some(&anchor.name) >= newest;
     manifest.anchors.iter().copied().rfind(|anchor| is_current(anchor) && covers(anchor) && lasts(anchor))
 }
 
@@ -35,7 +37,7 @@ fn is_own(want: &ManifestRequest, anchor: &Anchor) -> bool {
 
 /// Returns the anchors that stay.
 pub(super) fn retained(want: &ManifestRequest, manifest: &Manifest, epoch: LeaderEpoch) -> Vec<Anchor> {
-    let (oldest, serving) = (want.published.iter().min(), find(want, manifest, epoch));
+    let (oldest, serving) = (want.floor.as_ref(), find(want, manifest, epoch));
     let is_unpublished = |anchor: &&Anchor| Some(&anchor.name) > oldest && !want.published.contains(&anchor.name);
     let (own, others): (Vec<_>, Vec<_>) =
         manifest.anchors.iter().rev().filter(is_unpublished).partition(|anchor| is_own(want, anchor));
@@ -78,7 +80,14 @@ mod tests {
     fn want(published: Vec<Name>) -> ManifestRequest {
         let extent =
             Extent { broker: BrokerId(1), epoch: 1, start: 0, stable: 10, end: 12, last_epoch: Some(1), tiered: 0 };
-        ManifestRequest { extent, needed: 0, published, taker: BrokerId(1) }
+        ManifestRequest {
+            extent,
+            needed: 0,
+            floor: published.first().copied(),
+            published,
+            taker: BrokerId(1),
+            check: 0,
+        }
     }
 
     /// Such a copy lacks a key's value at the point if a later record has replaced it.

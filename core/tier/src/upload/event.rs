@@ -6,6 +6,7 @@ use millrace_storage::Log;
 use millrace_types::{FolderId, LeaderEpoch, Now, Offset, TierSettings, Timestamp};
 
 use super::pack::Pack;
+use crate::health::StoreHealth;
 use crate::manifest::EpochMark;
 use crate::store::{Lane, Request};
 
@@ -27,6 +28,8 @@ pub struct UploadContext<'a> {
     pub is_compacting: bool,
     /// The time between two checks of retention.
     pub check_interval: Duration,
+    /// The state that all replicas of the broker share.
+    pub store: &'a StoreHealth,
 }
 
 /// Leads a result back to the uploader that waits for it. Any other uploader ignores the result.

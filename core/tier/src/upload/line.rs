@@ -1,5 +1,7 @@
 //! Makes one call at a time, and repeats it with growing pauses until it succeeds (rule B16).
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use millrace_types::Instant;
 
@@ -7,7 +9,7 @@ use super::event::{Ticket, UploadEffect};
 use crate::manifest::{Entry, Page};
 use crate::name::{Name, PartitionPath};
 use crate::status::TieringProblem;
-use crate::store::{Backoff, Failure, Lane, ListedObject, Outcome, Request, Response};
+use crate::store::{Backoff, Failure, Lane, ListedObject, Outcome, Request, Response, StoreError};
 
 /// A line of calls. Its user repeats a method until that returns `Some`, and may change its mind in between.
 #[derive(Debug)]
@@ -88,6 +90,23 @@ impl CallSequence {
 
     /// Returns `Some(None)` if a get finds no object.
     fn call(&mut self, lane: Lane, what: String, request: impl FnOnce() -> Request) -> Option<Option<Response>> {
+        match self.outcome(lane, what, request)? {
+            Ok(response) => Some(Some(response)),
+            Err(error) => {
+                self.fail(TieringProblem::Store(error.cause));
+                (error.failure == Failure::NotFound).then_some(None)
+            }
+        }
+    }
+
+    /// Makes a get whose failure does not pause the line.
+    pub(super) fn try_get(&mut self, path: &str, range: Option<Range<u64>>) -> Option<Result<Bytes, StoreError>> {
+        let outcome =
+            self.outcome(Lane::Upload, format!("get {path} {range:?}"), || Request::Get(path.to_owned(), range))?;
+        Some(outcome.map(|response| if let Response::Bytes(bytes) = response { bytes } else { Bytes::new() }))
+    }
+
+    fn outcome(&mut self, lane: Lane, what: String, request: impl FnOnce() -> Request) -> Option<Outcome> {
         if !self.is_ready(self.now) {
             return None;
         }
@@ -96,13 +115,7 @@ impl CallSequence {
             (self.call, self.unsent) = (Some((what, None)), Some(UploadEffect::Call(self.ticket, lane, request())));
             return None;
         };
-        match outcome {
-            Ok(response) => Some(Some(response)),
-            Err(error) => {
-                self.fail(TieringProblem::Store(error.cause));
-                (error.failure == Failure::NotFound).then_some(None)
-            }
-        }
+        Some(outcome)
     }
 
     pub(super) fn put(&mut self, lane: Lane, path: String, parts: impl FnOnce() -> Vec<Bytes>) -> Option<()> {

@@ -8,6 +8,8 @@ use millrace_protocol::{BatchHeader, RawRecord, RecordIter, crc32c};
 use millrace_storage::{AbortedTransaction, Export, ExportError, TierSizes};
 use millrace_types::{Offset, Timestamp};
 
+use super::merge::Merge;
+use crate::join::len_of;
 use crate::manifest::Entry;
 use crate::object::{Block, Footer};
 
@@ -17,6 +19,8 @@ pub struct Pack {
     exports: Vec<Export>,
     sizes: TierSizes,
     now: Timestamp,
+    /// Set instead of the exports in the second job of a round.
+    merge: Option<Box<Merge>>,
 }
 
 /// The result of a [`Pack`]: for each object its entry, still without a name, and its bytes.
@@ -33,12 +37,19 @@ impl Packed {
 
 impl Pack {
     pub(super) fn new(exports: Vec<Export>, sizes: TierSizes, now: Timestamp) -> Option<Self> {
-        (!exports.is_empty()).then_some(Self { exports, sizes, now })
+        (!exports.is_empty()).then_some(Self { exports, sizes, now, merge: None })
+    }
+
+    pub(super) const fn merging(merge: Box<Merge>, sizes: TierSizes) -> Self {
+        Self { exports: Vec::new(), sizes, now: 0, merge: Some(merge) }
     }
 
     /// Reads and verifies the records. This blocks on disk I/O.
     #[must_use]
     pub fn run(self) -> Packed {
+        if let Some(merge) = self.merge {
+            return Packed(Ok(merge.run(self.sizes.block)));
+        }
         let objects = self.objects();
         Packed(if self.exports.iter().all(Export::is_current) { objects } else { Err(ExportError::Changed) })
     }
@@ -101,8 +112,4 @@ fn newest(header: &BatchHeader, batch: &[u8]) -> Timestamp {
         _ if header.has_max_timestamp() => header.latest_timestamp(),
         _ => of_records().unwrap_or_else(|| header.latest_timestamp()),
     }
-}
-
-fn len_of(bytes: &[u8]) -> u32 {
-    u32::try_from(bytes.len()).unwrap_or(u32::MAX)
 }

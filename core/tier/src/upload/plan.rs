@@ -56,6 +56,19 @@ pub(super) fn round(
     Some((Pack::new(exports.collect(), sizes, now.wall)?, false))
 }
 
+/// Returns the job that uploads the records from `lost` on again, and whether they replace all objects. It is one round,
+/// since replicas rely on the manifest's end (rule B28).
+pub(super) fn repair(manifest: &Manifest, lost: Offset, context: &UploadContext<'_>) -> Option<(Pack, bool)> {
+    let UploadContext { log, settings, now, .. } = context;
+    let compared = log.compaction_state().compared;
+    let from = if lost < compared { log.log_start() } else { lost.max(log.log_start()) };
+    let to = manifest.end().max(compared);
+    if !settings.copies || context.is_compacting || from < log.local_start() || to > stable_end(log) {
+        return None;
+    }
+    Some((Pack::new(log.exports(from..to).collect(), log.config().tier_sizes, now.wall)?, from == log.log_start()))
+}
+
 /// A footer lists the aborted transactions, so their outcome must be final.
 #[mutation(UploadUnstable => log.log_end())]
 fn stable_end(log: &Log) -> Offset {
@@ -80,10 +93,9 @@ pub(super) fn expired(manifest: &Manifest, context: &UploadContext<'_>, line: &m
     let size = manifest.bytes().saturating_add(only_local(context.log, manifest.end()));
     let mut surplus = size.saturating_sub(u64::try_from(config.retention_bytes).unwrap_or(u64::MAX));
     let expired = oldest.into_iter().take_while(|entry| {
-        let newest = if entry.max_timestamp < 0 { entry.stored_at } else { entry.max_timestamp };
         let is_surplus = u64::from(entry.bytes) <= surplus;
         surplus = surplus.saturating_sub(entry.bytes.into());
-        is_surplus || (0..context.certain().saturating_sub(newest)).contains(&config.retention_ms)
+        is_surplus || (0..context.certain().saturating_sub(entry.newest())).contains(&config.retention_ms)
     });
     Some(expired.collect())
 }

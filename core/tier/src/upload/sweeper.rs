@@ -34,6 +34,7 @@ struct Sweep {
     paths: VecDeque<String>,
     after: Option<String>,
     is_listed: bool,
+
     unexplained: u64,
 }
 
@@ -89,7 +90,9 @@ impl Sweeper {
                     return Some(());
                 }
                 Some(name) if is_unexplained(manifest, name) => sweep.unexplained += 1,
-                Some(name) if !is_anchored(manifest, name, false) => line.delete(path)?,
+                Some(name) if !is_anchored(manifest, name, false) || is_replaced(manifest, name, line)? => {
+                    line.delete(path)?
+                }
                 _ => {}
             }
             sweep.paths.pop_front();
@@ -124,6 +127,20 @@ fn is_unexplained(manifest: &Manifest, name: Name) -> bool {
 #[mutation(SweepAnchored => false)]
 fn is_anchored(manifest: &Manifest, name: Name, is_manifest: bool) -> bool {
     manifest.is_anchored(name, is_manifest)
+}
+
+/// Whether the unlisted object `name` was merged before any point that would spare it. It was merged if it lies between
+/// two listed ones.
+fn is_replaced(manifest: &Manifest, name: Name, line: &mut CallSequence) -> Option<bool> {
+    let at = manifest.pages.partition_point(|page| page.name < name);
+    let entries = manifest.pages.get(at).map_or_else(|| Some(manifest.entries.clone()), |page| line.page(page))?;
+    let next = entries.partition_point(|entry| entry.name < name);
+    Some(at + next > 0 && entries.get(next).is_some_and(|next| !is_anchored_before(manifest, name, next.name)))
+}
+
+#[mutation(SweepMerged => false)]
+fn is_anchored_before(manifest: &Manifest, name: Name, successor: Name) -> bool {
+    manifest.is_anchored_before(name, successor)
 }
 
 fn lists(manifest: &Manifest, name: Name, line: &mut CallSequence) -> Option<bool> {

@@ -15,6 +15,8 @@ use crate::manifest::{Entry, Manifest};
 use crate::name::{Name, PartitionPath};
 use crate::point::{Extent, ManifestRequest, PointAnswer};
 
+static STORE: std::sync::LazyLock<crate::StoreHealth> = std::sync::LazyLock::new(crate::StoreHealth::default);
+
 fn settings() -> TierSettings {
     TierSettings {
         folder: 1,
@@ -45,6 +47,7 @@ fn context<'a>(wall: i64, log: &'a Log, settings: &'a TierSettings) -> UploadCon
         deleted: 0,
         recovered: 0,
         is_compacting: false,
+        store: &STORE,
         check_interval: Duration::from_secs(1),
     }
 }
@@ -99,7 +102,8 @@ fn two_takers_of_a_point_both_get_an_anchor_of_an_empty_partition() {
     let (mut uploader, mut store) = (Uploader::new(settings, 0, 3), MemoryStore::default());
     let mut ask = |wall, taker| {
         let extent = Extent { broker: BrokerId(1), epoch: 3, start: 0, stable: 0, end: 0, last_epoch: None, tiered: 0 };
-        let want = ManifestRequest { extent, needed: 0, published: Vec::new(), taker: BrokerId(taker) };
+        let want =
+            ManifestRequest { extent, needed: 0, published: Vec::new(), taker: BrokerId(taker), floor: None, check: 0 };
         let answer = uploader.anchor(Box::new(want));
         let context = context(wall, &log, settings);
         let mut effects = Vec::new();

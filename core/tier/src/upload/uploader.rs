@@ -4,15 +4,19 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_storage::ExportError;
 use millrace_types::{FolderId, Instant, LeaderEpoch, Offset, TierSettings};
 
+use super::check::Checks;
+use super::claims::{is_fresh, manifests, successor};
 use super::event::{Ticket, UploadContext, UploadEffect};
 use super::line::CallSequence;
-use super::pack::Packed;
+use super::merge::{self, Merge};
+use super::pack::{Pack, Packed};
 use super::sweeper::Sweeper;
 use super::{anchors, plan};
 use crate::edit;
+use crate::health::MergePermit;
+use crate::join::Object;
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, PartitionPath};
 use crate::point::{ManifestRequest, PointAnswer};
@@ -44,6 +48,11 @@ pub struct Uploader {
     retention_problem: Option<TieringProblem>,
     /// The last request of a restore point, until a manifest serves it.
     want: Option<Box<ManifestRequest>>,
+    checks: Checks,
+    /// Whether the round under way replaces the lost objects.
+    is_repairing: bool,
+    /// The memory for its merge.
+    permit: Option<MergePermit>,
 }
 
 #[derive(Debug)]
@@ -54,6 +63,7 @@ enum Step {
     Cut(Name),
     Idle,
     Pack(Option<Packed>),
+    Merge(Option<Box<Merge>>),
     Put(VecDeque<(Name, Vec<Bytes>)>),
     Publish,
     Confirm { after: Option<String>, has_own: bool },
@@ -82,6 +92,9 @@ impl Uploader {
             next_retention: Instant::ZERO,
             retention_problem: None,
             want: None,
+            checks: Checks::default(),
+            is_repairing: false,
+            permit: None,
         }
     }
 
@@ -110,7 +123,18 @@ impl Uploader {
     #[must_use]
     pub fn problem(&self) -> Option<TieringProblem> {
         let of_deletions = self.retention_problem.as_ref().or(self.sweeper.line.problem.as_ref());
-        self.line.problem.clone().or_else(|| of_deletions.map(|problem| TieringProblem::Sweep(problem.to_string())))
+        let lost = self
+            .checks
+            .lost
+            .clone()
+            .filter(|_| !self.is_repairing)
+            .map(|(path, lost)| TieringProblem::Lost(path, lost.end));
+        self.line
+            .problem
+            .clone()
+            .or(lost)
+            .or_else(|| self.checks.failure.clone().map(TieringProblem::Store))
+            .or_else(|| of_deletions.map(|problem| TieringProblem::Sweep(problem.to_string())))
     }
 
     /// The number of objects that the last sweep has left unexplained.
@@ -125,7 +149,9 @@ impl Uploader {
         if manifest.is_some_and(|manifest| anchors::is_overtaken(&want, manifest)) {
             return Some(PointAnswer::Overtaken);
         }
-        let found = manifest.and_then(|manifest| anchors::find(&want, manifest, self.name.epoch));
+        let found = manifest
+            .filter(|_| self.checks.has_passed(want.check))
+            .and_then(|manifest| anchors::find(&want, manifest, self.name.epoch));
         self.want = Some(want);
         found.map(PointAnswer::Anchored)
     }
@@ -190,7 +216,14 @@ impl Uploader {
                     // The upload gets one more attempt, however long the packing has taken.
                     self.next_retention = now.after(context.check_interval);
                 }
-                self.name_objects(objects, context)
+                let objects = objects.map_err(|error| line.fail(TieringProblem::Local(error.to_string())));
+                objects.map_or(Step::Idle, |objects| self.merge(objects, context))
+            }
+            Step::Merge(merge) => {
+                merge.as_mut()?.download(line)?;
+                let pack = Pack::merging(merge.take()?, context.log.config().tier_sizes);
+                out.push(UploadEffect::Pack(line.ticket, pack));
+                Step::Pack(None)
             }
             // The round keeps its files mapped. During an outage, deleting records must still free their space.
             Step::Put(_) if line.is_failing() && self.next.log_start < context.log.log_start() => Step::Idle,
@@ -241,7 +274,7 @@ impl Uploader {
             if let Some(from) = lost {
                 self.manifest.leave_unexplained(first.unwrap_or(name), self.name);
                 let manifest = line.partition_path.manifest(name);
-                tracing::error!(%partition, from, to = end, manifest, "the store has records that this log lacks; they stay until `millrace remote clean` deletes them");
+                tracing::error!(%partition, from, to = end, manifest, "the store has records that this log lacks; `millrace topic restore` brings back those of a point, and they stay until `millrace remote clean` deletes them");
             }
         } else if name.is_claim() {
             // Without a manifest, nothing tells whose the earlier objects are.
@@ -273,7 +306,13 @@ impl Uploader {
     }
 
     fn begin_round(&mut self, context: &UploadContext<'_>, out: &mut Vec<UploadEffect>) -> Option<Step> {
-        let start = context.log.log_start();
+        let (start, has_failed_repair) = (context.log.log_start(), std::mem::take(&mut self.is_repairing));
+        self.permit = None;
+        if let Some(want) = self.want.as_deref().filter(|_| self.confirmed.is_some()) {
+            let names =
+                [self.confirmed, anchors::find(want, &self.manifest, self.name.epoch).map(|anchor| anchor.name)];
+            self.checks.run(context.now.instant, want.check, &self.manifest, names, &mut self.line)?;
+        }
         let is_current = self.confirmed.is_some() && self.manifest.log_start >= start;
         if is_current && self.raised <= start && self.next_retention <= context.now.instant {
             let expired = plan::expired(&self.manifest, context, &mut self.line);
@@ -295,8 +334,16 @@ impl Uploader {
         let is_unreadable = matches!(self.line.problem, Some(TieringProblem::Local(_)));
         let skips_upload = !needs_records && (is_unreadable || is_stuck(&self.line, context));
         let wanted = self.want.as_deref().map_or(0, |want| want.extent.end);
-        let round = plan::round(&self.manifest, self.bytes, wanted, context).filter(|_| !skips_upload);
-        if needs_records && round.is_none() {
+        let lost = self.checks.lost.as_ref().map(|(_, lost)| lost.clone()).filter(|_| !has_failed_repair);
+        let repair = lost
+            .as_ref()
+            .filter(|lost| start < lost.end)
+            .and_then(|lost| plan::repair(&self.manifest, lost.start, context));
+        let kept = lost.as_ref().filter(|_| repair.is_some()).map_or(Offset::MAX, |lost| lost.start);
+        let is_repairing = repair.is_some() || lost.is_some_and(|lost| lost.end <= start);
+        let round =
+            repair.or_else(|| plan::round(&self.manifest, self.bytes, wanted, context).filter(|_| !skips_upload));
+        if needs_records && round.is_none() && !is_repairing {
             self.line.succeed();
             return None;
         }
@@ -308,11 +355,14 @@ impl Uploader {
             let (compared, purged) = (compacted.compared, compacted.purged);
             Manifest { log_start: start, copied_at, compared, purged, ..self.manifest.emptied() }
         } else {
-            edit::keep(&self.manifest, start..Offset::MAX, &mut |page| self.line.page(page))?
+            edit::keep(&self.manifest, start..kept, &mut |page| self.line.page(page))?
         };
+        // The earlier anchors name the lost objects.
+        self.next.copied_at += i64::from(is_repairing && self.next.copied_at == self.manifest.copied_at);
+        self.is_repairing = is_repairing;
         self.next.spared = self.manifest.spared.filter(|(_, until)| context.certain() < *until);
         self.next.epochs = edit::with_forgotten(&self.next, (context.epochs)());
-        let Some((pack, _)) = round else { return Some(self.name_objects(Ok(Vec::new()), context)) };
+        let Some((pack, _)) = round else { return Some(self.name_objects(Vec::new(), context)) };
         out.push(UploadEffect::Pack(self.line.ticket, pack));
         Some(Step::Pack(None))
     }
@@ -357,15 +407,22 @@ impl Uploader {
         }
     }
 
-    /// Enters the objects of a round into the next manifest.
-    fn name_objects(
-        &mut self,
-        objects: Result<Vec<(Entry, Vec<Bytes>)>, ExportError>,
-        context: &UploadContext<'_>,
-    ) -> Step {
-        let Ok(objects) = objects.map_err(|error| self.line.fail(TieringProblem::Local(error.to_string()))) else {
-            return Step::Idle;
-        };
+    /// Begins the round's merge, if restore points leave small objects and the broker has the memory.
+    fn merge(&mut self, objects: Vec<Object>, context: &UploadContext<'_>) -> Step {
+        let all: Vec<_> = self.next.entries.iter().copied().chain(objects.iter().map(|(entry, _)| *entry)).collect();
+        let tail = merge::tail(&all, context.log.config());
+        if tail.len() > 1 && self.permit.is_none() && !self.next.anchors.is_empty() && !context.log.is_disk_full() {
+            self.permit = context.store.permit_merge(tail.iter().map(|entry| entry.snapshot().end).sum());
+            if self.permit.is_some() {
+                return Step::Merge(Some(Box::new(Merge::new(objects, tail))));
+            }
+        }
+        self.name_objects(objects, context)
+    }
+
+    /// Enters the objects of a round into the next manifest, in place of those that they have merged.
+    fn name_objects(&mut self, objects: Vec<Object>, context: &UploadContext<'_>) -> Step {
+        self.next.entries.retain(|entry| objects.first().is_none_or(|(first, _)| entry.base < first.base));
         let mut puts = VecDeque::new();
         for (entry, parts) in objects {
             self.name.counter += 1;
@@ -386,11 +443,13 @@ impl Uploader {
     fn confirm(&mut self) -> Step {
         let earlier = std::mem::replace(&mut self.manifest, std::mem::take(&mut self.next));
         (self.bytes, self.outdated) = (self.manifest.bytes(), 0);
+        self.checks.lost.take_if(|_| std::mem::take(&mut self.is_repairing));
         let (now, is_released) = (&self.manifest, |name: &Name| !self.manifest.is_anchored(*name, true));
         let released = || earlier.anchors.iter().filter(|anchor| is_released(&anchor.name));
         let mut copies =
             released().map(|one| (one.log_start, one.copied_at)).chain([(earlier.log_start, earlier.copied_at)]);
-        if copies.any(|copy| copy != (now.log_start, now.copied_at)) {
+        let is_pinned = |copy| now.anchors.iter().any(|one| one.needed == 0 && (one.log_start, one.copied_at) == copy);
+        if copies.any(|copy| copy != (now.log_start, now.copied_at) && !is_pinned(copy)) {
             self.sweeper.note_dropped();
         }
         let replaced = self.confirmed.replace(self.name).filter(|name| !earlier.is_anchored(*name, true));
@@ -404,7 +463,7 @@ impl Uploader {
 
 /// Whether an upload has failed on a full disk. The store may be on that disk, so retention and deletions go first.
 fn is_stuck(line: &CallSequence, context: &UploadContext<'_>) -> bool {
-    line.is_failing() && context.log.is_disk_full() && !context.settings.keeps_all_local
+    line.is_failing() && context.log.is_disk_full() && context.log.config().compaction.is_none()
 }
 
 /// Of two leaders, each writes before it lists. So at least one of them sees the other.
@@ -413,38 +472,13 @@ fn first_step() -> Step {
     Step::Claim
 }
 
-/// A listing that lacks this leader's last put lags or lies, so it may lack the names of others too.
-#[mutation(TrustListing => true)]
-fn is_fresh(line: &mut CallSequence, has_own: bool) -> bool {
-    if !has_own {
-        line.fail(TieringProblem::Store(format!(
-            "the listing of {} lacks an object that was just put",
-            line.partition_path.manifests()
-        )));
-    }
-    has_own
-}
-
 /// The restore has aborted transactions that the footers from this offset on may show as committed (rule B21).
 #[mutation(KeepUndecidedFooters => None)]
 fn undecided(manifest: &Manifest) -> Option<Offset> {
     manifest.undecided
 }
 
-/// The name of a later leader among `names`. That leader may have read an earlier manifest than `own`.
-#[mutation(NoConfirm => None)]
-fn successor(names: &[Name], own: Name) -> Option<Name> {
-    names.last().copied().filter(|last| *last > own)
-}
-
 fn fence(line: &mut CallSequence, later: Name) -> Step {
     line.problem = Some(TieringProblem::Fenced(later.epoch));
     Step::Fenced
-}
-
-/// The next page of the claims and manifests.
-fn manifests(line: &mut CallSequence, after: &mut Option<String>) -> Option<Vec<Name>> {
-    Some(
-        line.list(line.partition_path.manifests(), after)?.iter().filter_map(|object| Name::of(&object.path)).collect(),
-    )
 }

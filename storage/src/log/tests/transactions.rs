@@ -1,5 +1,6 @@
 //! Transactions in one log: verification, fencing of markers, the last stable offset and the aborted transactions.
 
+mod restored;
 mod walk;
 
 use millrace_types::{Marker, Producer, TransactionFlow, TransactionOutcome, VerificationToken};

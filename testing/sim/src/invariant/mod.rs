@@ -47,6 +47,7 @@ pub mod order;
 pub mod owners;
 pub mod periods;
 pub mod permitted;
+pub mod pinned;
 pub mod prepared;
 pub mod progress;
 pub mod queued;

@@ -21,6 +21,12 @@ pub struct RestoreOptions {
     pub slow_marker_percent: u64,
     /// Whether the applications take whole steps between the measurements of one point.
     pub has_slow_points: bool,
+    /// `remote.backup.retention.ms`.
+    pub retention_ms: u64,
+    /// `remote.backup.all.enable`. Some topics are not tiered then.
+    pub backs_up_all: bool,
+    /// Whether a careless operator makes mistakes, and undoes them.
+    pub is_careless: bool,
 }
 
 impl RestoreOptions {
@@ -30,6 +36,7 @@ impl RestoreOptions {
         let replicas = options.cluster.offsets_replicas as u64;
         let numbers = [
             ("remote.backup.interval.ms", self.interval_ms),
+            ("remote.backup.retention.ms", self.retention_ms),
             ("default.replication.factor", replicas),
             ("transaction.state.log.num.partitions", options.offsets_partitions.min(2)),
             ("transaction.state.log.replication.factor", replicas),
@@ -40,7 +47,8 @@ impl RestoreOptions {
             ("log.cleaner.delete.retention.ms", 300),
         ];
         let numbers = numbers.map(|(key, value)| (key, value.to_string()));
-        numbers.into_iter().chain([("schema.registry.enable", "true".to_owned())]).collect()
+        let flags = [("schema.registry.enable", true), ("remote.backup.all.enable", self.backs_up_all)];
+        numbers.into_iter().chain(flags.map(|(key, value)| (key, value.to_string()))).collect()
     }
 }
 
@@ -82,6 +90,9 @@ impl Options {
             listing_percent: if is_calm { 0 } else { rng.pick(&[0, 5, 20]) },
             slow_marker_percent: rng.pick(&[0, 30]),
             has_slow_points: false,
+            retention_ms: rng.pick(&[0, 1_200, 86_400_000]),
+            backs_up_all: rng.chance(35),
+            is_careless: rng.chance(75),
         });
     }
 }

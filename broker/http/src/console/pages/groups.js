@@ -19,7 +19,7 @@ export const unknownGroups = ({ unknown }) =>
   unknown.length > 0 && h(Note, null, `Some groups are missing: ${unknown[0].reason}`);
 
 export function deleteGroup(id) {
-  const text = "Its committed offsets will be deleted. This cannot be undone.";
+  const text = "Its committed offsets will be deleted. Only a restore point can bring them back.";
   confirmChange(`Delete the group ${id}?`, text, "Delete", async () => {
     await ask(at`groups/${id}`, { method: "DELETE" });
     if (address().name === id && address().section === "groups") go("#/groups");

@@ -3,6 +3,7 @@
 import { h } from "../vendor/preact.mjs";
 import { RecordBrowser } from "../records/browser.js";
 import { produce } from "../dialogs/produce.js";
+import { Outlook } from "../dialogs/restore.js";
 import { go, linkTo } from "../shared/address.js";
 import { ask, at } from "../shared/api.js";
 import { field, openForm } from "../shared/dialog.js";
@@ -36,8 +37,8 @@ const addPartitions = ({ name, partitions }) => openForm({
 
 const remove = (name) => openForm({
   title: `Delete ${name}?`,
-  text: "All its records will be deleted. This cannot be undone.",
-  fields: () => field("typed", "Type the topic's name to confirm", { required: true }),
+  text: "All its records will be deleted.",
+  fields: () => [h(Outlook, { name }), field("typed", "Type the topic's name to confirm", { required: true })],
   action: "Delete", danger: true,
   submit: async ({ typed }) => {
     if (typed.trim() !== name) throw new Error(`This is not ${name}.`);

@@ -16,6 +16,7 @@ const ICONS = {
   Transactions: "M4 8h15l-4-4M20 16H5l4 4",
   Schemas: "M9 4C5 4 9 12 4 12c5 0 1 8 5 8M15 4c4 0 0 8 5 8-5 0-1 8-5 8",
   Brokers: "M4 4h16v6H4zM4 14h16v6H4zM8 7h0M8 17h0",
+  Backups: "M4 4v5h5M4.6 9A8 8 0 1 1 4 13M12 8v4l3 2",
   Adoption: "M3 12h11l-4-4M14 12l-4 4M13 4h7v16h-7",
   Security: "M12 3l7 3v6c0 4-3 7-7 9-4-2-7-5-7-9V6z",
 };

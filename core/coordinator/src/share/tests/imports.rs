@@ -47,7 +47,7 @@ impl Catalog for AdoptedTopic {
     }
 }
 
-fn commit(offset: Offset) -> CommitOffsets {
+pub(super) fn commit(offset: Offset) -> CommitOffsets {
     let offset = CommitOffset { partition: 0, offset, leader_epoch: 3, metadata: "".into(), commit_timestamp: None };
     CommitOffsets {
         group: "c".into(),
@@ -74,7 +74,12 @@ impl Stage {
 
     /// Returns the numbers of written records and of kept offsets.
     fn import(&mut self, group: &str, epoch: u64, offset: Offset) -> Result<(usize, usize), ErrorCode> {
-        let import = Import { epoch, is_share: group == "g", offsets: [(PARTITION, (offset, "time".into()))].into() };
+        let import = Import {
+            epoch,
+            is_share: group == "g",
+            is_restore: false,
+            offsets: [(PARTITION, (offset, "time".into()))].into(),
+        };
         let before = self.log.len();
         match self.ask(GroupRequest::Import(group.into(), Import::decode(&import.encode()).unwrap())) {
             GroupResponse::Import(done) => {
@@ -90,7 +95,7 @@ impl Stage {
         HeldImports::decode(&HeldImports::encode(&held)).unwrap()
     }
 
-    fn fetched(&mut self, group: &str) -> Option<FetchedOffset> {
+    pub(super) fn fetched(&mut self, group: &str) -> Option<FetchedOffset> {
         let fetch = FetchOffsets { member: None, group: group.into(), topics: None, require_stable: false };
         let GroupResponse::Fetch(mut fetched) = self.ask(GroupRequest::Fetch(fetch)) else { panic!() };
         fetched.topics.pop()?.partitions.pop()
@@ -154,7 +159,8 @@ fn a_group_without_members_goes_with_its_last_import() {
     let others = stage.shard.len();
     for is_share in [false, true] {
         for (epoch, offset, groups) in [(6, 5, 1), (7, -1, 0), (8, -1, 0)] {
-            let import = Import { epoch, is_share, offsets: [(PARTITION, (offset, "".into()))].into() };
+            let import =
+                Import { epoch, is_share, is_restore: false, offsets: [(PARTITION, (offset, "".into()))].into() };
             stage.ask(GroupRequest::Import("brief".into(), import));
             assert_eq!(stage.shard.len(), others + groups);
         }
@@ -218,7 +224,12 @@ fn an_import_obeys_the_limits_and_the_kind_of_its_group() {
         ("g", false, 0, ErrorCode::InconsistentGroupProtocol),
         ("c", false, 40_000, ErrorCode::OffsetMetadataTooLarge),
     ] {
-        let import = Import { epoch: 6, is_share, offsets: [(PARTITION, (5, "m".repeat(length).into()))].into() };
+        let import = Import {
+            epoch: 6,
+            is_share,
+            is_restore: false,
+            offsets: [(PARTITION, (5, "m".repeat(length).into()))].into(),
+        };
         assert_eq!(stage.ask(GroupRequest::Import(group.into(), import)), GroupResponse::Failed(error));
     }
 }

@@ -6,6 +6,7 @@ mod imports;
 mod leaders;
 mod queues;
 mod records;
+mod restores;
 mod stage;
 mod suspects;
 mod walk;

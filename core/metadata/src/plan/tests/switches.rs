@@ -17,7 +17,7 @@ const PAGE: &str = include_str!("../../../../../docs/operating/safety_switches.m
 const ACLS: &str = "authorizer.class.name=standard";
 
 /// Each key with a safe value and a less safe one.
-const VALUES: [[&str; 3]; 24] = [
+const VALUES: [[&str; 3]; 26] = [
     ["authorizer.class.name", "standard", "none"],
     ["allow.everyone.if.no.acl.found", "false", "true"],
     ["super.users", "User:admin", "User:ANONYMOUS;User:admin"],
@@ -35,6 +35,8 @@ const VALUES: [[&str; 3]; 24] = [
     ["ack.policy", "isr", "quorum"],
     ["log.flush.interval.messages", "1", "1000"],
     ["log.flush.interval.ms", "10", "1000"],
+    ["remote.backup.all.enable", "true", "false"],
+    ["remote.backup.retention.ms", "999000000", "1000"],
     ["unclean.recovery.strategy", "manual", "after:0"],
     ["listeners", "SSL://:1", "PLAINTEXT://:1"],
     ["admin.security.protocol", "SASL_SSL", "PLAINTEXT"],

@@ -70,7 +70,7 @@ fn tiering_needs_a_finalized_upgrade_a_store_and_room_for_a_purge() {
     }
     assert!(set(&mut at_level(FEATURE_LEVEL, &[]), "t", ON).unwrap_err().contains("remote.store.url"));
     let mut cluster = at_level(FEATURE_LEVEL, &[STORE]);
-    let purges = (0..plan::tiering::MAX_PURGES).map(|n| Change::Tiering(TieringChange::SetPurge(n.to_string(), None)));
+    let purges = (0..crate::tiering::MAX_PURGES).map(|n| Change::Tiering(TieringChange::SetPurge(n.to_string(), None)));
     apply(&mut cluster.image, &Entry::new(purges.collect())).unwrap();
     assert!(set(&mut cluster, "t", ON).unwrap_err().contains("wait for their purge"));
 }

@@ -133,3 +133,13 @@ fn a_mirror_serves_its_keys_and_ends_leases_only_after_its_promotion() {
     store.cluster.run(200);
     assert_eq!(store.list(), "k=1@3");
 }
+
+#[test]
+fn no_lease_ends_while_a_restore_point_holds_its_renewal() {
+    let mut store = KvStore::new(3);
+    store.write(ACQUIRE, "at 0");
+    store.cluster.call(store.at, PartitionOp::Hold { stamp: 1, limit: Duration::from_millis(1_500) });
+    store.write("lock=me fence=0:lock lease.ms=1000", "at 1");
+    store.cluster.run(1_100);
+    assert_eq!(store.list(), "");
+}

@@ -84,7 +84,7 @@ impl Stage {
 
     pub(super) fn settle(&mut self) {
         for _ in 0..1_500 {
-            for at in 0..3 {
+            for at in 0..self.cluster.nodes.len() {
                 let storage = &mut self.cluster.nodes[at].storage;
                 storage.store.set(Ok(()));
                 let due: Vec<_> = storage.calls.extract_if(.., |(_, request)| !(self.delays)(at, request)).collect();

@@ -30,6 +30,9 @@ use crate::world::World;
 use crate::world::line::{Line, Way, ask};
 use crate::world::tasks::Handle;
 
+/// The number of keys, so that compaction finds records to remove.
+const KEYS: Value = 5;
+
 /// A topic's name and a partition's index.
 pub(super) type Place = (&'static str, i32);
 
@@ -109,7 +112,7 @@ impl Client {
         Some((Target::Broker(topic.leaders.get(usize::try_from(partition).ok()?)?.broker?), topic.id?.0))
     }
 
-    async fn produce(&self, place: Place, batch: Bytes, producer: Option<&str>) -> Option<()> {
+    async fn produce(&self, place: Place, batch: Bytes, producer: Option<&str>) -> Option<Offset> {
         let (leader, id) = self.leader(place)?;
         let rows = vec![PartitionProduceData::default().with_index(place.1).with_records(Some(batch))];
         let request = ProduceRequest::default().with_transactional_id(producer.map(|name| text(name).into()));
@@ -117,11 +120,12 @@ impl Client {
             TopicProduceData::default().with_name(text(place.0).into()).with_topic_id(id).with_partition_data(rows),
         ];
         let request = request.with_acks(-1).with_timeout_ms(500).with_topic_data(topics);
-        self.check(ask!(self.line, leader, Produce, request).responses.pop()?.partition_responses.pop()?.error_code)
+        let row = ask!(self.line, leader, Produce, request).responses.pop()?.partition_responses.pop()?;
+        self.check(row.error_code).map(|()| row.base_offset)
     }
 
-    /// Appends `values`, in the transaction of `producer` if there is one.
-    pub(super) async fn send(&self, place: Place, values: &[Value], producer: Option<&mut Producer>) -> Option<()> {
+    /// Appends `values`, in the transaction of `producer` if there is one. Returns the offset of the first.
+    pub(super) async fn send(&self, place: Place, values: &[Value], producer: Option<&mut Producer>) -> Option<Offset> {
         let (mut batch, name) =
             (BatchBuilder::new(self.wall().await, Codec::None), producer.as_ref().map(|it| it.name));
         if let Some(Producer { id, sequences, .. }) = producer {
@@ -129,7 +133,9 @@ impl Client {
             batch = batch.producer(id.0, id.1, *sequence).transactional();
             *sequence += i32::try_from(values.len()).ok()?;
         }
-        let batch = values.iter().fold(batch, |batch, value| batch.push(None, Some(&encode(*value, 0))));
+        let batch = values
+            .iter()
+            .fold(batch, |batch, value| batch.push(Some(&encode(value % KEYS, 0)), Some(&encode(*value, 0))));
         self.produce(place, batch.build().ok()?, name).await
     }
 
@@ -143,7 +149,11 @@ impl Client {
     }
 
     /// Begins a transaction with the partitions `places` of one topic, once the markers of the last one are written.
-    pub(super) async fn begin(&self, Producer { name, id, .. }: &Producer, places: [Place; 2]) -> Option<()> {
+    pub(super) async fn begin<const N: usize>(
+        &self,
+        Producer { name, id, .. }: &Producer,
+        places: [Place; N],
+    ) -> Option<()> {
         let topic = AddPartitionsToTxnTopic::default().with_name(text(places[0].0).into());
         let request = AddPartitionsToTxnRequest::default()
             .with_v3_and_below_transactional_id(text(name).into())
@@ -215,6 +225,18 @@ impl Client {
         let topic = DeleteRecordsTopic::default().with_name(text(place.0).into()).with_partitions(rows);
         let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(300);
         self.line.ask(self.leader(place)?.0, request.into()).await.ok().map(drop)
+    }
+
+    pub(super) async fn read_to_end(&self, place: Place, mut position: Offset) -> Option<Vec<Record>> {
+        let mut all = Vec::new();
+        loop {
+            let read = self.fetch(place, position).await?;
+            all.extend(read.records);
+            position = read.next.0;
+            if read.is_last && position >= read.high_watermark {
+                return Some(all);
+            }
+        }
     }
 
     /// Reads committed records. No application asks for an offset that its partition may lack.

@@ -17,9 +17,12 @@ use millrace_cluster::keys::KeyRing;
 use millrace_metadata::{Command, CommandResult};
 use millrace_mirror::source::cluster_without_topics;
 use millrace_node::Call;
+use millrace_tier::point::PointCall;
 use millrace_tier::{Lane, Outcome, Request};
 use millrace_types::{Now, Timestamp};
 
+use super::jobs::POSITIONS;
+use super::points::is_consistent;
 use crate::coverage::Case;
 use crate::queue::Micros;
 use crate::world::World;
@@ -42,10 +45,16 @@ impl Broker {
 
     /// Notes that the point at `path` must have all that was acknowledged before its time.
     fn promise(&self, path: &str, bytes: &[u8]) -> Option<()> {
-        let (path, began) = (path.to_owned(), *self.moments.borrow().get(&Backup::decode(bytes).ok()?.taken_at)?);
+        let point = Backup::decode(bytes).ok()?;
+        let (path, began) = (path.to_owned(), *self.moments.borrow().get(&point.taken_at)?);
         self.host.handle.act(move |world| {
-            let facts = world.restore.facts.iter().filter(|(at, _)| *at < began).map(|(_, fact)| *fact).collect();
-            world.restore.truth.promises.insert(path, facts);
+            let own = &mut world.restore;
+            // With `remote.backup.all.enable`, a new cluster takes points before its restore begins.
+            if is_consistent(&point) && !own.reuses_id && (own.truth.losses == 0 || point.generation > 0) {
+                let facts = own.facts.iter().filter(|(at, _)| *at < began).map(|(_, fact)| *fact).collect();
+                own.truth.promises.insert(path.clone(), facts);
+            }
+            own.own_points.insert(path);
             world.history.coverage.count(Case::Point, true);
         });
         Some(())
@@ -94,7 +103,16 @@ impl millrace_backup::Host for Broker {
     }
 
     fn call(&self, call: RoutedCall) -> Boxed<'_, RoutedAnswer> {
-        Box::pin(async { self.host.send(Call::Routed(call)).await.routed() })
+        Box::pin(async move {
+            // The connector gets the time for a record and its position between the measurements of their topics.
+            if let RoutedCall::Point(partition, body) = &call
+                && self.host.directory.image().topic(POSITIONS.0).is_some_and(|topic| topic.id == partition.topic)
+                && matches!(PointCall::decode(body), Some(PointCall::Measure | PointCall::Cut(_)))
+            {
+                self.host.handle.pause(30_000).await;
+            }
+            self.host.send(Call::Routed(call)).await.routed()
+        })
     }
 
     fn store(&self, request: Request) -> Boxed<'_, Outcome> {

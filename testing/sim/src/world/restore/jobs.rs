@@ -1,11 +1,10 @@
-//! A source of orders, an exactly-once job that deletes its input, and a job without transactions.
+//! A source of orders, an exactly-once job that deletes its input, and two jobs without transactions.
 
-use millrace_backup::{Backup, BackupFolder};
-use millrace_metadata::tiering::cluster_folder;
+use millrace_protocol::Record;
 use millrace_types::Offset;
 
 use super::Fact;
-use super::client::{Client, Place, Read};
+use super::client::{Client, Place};
 use crate::observed::Value;
 use crate::workload::decode;
 use crate::world::World;
@@ -16,12 +15,15 @@ pub(super) const ORDERS: [Place; 2] = [("orders", 0), ("orders", 1)];
 pub(super) const INVOICES: [Place; 2] = [("invoices", 0), ("invoices", 1)];
 /// The copier writes each order of the second partition at least once.
 pub(super) const COPIES: Place = ("copies", 0);
+/// The connector writes each value here, and after the acknowledgement to [`POSITIONS`].
+pub(super) const READINGS: Place = ("readings", 0);
+pub(super) const POSITIONS: Place = ("positions", 0);
 
 const JOB: &str = "job";
 const COPIER: &str = "copier";
 
-pub(super) fn values(read: &Read) -> Vec<Value> {
-    read.records.iter().filter_map(|record| decode(record.value.as_deref()?)).collect()
+pub(super) fn values(records: &[Record]) -> Vec<Value> {
+    records.iter().filter_map(|record| decode(record.value.as_deref()?)).collect()
 }
 
 pub(super) async fn order(client: &Client) -> Option<()> {
@@ -48,7 +50,7 @@ async fn poll(client: &Client, place: Place, position: &mut Offset) -> Option<Ve
         let read = client.fetch(place, *position).await?;
         *position = read.next.0;
         if !read.records.is_empty() || (has_ended && read.is_last && *position >= read.high_watermark) {
-            return Some(values(&read));
+            return Some(values(&read.records));
         }
     }
 }
@@ -89,17 +91,18 @@ pub(super) async fn copy(client: &Client) -> Option<()> {
     }
 }
 
-impl World {
-    /// The points of this cluster.
-    pub(super) fn points(&self) -> impl Iterator<Item = Backup> {
-        let folder = BackupFolder::Points.of(&cluster_folder(self.cluster.id));
-        let inside =
-            self.tiering.store.objects.range(folder.clone()..).take_while(move |(path, _)| path.starts_with(&folder));
-        inside.filter_map(|(_, bytes)| Backup::decode(bytes).ok())
+pub(super) async fn connect(client: &Client) -> Option<()> {
+    while let Some(value) = client.next_value().await {
+        client.send(READINGS, &[value], None).await?;
+        client.send(POSITIONS, &[value], None).await?;
+        client.handle.pause(60_000).await;
     }
+    Some(())
+}
 
-    /// A point protects only the input of the groups that it has.
+impl World {
+    /// Until its anchors exist, a point protects only the input of the groups that it has.
     fn points_know(&self, group: &str) -> bool {
-        self.points().next().is_some() && self.points().all(|point| point.groups.contains_key(group))
+        self.points().next_back().is_some_and(|(_, point)| point.groups.contains_key(group))
     }
 }

@@ -3,6 +3,8 @@
 use millrace_support::SeededRng;
 use millrace_tier::{MemoryStore, Outcome, Request, Response};
 
+use crate::world::{Phase, World};
+
 /// The most objects that a listing lags behind.
 const MOST_LAG: u64 = 30;
 
@@ -51,5 +53,12 @@ impl Listings {
     /// Whether a listing was wrong since the last call.
     pub(in crate::world) fn take_lie(&mut self) -> bool {
         std::mem::take(&mut self.has_lied)
+    }
+}
+
+impl World {
+    /// The percentage of listings that are wrong now.
+    pub(in crate::world) fn listing_faults(&self) -> u64 {
+        self.options.restore.filter(|_| self.phase == Phase::Safety).map_or(0, |own| own.listing_percent)
     }
 }

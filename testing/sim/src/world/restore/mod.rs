@@ -5,15 +5,19 @@
 //! | `host.rs` | the backups and restore points of a broker |
 //! | `listings.rs` | listings that lag or end early |
 //! | `operator.rs` | the loss, and the restore |
+//! | `careless.rs` | the mistakes in a running cluster, and their undo |
+//! | `points.rs` | the content of each point, and the drills |
 //! | `client.rs`, `jobs.rs`, `numbers.rs` | the applications: transactions, schemas and locks |
 //! | `verdict.rs` | the checks of the last cluster's records |
 
+mod careless;
 mod client;
 mod host;
 mod jobs;
 mod listings;
 mod numbers;
 mod operator;
+mod points;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +28,8 @@ use millrace_support::SeededRng;
 use millrace_types::Offset;
 
 use self::listings::Listings;
-use super::{Phase, Report, World};
+use self::points::Points;
+use super::{Report, World};
 use crate::broker::Happening;
 use crate::observed::Value;
 use crate::queue::Micros;
@@ -49,7 +54,10 @@ struct Truth {
     losses: usize,
     /// The cluster to restore: the last one that has a restore point.
     source: usize,
-    /// The facts that each restore point must have, by its path.
+    /// The ids that a second cluster has had.
+    reused: BTreeSet<&'static str>,
+    points: Points,
+    /// The points from which the applications can go on, by their paths, and the facts that each must have.
     promises: BTreeMap<String, Vec<Fact>>,
     /// The objects with records after a restored point.
     later: BTreeSet<String>,
@@ -63,12 +71,21 @@ struct Truth {
 
 /// The state that only these runs have.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Restore {
     pub(super) is_lost: bool,
     pub(super) listings: Listings,
     /// The sum of the lost clusters.
     pub(super) earlier: Report,
     truth: Truth,
+    /// Whether this cluster has the id of the lost one, and restores nothing.
+    reuses_id: bool,
+    /// Whether its restore takes the old folders over. Otherwise it copies them.
+    takes_over: bool,
+    /// The point that the operator names in each run of the restore.
+    named: Option<String>,
+    /// The paths of the points that this cluster has tried to put.
+    own_points: BTreeSet<String>,
     /// The facts of this cluster with their times. Those of its restore point have the time 0.
     facts: Vec<(Micros, Fact)>,
     /// Whether the applications are to end.
@@ -86,15 +103,20 @@ impl World {
 
     /// Ends this cluster with all its disks, and returns an empty one. Calls that are on their way still reach the store.
     pub(super) fn successor(mut self, print: bool) -> Self {
+        self.run_drills(100);
+        let is_careless = self.options.restore.is_some_and(|own| own.is_careless);
+        let reuses_id = is_careless && !self.restore.reuses_id && self.rng.chance(15);
+        let takes_over = !reuses_id && self.rng.chance(50);
         let (seed, earlier) = (self.rng.number(), self.report(0));
         let mut next = Self::new(seed, SeededRng::new(seed), self.options.clone(), Trace::new(print));
         let Restore { mut truth, listings, .. } = take(&mut self.restore);
-        truth.losses += 1;
+        truth.losses += usize::from(!reuses_id);
+        truth.reused.extend(reuses_id.then_some(self.cluster.id));
         // The new cluster begins an hour later.
         next.ahead = self.ahead + 3_600_000;
         next.brokers.iter_mut().for_each(|machine| machine.clock.ahead = next.ahead);
         (next.cluster.id, next.tiering.store) = (CLUSTERS[truth.losses], take(&mut self.tiering.store));
-        next.restore = Restore { listings, earlier, truth, ..Restore::default() };
+        next.restore = Restore { listings, earlier, truth, reuses_id, takes_over, ..Restore::default() };
         next.history.check(self.history.violation().cloned().map_or(Ok(()), Err));
         while let Some((_, happening)) = self.queue.pop() {
             let request = match happening {
@@ -109,11 +131,6 @@ impl World {
         next.prepare();
         next.prepare_restore();
         next
-    }
-
-    /// The percentage of listings that are wrong now.
-    pub(super) fn listing_faults(&self) -> u64 {
-        self.options.restore.filter(|_| self.phase == Phase::Safety).map_or(0, |own| own.listing_percent)
     }
 
     /// Holds some markers back, so that a point meets a transaction which has only some of them.

@@ -11,15 +11,7 @@ use crate::observed::Value;
 use crate::world::World;
 
 async fn read_all(client: &Client, place: Place) -> Option<Vec<Value>> {
-    let (mut all, mut position) = (Vec::new(), 0);
-    loop {
-        let read = client.fetch(place, position).await?;
-        all.extend(values(&read));
-        position = read.next.0;
-        if read.is_last && position >= read.high_watermark {
-            return Some(all);
-        }
-    }
+    Some(values(&client.read_to_end(place, 0).await?))
 }
 
 pub(super) async fn judge(client: &Client) -> Option<()> {
@@ -36,6 +28,7 @@ pub(super) async fn judge(client: &Client) -> Option<()> {
     let (events, mut registry) = (read_all(client, EVENTS).await?, Registry::default());
     numbers::catch_up(client, &mut registry).await?;
     client.handle.act(move |world| {
+        world.run_drills(100);
         let result = world.check_restored(&orders, &events, &mut registry);
         result.unwrap_or_else(|text| world.history.violated("restored", text));
     });

@@ -42,6 +42,7 @@ impl World {
         if self.brokers[at].duty == Duty::Intruder && matches!(call.request, Request::Put(..) | Request::Delete(_)) {
             return;
         }
+        self.check_writer(&call.request);
         let delay = self.tiering.rng.between(1, own.delay) + self.depose(at, &call.request);
         self.after(delay, Happening::StoreCall(process, call));
     }
@@ -106,6 +107,8 @@ impl World {
         let outcome = self.restore.listings.call(&mut self.tiering.store, request, percent);
         self.history.coverage.count(Case::WrongListing, self.restore.listings.take_lie());
         if let Request::Put(path, _) | Request::Delete(path) = request {
+            self.watch_points(path)
+                .unwrap_or_else(|text| self.history.violated("pinned", format!("{request}: {text}")));
             self.watch_store(path).unwrap_or_else(|text| self.history.violated("stored", format!("{request}: {text}")));
         }
         outcome

@@ -17,7 +17,7 @@ impl World {
         if self.micros() <= own.late_until {
             return Some("a call is on its way to the store".to_owned());
         }
-        if let Some(purge) = image.tiering().purges.iter().next() {
+        if let Some(purge) = image.tiering().purges.iter().find(|(folder, _)| !self.is_pinned(folder)) {
             return Some(format!("{purge:?} has not ended"));
         }
         own.store_states.iter().find_map(|((partition, _), store_state)| {

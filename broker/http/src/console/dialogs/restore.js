@@ -1,0 +1,78 @@
+// Brings a topic, or the offsets of a group, back from a restore point.
+
+import { Component, h } from "../vendor/preact.mjs";
+import { go, linkTo, setParameters } from "../shared/address.js";
+import { ask, at } from "../shared/api.js";
+import { field, openForm } from "../shared/dialog.js";
+import { capitalized, dateTime, plural, sum } from "../shared/format.js";
+import { Note, sentence } from "../shared/parts.js";
+
+export const offsetsIn = (partitions) => sum(partitions.map(({ start, end }) => end - start));
+
+/** Says whether the deletion of the topic `name` can be undone. */
+export class Outlook extends Component {
+  state = { message: "Looking for a restore point." };
+
+  async componentDidMount() {
+    const unknown = { message: "It is unknown whether the deletion can be undone." };
+    this.setState(await ask(at`topics/${this.props.name}/undo`).catch(() => unknown));
+  }
+
+  render(_, { possible, message }) {
+    return h(Note, { tone: possible ? "good" : "warn" }, sentence(message));
+  }
+}
+
+export function restoreTopic(point, { name, deleted }) {
+  const order = ({ target, replace, loss, keep }, isDry) => ask(at`topics/${name}/restore`, {
+    method: "POST",
+    body: {
+      point: point.path, new_name: target.trim(), replace: Boolean(replace), accept_loss: Boolean(loss),
+      configs: keep ? { "retention.ms": "-1" } : {}, dry_run: isDry,
+    },
+  });
+  const check = async (values) => {
+    const { partitions, groups } = await order(values, true);
+    return `This restores ${plural(offsetsIn(partitions), "offset")}, and moves ${plural(groups.length, "group")}.`;
+  };
+  openForm({
+    title: `Restore ${name}`,
+    text: `It returns as of ${dateTime(point.taken_at)}. Under its own name, its groups get their offsets back.`,
+    fields: () => [
+      field("target", "Name", { value: deleted ? name : `${name}-restored`, required: true }),
+      field("replace", "Delete the topic that has this name now", { type: "checkbox" }),
+      field("keep", "Keep records of any age (retention.ms=-1)", { type: "checkbox" }),
+      point.left_out.length > 0 && field("loss", "Accept partitions that lack records", { type: "checkbox" }),
+    ],
+    other: ["Check", check], action: "Restore",
+    submit: async (values) => {
+      const { name: restoring, epoch } = await order(values, false);
+      setParameters({ restoring, epoch });
+    },
+  });
+}
+
+export function restoreGroup(point, { id, topics }) {
+  const order = ({ topic }, isDry) => ask(at`groups/${id}/restore`,
+    { method: "POST", body: { point: point.path, topic: topic || null, dry_run: isDry } });
+  const preview = async (values) => {
+    const { offsets, blocked_by: obstacle } = await order(values, true);
+    const moves = offsets.map((one) => `${one.topic}-${one.partition}: ${one.old ?? "none"} → ${one.offset}`);
+    return [...moves, ...(obstacle ? [capitalized(obstacle)] : [])].map((line) => [line, h("br")]);
+  };
+  const skipped = point.topics.filter(({ name, deleted }) => deleted && topics.includes(name)).map(({ name }) => name);
+  const options = Object.fromEntries([["", "All topics"], ...topics.map((name) => [name, name])]);
+  openForm({
+    title: `Restore the offsets of ${id}?`,
+    text: `The group moves to its offsets of ${dateTime(point.taken_at)}. It must have no members.`,
+    fields: () => [
+      field("topic", "Topic", { options, value: "" }),
+      skipped.length > 0 && h(Note, null, `Deleted since, and so skipped: ${skipped.join(", ")}`),
+    ],
+    other: ["Preview", preview], action: "Restore", danger: true,
+    submit: async (values) => {
+      await order(values, false);
+      go(linkTo("groups", id));
+    },
+  });
+}

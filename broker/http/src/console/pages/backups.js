@@ -1,0 +1,73 @@
+// The restore points, and the topics and groups of one.
+
+import { h } from "../vendor/preact.mjs";
+import { offsetsIn, restoreGroup, restoreTopic } from "../dialogs/restore.js";
+import { linkTo, parameters } from "../shared/address.js";
+import { at, withQuery } from "../shared/api.js";
+import { count, dateTime, duration, plural } from "../shared/format.js";
+import { Head, Loaded, Note, Tabs, badge, link, quiet, rowAction, sentence, tag } from "../shared/parts.js";
+import { read } from "../shared/store.js";
+import { LocalList } from "../shared/table.js";
+
+const pointColumns = (now) => [
+  { title: "Taken at", cell: (row) => h("a", { href: linkTo("backups", row.path) }, dateTime(row.taken_at)) },
+  { title: "Age", kind: "number", cell: (row) => duration(Math.max(now - row.taken_at, 0) / 1000) },
+  { title: "Kind", cell: ({ kind, name }) => (name ? `named ${name}` : kind) },
+  { title: "Expires by", cell: (row) => (row.name ? quiet("never") : dateTime(row.expires_at)) },
+];
+
+export const Backups = () => [
+  h(Head, { title: "Backups", facts: "Open a restore point to bring back a topic, or the offsets of a group." }),
+  h(Loaded, { from: read("restore-points") }, ({ now, points, untiered, is_store_local: isLocal }) => [
+    untiered.length > 0 && h(Note, null, `The points lack the records of ${plural(untiered.length, "topic")}. `,
+      sentence("`remote.backup.all.enable=true` backs up every topic.")),
+    isLocal && h(Note, null, "The store is in the broker's data directory, and is lost with it."),
+    h(LocalList, {
+      noun: "points", columns: pointColumns(now), rows: points, id: ({ path }) => path,
+      text: (row) => `${dateTime(row.taken_at)} ${row.kind} ${row.path}`, empty: "The cluster has no restore point.",
+    }),
+  ]),
+];
+
+function topicList(point) {
+  const restore = (row) => row.partitions.length > 0 && rowAction("Restore", row.name, () => restoreTopic(point, row));
+  const title = ({ name, deleted }) =>
+    (deleted ? h("span", null, name, " ", tag("deleted", "warn")) : link("topics", name));
+  const size = ({ partitions }) => (partitions.length > 0 ? count(offsetsIn(partitions)) : quiet("not backed up"));
+  const columns = [
+    { title: "Topic", cell: title },
+    { title: "Offsets", kind: "number", cell: size },
+    { kind: "actions", cell: restore },
+  ];
+  const rows = [...point.topics].sort((one, other) => other.deleted - one.deleted);
+  return h(LocalList, { noun: "topics", columns, rows, id: ({ name }) => name, empty: "The point has no topic." });
+}
+
+function groupList(point) {
+  const columns = [
+    { title: "Group", cell: ({ id, share }) => h("span", null, id, share && [" ", tag("share")]) },
+    { title: "Topics", kind: "wide", cell: ({ topics }) => topics.join(", ") },
+    { kind: "actions", cell: (row) => rowAction("Restore", row.id, () => restoreGroup(point, row)) },
+  ];
+  const empty = "The point has no group.";
+  return h(LocalList, { noun: "groups", columns, rows: point.groups, id: ({ id }) => id, empty });
+}
+
+/** Shows the restore that this page has ordered. */
+function progress({ restoring, epoch }) {
+  const note = ({ state, failure }) => h(Note, { tone: { done: "good", failed: "bad" }[state] },
+    "Restore of ", link("topics", restoring), ": ", badge(state), failure && [" ", sentence(failure)]);
+  return restoring && h(Loaded, { from: read(withQuery(at`topics/${restoring}/restore`, { epoch })) }, note);
+}
+
+export function Point({ name }) {
+  const entry = read(at`restore-points/${name}`);
+  return [
+    h(Head, { parent: "Backups", title: entry.data ? dateTime(entry.data.taken_at) : "Restore point", facts: name }),
+    progress(parameters()),
+    h(Loaded, { from: entry }, (point) => [
+      point.left_out.length > 0 && h(Note, null, `The point lacks the newest records of ${point.left_out.join("; ")}.`),
+      h(Tabs, { tabs: { Topics: () => topicList(point), Groups: () => groupList(point) } }),
+    ]),
+  ];
+}

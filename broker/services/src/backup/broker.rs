@@ -1,0 +1,156 @@
+//! Gives the jobs of `core/backup/` this broker, and finds the points that users name.
+
+use std::any::Any;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use kafka_protocol::messages::{RequestKind, ResponseKind};
+use millrace_ask::{Brokers, Clock};
+use millrace_backup::restore::{Step, StepResult};
+use millrace_backup::{Backup, BackupFolder, Error, PointKind, Work, point, taken_at};
+use millrace_client::ClientError;
+use millrace_client::core::raw::Target;
+use millrace_cluster::Directory;
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::keys::KeyRing;
+use millrace_metadata::{Command, CommandResult};
+use millrace_tier::{Call, Failure, Lane, Outcome, Request, StoreError};
+use millrace_types::{ErrorCode, Now, Timestamp};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+
+use crate::caller::Caller;
+use crate::caller_client::CallerClient;
+use crate::error::{Reply, ServiceError, StatusCode};
+use crate::host::Pool;
+
+/// The most requests that read points at a time. The limit of open requests bounds those that wait.
+const MAX_READERS: usize = 2;
+
+struct Readers(Semaphore);
+
+impl Default for Readers {
+    fn default() -> Self {
+        Self(Semaphore::new(MAX_READERS))
+    }
+}
+
+/// No ACL applies here, so the service must check its user.
+pub(super) struct Broker(Caller);
+
+impl Broker {
+    pub(super) fn of(caller: &Caller) -> Self {
+        Self(caller.as_broker())
+    }
+
+    /// Waits until this request may read points, each of which has all the cluster's metadata.
+    pub(super) async fn turn(&self) -> Option<SemaphorePermit<'_>> {
+        self.0.state::<Readers>().0.acquire().await.ok()
+    }
+
+    /// The paths of the points, the newest last.
+    pub(super) async fn points(&self) -> Result<Vec<String>, Error> {
+        let image = self.0.node.directory.image();
+        if image.tiering().is_used() { BackupFolder::Points.list(self, &image).await } else { Ok(Vec::new()) }
+    }
+
+    /// Returns the path of the point with the path or name `given`, or of the newest one `before` a time.
+    pub(super) async fn find(&self, given: Option<&str>, before: Option<Timestamp>) -> Result<String, ServiceError> {
+        if given.is_some() == before.is_some() {
+            return Err(ServiceError::bad(&"give either `point` or `before`"));
+        }
+        let is_meant = |path: &String| match given {
+            Some(given) => PointKind::matches(path, given),
+            None => taken_at(path).is_some_and(|at| Some(at) <= before),
+        };
+        self.points().await.map_err(refusal)?.into_iter().rfind(is_meant).ok_or_else(|| {
+            let which = given.unwrap_or("before that time");
+            missing(format!("the cluster has no restore point {which}; see `millrace backup list`"))
+        })
+    }
+
+    pub(super) async fn read(&self, path: &str) -> Result<Backup, ServiceError> {
+        let _turn = self.turn().await;
+        point::read(self, path).await.map_err(refusal)
+    }
+}
+
+impl Clock for Broker {
+    fn now(&self) -> Now {
+        self.0.host.now()
+    }
+
+    fn sleep(&self, time: Duration) -> LocalBoxFuture<'_, ()> {
+        self.0.host.sleep(time)
+    }
+}
+
+impl Brokers for Broker {
+    fn ask(&self, to: Target, request: RequestKind) -> LocalBoxFuture<'_, Result<ResponseKind, ClientError>> {
+        Box::pin(async move { CallerClient::new(&self.0).ask(to, request).await })
+    }
+}
+
+impl millrace_backup::Host for Broker {
+    fn directory(&self) -> &Directory {
+        &self.0.node.directory
+    }
+
+    fn is_executor(&self) -> bool {
+        millrace_node::host::is_executor(self.directory())
+    }
+
+    fn command(&self, command: Command) -> LocalBoxFuture<'_, CommandResult> {
+        self.0.host.submit(command)
+    }
+
+    fn call(&self, call: RoutedCall) -> LocalBoxFuture<'_, RoutedAnswer> {
+        self.0.host.call(call)
+    }
+
+    fn store(&self, request: Request) -> LocalBoxFuture<'_, Outcome> {
+        let (reply, outcome) = oneshot::channel();
+        self.0.host.store(Call::new(Lane::Control, request, |outcome| drop(reply.send(outcome))));
+        let stopping = || Err(StoreError { failure: Failure::Unavailable, cause: "it is stopping".to_owned() });
+        Box::pin(async move { outcome.await.unwrap_or_else(|_| stopping()) })
+    }
+
+    fn work(&self, work: Work) -> LocalBoxFuture<'_, Option<Box<dyn Any + Send>>> {
+        Box::pin(async { self.0.host.work(Pool::Blocking, work).await.ok() })
+    }
+
+    fn keys(&self) -> Option<(Arc<KeyRing>, [u8; 24])> {
+        Some((self.0.host.keys()?, self.0.host.random()))
+    }
+}
+
+pub(super) fn missing(text: String) -> ServiceError {
+    ServiceError::missing(ErrorCode::ResourceNotFound, text)
+}
+
+pub(super) fn refusal(error: Error) -> ServiceError {
+    let (status, code) = match error {
+        Error::Metadata(error) => return ServiceError::of_membership(error),
+        Error::Store(StoreError { failure: Failure::Refused, .. }) => (StatusCode::CONFLICT, "KAFKA_STORAGE_ERROR"),
+        Error::Store(_) | Error::Archive(_) | Error::Interrupted(_) => {
+            (StatusCode::SERVICE_UNAVAILABLE, "KAFKA_STORAGE_ERROR")
+        }
+        Error::Missing(text) => return missing(text),
+        Error::Refused(_) => (StatusCode::CONFLICT, "INVALID_REQUEST"),
+        Error::NameTaken => (StatusCode::CONFLICT, "TOPIC_ALREADY_EXISTS"),
+    };
+    ServiceError::new(status, code, error.to_string())
+}
+
+/// Takes the backups and the restore points.
+pub(crate) async fn run(broker: Caller) {
+    millrace_backup::run(&Broker(broker)).await;
+}
+
+/// Takes one step of `millrace restore --from`.
+pub fn restore_step(caller: Caller, step: Step) -> Reply<'static, StepResult> {
+    Box::pin(async move {
+        let (broker, changed) = (Broker::of(&caller), |change| caller.changed(change));
+        millrace_backup::restore::take_step(&broker, step, &changed).await.map_err(refusal)
+    })
+}

@@ -1,0 +1,81 @@
+//! Moves one group to its offsets in a restore point.
+
+use std::collections::BTreeSet;
+
+use millrace_backup::Error;
+use millrace_types::acl::{Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use super::broker::{Broker, missing, refusal};
+use super::contents::is_same;
+use crate::caller::Caller;
+use crate::error::{Reply, ServiceError};
+use crate::groups::{ResetResult, permit_reset, reset_near};
+
+/// The request for a group's earlier offsets, with either `point` or `before`.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GroupRestoreOrder {
+    /// The path or name of the point.
+    point: Option<String>,
+    /// Takes the newest point up to this time, in milliseconds since 1970.
+    before: Option<i64>,
+    /// Moves only the offsets in this topic.
+    topic: Option<String>,
+    /// Only returns the offsets. This also works while the group has members.
+    #[serde(default)]
+    dry_run: bool,
+}
+
+/// The offsets of a group from a restore point. One that is outside its log by now moves to the nearest end.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct GroupRestore {
+    /// The path of the point.
+    point: String,
+    /// The topics that were deleted since the point. Another topic of the same name keeps its offsets.
+    skipped: Vec<String>,
+    /// The offsets.
+    #[serde(flatten)]
+    reset: ResetResult,
+}
+
+/// Resets the offsets of a group without members to those of a point, or shows them.
+pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'static, GroupRestore> {
+    Box::pin(async move {
+        permit_reset(&caller, &id, &body)?;
+        let order: GroupRestoreOrder = serde_json::from_str(body.get()).map_err(|error| ServiceError::bad(&error))?;
+        if let Some(topic) = &order.topic {
+            caller.require(Operation::Describe, ResourceType::Topic, topic)?;
+        }
+        let broker = Broker::of(&caller);
+        let path = broker.find(order.point.as_deref(), order.before).await?;
+        let (mut point, image) = (broker.read(&path).await?, caller.node.directory.image());
+        let group = point.groups.remove(&id).unwrap_or_default();
+        let kept =
+            point.topics.iter().filter(|saved| image.topic(&saved.name).is_some_and(|topic| is_same(topic, saved)));
+        let kept: BTreeSet<_> = kept.map(|saved| &saved.name).collect();
+        let wanted = group.offsets.into_iter().filter(|(topic, ..)| {
+            order.topic.as_ref().is_none_or(|only| only == topic)
+                && caller.may(Operation::Describe, ResourceType::Topic, topic)
+        });
+        let (offsets, others): (Vec<_>, Vec<_>) = wanted.partition(|(topic, ..)| kept.contains(topic));
+        drop(kept);
+        drop(point);
+        let skipped = Vec::from_iter(others.into_iter().map(|(topic, ..)| topic).collect::<BTreeSet<_>>());
+        if offsets.is_empty() {
+            return Err(if skipped.is_empty() {
+                missing(format!("the point {path} has no such offsets of group {id}"))
+            } else {
+                refusal(Error::Refused(format!(
+                    "the group's topics were deleted since the point: {}",
+                    skipped.join(", ")
+                )))
+            });
+        }
+        let offsets = offsets.into_iter().map(|(topic, partition, offset, _)| (topic, partition, offset));
+        let reset = reset_near(caller, id, offsets, group.is_share, order.dry_run).await?;
+        Ok(GroupRestore { point: path, skipped, reset })
+    })
+}

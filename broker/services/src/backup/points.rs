@@ -1,0 +1,271 @@
+//! Lists, orders and deletes restore points, and erases topics from them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_backup::{Error, PointKind, point, taken_at};
+use millrace_metadata::membership::Feature;
+use millrace_metadata::{Image, Topic};
+use millrace_node::host::executor;
+use millrace_tier::{Failure, StoreError};
+use millrace_types::BrokerId;
+use millrace_types::acl::{Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::broker::{Broker, refusal};
+use super::contents::left_out;
+use crate::caller::{Caller, Question};
+use crate::error::{Reply, ServiceError, StatusCode};
+use crate::questions::{from_json, to_json};
+
+const TAKE_POINT: &str = "take-point";
+const ERASE_TOPIC: &str = "erase-topic";
+const SCHEDULED: &str = "scheduled";
+
+/// The time for which one request waits for an erasure, and the time between two looks at it.
+const ERASE_WAIT: Duration = Duration::from_secs(5);
+const ERASE_POLL: Duration = Duration::from_millis(5);
+
+/// The restore points in the store.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct RestorePoints {
+    /// The broker's time, in milliseconds since 1970.
+    pub now: i64,
+    /// The points, the newest first. If the store is unavailable, the answer to an order has none, and `problem` says
+    /// so.
+    pub points: Vec<RestorePoint>,
+    /// Why this broker's last attempt has failed, or why its present one waits; `null` if neither.
+    #[serde(rename = "trouble")]
+    pub problem: Option<String>,
+    /// The topics that are not tiered. They are empty after a restore.
+    pub untiered: Vec<String>,
+    /// The topics with `remote.log.copy.disable`. A restore has only their uploaded records.
+    pub without_uploads: Vec<String>,
+    /// Whether the store is in the broker's data directory, so that the points are lost with it.
+    pub is_store_local: bool,
+    /// For an order whose point is published: the partitions whose newest records it lacks, each with the cause.
+    #[serde(default)]
+    pub left_out: Vec<String>,
+}
+
+/// A restore point.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct RestorePoint {
+    /// Its path in the store, for `millrace restore --point`.
+    pub path: String,
+    /// It has all that was acknowledged before this time, in milliseconds since 1970.
+    pub taken_at: i64,
+    /// `scheduled`, `manual` or `named`; `null` from a broker of an earlier release.
+    pub kind: Option<String>,
+    /// The name of a named point.
+    pub name: Option<String>,
+    /// The end of its retention; `null` for a named point. Thinning can delete a scheduled one earlier.
+    pub expires_at: Option<i64>,
+}
+
+impl RestorePoint {
+    pub(super) fn of(path: &str, image: &Image) -> Self {
+        let (kind, name) = match PointKind::of(path) {
+            PointKind::Scheduled => (SCHEDULED, None),
+            PointKind::Manual => ("manual", None),
+            PointKind::Named(name) => ("named", Some(name.to_owned())),
+        };
+        let taken_at = taken_at(path).unwrap_or_default();
+        let expires_at = name.is_none().then(|| taken_at.saturating_add(point::retention(image)));
+        Self { path: path.to_owned(), taken_at, kind: Some(kind.to_owned()), name, expires_at }
+    }
+}
+
+/// The request for a restore point.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PointOrder {
+    /// A point from this time or later suffices, so the request can be repeated. By default the present time.
+    pub since: Option<i64>,
+    /// A name, with which the point stays until it is deleted.
+    // Earlier releases refuse the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+}
+
+impl PointOrder {
+    /// Whether `point` fulfils this order. A scheduled one does not, since thinning may delete it soon.
+    #[must_use]
+    pub fn is_met_by(&self, point: &RestorePoint) -> bool {
+        self.since.is_some_and(|since| point.taken_at >= since)
+            && point.kind.as_deref() != Some(SCHEDULED)
+            && (self.name.is_none() || self.name == point.name)
+    }
+}
+
+/// The state of a topic's erasure from all points.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Erasure {
+    /// The number of changed points; `null` while the erasure runs. Repeat the request then.
+    pub points: Option<usize>,
+    /// Whether the cluster has a topic of this name, which later points can have again.
+    pub exists: bool,
+}
+
+pub(crate) fn questions() -> Vec<Question> {
+    let take = |caller: Caller, body: Bytes| async move {
+        caller.require_on_cluster(Operation::Alter)?;
+        Ok(to_json(&own_points(caller, Some(from_json(&body)?)).await?))
+    };
+    let erase = |caller: Caller, body: Bytes| async move {
+        caller.require_on_cluster(Operation::Alter)?;
+        let topic: String = from_json(&body)?;
+        Ok(to_json(&erase_here(&caller, &topic).await?))
+    };
+    vec![Question::guarded(TAKE_POINT, take), Question::guarded(ERASE_TOPIC, erase)]
+}
+
+/// The executor, if it is another broker. Before the finalization, this broker refuses an order that `is_new`.
+fn other_executor(caller: &Caller, is_new: bool) -> Option<BrokerId> {
+    let is_understood = !is_new || caller.node.directory.image().membership().supports(Feature::Undo);
+    executor(&caller.node.directory).filter(|id| is_understood && *id != caller.me())
+}
+
+/// Lists the restore points. With `order`, the executor takes one unless the store has it.
+pub fn restore_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, RestorePoints> {
+    let Some(to) = order.as_ref().and_then(|order| other_executor(&caller, order.name.is_some())) else {
+        return own_points(caller, order);
+    };
+    Box::pin(async move {
+        let error = match caller.question(to, TAKE_POINT, to_json(&order)).await {
+            Ok(answer) => return from_json(&answer),
+            Err(error) => error,
+        };
+        let holds_data =
+            caller.node.directory.image().broker(caller.me()).is_some_and(millrace_metadata::Broker::holds_data);
+        match error.status() {
+            // With logins or ACLs, brokers relay no change unless they authenticate each other.
+            StatusCode::FORBIDDEN if holds_data => own_points(caller, order).await,
+            // The sender asks again, and then reaches the next executor.
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT
+                if order.as_ref().is_some_and(|order| order.since.is_some()) =>
+            {
+                Ok(RestorePoints { problem: Some(error.message().to_owned()), ..without_points(&caller) })
+            }
+            _ => Err(error),
+        }
+    })
+}
+
+fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, RestorePoints> {
+    Box::pin(async move {
+        let (broker, directory, now) = (Broker::of(&caller), &caller.node.directory, caller.host.now().wall);
+        let (paths, mut problem) = match broker.points().await {
+            // The order holds, and its sender asks again.
+            Err(error @ Error::Store(StoreError { failure: Failure::Unavailable, .. })) if order.is_some() => {
+                (Vec::new(), Some(error.to_string()))
+            }
+            paths => (paths.map_err(refusal)?, directory.store().points().problem),
+        };
+        let (image, mut lacking) = (directory.image(), Vec::new());
+        let paths = paths.iter().rev().filter(|path| taken_at(path).is_some());
+        let points: Vec<_> = paths.map(|path| RestorePoint::of(path, &image)).collect();
+        if let Some(found) = order.as_ref().and_then(|order| points.iter().find(|point| order.is_met_by(point))) {
+            lacking = left_out(&caller, &broker.read(&found.path).await?);
+        } else if let Some(PointOrder { since, name }) = order {
+            match point::request(&broker, since.unwrap_or(now).min(now), name.as_deref()).await {
+                Err(Error::Interrupted(cause)) => problem = Some(cause),
+                result => result.map_err(refusal)?,
+            }
+            if since.is_none() {
+                let named = name.map(|name| format!(" named {name}")).unwrap_or_default();
+                caller.changed(format!("asked for a restore point{named}"));
+            }
+        }
+        Ok(RestorePoints { now, points, problem, left_out: lacking, ..without_points(&caller) })
+    })
+}
+
+fn without_points(caller: &Caller) -> RestorePoints {
+    let (image, now) = (caller.node.directory.image(), caller.host.now().wall);
+    let names = |is_meant: fn(&Topic) -> bool| {
+        let topics = image.topics().filter(|topic| is_meant(topic));
+        let visible = topics.filter(|topic| caller.may(Operation::Describe, ResourceType::Topic, &topic.name));
+        visible.map(|topic| topic.name.to_string()).collect()
+    };
+    let untiered = names(|topic| topic.tiering.folder.is_none() && !topic.internal);
+    let without_uploads = names(|topic| topic.settings.tier.as_ref().is_some_and(|tier| !tier.copies));
+    let is_store_local = millrace_backup::point::is_store_local(&image);
+
+    RestorePoints {
+        now,
+        points: Vec::new(),
+        problem: None,
+        untiered,
+        without_uploads,
+        is_store_local,
+        left_out: Vec::new(),
+    }
+}
+
+/// Deletes the point with the path or name `given`, and returns it.
+pub fn delete_point(caller: Caller, given: String) -> Reply<'static, RestorePoint> {
+    Box::pin(async move {
+        let broker = Broker::of(&caller);
+        let path = broker.find(Some(&given), None).await?;
+        point::delete(&broker, &path).await.map_err(refusal)?;
+        caller.changed(format!("deleted the restore point {path}"));
+        Ok(RestorePoint::of(&path, &caller.node.directory.image()))
+    })
+}
+
+/// Lets the executor erase each topic with this name from all points.
+pub fn erase_topic(caller: Caller, topic: String) -> Reply<'static, Erasure> {
+    Box::pin(async move {
+        let Some(to) = other_executor(&caller, true) else { return erase_here(&caller, &topic).await };
+        caller.require(Operation::Delete, ResourceType::Topic, &topic)?;
+        let advice = format!("Only broker {to} can erase a topic. --admin reaches it directly.");
+        let answer = caller.question(to, ERASE_TOPIC, to_json(&topic)).await;
+        from_json(
+            &answer.map_err(
+                |error| if error.status() == StatusCode::FORBIDDEN { error.with_line(&advice) } else { error },
+            )?,
+        )
+    })
+}
+
+async fn erase_here(caller: &Caller, topic: &str) -> Result<Erasure, ServiceError> {
+    caller.require(Operation::Delete, ResourceType::Topic, topic)?;
+    let (broker, image) = (Broker::of(caller), caller.node.directory.image());
+    let (exists, until) = (image.topic(topic).is_some(), caller.host.instant().after(ERASE_WAIT));
+    if !image.tiering().is_used() {
+        return Ok(Erasure { points: Some(0), exists });
+    }
+    let mut points = point::erase(&broker, topic).map_err(refusal)?;
+    // The erasure goes on if the sender leaves.
+    caller.changed(format!("asked to erase topic {topic} from all restore points"));
+    while points.is_none() && caller.host.instant() < until {
+        caller.host.sleep(ERASE_POLL).await;
+        points = point::erase(&broker, topic).map_err(refusal)?;
+    }
+    Ok(Erasure { points, exists })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_order_waits_for_its_own_kind_of_point_and_suits_an_earlier_release() {
+        let points = [(Some("scheduled"), None), (None, None), (Some("manual"), None), (Some("named"), Some("a"))];
+        let points: [RestorePoint; 4] = points.map(|(kind, name)| {
+            serde_json::from_value(json!({"path": "", "taken_at": 5, "kind": kind, "name": name})).unwrap()
+        });
+        let met = |since, name| {
+            let order = PointOrder { since: Some(since), name };
+            points.each_ref().map(|point| order.is_met_by(point))
+        };
+        assert_eq!(met(5, None), [false, true, true, true]);
+        assert_eq!(met(5, Some("a".to_owned())), [false, false, false, true]);
+        assert_eq!(met(6, None), [false; 4]);
+        assert_eq!(json!(PointOrder::default()), json!({"since": null}));
+    }
+}

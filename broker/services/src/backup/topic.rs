@@ -1,0 +1,189 @@
+//! Orders the restore of one topic into the running cluster, and tells its progress.
+
+use std::collections::BTreeMap;
+
+use millrace_backup::undo::{self, Order, Preview, State};
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::broker::{Broker, missing, refusal};
+use super::contents::PointRange;
+use crate::caller::Caller;
+use crate::configs::plain;
+use crate::error::Reply;
+use crate::partitions::metadata;
+
+/// The request for a topic as of a restore point. Without `point` and `before`, the newest one with the topic counts.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct TopicRestoreOrder {
+    /// Another name for the new topic. Groups then get no offsets.
+    pub new_name: Option<String>,
+    /// The path or name of the point.
+    pub point: Option<String>,
+    /// Takes the newest point up to this time, in milliseconds since 1970.
+    pub before: Option<i64>,
+    /// Deletes a topic with the new name when the copy is complete.
+    pub replace: bool,
+    /// Accepts a point that lacks the newest records of some partitions.
+    pub accept_loss: bool,
+    /// Settings that replace those in the point.
+    pub configs: BTreeMap<String, String>,
+    /// Another number of replicas.
+    pub replication_factor: Option<i16>,
+    /// Only checks the request.
+    pub dry_run: bool,
+}
+
+/// All that the restore of a topic brings back.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct TopicRestore {
+    /// The name of the new topic.
+    pub name: String,
+    /// The path of the point.
+    pub point: String,
+    /// Its time, in milliseconds since 1970.
+    pub taken_at: i64,
+    /// The offsets of each partition, in order.
+    pub partitions: Vec<PointRange>,
+    /// The groups that get their offsets, as far as the user may describe them.
+    pub groups: Vec<String>,
+    /// Whether the request was only checked.
+    pub dry_run: bool,
+    /// A metadata epoch that has the order. Pass it when you ask for the progress.
+    pub epoch: u64,
+}
+
+/// The stage of a topic's restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum RestoreState {
+    /// The cluster copies the records, or puts the offsets back.
+    Copying,
+    /// The topic exists, but a partition has no leader.
+    Starting,
+    /// Each partition has a leader.
+    Done,
+    /// The cluster has given the restore up.
+    Failed,
+}
+
+/// The progress of a topic's restore.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct RestoreProgress {
+    /// The stage.
+    pub state: RestoreState,
+    /// The path of the point; `null` until this broker knows the order.
+    pub point: Option<String>,
+    /// The cause of a failure.
+    pub failure: Option<String>,
+}
+
+fn may_create(caller: &Caller, name: &str) -> bool {
+    caller.may(Operation::Create, ResourceType::Cluster, CLUSTER)
+        || caller.may(Operation::Create, ResourceType::Topic, name)
+}
+
+/// Orders the restore of `topic`. The route has checked that the user may read it.
+pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) -> Reply<'static, TopicRestore> {
+    Box::pin(async move {
+        let TopicRestoreOrder {
+            new_name,
+            mut point,
+            before,
+            replace,
+            accept_loss,
+            configs,
+            replication_factor,
+            dry_run,
+        } = order;
+        let (name, broker) = (new_name.unwrap_or_else(|| topic.clone()), Broker::of(&caller));
+        if !may_create(&caller, &name) {
+            caller.require(Operation::Create, ResourceType::Topic, &name)?;
+        }
+        if replace {
+            caller.require(Operation::Delete, ResourceType::Topic, &name)?;
+        }
+        if !caller.node.directory.image().tiering().is_used() {
+            return Err(missing(format!("no restore point has the records of topic {topic}")));
+        }
+        if before.is_some() {
+            point = Some(broker.find(point.as_deref(), before).await?);
+        }
+        let configs = configs.into_iter().map(|(key, value)| (key.clone(), plain(&key, value).to_string())).collect();
+        let order = Order {
+            topic,
+            name,
+            point,
+            replaces: replace,
+            accepts_loss: accept_loss,
+            replication_factor,
+            configs,
+            dry_run,
+        };
+        let _turn = broker.turn().await;
+        let Preview { point, taken_at, partitions, mut groups } =
+            undo::order(&broker, &order).await.map_err(refusal)?;
+        let (Order { topic, name, .. }, epoch) = (order, caller.node.directory.image().epoch());
+        if !dry_run {
+            let place = if replace { "in place of" } else { "as" };
+            caller.changed(format!("began to restore topic {topic} {place} {name} from {point}"));
+        }
+        groups.retain(|id| caller.may(Operation::Describe, ResourceType::Group, id));
+        let partitions =
+            partitions.into_iter().map(|range| PointRange { start: range.start, end: range.end }).collect();
+        Ok(TopicRestore { name, point, taken_at, partitions, groups, dry_run, epoch })
+    })
+}
+
+/// Returns the progress of the last restore under the new `name`. Metadata before `epoch` could show an earlier one.
+pub fn restore_progress(caller: Caller, name: String, epoch: u64) -> Reply<'static, RestoreProgress> {
+    Box::pin(async move {
+        if !may_create(&caller, &name) {
+            caller.require(Operation::Describe, ResourceType::Topic, &name)?;
+        }
+        let image = caller.node.directory.image();
+        if image.epoch() < epoch {
+            return Ok(RestoreProgress { state: RestoreState::Copying, point: None, failure: None });
+        }
+        let (state, point) =
+            undo::state(&image, &name).ok_or_else(|| missing(format!("there is no restored topic {name}")))?;
+        let (state, failure) = match state {
+            State::Running => (RestoreState::Copying, None),
+            State::Failed(cause) => {
+                let sees = |id: &str| caller.may(Operation::Describe, ResourceType::Group, id);
+                (RestoreState::Failed, Some(without_hidden_group(&cause, sees)))
+            }
+            State::Done => {
+                let topic = metadata(&caller.as_broker(), &name).await;
+                let is_led = topic.is_ok_and(|topic| topic.partitions.iter().all(|one| one.leader_id.0 >= 0));
+                (if is_led { RestoreState::Done } else { RestoreState::Starting }, None)
+            }
+        };
+        Ok(RestoreProgress { state, point: Some(point), failure })
+    })
+}
+
+/// A cause may go on with "of group ID: ". An id can contain a colon, so the user must see each candidate.
+fn without_hidden_group(cause: &str, sees: impl Fn(&str) -> bool) -> String {
+    match cause.split_once(" of group ") {
+        Some((start, rest)) if !rest.match_indices(": ").all(|(end, _)| sees(&rest[..end])) => {
+            format!("{start} of every group. Use `millrace group restore`")
+        }
+        _ => cause.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_names_only_a_visible_group() {
+        for (id, is_named) in [("mine", true), ("other", false), ("mine: other", false)] {
+            let cause = format!("the records are back, but not the offsets of group {id}: late");
+            assert_eq!(without_hidden_group(&cause, |id| id == "mine").contains(id), is_named, "{id}");
+        }
+    }
+}

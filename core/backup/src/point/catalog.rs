@@ -1,0 +1,327 @@
+//! The published points: which of them stay, and which manifests and folders they pin (rule B23).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use millrace_metadata::Image;
+use millrace_metadata::config::REMOTE_BACKUP_RETENTION_MS;
+use millrace_metadata::tiering::cluster_folder;
+use millrace_mutation::mutation;
+use millrace_tier::{Name, PartitionPath, Request};
+use millrace_types::{Offset, Timestamp, restore_epoch};
+
+use crate::backup_folder::{self, BackupFolder, OBJECTS_KEPT, PointKind, list_surely, owner, taken_at};
+use crate::error::{Error, Result};
+use crate::format::Backup;
+use crate::host::Host;
+use crate::restore::{RESTORES, Restore};
+
+/// So many of the newest points are not thinned. Of the others, one stays in each of `SLOTS` parts of the retention.
+const RECENT: usize = 12;
+const SLOTS: i64 = 24;
+/// The most points that thinning spares, because a command has taken them or a topic was deleted after them.
+const MAX_SPARED: usize = 300;
+
+/// `remote.backup.retention.ms`.
+#[must_use]
+pub fn retention(image: &Image) -> i64 {
+    image.layers().get(REMOTE_BACKUP_RETENTION_MS)
+}
+
+/// The part of a point that its cluster keeps in memory.
+#[derive(Debug, Default)]
+struct Summary {
+    /// The size of the object, which tells whether a topic was erased from it.
+    size: u64,
+    taken_at: Timestamp,
+    is_complete: bool,
+    /// The manifests and their log start offsets, by folder and ascending partition.
+    manifests: BTreeMap<String, Vec<(i32, Name, Offset)>>,
+    /// Only of the newest points.
+    purges: BTreeSet<String>,
+    erased: Vec<String>,
+    /// Whether its age will end it.
+    expires: bool,
+}
+
+impl Summary {
+    fn of(path: &str, size: u64, point: Backup) -> Self {
+        let manifests = point.ends.into_iter().map(|(folder, ends)| {
+            (folder, ends.iter().map(|(number, end)| (*number, end.name(), end.start)).collect())
+        });
+        Self {
+            size,
+            taken_at: point.taken_at,
+            is_complete: point.left_out.is_empty() && point.unheld.is_empty(),
+            manifests: manifests.collect(),
+            purges: point.purges.into_iter().collect(),
+            erased: point.erased,
+            expires: !matches!(PointKind::of(path), PointKind::Named(_)),
+        }
+    }
+
+    fn manifest(&self, folder: &str, number: i32) -> Option<Name> {
+        let all = self.manifests.get(folder)?;
+        all.binary_search_by_key(&number, |(own, ..)| *own).ok().map(|at| all[at].1)
+    }
+}
+
+/// One broker's knowledge of the points, by their paths.
+#[derive(Debug, Default)]
+pub(super) struct Catalog {
+    own: BTreeMap<String, Summary>,
+    /// The points of the clusters that have had some folders of this one. They stay until the operator deletes them.
+    inherited: BTreeMap<String, Summary>,
+    /// The lowest generation in which another cluster may have taken folders of this one.
+    lost_in: Option<u32>,
+    /// The purges at the last erasure. One that no point names can have records of the erased topic.
+    hastened: BTreeSet<String>,
+}
+
+impl Catalog {
+    /// Reads the points that others have published, changed or deleted.
+    pub(super) async fn refresh(&mut self, host: &dyn Host) -> Result<()> {
+        let image = host.directory().image();
+        let (me, mut listed) =
+            (cluster_folder(image.cluster_id()), list_surely(host, &BackupFolder::Points.folder(&image)).await?);
+        listed.retain(|path, _| path.ends_with(&owner(&image)));
+        update(host, &mut self.own, listed, false).await?;
+        let restores = list_surely(host, RESTORES).await?.into_keys().filter_map(|path| Restore::of(&path));
+        let takeovers: Vec<_> = restores.filter(|one| !one.is_copy).collect();
+        let last_own = takeovers.iter().filter(|one| one.into == me).map(|one| one.generation).max();
+        let later = takeovers.iter().filter(|one| last_own.map_or(one.from == me, |own| one.generation > own));
+        self.lost_in = later.map(|one| one.generation).min();
+        let mut listed = BTreeMap::new();
+        for cluster in relatives(&takeovers, &me) {
+            listed.extend(list_surely(host, &BackupFolder::Points.of(cluster)).await?);
+        }
+        update(host, &mut self.inherited, listed, true).await
+    }
+
+    pub(super) fn newest(&self) -> Option<&String> {
+        self.own.keys().next_back()
+    }
+
+    /// Whether the points of another broker may have released an anchor of `point`.
+    pub(super) fn has_passed(&self, point: &Backup) -> bool {
+        point.ends.iter().any(|(folder, ends)| {
+            ends.iter().any(|(number, end)| {
+                let (published, floor) = self.manifests(folder, *number);
+                Some(end.name()) < floor && !published.contains(&end.name())
+            })
+        })
+    }
+
+    pub(super) fn has_name(&self, name: &str) -> bool {
+        self.own.keys().any(|path| PointKind::matches(path, name))
+    }
+
+    pub(super) fn add(&mut self, path: String, size: u64, point: Backup) {
+        let summary = Summary::of(&path, size, point);
+        self.own.insert(path, summary);
+        self.own.values_mut().rev().skip(OBJECTS_KEPT).for_each(|old| old.purges.clear());
+    }
+
+    /// The manifests of a partition that points name, and the oldest one among the points that expire.
+    pub(super) fn manifests(&self, folder: &str, number: i32) -> (Vec<Name>, Option<Name>) {
+        let all: BTreeSet<_> = self
+            .own
+            .values()
+            .chain(self.inherited.values())
+            .filter_map(|point| point.manifest(folder, number))
+            .collect();
+        let expiring = self.own.values().filter(|point| point.expires);
+        (all.into_iter().collect(), expiring.filter_map(|point| point.manifest(folder, number)).min())
+    }
+
+    /// The points to delete at the time `now`.
+    fn expired(&self, now: Timestamp, retention: i64) -> Vec<String> {
+        let points: Vec<_> = self.own.iter().rev().filter(|(_, point)| point.expires).collect();
+        let last_complete = points.iter().position(|(_, point)| point.is_complete);
+        let slot = |at: usize| points.get(at).map(|(_, point)| point.taken_at / (retention / SLOTS).max(1));
+        let (mut expired, mut spared) = (Vec::new(), 0);
+        for (at, (path, point)) in points.iter().enumerate().skip(OBJECTS_KEPT) {
+            let is_last_of_topic =
+                point.manifests.keys().any(|folder| !points[at - 1].1.manifests.contains_key(folder));
+            let is_spared = (is_last_of_topic || PointKind::of(path) == PointKind::Manual) && spared < MAX_SPARED;
+            spared += usize::from(is_spared);
+            let is_wanted = at < RECENT || is_spared || slot(at) != slot(at + 1);
+            if Some(at) != last_complete && !(is_wanted && now.saturating_sub(point.taken_at) <= retention) {
+                expired.push((*path).clone());
+            }
+        }
+        expired
+    }
+
+    /// Deletes the expired points. A clock in doubt only thins them (rule V10).
+    pub(super) async fn prune(&mut self, host: &dyn Host) -> Result<()> {
+        let clock = host.directory().clock();
+        let (is_held, (now, doubt)) = (clock.last_hold().is_some(), clock.read(host.now()));
+        let certain = if is_held { 0 } else { now.wall - doubt };
+        for path in self.expired(certain, retention(&host.directory().image())).into_iter().rev() {
+            if !super::orders::is_read(host, &path) {
+                host.store(Request::Delete(path.clone())).await?;
+                self.own.remove(&path);
+            }
+        }
+        Ok(())
+    }
+
+    fn names(&self, folder: &str) -> bool {
+        self.own.values().chain(self.inherited.values()).any(|point| point.manifests.contains_key(folder))
+    }
+
+    #[mutation(PurgePinnedFolder => false)]
+    fn pins(&self, folder: &str) -> bool {
+        let all = || self.own.values().chain(self.inherited.values());
+        // The put of an earlier point may still be under way.
+        let is_settled =
+            self.own.values().nth_back(OBJECTS_KEPT - 1).is_some_and(|point| point.purges.contains(folder));
+        self.names(folder)
+            || !(is_settled
+                || self.hastened.contains(folder)
+                || all().any(|point| point.erased.iter().any(|own| own == folder)))
+    }
+
+    /// Lets the keeper empty the folders that neither a point nor another cluster needs.
+    pub(super) async fn release_purges(&self, host: &dyn Host) -> Result<()> {
+        self.release(host, |folder| self.pins(folder)).await
+    }
+
+    async fn release(&self, host: &dyn Host, stays: impl Fn(&str) -> bool) -> Result<()> {
+        let (image, mut released) = (host.directory().image(), BTreeSet::new());
+        for folder in image.tiering().purges.keys().filter(|folder| !stays(folder)) {
+            let mut is_claimed = false;
+            if let Some(generation) = self.lost_in {
+                let names = backup_folder::list(host, &PartitionPath::new(folder, 0).manifests()).await?;
+                is_claimed =
+                    names.keys().filter_map(|path| Name::of(path)).any(|name| name.epoch >= restore_epoch(generation));
+            }
+            released.extend((!is_claimed).then(|| folder.clone()));
+        }
+        host.directory().store().release_purges(released);
+        Ok(())
+    }
+
+    /// Deletes the points without a name that have records of a purge, or below the `starts` of their partitions.
+    pub(super) async fn give_up(&mut self, host: &dyn Host, starts: &BTreeMap<(&str, i32), Offset>) -> Result<()> {
+        let image = host.directory().image();
+        let has_deleted = |(folder, all): (&String, &Vec<(i32, Name, Offset)>)| {
+            image.tiering().purges.contains_key(folder)
+                || all.iter().any(|(number, _, start)| starts.get(&(folder.as_str(), *number)) > Some(start))
+        };
+        self.refresh(host).await?;
+        let holding = self.own.iter().filter(|(path, point)| {
+            point.expires && point.manifests.iter().any(has_deleted) && !super::orders::is_read(host, path)
+        });
+        for path in holding.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
+            tracing::warn!(path, "a restore point is deleted early, since its store is on the full disk");
+            host.store(Request::Delete(path.clone())).await?;
+            self.own.remove(&path);
+        }
+        self.release(host, |folder| self.names(folder)).await
+    }
+
+    /// Removes each topic with this name from all points. Returns the number of those that had one.
+    pub(super) async fn erase(&mut self, host: &dyn Host, name: &str) -> Result<usize> {
+        self.refresh(host).await?;
+        let (image, mut count) = (host.directory().image(), 0);
+        for (path, summary) in self.own.iter_mut().chain(&mut self.inherited) {
+            let Some(mut point) = backup_folder::read(host, path).await? else { continue };
+            let Some(topic) = point.remove(name) else { continue };
+            // Another cluster can have its own topic of this name.
+            let is_ours = |folder: &String| {
+                image.tiering().purges.contains_key(folder)
+                    || image.topic(name).is_some_and(|own| own.tiering.has(folder))
+            };
+            if point.cluster_id != image.cluster_id() && !topic.folder.as_ref().is_some_and(is_ours) {
+                continue;
+            }
+            point.erased.extend(topic.folder);
+            let (bytes, point) = host.apart(move || (point.encode(), point)).await?;
+            let bytes = bytes.map_err(|error| Error::Interrupted(error.to_string()))?;
+            let size = bytes.len() as u64;
+            host.store(Request::Put(path.clone(), vec![bytes.into()])).await?;
+            (*summary, count) = (Summary::of(path, size, point), count + 1);
+        }
+        self.hastened = image.tiering().purges.keys().cloned().collect();
+        self.release_purges(host).await.map(|()| count)
+    }
+}
+
+/// The other clusters that takeovers connect with `me`.
+#[mutation(IgnoreInheritedPoints => BTreeSet::new())]
+fn relatives<'a>(takeovers: &'a [Restore], me: &'a str) -> BTreeSet<&'a str> {
+    let mut all = BTreeSet::from([me]);
+    while let Some(one) = takeovers.iter().find(|one| all.contains(&*one.from) != all.contains(&*one.into)) {
+        all.extend([&*one.from, &*one.into]);
+    }
+    all.remove(me);
+    all
+}
+
+async fn update(
+    host: &dyn Host,
+    known: &mut BTreeMap<String, Summary>,
+    listed: BTreeMap<String, u64>,
+    is_inherited: bool,
+) -> Result<()> {
+    // Only a get proves that a point is deleted.
+    for path in known.keys().filter(|path| !listed.contains_key(*path)).cloned().collect::<Vec<_>>() {
+        if host.get(path.clone(), Some(0..1)).await?.is_none() {
+            known.remove(&path);
+        }
+    }
+    for (path, size) in listed {
+        let Some(named_at) = taken_at(&path).filter(|_| known.get(&path).is_none_or(|point| point.size != size)) else {
+            continue;
+        };
+        let point = match backup_folder::read(host, &path).await? {
+            Some(point) if point.is_pinned || !is_inherited => Summary::of(&path, size, point),
+            Some(_) => Summary { size, ..Summary::default() },
+            None if known.contains_key(&path) => continue,
+            // It is read again each time, and must fail twice before it pins nothing.
+            None => {
+                known.insert(
+                    path.clone(),
+                    Summary {
+                        taken_at: named_at,
+                        is_complete: false,
+                        ..Summary::of(&path, u64::MAX, Backup::default())
+                    },
+                );
+                return Err(Error::Interrupted(format!("the restore point {path} is gone or corrupt")));
+            }
+        };
+        known.insert(path, point);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn thinning_keeps_an_hour_whole_a_day_by_the_hour_and_the_points_that_matter() {
+        let mut catalog = Catalog::default();
+        for number in 0..600_i64 {
+            let label = match number {
+                5 => "-named-a-b",
+                7 | 401 => "-manual",
+                _ => "",
+            };
+            let (path, taken_at) = (format!("c/points/1-{number:03}{label}-0.json"), number * HOUR / 12);
+            let ends = (number <= 403).then(|| ("deleted".to_owned(), BTreeMap::new())).into_iter().collect();
+            catalog.add(path, 0, Backup { taken_at, ends, ..Backup::default() });
+            for path in catalog.expired(taken_at, 24 * HOUR) {
+                catalog.own.remove(&path);
+            }
+        }
+        let kept: BTreeSet<_> = catalog.own.keys().filter_map(|path| taken_at(path)).collect();
+        assert_eq!(kept, (312..588).step_by(12).chain(588..600).chain([5, 401, 403]).collect());
+        assert!(catalog.has_name("a-b") && catalog.pins("deleted"));
+        assert_eq!(catalog.expired(Timestamp::MAX, 24 * HOUR).len(), kept.len() - 1 - OBJECTS_KEPT);
+    }
+}
