@@ -8,15 +8,13 @@ from __future__ import annotations
 
 import argparse
 import random
-import shutil
 import signal
-import subprocess
 import sys
 import time
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -24,38 +22,19 @@ from confluent_kafka import KafkaError, Producer
 
 import tiered_clients as clients
 import tiered_disaster
-from brokers import Broker, Cluster, clean_environment, until
+import tiered_undo
+from brokers import Broker, Cluster, until
 from tiered_clients import LAST_TIERED, LATEST, LOCAL_START, PARTITIONS, TIMEOUT, Reader, Writer, offsets
+from tiered_site import SMALL, await_remote, brokers, place, remote_check
 from tiered_stores import S3, Azure, Directory, Hdfs, Readable, Store
-from tiered_tools import TOOLS, kafka_tool
+from tiered_tools import kafka_tool
 
-SETTINGS = [
-    "log.retention.check.interval.ms=500",
-    "log.segment.delete.delay.ms=0",
-    "offsets.topic.num.partitions=1",
-    "transaction.state.log.num.partitions=1",
-]
-SMALL = ["remote.storage.enable=true", "local.retention.ms=1", "segment.bytes=65536", "remote.segment.ms=3000"]
 SEGMENT = 128 << 20
 
 
 def flags(flag: str, values: list[str]) -> list[str]:
     """Puts `flag` before each value."""
     return [word for value in values for word in (flag, value)]
-
-
-@contextmanager
-def brokers(binary: Path, store: Store, size: int, *settings: str) -> Iterator[Cluster]:
-    """Runs a cluster on `store`."""
-    with Cluster(binary, size, settings=[*SETTINGS, *store.settings, *settings]) as cluster:
-        try:
-            yield cluster
-            assert not any(S3.SECRET in broker.log.read_text() for broker in cluster.brokers), "a log has the secret"
-        except Exception as error:
-            kept = TOOLS / "tiered-logs" / cluster.folder.name
-            shutil.copytree(cluster.folder, kept, ignore=shutil.ignore_patterns("data"))
-            error.add_note(f"the logs are in {kept}")
-            raise
 
 
 def create(cluster: Cluster, topic: str, configs: list[str], replicas: int | None = None) -> None:
@@ -70,35 +49,11 @@ def metric(cluster: Cluster, broker: Broker, name: str) -> float:
     return sum(float(line.split()[-1]) for line in lines if line.startswith((f"{name} ", f"{name}{{")))
 
 
-def await_remote(cluster: Cluster, topic: str) -> None:
-    """Waits until the leaders have no record of `topic` on their disks. A backlog may take long, but must shrink."""
-
-    def has_left(starts: list[int]) -> bool:
-        time.sleep(0.5)
-        return offsets(cluster, topic, LOCAL_START) != starts
-
-    while (starts := offsets(cluster, topic, LOCAL_START)) != (ends := offsets(cluster, topic, LATEST)):
-        until(f"the local starts of {topic} to rise from {starts} to {ends}", partial(has_left, starts))
-
-
 def await_cause(cluster: Cluster, topic: str, words: str) -> None:
     """Waits until both `explain` and a log name a cause."""
     path = f"/api/v1/topics/{topic}/explain"
     until(f"'{words}' in the explanation", lambda: words in str(cluster.http("GET", path)[1]))
     until(f"'{words}' in a log", lambda: any(words in broker.log.read_text() for broker in cluster.brokers))
-
-
-def place(store: Store) -> list[str]:
-    """Returns the URL of `store` and its flags, for a command."""
-    spelling = {"url": "", "endpoint": "--endpoint=", "file": "--credentials-file="}
-    return [spelling[key.split(".")[-1]] + value for key, value in (one.split("=", 1) for one in store.settings)]
-
-
-def remote_check(binary: Path, store: Store, *arguments: str) -> None:
-    """Runs `millrace remote check`, whose probes are the contract of a store."""
-    command = [str(binary), "remote", "check", *place(store), *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, env=clean_environment(), check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def contract(kind: Callable[[], Store], options: argparse.Namespace) -> str:
@@ -128,7 +83,7 @@ def disturb(cluster: Cluster, topic: str, rng: random.Random) -> None:
 
 
 def faults(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
-    """Every acknowledged record survives kills, pauses and outages, and a sweep leaves exactly the listed objects."""
+    """Every acknowledged record survives kills, pauses and outages, and a sweep leaves exactly the spared objects."""
     rng, sweep = random.Random(options.seed), 20
     settings = ["remote.store.timeout.ms=4000", f"remote.sweep.interval.ms={sweep * 1000}"]
     with kind() as store, brokers(options.binary, store, 3, *settings) as cluster:
@@ -160,7 +115,7 @@ def faults(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
     return f"{options.faults} faults, {records} records, {len(found)} objects"
 
 
-def restore(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
+def restore(kind: Callable[[], Readable], options: argparse.Namespace, takes_over: bool = False) -> str:
     """A new cluster gets each record and the offsets of a group from the store alone, and goes on uploading."""
     with kind() as store:
         with brokers(options.binary, store, 3, "remote.backup.interval.ms=1000") as lost:
@@ -172,7 +127,7 @@ def restore(kind: Callable[[], Readable], options: argparse.Namespace) -> str:
             lost.run("group", "reset-offsets", "readers", "--topic", "t", "--to-offset", "77")
             lost.run("backup", "create")
         with brokers(options.binary, store, 3) as cluster:
-            cluster.run("restore", "--from", *place(store))
+            cluster.run("restore", "--from", *place(store), *(["--take-over"] if takes_over else []))
             rows = cluster.http("GET", "/api/v1/groups/readers")[1]["offsets"]
             assert [row["offset"] for row in rows] == [77 for _ in PARTITIONS], rows
             new = Writer(cluster, "t")
@@ -262,7 +217,7 @@ def corruption(options: argparse.Namespace) -> str:
         writer = Writer(cluster, "t")
         writer.step()
         await_remote(cluster, "t")
-        path = min(path for path in store.paths() if "/0/data/" in path)
+        path = min(store.listed(max(path for path in store.paths() if "/0/manifests/" in path))[0])
         intact = store.read(path)
         (store.root / path).write_bytes(intact[:80] + bytes([intact[80] ^ 1]) + intact[81:])
         with closing(Reader(cluster, "t")) as reader:
@@ -299,7 +254,9 @@ def kafka_tools(options: argparse.Namespace) -> str:
         with suppress(RuntimeError):
             configs("--alter", "--add-config", "remote.storage.enable=false")
             raise AssertionError("tiering was switched off without remote.log.delete.on.disable")
+        cluster.run("backup", "create")
         configs("--alter", "--add-config", "remote.storage.enable=false,remote.log.delete.on.disable=true")
+        cluster.run("backup", "erase", "t", "--yes")
         until("the objects to be deleted", lambda: not store.audit()[0])
         expect("earliest", 5)
     return "kafka-configs.sh and kafka-get-offsets.sh work"
@@ -349,7 +306,9 @@ PARTS: dict[str, Callable[[argparse.Namespace], str]] = {
     "kafka-tools": kafka_tools,
     **{f"faults-{kind.__name__.lower()}": partial(faults, kind) for kind in (Directory, S3, Hdfs)},
     **{f"restore-{kind.__name__.lower()}": partial(restore, kind) for kind in (S3, Hdfs)},
+    "take-over": partial(restore, S3, takes_over=True),
     "disaster": disaster,
+    **tiered_undo.PARTS,
     "decommission": decommission,
 }
 
@@ -374,6 +333,8 @@ def main() -> None:
     parser.add_argument("--faults", type=int, default=100, help="kills and pauses for each store")
     parser.add_argument("--outage-seconds", type=int, default=600)
     parser.add_argument("--mebibytes", type=int, default=10_700, help="written before the decommission")
+    parser.add_argument("--interval-ms", type=int, default=500, help="stands for 5 minutes in `requests`")
+    parser.add_argument("--old", type=Path, action="append", help="for `old-buckets`, which else builds the releases")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
     options = parser.parse_args()
     if unknown := set(options.parts) - set(PARTS):

@@ -6,16 +6,22 @@ import base64
 import getpass
 import hmac
 import json
+import re
 import signal
 import socket
 import struct
 import subprocess
 import tempfile
+import urllib.parse
 import urllib.request
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
 from email.utils import formatdate
+from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from threading import Thread
 from typing import Self
 
 import tiered_tools as tools
@@ -95,19 +101,28 @@ class Readable(Store):
         for name, is_folder in self.entries(folder):
             yield from self.paths(f"{folder}{name}/") if is_folder else [folder + name]
 
+    def listed(self, manifest: str) -> tuple[set[str], bytes]:
+        """Returns the paths of a manifest's pages and objects, and the fields after its entries."""
+        data = manifest.split("manifests/")[0] + "data/"
+        _, rest = names(self.read(manifest)[38:], 16)
+        pages, rest = names(rest, 44)
+        lists = [rest, *(self.read(data + page)[6:] for page in pages)]
+        objects = [name for entries in lists for name in names(entries, 52)[0]]
+        return {data + name for name in pages + objects}, names(rest, 52)[1]
+
     def audit(self) -> tuple[set[str], set[str]]:
         """Returns the paths in the folders of partitions, and the paths that their greatest manifests spare."""
         found = {path for path in self.paths() if "/data/" in path or "/manifests/" in path}
         manifests = sorted(path for path in found if "/manifests/" in path and not path.endswith("-0000000000"))
         needed = set()
         for place, manifest in {path.split("manifests/")[0]: path for path in manifests}.items():
-            _, rest = names(self.read(manifest)[38:], 16)
-            pages, rest = names(rest, 44)
-            lists = [rest, *(self.read(f"{place}data/{page}")[6:] for page in pages)]
-            objects = [name for entries in lists for name in names(entries, 52)[0]]
-            needed |= {manifest, *(f"{place}data/{name}" for name in pages + objects)}
-            spared = names(rest, 52)[1]
-            needed |= {f"{place}manifests/{name}" for name in anchors(spared)}
+            objects, spared = self.listed(manifest)
+            needed |= {manifest, *objects}
+            for name, first in anchors(spared):
+                anchored = f"{place}manifests/{name}"
+                needed |= {anchored, *(self.listed(anchored)[0] if anchored in found else [])}
+                # An anchor spares a range of names, which can have orphans and merged objects.
+                needed |= {path for path in found if f"{place}data/{first}" <= path < f"{place}data/{name}"}
             for first, last in unexplained(spared):
                 needed |= {path for path in found if path.startswith(place) and first <= path[-21:] <= last}
         return found, needed
@@ -126,13 +141,14 @@ def unexplained(fields: bytes) -> Iterator[tuple[str, str]]:
         yield first, last
 
 
-def anchors(fields: bytes) -> Iterator[str]:
-    """Yields the manifests of restore points, from the fields after a manifest's entries."""
+def anchors(fields: bytes) -> Iterator[tuple[str, str]]:
+    """Yields the manifest and the first object of each restore point, from the fields after a manifest's entries."""
     if len(fields) > 20:
         rest = names(fields[16:], 16)[1]
         count, rest = int.from_bytes(rest[:4]), rest[4:]
         for _ in range(count):
-            yield "{:010}-{:010}".format(*struct.unpack_from(">iI", rest))
+            name, first = ("{:010}-{:010}".format(*struct.unpack_from(">iI", rest, at)) for at in (0, 9 * rest[8]))
+            yield name, first
             rest = rest[45 + 8 * rest[8] :]
 
 
@@ -231,6 +247,63 @@ class S3(Server, Readable):
 
     def read(self, path: str) -> bytes:
         return web("GET", f"{self.bucket}/tier/{path}")
+
+
+class WatchedS3(S3):
+    """SeaweedFS behind a proxy, which notes the verb and the path of each call, and answers 403 to `refused` verbs."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.calls: list[tuple[str, str]] = []
+        self.refused: set[str] = set()
+        answer = self._answer
+
+        class Handler(BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True
+
+            def handle(self) -> None:
+                # The checks kill brokers in the middle of calls.
+                with suppress(ConnectionError):
+                    super().handle()
+
+            def do_GET(self) -> None:
+                answer(self)
+
+            do_HEAD = do_PUT = do_POST = do_DELETE = do_GET
+
+        self._proxy = ThreadingHTTPServer(("127.0.0.1", free_port()), Handler)
+        self._proxy.socket.listen(128)
+        own = f"http://127.0.0.1:{self._proxy.server_port}"
+        self.settings = [setting.replace(self.endpoint, own) for setting in self.settings]
+        Thread(target=self._proxy.serve_forever, daemon=True).start()
+
+    def __exit__(self, *_: object) -> None:
+        self._proxy.shutdown()
+        self._proxy.server_close()
+        super().__exit__()
+
+    def _answer(self, call: BaseHTTPRequestHandler) -> None:
+        body, url = call.rfile.read(int(call.headers.get("content-length", 0))), urllib.parse.urlsplit(call.path)
+        verb, path = call.command, urllib.parse.unquote(url.path).removeprefix("/millrace/")
+        if prefix := urllib.parse.parse_qs(url.query).get("prefix"):
+            verb, path = "LIST", prefix[0]
+        elif verb == "POST" and (key := re.search(b"<Key>(.*?)</Key>", body)):
+            verb, path = "DELETE", key[1].decode()
+        self.calls.append((verb, path.removeprefix("tier/")))
+        status, headers, content = 403, {}, b"<Error><Code>AccessDenied</Code><Message>Access Denied</Message></Error>"
+        if verb not in self.refused:
+            with closing(HTTPConnection(self.endpoint.removeprefix("http://"), timeout=60)) as server:
+                # The signature covers the header `Host`, so that stays.
+                server.request(call.command, call.path, body or None, dict(call.headers))
+                response = server.getresponse()
+                status, headers, content = response.status, dict(response.getheaders()), response.read()
+        headers.pop("Transfer-Encoding", None)
+        call.send_response_only(status)
+        for name, value in ({"Content-Length": str(len(content))} | headers).items():
+            call.send_header(name, value)
+        call.end_headers()
+        call.wfile.write(content)
 
 
 class Hdfs(Server, Readable):
