@@ -65,6 +65,7 @@ fn a_drill_is_harmless_and_a_takeover_waits_for_the_end_of_the_cluster() {
     create(&live, "t", 1, &[TIERED, PROMPT, ("local.retention.bytes", "0")]);
     assert_eq!(live.connect().produce("t", 0, &["first"]), Ok(0));
     let (first, drill) = (point(&site, &live), site.start("drill", &["remote.backup.retention.ms=0"]));
+    until("a sign of life", || site.path("store/live/alive").exists().then_some(()));
     site.ends(&drill, "restore --from ./store --take-over", 5, "still runs");
     assert_eq!(live.connect().produce("t", 0, &["second"]), Ok(1));
     for (path, count) in [(first, 1), (point(&site, &live), 2)] {
