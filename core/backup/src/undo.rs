@@ -11,8 +11,8 @@ use millrace_ask::RetryBudget;
 use millrace_metadata::config::CONDITIONAL_APPEND_ENABLE;
 use millrace_metadata::tiering::{CopySource, StoreReport, TopicCopy, Undo, cluster_folder};
 use millrace_metadata::{Command, CommandResult, Image, RestoreTopic, SCHEMAS, TopicIds};
-use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, pinned};
-use millrace_tier::{Failure, Manifest, PartitionPath, Response, StoreError};
+use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, SliceObjects, pinned};
+use millrace_tier::{Failure, PartitionPath, StoreError};
 use millrace_types::{ErrorCode, Offset, Timestamp, generation_above, restore_epoch};
 
 use crate::backup_folder::{self, BackupFolder};
@@ -161,26 +161,15 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     }
 }
 
-/// Checks that the store has the manifest of `slice`, and the objects that it names directly. Returns the time of their
-/// newest record.
+/// Checks that the store has the objects of `slice`. Returns the time of their newest record.
 async fn verify(host: &dyn Host, place: PartitionPath, slice: &Slice) -> Result<Option<Timestamp>> {
-    let Some(name) = slice.manifest.filter(|_| !slice.offsets.is_empty()) else { return Ok(None) };
     let lacks = |path| Error::Refused(format!("{path} is missing in the store. Choose another point with --point"));
-    let Some(Response::Bytes(bytes)) = host.get(place.manifest(name), None).await? else {
-        return Err(lacks(place.manifest(name)));
-    };
-    let manifest = Manifest::decode(&bytes).map_err(|error| RestoreError::Corrupt(place.manifest(name), error))?;
-    let pages = manifest.pages.iter().map(|page| (page.base, page.name, page.max_timestamp));
-    let named = pages.chain(manifest.entries.iter().map(|entry| (entry.base, entry.name, entry.max_timestamp)));
-    let (listed, mut newest) = (backup_folder::list(host, &place.objects()).await?, None);
-    for (_, name, time) in named.filter(|(base, ..)| *base < slice.offsets.end) {
-        let path = place.data(name);
-        if !listed.contains_key(&path) && host.get(path.clone(), Some(0..1)).await?.is_none() {
-            return Err(lacks(path));
-        }
-        newest = newest.max(Some(time).filter(|time| *time >= 0));
+    let store = |request| host.store(request);
+    match slice.objects(&store, &place).await {
+        Err(RestoreError::Missing(path)) => Err(lacks(path)),
+        Ok(SliceObjects { lost: Some(name), .. }) => Err(lacks(place.data(name))),
+        objects => Ok(objects?.entries.iter().map(|entry| entry.max_timestamp).filter(|time| *time >= 0).max()),
     }
-    Ok(newest)
 }
 
 fn check_retention(topic: &SavedTopic, age: i64) -> Result<()> {

@@ -362,7 +362,11 @@ impl Plan {
                 return Ok((self.existing(archive, topic, &partition_path, number)?, None));
             }
             let (origin, flaw) = archive.origin(&partition_path, self.reach(folder, number), self.source.nonce)?;
-            let flaw = flaw.filter(|_| self.point.is_none() || !self.skips_lost(topic, number));
+            let is_harmless = flaw.is_some()
+                && self.point.is_some()
+                && self.is_copy()
+                && (self.skips_lost(topic, number) || archive.is_repaired(&partition_path, &origin.slice)?);
+            let flaw = flaw.filter(|_| !is_harmless);
             self.check_manifest(topic, &partition_path, &origin).map(|()| (origin, flaw))
         })?;
         let (origins, flaws): (Vec<_>, Vec<_>) = found.into_iter().unzip();

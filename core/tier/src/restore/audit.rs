@@ -7,6 +7,7 @@ use millrace_storage::is_snapshot;
 
 use super::archive::{Archive, RestoreError, Survey};
 use super::seed::chunk;
+use super::slice::Slice;
 use crate::manifest::Entry;
 use crate::name::{Name, PartitionPath};
 use crate::object::{Footer, verified};
@@ -160,6 +161,12 @@ impl Archive<'_> {
             });
             let checked = entries.and_then(|entries| {
                 entries.iter().filter(|entry| !has_expired(entry.name, entry.end)).try_for_each(&mut check)
+            });
+            let checked = checked.or_else(|_| {
+                let manifest = self.manifest(partition_path, name)?;
+                let slice =
+                    Slice { manifest: Some(name), offsets: manifest.log_start..manifest.end(), undecided: None };
+                self.entries_of(partition_path, &slice)?.iter().try_for_each(&mut check)
             });
             match checked {
                 Err(error @ RestoreError::Store(_)) => return Err(error),

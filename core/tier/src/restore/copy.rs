@@ -1,38 +1,24 @@
 //! Copies a partition's records into a new folder, and only reads the old one (rule B25).
 
 use std::ops::Range;
-use std::pin::Pin;
 
 use bytes::Bytes;
 use millrace_types::{LeaderEpoch, Offset};
 
 use super::archive::{RestoreError, pinned};
 use super::seed::chunk;
+use super::slice::{AsyncStore, Slice, SliceObjects, read};
 use crate::join::{self, Joined};
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, PartitionPath};
 use crate::object::verified;
-use crate::store::{Outcome, Request, Response};
+use crate::store::Request;
 use crate::wire::FormatError;
 
 /// An object up to this size is read in one get.
 const SMALL_BYTES: u32 = 8 << 20;
 const BLOCK_BYTES: u32 = 1 << 20;
 const PAGE_ENTRIES: usize = 1_024;
-
-/// Calls a store.
-pub type AsyncStore<'a> = &'a dyn Fn(Request) -> Pin<Box<dyn Future<Output = Outcome> + 'a>>;
-
-/// Some records of a manifest.
-#[derive(Debug, Clone, Default)]
-pub struct Slice {
-    /// The manifest; `None` for an empty partition.
-    pub manifest: Option<Name>,
-    /// The offsets.
-    pub offsets: Range<Offset>,
-    /// See [`Manifest::undecided`].
-    pub undecided: Option<Offset>,
-}
 
 /// The copy of one partition. The same values give the same objects, so it can be repeated at any time.
 pub struct PartitionCopy<'a> {
@@ -63,17 +49,7 @@ impl PartitionCopy<'_> {
     /// A store fails, or an object is missing or corrupt.
     pub async fn run(&self, slice: &Slice) -> Result<Range<Offset>, RestoreError> {
         let (Range { start, end }, place) = (slice.offsets.clone(), &self.from.1);
-        let source = match slice.manifest {
-            Some(name) => self.read(place.manifest(name), None, |bytes| Manifest::decode(bytes)).await?,
-            None => Manifest::default(),
-        };
-        let mut entries = Vec::new();
-        for page in source.pages.iter().filter(|page| page.end > start && page.base < end && start < end) {
-            entries.extend(self.read(place.data(page.name), None, |bytes| page.decode(bytes)).await?);
-        }
-        let inside =
-            entries.iter().chain(&source.entries).filter(|entry| entry.end > start && entry.base < end && start < end);
-        let entries: Vec<_> = inside.map(|entry| entry.cut(end)).collect();
+        let SliceObjects { manifest: source, entries, .. } = slice.objects(self.from.0, place).await?;
         // The replicas begin with this snapshot.
         let tail =
             entries.iter().rposition(|entry| entry.snapshot_len > 0 && entry.end <= slice.undecided.unwrap_or(end));
@@ -108,18 +84,20 @@ impl PartitionCopy<'_> {
     async fn add(&self, entry: &Entry, written: &mut Written) -> Result<Bytes, RestoreError> {
         let path = self.from.1.data(entry.name);
         let (mut whole, (footer, snapshot)) = if entry.bytes <= SMALL_BYTES {
-            self.read(path.clone(), None, |bytes| Ok((Some(bytes.clone()), join::open(entry, bytes)?))).await?
+            read(self.from.0, path.clone(), None, |bytes| Ok((Some(bytes.clone()), join::open(entry, bytes)?))).await?
         } else {
             let range = entry.footer().start..entry.snapshot().end;
-            (None, self.read(path.clone(), Some(range), |bytes| join::open_tail(entry, bytes)).await?)
+            (None, read(self.from.0, path.clone(), Some(range), |bytes| join::open_tail(entry, bytes)).await?)
         };
         let mut rest = &footer.blocks[..footer.blocks.partition_point(|block| block.base < entry.end)];
         while let Some((blocks, range)) = chunk(rest) {
             let mut bytes = match whole.take() {
                 Some(bytes) => bytes,
                 None => {
-                    self.read(path.clone(), Some(range), |bytes| verified(blocks, bytes).map(|()| bytes.clone()))
-                        .await?
+                    read(self.from.0, path.clone(), Some(range), |bytes| {
+                        verified(blocks, bytes).map(|()| bytes.clone())
+                    })
+                    .await?
                 }
             };
             for block in blocks {
@@ -150,24 +128,5 @@ impl PartitionCopy<'_> {
 
     async fn put(&self, path: String, parts: Vec<Bytes>) -> Result<(), RestoreError> {
         (self.to.0)(Request::Put(path, parts)).await.map(drop).map_err(RestoreError::Store)
-    }
-
-    /// Corrupt bytes are fetched twice more (rule B9).
-    async fn read<T>(
-        &self,
-        path: String,
-        range: Option<Range<u64>>,
-        decode: impl Fn(&Bytes) -> Result<T, FormatError>,
-    ) -> Result<T, RestoreError> {
-        let (request, mut decoded) = (Request::Get(path.clone(), range), Err(FormatError::Malformed));
-        for _ in 0..3 {
-            if decoded.is_err()
-                && let Response::Bytes(bytes) =
-                    (self.from.0)(request.clone()).await.map_err(|error| RestoreError::of(&request, error))?
-            {
-                decoded = decode(&bytes);
-            }
-        }
-        decoded.map_err(|error| RestoreError::Corrupt(path, error))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use millrace_types::{LeaderEpoch, Offset, Timestamp, is_restore_epoch};
 
 use super::archive::{Archive, RestoreError, again_if_missing, names, pinned};
-use super::copy::Slice;
+use super::slice::Slice;
 use crate::edit;
 use crate::manifest::{Entry, Manifest, Page};
 use crate::name::{Name, PartitionPath};
@@ -196,6 +196,14 @@ impl Archive<'_> {
             ..describe(start..end, &entries)
         };
         Ok((origin, Cut { manifest, entries, first_left: first_left.unwrap_or(after) }))
+    }
+
+    /// Whether a copy finds all records of `slice`, with later objects in place of lost ones.
+    pub fn is_repaired(self, partition_path: &PartitionPath, slice: &Slice) -> Result<bool, RestoreError> {
+        match self.entries_of(partition_path, slice).and_then(|entries| self.verify_all(partition_path, &entries)) {
+            Err(error @ RestoreError::Store(_)) => Err(error),
+            verified => Ok(verified.is_ok()),
+        }
     }
 
     /// Checks that all objects are there with their sizes, and the checksums of the last one.

@@ -259,3 +259,36 @@ fn an_archived_oldest_object_fails_the_preview_and_the_audit() {
     assert!(matches!(archive.origin(&partition_path(), ALL, Some(1)), Err(RestoreError::Store(_))));
     assert!(matches!(archive.audit(&partition_path(), false), Err(RestoreError::Store(_))));
 }
+
+#[test]
+fn a_later_manifest_replaces_a_lost_object_only_if_it_has_the_same_records() {
+    let changes: [fn(&mut Manifest); 5] = [
+        |_| (),
+        |later| later.compared = 5,
+        |later| later.epochs[0].nonce += 1,
+        |later| later.entries.truncate(1),
+        |later| later.entries = later.entries.split_off(1),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let (store, place) = (store(), partition_path());
+        let (archive, Survey { name, manifest, mut entries, .. }) =
+            (Archive(&|request| store.lock().call(request)), pin(&store));
+        let bytes = store.lock().objects.remove(&place.data(entries[1].name)).unwrap();
+        entries[1].name = pinned(EPOCH + 1);
+        // Retention has meanwhile dropped the first object.
+        let mut later =
+            Manifest { log_start: entries[1].base, pages: Vec::new(), entries: entries[1..].to_vec(), ..manifest };
+        change(&mut later);
+        store
+            .lock()
+            .objects
+            .extend([(place.data(entries[1].name), bytes), (place.manifest(pinned(EPOCH + 2)), later.encode())]);
+        let (slice, is_same) = (Slice { manifest: name, offsets: 0..END, undecided: None }, number == 0);
+        assert_eq!(archive.entries_of(&place, &slice).unwrap() == entries, is_same, "{number}");
+        assert_eq!(archive.is_repaired(&place, &slice).unwrap(), is_same);
+        assert_eq!(
+            archive.audit_with_points(&place, &[pinned(EPOCH)].into(), true).unwrap().broken.is_empty(),
+            is_same
+        );
+    }
+}
