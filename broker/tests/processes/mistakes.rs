@@ -141,7 +141,7 @@ fn a_lost_object_is_uploaded_again_or_its_partition_is_named() {
     for name in ["local", "remote"] {
         assert_eq!(old.connect().produce(name, 0, &["x"]), Ok(0));
     }
-    point(&site, &old);
+    let earlier = point(&site, &old);
     let tiers = || old.json("GET", "/api/v1/topics/remote/partitions", "").1[0]["tiers"].clone();
     until("the eviction", || (tiers()["local_start_offset"] == 1).then_some(()));
     objects(&site.path("store"), "/data/").keys().for_each(|path| std::fs::remove_file(path).expect("removed"));
@@ -149,6 +149,8 @@ fn a_lost_object_is_uploaded_again_or_its_partition_is_named() {
     assert!(old.http("GET", "/api/v1/cluster/health", "").1.contains("partition 0 of remote"));
     site.ok(&old, "topic restore local --as again");
     assert_eq!(site.records(&old, "again").len(), 1);
+    site.ok(&old, &format!("topic restore local --as earlier --point {earlier}"));
+    assert_eq!(site.records(&old, "earlier").len(), 1);
     let new = site.start("new", &[]);
     site.ends(&new, "restore --from ./store", 5, "lacks records of partition 0 of remote");
     assert_eq!(site.records(&new, "local").len(), 1);
