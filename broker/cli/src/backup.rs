@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use millrace_services::backup::{Erasure, PointContents, PointOrder, RestorePoint, RestorePoints, Step, StepResult};
 use serde_json::{Value, json};
@@ -47,16 +48,19 @@ enum BackupCommand {
     /// Show the topics and groups of a restore point.
     Show {
         /// Path or name of the point.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         point: String,
     },
     /// Delete a restore point.
     Delete {
         /// Path or name of the point.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         point: String,
     },
     /// Erase a topic from all restore points, so that its deleted records leave the store.
     Erase {
         /// Name of the topic. Each topic that has had this name is erased.
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         topic: String,
         /// Confirm that this cannot be undone.
         #[arg(long, required = true)]

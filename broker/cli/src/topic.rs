@@ -1,7 +1,7 @@
 //! `millrace topic`: create, list, describe, alter, delete and restore topics.
 
 use clap::{Args, Subcommand};
-use millrace_client::admin::{ConfigChange, NewTopic, Resource, TopicDescription};
+use millrace_client::admin::{ConfigChange, NewTopic, TopicDescription};
 use millrace_client::{Admin, ClientError};
 use millrace_metadata::config::topic_key;
 use millrace_types::ErrorCode;
@@ -198,10 +198,7 @@ async fn alter(
         plain(set)?.into_iter().map(|(key, value)| ConfigChange::Set(key, value)).collect();
     changes.extend(delete.iter().map(|key| ConfigChange::Delete(key.clone())));
     if !changes.is_empty() {
-        let resource = Resource::Topic(topic.to_owned());
-        let outcomes = admin.alter_configs(&[(resource, changes)], false).await?;
-        let outcomes = outcomes.into_iter().map(|(_, outcome)| (topic.to_owned(), outcome)).collect();
-        settle(connect, "altered", explain(admin, Kind::Topic, outcomes).await)?;
+        undo::configure_topic(connect, admin, topic, changes).await?;
     }
     if let Some(count) = partitions {
         let outcomes = admin.create_partitions(&[(topic, count)], false).await?;

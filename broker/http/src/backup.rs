@@ -4,7 +4,7 @@ use actix_web::dev::JsonBody;
 use actix_web::web::{Json, Path, Payload, Query};
 use actix_web::{HttpRequest, delete, get, post};
 use millrace_services::backup::{
-    self, Erasure, GroupRestore, GroupRestoreOrder, PointContents, PointOrder, RestorePoint, RestorePoints,
+    self, Erasure, GroupRestore, GroupRestoreOrder, Loss, PointContents, PointOrder, RestorePoint, RestorePoints,
     RestoreProgress, Step, StepResult, TopicRestore, TopicRestoreOrder, UndoOutlook,
 };
 use millrace_services::error::ErrorBody;
@@ -32,6 +32,8 @@ struct OfOrder {
 struct OfFolder {
     /// After the deletion: the `folder` of an earlier answer.
     folder: Option<String>,
+    /// Asks about switching tiering off instead. The answer is `null` if the topic keeps all records on the disks.
+    tiering_off: Option<bool>,
 }
 
 /// Returns the routes of this module.
@@ -129,8 +131,9 @@ async fn restore_progress(
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name"), OfFolder),
     responses((status = 200, body = UndoOutlook), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/undo")]
-async fn undo_outlook(caller: Caller, name: Path<String>, of: Query<OfFolder>) -> Json<UndoOutlook> {
-    Json(backup::undo_outlook(caller.user, name.into_inner(), of.into_inner().folder).await)
+async fn undo_outlook(caller: Caller, name: Path<String>, of: Query<OfFolder>) -> Json<Option<UndoOutlook>> {
+    let loss = if of.tiering_off == Some(true) { Loss::RemoteRecords } else { Loss::Topic };
+    Json(backup::undo_outlook(caller.user, name.into_inner(), loss, of.into_inner().folder).await)
 }
 
 /// Moves a group without members to its offsets in a restore point, or shows them.

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use actix_web::web::{Json, Path};
-use actix_web::{HttpResponse, delete, get, patch, post};
+use actix_web::{HttpResponse, HttpResponseBuilder, delete, get, patch, post};
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
 use kafka_protocol::protocol::StrBytes;
-use millrace_services::backup::undo_outlook;
+use millrace_services::backup::{Loss, UndoOutlook, ends_tiering, undo_outlook};
 use millrace_services::codec::topic_name;
 use millrace_services::configs::{self, ConfigValue};
 use millrace_services::error::ErrorBody;
@@ -144,13 +144,15 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
 /// Changes settings of a topic, or adds partitions to it.
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     request_body = TopicChange,
-    responses((status = 200, body = [ConfigValue]), (status = "default", body = ErrorBody)))]
+    responses((status = 200, body = [ConfigValue],
+        description = "If the end of tiering deletes records, the header `Millrace-Undo` says so, as for a deletion"),
+        (status = "default", body = ErrorBody)))]
 #[patch("/api/v1/topics/{name}")]
 async fn alter(
     caller: Caller,
     name: Path<String>,
     change: Result<Json<TopicChange>, actix_web::Error>,
-) -> Result<Json<Vec<ConfigValue>>, actix_web::Error> {
+) -> Result<HttpResponse, actix_web::Error> {
     // As on every route, a missing permission is reported before a fault of the body.
     if !change.as_ref().is_ok_and(|change| change.configs.is_none() && change.partitions.is_some()) {
         caller.require(Operation::AlterConfigs, ResourceType::Topic, &name).map_err(ApiError)?;
@@ -165,7 +167,11 @@ async fn alter(
             grow(&caller, &name, count, true).await?;
         }
     }
+    let mut undo = None;
     if let Some(settings) = settings {
+        if settings.iter().any(|(key, value)| ends_tiering(key, value.as_deref())) {
+            undo = undo_outlook(caller.user.clone(), name.to_string(), Loss::RemoteRecords, None).await;
+        }
         let keys = settings.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
         configs::alter_topic(&caller, &name, settings).await.map_err(ApiError)?;
         caller.changed(format!("changed settings of topic {name}: {keys}"));
@@ -174,7 +180,8 @@ async fn alter(
         grow(&caller, &name, count, false).await?;
         caller.changed(format!("gave topic {name} {count} partitions"));
     }
-    Ok(Json(configs::of_topic(&caller, &name).await.map_err(ApiError)?))
+    let values: Vec<ConfigValue> = configs::of_topic(&caller, &name).await.map_err(ApiError)?;
+    Ok(with_undo(HttpResponse::Ok(), &caller, &name, Loss::RemoteRecords, undo).await.json(values))
 }
 
 /// Raises the number of a topic's partitions to `count`. The present number is no error, so a request can be repeated.
@@ -193,8 +200,7 @@ async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> R
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/topics/{name}")]
 async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
-    let outlook = |folder| undo_outlook(caller.user.clone(), name.to_string(), folder);
-    let mut undo = outlook(None).await;
+    let undo = undo_outlook(caller.user.clone(), name.to_string(), Loss::Topic, None).await;
     let topic = DeleteTopicState::default().with_name(Some(topic_name(&name)));
     let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
     let response = caller.call(&request, 6).await?;
@@ -202,11 +208,24 @@ async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiE
         ApiError::check(deleted.error_code, deleted.error_message.as_deref())?;
     }
     caller.changed(format!("deleted topic {name}"));
+    Ok(with_undo(HttpResponse::NoContent(), &caller, &name, Loss::Topic, undo).await.finish())
+}
+
+/// Adds the header `Millrace-Undo`. `undo` is from before the change, and a point may have come since.
+async fn with_undo(
+    mut response: HttpResponseBuilder,
+    caller: &Caller,
+    name: &str,
+    loss: Loss,
+    undo: Option<UndoOutlook>,
+) -> HttpResponseBuilder {
+    let Some(mut undo) = undo else { return response };
     if undo.folder.is_some() {
-        let last = outlook(undo.folder.clone()).await;
-        undo = if last.possible.is_some() { last } else { undo };
+        let last = undo_outlook(caller.user.clone(), name.to_owned(), loss, undo.folder.clone()).await;
+        undo = last.filter(|last| last.possible.is_some()).unwrap_or(undo);
     }
-    Ok(HttpResponse::NoContent().insert_header(("millrace-undo", undo.message)).finish())
+    response.insert_header(("millrace-undo", undo.message));
+    response
 }
 
 fn summary(topic: &MetadataResponseTopic) -> TopicSummary {

@@ -76,6 +76,7 @@ mod tiered_keeper;
 mod tiered_reads;
 mod tls;
 mod undo;
+mod undo_choices;
 mod users;
 mod wiped;
 mod witness;

@@ -41,6 +41,8 @@ pub struct Order {
     pub name: String,
     /// The path or name of the point. Without one, the newest with the topic counts.
     pub point: Option<String>,
+    /// Without `point`: only the points up to this time count.
+    pub before: Option<Timestamp>,
     /// Whether a topic with the new name is deleted when the copy is complete.
     pub replaces: bool,
     /// Whether the point may lack the newest records of some partitions.
@@ -95,7 +97,7 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     let (image, Order { topic, name, .. }) = (host.latest_image().await?, order);
     let path = match &order.point {
         Some(given) => point::find(host, given).await?,
-        None => newest_with(host, &image, topic).await?,
+        None => newest_with(host, &image, topic, order.before).await?,
     };
     let point = point::read(host, &path).await?;
     let (saved, folder) = point
@@ -125,7 +127,7 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
         )));
     }
     // The newest point of a topic that still exists may well have the mistake.
-    if order.point.is_none() && old.is_some_and(|old| old.tiering.has(folder)) {
+    if order.point.is_none() && order.before.is_none() && old.is_some_and(|old| old.tiering.has(folder)) {
         return Err(Error::Refused(format!("choose the point that replaces {name}, with --point or --before")));
     }
     let mut new = SavedTopic { name: name.clone(), ..saved.clone() };
@@ -180,12 +182,16 @@ fn check_retention(topic: &SavedTopic, age: i64) -> Result<()> {
     })
 }
 
-/// The newest point with the topic `name`, unless several topics have had that name.
-async fn newest_with(host: &dyn Host, image: &Image, name: &str) -> Result<String> {
+/// The newest point with the topic `name`. If several topics have had that name, the time `before` must choose one.
+async fn newest_with(host: &dyn Host, image: &Image, name: &str, before: Option<Timestamp>) -> Result<String> {
     let (mut folders, mut filled, mut newest) = (BTreeSet::new(), Vec::new(), None);
-    for path in BackupFolder::Points.list(host, image).await?.into_iter().rev() {
+    let is_early = |path: &String| before.is_none() || backup_folder::taken_at(path) <= before;
+    for path in BackupFolder::Points.list(host, image).await?.into_iter().rev().filter(is_early) {
         let point = backup_folder::read(host, &path).await?.unwrap_or_default();
         let Some((saved, folder)) = point.saved(name) else { continue };
+        if before.is_some() {
+            return Ok(path);
+        }
         // A restored topic continues the one from which it was copied.
         folders.extend(saved.copy_of.clone());
         if let Some(ends) = point.ends.get(folder).filter(|_| folders.insert(folder.to_owned())) {
@@ -199,11 +205,12 @@ async fn newest_with(host: &dyn Host, image: &Image, name: &str) -> Result<Strin
             "several topics have had the name {name}. Choose the last point of one with --point; the newest is first{lines}"
         )));
     }
+    let when = if before.is_some() { " up to that time" } else { "" };
     filled
         .pop()
         .map(|(path, _)| path)
         .or(newest)
-        .ok_or_else(|| Error::Missing(format!("no restore point has the records of topic {name}")))
+        .ok_or_else(|| Error::Missing(format!("no restore point{when} has the records of topic {name}")))
 }
 
 fn slices(point: &Backup, saved: &SavedTopic) -> Vec<Slice> {

@@ -12,7 +12,7 @@ pub(crate) use broker::run;
 pub use contents::{PointContents, PointGroup, PointRange, PointTopic, show_point};
 pub use group::{GroupRestore, GroupRestoreOrder, restore_group};
 pub use millrace_backup::restore::{Step, StepResult};
-pub use outlook::{OUTLOOK_TIMEOUT, UndoOutlook, undo_outlook};
+pub use outlook::{Loss, OUTLOOK_TIMEOUT, UndoOutlook, ends_tiering, undo_outlook};
 pub(crate) use points::questions;
 pub use points::{Erasure, PointOrder, RestorePoint, RestorePoints, delete_point, erase_topic, restore_points};
 pub use topic::{RestoreProgress, RestoreState, TopicRestore, TopicRestoreOrder, restore_progress, restore_topic};

@@ -1,9 +1,11 @@
-//! Tells whether the deletion of a topic can be undone.
+//! Tells whether the deletion of a topic, or of its remote records, can be undone.
 
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use millrace_metadata::config::REMOTE_STORAGE_ENABLE;
 use millrace_metadata::membership::Feature;
+use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,7 +18,32 @@ use crate::error::{ServiceError, StatusCode};
 /// The longest search for the point. A deletion waits for two at most.
 pub const OUTLOOK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether, and until when, the deletion of a topic can be undone.
+/// The records that a change deletes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Loss {
+    /// The whole topic.
+    Topic,
+    /// The records that are only in the store, when tiering is switched off.
+    RemoteRecords,
+}
+
+impl Loss {
+    const fn warning(self) -> &'static str {
+        match self {
+            Self::Topic => "",
+            Self::RemoteRecords => "Switching tiering off deletes the records that are only in the remote store. ",
+        }
+    }
+}
+
+/// Whether a topic is not tiered once `key` has this value, or is removed.
+#[must_use]
+pub fn ends_tiering(key: &str, value: Option<&str>) -> bool {
+    key == REMOTE_STORAGE_ENABLE.name
+        && value.is_none_or(|value| crate::configs::plain(key, value.to_owned()).as_str() != "true")
+}
+
+/// Whether, and until when, the deletion of a topic or of its remote records can be undone.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct UndoOutlook {
     /// Whether a point has the topic; `null` if the store has not answered in time.
@@ -32,50 +59,73 @@ pub struct UndoOutlook {
 impl UndoOutlook {
     /// The outlook without an answer.
     #[must_use]
-    pub fn unknown() -> Self {
-        let message = "It is unknown whether the deletion can be undone; see `millrace backup list`.".to_owned();
+    pub fn unknown(loss: Loss) -> Self {
+        let message =
+            format!("{}It is unknown whether the deletion can be undone; see `millrace backup list`.", loss.warning());
         Self { message, ..Self::default() }
     }
 
-    fn impossible(cause: &str) -> Self {
-        Self { possible: Some(false), message: format!("The deletion cannot be undone: {cause}."), ..Self::default() }
+    fn impossible(loss: Loss, cause: &str) -> Self {
+        let message = format!("{}The deletion cannot be undone: {cause}.", loss.warning());
+        Self { possible: Some(false), message, ..Self::default() }
     }
 
-    fn of(name: &str, point: RestorePoint, folder: &str, is_whole: bool) -> Self {
+    fn of(loss: Loss, name: &str, point: RestorePoint, folder: &str, is_whole: bool) -> Self {
         let time =
             |at: i64| jiff::Timestamp::from_millisecond(at).map_or_else(|_| at.to_string(), |at| format!("{at:.0}"));
         let part = if is_whole { "the" } else { "only some of the" };
-        let until = point.expires_at.map_or_else(|| "the named point is deleted".to_owned(), time);
+        let until = point.expires_at.map_or_else(|| "the point is deleted".to_owned(), time);
         let (path, as_of, flag) = (&point.path, time(point.taken_at), if is_whole { "" } else { " --accept-loss" });
+        let (target, rest) = match loss {
+            Loss::Topic => (String::new(), ""),
+            // `--replace` would also delete the newer records on the disks.
+            Loss::RemoteRecords => {
+                (format!(" --as {name}-restored"), ". Later records that have left the disks are lost.")
+            }
+        };
         let message = format!(
-            "The deletion can be undone until {until}, with {part} records as of {as_of}: `millrace topic restore {name} \
-             --point {path}{flag}`"
+            "{}The deletion can be undone until {until}, with {part} records as of {as_of}: `millrace topic restore \
+             {name} --point {path}{flag}{target}`{rest}",
+            loss.warning()
         );
         Self { possible: Some(true), point: Some(point), folder: Some(folder.to_owned()), message }
     }
 }
 
-/// Returns the outlook for the present topic `name`, or for the one that had `folder`.
+/// Returns the outlook for the present topic `name`, or for the one that had `folder`. It is `None` for the remote records
+/// of a topic that keeps its whole log on the disks.
 ///
-/// Only a topic's last point is spared from thinning. So a deletion asks again afterwards, with the folder.
-pub fn undo_outlook(caller: Caller, name: String, folder: Option<String>) -> LocalBoxFuture<'static, UndoOutlook> {
+/// Only a folder's last point is spared from thinning. So a deletion asks again afterwards, with the folder.
+pub fn undo_outlook(
+    caller: Caller,
+    name: String,
+    loss: Loss,
+    folder: Option<String>,
+) -> LocalBoxFuture<'static, Option<UndoOutlook>> {
     Box::pin(async move {
-        let found = caller.host.within(OUTLOOK_TIMEOUT, search(&caller, &name, folder.as_deref())).await;
-        found.and_then(Result::ok).unwrap_or_else(UndoOutlook::unknown)
+        let image = caller.node.directory.image();
+        let is_local = image
+            .topic(&name)
+            .is_some_and(|topic| topic.settings.tier.as_ref().is_none_or(|tier| tier.keeps_all_local));
+        if loss == Loss::RemoteRecords && folder.is_none() && is_local {
+            return None;
+        }
+        let found = caller.host.within(OUTLOOK_TIMEOUT, search(&caller, &name, loss, folder.as_deref())).await;
+        Some(found.and_then(Result::ok).unwrap_or_else(|| UndoOutlook::unknown(loss)))
     })
 }
 
-async fn search(caller: &Caller, name: &str, wanted: Option<&str>) -> Result<UndoOutlook, ServiceError> {
+async fn search(caller: &Caller, name: &str, loss: Loss, wanted: Option<&str>) -> Result<UndoOutlook, ServiceError> {
     let (broker, image) = (Broker::of(caller), caller.node.directory.image());
     let topic = image.topic(name).filter(|_| wanted.is_none());
-    if topic.is_none() && wanted.is_none() {
-        return Ok(UndoOutlook::unknown());
+    if (topic.is_none() && wanted.is_none()) || !caller.may(Operation::Describe, ResourceType::Topic, name) {
+        return Ok(UndoOutlook::unknown(loss));
     }
     if topic.is_some_and(|topic| topic.tiering.folder.is_none() && topic.tiering.gone_folder == 0) {
-        return Ok(UndoOutlook::impossible("the topic is not backed up"));
+        return Ok(UndoOutlook::impossible(loss, "the topic is not backed up"));
     }
     if !image.membership().supports(Feature::Undo) {
-        return Ok(UndoOutlook::impossible("the cluster's upgrade is not finalized"));
+        return Ok(UndoOutlook::impossible(loss, "the cluster's upgrade is not finalized"));
     }
     let is_original = topic.is_some_and(|topic| topic.tiering.folder.as_ref().is_none_or(|own| own.source.is_none()));
     for path in broker.points().await.map_err(refusal)?.iter().rev() {
@@ -89,12 +139,12 @@ async fn search(caller: &Caller, name: &str, wanted: Option<&str>) -> Result<Und
                 if !is_whole && !point.ends.contains_key(folder) {
                     break;
                 }
-                return Ok(UndoOutlook::of(name, RestorePoint::of(path, &image), folder, is_whole));
+                return Ok(UndoOutlook::of(loss, name, RestorePoint::of(path, &image), folder, is_whole));
             }
             // The topic is younger than this point.
             _ if is_original && point.topics.iter().all(|saved| saved.name != name) => break,
             _ => {}
         }
     }
-    Ok(UndoOutlook::impossible("no restore point has the topic's records"))
+    Ok(UndoOutlook::impossible(loss, "no restore point has the topic's records"))
 }

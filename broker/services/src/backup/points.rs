@@ -60,7 +60,7 @@ pub struct RestorePoint {
     pub kind: Option<String>,
     /// The name of a named point.
     pub name: Option<String>,
-    /// The end of its retention; `null` for a named point. Thinning can delete a scheduled one earlier.
+    /// The end of its retention; `null` if it has none, like a named point. Thinning can delete a scheduled one earlier.
     pub expires_at: Option<i64>,
 }
 
@@ -72,7 +72,10 @@ impl RestorePoint {
             PointKind::Named(name) => ("named", Some(name.to_owned())),
         };
         let taken_at = taken_at(path).unwrap_or_default();
-        let expires_at = name.is_none().then(|| taken_at.saturating_add(point::retention(image)));
+        // A retention that ends beyond the calendar means for ever.
+        let expires_at = taken_at
+            .checked_add(point::retention(image))
+            .filter(|at| name.is_none() && jiff::Timestamp::from_millisecond(*at).is_ok());
         Self { path: path.to_owned(), taken_at, kind: Some(kind.to_owned()), name, expires_at }
     }
 }

@@ -11,7 +11,7 @@ use super::broker::{Broker, missing, refusal};
 use super::contents::PointRange;
 use crate::caller::Caller;
 use crate::configs::plain;
-use crate::error::Reply;
+use crate::error::{Reply, ServiceError};
 use crate::partitions::metadata;
 
 /// The request for a topic as of a restore point. Without `point` and `before`, the newest one with the topic counts.
@@ -22,7 +22,7 @@ pub struct TopicRestoreOrder {
     pub new_name: Option<String>,
     /// The path or name of the point.
     pub point: Option<String>,
-    /// Takes the newest point up to this time, in milliseconds since 1970.
+    /// Takes the newest point with the topic up to this time, in milliseconds since 1970.
     pub before: Option<i64>,
     /// Deletes a topic with the new name when the copy is complete.
     pub replace: bool,
@@ -88,16 +88,8 @@ fn may_create(caller: &Caller, name: &str) -> bool {
 /// Orders the restore of `topic`. The route has checked that the user may read it.
 pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) -> Reply<'static, TopicRestore> {
     Box::pin(async move {
-        let TopicRestoreOrder {
-            new_name,
-            mut point,
-            before,
-            replace,
-            accept_loss,
-            configs,
-            replication_factor,
-            dry_run,
-        } = order;
+        let TopicRestoreOrder { new_name, point, before, replace, accept_loss, configs, replication_factor, dry_run } =
+            order;
         let (name, broker) = (new_name.unwrap_or_else(|| topic.clone()), Broker::of(&caller));
         if !may_create(&caller, &name) {
             caller.require(Operation::Create, ResourceType::Topic, &name)?;
@@ -108,14 +100,15 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
         if !caller.node.directory.image().tiering().is_used() {
             return Err(missing(format!("no restore point has the records of topic {topic}")));
         }
-        if before.is_some() {
-            point = Some(broker.find(point.as_deref(), before).await?);
+        if point.is_some() && before.is_some() {
+            return Err(ServiceError::bad(&"give either `point` or `before`"));
         }
         let configs = configs.into_iter().map(|(key, value)| (key.clone(), plain(&key, value).to_string())).collect();
         let order = Order {
             topic,
             name,
             point,
+            before,
             replaces: replace,
             accepts_loss: accept_loss,
             replication_factor,

@@ -61,9 +61,19 @@ fn draft(
     if image.topic(&topic.name).is_some_and(|old| Some(old.id) == replaces) {
         let topics = vec![TopicRef::Name(topic.name.clone())];
         let planned = super::plan(&image, ids, Command::DeleteTopics(DeleteTopics { topics }));
-        let entry = planned.entry.filter(|entry| crate::apply(&mut image, entry).is_ok());
-        let text = format!("Topic '{}' may not be deleted, so it cannot be replaced.", topic.name);
-        deletion = entry.ok_or_else(|| ItemError::new(ErrorCode::PolicyViolation, text))?.changes;
+        let refuse = |cause: String| {
+            ItemError::new(ErrorCode::PolicyViolation, format!("Topic '{}' cannot be replaced. {cause}", topic.name))
+        };
+        let outcome = match planned.result {
+            CommandResult::DeletedTopics(all) => all.into_iter().try_for_each(|(_, outcome)| outcome.map(drop)),
+            CommandResult::Failed(error) => Err(error),
+            _ => Ok(()),
+        };
+        outcome.map_err(|error| refuse(error.message))?;
+        if let Some(entry) = planned.entry {
+            crate::apply(&mut image, &entry).map_err(|error| refuse(error.to_string()))?;
+            deletion = entry.changes;
+        }
     }
     let (record, created) = Draft::of_copies(&image).create(ids, topic)?;
     Ok((deletion, record, created))

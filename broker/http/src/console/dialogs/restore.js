@@ -9,17 +9,19 @@ import { Note, sentence } from "../shared/parts.js";
 
 export const offsetsIn = (partitions) => sum(partitions.map(({ start, end }) => end - start));
 
-/** Says whether the deletion of the topic `name` can be undone. */
+/** Says whether the deletion of the topic `name` can be undone, or with `tieringOff` that of its remote records. */
 export class Outlook extends Component {
   state = { message: "Looking for a restore point." };
 
   async componentDidMount() {
     const unknown = { message: "It is unknown whether the deletion can be undone." };
-    this.setState(await ask(at`topics/${this.props.name}/undo`).catch(() => unknown));
+    const { name, tieringOff = false } = this.props;
+    const outlook = await ask(at`topics/${name}/undo?tiering_off=${tieringOff}`).catch(() => unknown);
+    this.setState(outlook ?? { message: null });
   }
 
-  render(_, { possible, message }) {
-    return h(Note, { tone: possible ? "good" : "warn" }, sentence(message));
+  render({ tieringOff }, { possible, message }) {
+    return message && h(Note, { tone: possible && !tieringOff ? "good" : "warn" }, sentence(message));
   }
 }
 

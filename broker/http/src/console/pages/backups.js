@@ -13,7 +13,7 @@ const pointColumns = (now) => [
   { title: "Taken at", cell: (row) => h("a", { href: linkTo("backups", row.path) }, dateTime(row.taken_at)) },
   { title: "Age", kind: "number", cell: (row) => duration(Math.max(now - row.taken_at, 0) / 1000) },
   { title: "Kind", cell: ({ kind, name }) => (name ? `named ${name}` : kind) },
-  { title: "Expires by", cell: (row) => (row.name ? quiet("never") : dateTime(row.expires_at)) },
+  { title: "Expires by", cell: (row) => (row.kind && !row.expires_at ? quiet("never") : dateTime(row.expires_at)) },
 ];
 
 export const Backups = () => [

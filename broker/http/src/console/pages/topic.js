@@ -21,9 +21,12 @@ const patch = (name, body) => ask(at`topics/${name}`, { method: "PATCH", body })
 const changeSetting = (name, { key, value, source }) => openForm({
   title: key,
   text: source === "topic" && "Leave it empty to use the broker's value.",
-  fields: () => field("value", "Value", {
-    value, hint: /\.(ms|bytes)$/.test(key) && `A unit may follow, as in \`${key.endsWith("ms") ? "7d" : "512MiB"}\`.`,
-  }),
+  fields: () => [
+    key === "remote.storage.enable" && value === "true" && h(Outlook, { name, tieringOff: true }),
+    field("value", "Value", {
+      value, hint: /\.(ms|bytes)$/.test(key) && `A unit may follow, as in \`${key.endsWith("ms") ? "7d" : "512MiB"}\`.`,
+    }),
+  ],
   action: "Change", submit: (values) => patch(name, { configs: { [key]: values.value.trim() || null } }),
 });
 

@@ -1,0 +1,92 @@
+//! The point that an undo chooses, its refusals, the end of tiering, and the source of a restore.
+
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use serde_json::json;
+
+use crate::admin_login::Http;
+use crate::common::site::{PROMPT, Site, TIERED, create};
+use crate::common::{Broker, commit, until};
+
+const OFF: &str = "--config remote.storage.enable=false --config remote.log.delete.on.disable=true";
+
+/// Starts a broker whose point `first` has two records of each topic, and the group `g` at offset 1. No disk has them.
+fn with_point(site: &Site, topics: &[&str], more: &[&str]) -> Broker {
+    let own = ["remote.backup.interval.ms=1h", "log.retention.check.interval.ms=20"];
+    let broker = site.start("c", &[&own, more].concat());
+    for name in topics {
+        create(&broker, name, 1, &[TIERED, PROMPT, ("local.retention.bytes", "0")]);
+        assert_eq!(broker.connect().produce(name, 0, &["a", "b"]), Ok(0));
+        commit(&mut broker.connect(), "g", name, 0, 1);
+    }
+    site.ok(&broker, "backup create --name first");
+    for name in topics {
+        let partitions = || broker.json("GET", &format!("/api/v1/topics/{name}/partitions"), "").1;
+        until("the eviction", || (partitions()[0]["tiers"]["local_start_offset"] == 2).then_some(()));
+    }
+    broker
+}
+
+#[test]
+fn a_time_chooses_the_newest_point_that_has_the_topic() {
+    let site = Site::new();
+    let broker = with_point(&site, &["t"], &["remote.backup.retention.ms=9223372036854775807"]);
+    site.ok(&broker, "backup create");
+    site.ends(&broker, "topic restore t --before now --replace --dry-run", 0, "offsets 0 to 2");
+    site.ends(&broker, "topic delete t", 0, "until the point is deleted");
+    site.ok(&broker, "backup create");
+    site.ends(&broker, "topic restore t --before now --dry-run", 0, "offsets 0 to 2");
+    site.ends(&broker, "topic restore t --before -1h", 4, "up to that time");
+}
+
+#[test]
+fn a_refusal_names_its_cause() {
+    let site = Site::new();
+    let broker = with_point(&site, &["t"], &["delete.topic.enable=false"]);
+    site.ends(&broker, "topic restore t --point first --replace", 5, "deletion is disabled");
+    for line in ["backup show", "backup delete", "backup erase --yes", "topic restore", "group restore --point first"] {
+        // The space gives an empty argument.
+        site.ends(&broker, &format!("{line} "), 2, "a value is required");
+    }
+}
+
+#[test]
+fn the_end_of_tiering_names_its_loss_and_a_restore_avoids_it() {
+    let site = Site::new();
+    let broker = with_point(&site, &["t", "http", "whole"], &[]);
+    let output =
+        site.ends(&broker, &format!("topic alter t {OFF}"), 0, "Later records that have left the disks are lost");
+    site.ok(&broker, output.split('`').nth(1).and_then(|line| line.strip_prefix("millrace ")).expect("a command"));
+    assert_eq!(site.records(&broker, "t-restored").len(), 2);
+
+    let change = json!({"configs": {"remote.storage.enable": null, "remote.log.delete.on.disable": "true"}});
+    let changed = Http::to(&broker).send("PATCH", "topics/http", &change);
+    assert!(changed.status == 200 && changed.head.contains("--as http-restored"), "{changed:?}");
+
+    site.ok(&broker, "topic restore whole --point first --replace --config remote.storage.enable=false");
+    assert_eq!(site.ok(&broker, &format!("topic alter whole {OFF}")), "altered whole\n");
+    std::fs::rename(site.path("store"), site.path("away")).expect("moved");
+    assert_eq!(site.records(&broker, "whole").len(), 2);
+}
+
+/// The time of the last change of each file and folder. That of a folder also shows an object that came and went.
+fn changes(path: PathBuf) -> Vec<(PathBuf, SystemTime)> {
+    let entries = std::fs::read_dir(&path).into_iter().flatten().flatten();
+    let mut all: Vec<_> = entries.flat_map(|entry| changes(entry.path())).collect();
+    let time = path.metadata().and_then(|found| found.modified()).expect("a time");
+    all.push((path, time));
+    all.sort();
+    all
+}
+
+#[test]
+fn a_restore_neither_puts_nor_deletes_in_its_source() {
+    let site = Site::new();
+    with_point(&site, &["t"], &[]).kill();
+    let (before, new) = (changes(site.path("store")), Broker::start(&site.path("elsewhere"), &[]));
+    site.ok(&new, "restore --from ./store --dry-run");
+    site.ok(&new, "restore --from ./store");
+    assert_eq!(site.records(&new, "t").len(), 2);
+    assert_eq!(changes(site.path("store")), before);
+}
