@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use millrace_node::tiers::{Uploads, read_failure};
+use millrace_tier::point::OPEN_TRANSACTION;
+use millrace_tier::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH};
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{BrokerId, LeaderEpoch};
 use serde::{Deserialize, Serialize};
@@ -17,9 +19,22 @@ use crate::questions::{from_json, to_json};
 
 const KIND: &str = "tiers";
 
-/// The advice for any problem with the store.
-pub(crate) const ADVICE: &str =
-    "Check the store with `millrace remote check URL`. The brokers try again by themselves.";
+/// The advice for a problem with the store. Brokers and restore points report its `cause` as text.
+pub(crate) fn advice(cause: &str) -> &'static str {
+    if cause.contains(EMPTY_LOG) {
+        "Stop the topic's clients, and run `millrace topic restore TOPIC --replace`. To give the records up, delete the topic."
+    } else if cause.contains(HELD_BESIDE_ORIGINAL) {
+        "Stop this copy. If it must replace its original, stop the original and restart the copy."
+    } else if cause.contains(HELD_FOR_WATCH) {
+        "Wait about a minute. Uploads then begin by themselves."
+    } else if cause.contains("store is slow or") {
+        "Look for an old transaction with `millrace transaction list`, and check the store with `millrace remote check URL`."
+    } else if cause.contains(OPEN_TRANSACTION) {
+        "`millrace transaction list` names the transaction. The first point after its end has the partition again."
+    } else {
+        "Check the store with `millrace remote check URL`. The brokers try again by themselves."
+    }
+}
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -117,4 +132,16 @@ fn own(caller: &Caller, name: &str) -> Option<Answer> {
     ];
     let notes = notes.into_iter().filter_map(|(fact, cause)| Some(format!("Broker {me} {fact}: {}.", shown(cause?))));
     Some(Answer { led: led.collect(), notes: notes.collect() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_open_transaction_is_no_fault_of_the_store() {
+        let said = advice(&format!("partition 0 of t: {OPEN_TRANSACTION} (and 2 more)"));
+        assert!(said.contains("transaction list") && !said.contains("remote check"));
+        assert!(advice("the store cannot be read").contains("remote check"));
+    }
 }

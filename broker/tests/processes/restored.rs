@@ -219,14 +219,15 @@ fn an_operator_lets_restored_brokers_continue_without_one_that_is_lost() {
 fn a_timer_lets_a_copy_take_the_place_of_a_lost_original_but_not_of_a_running_one() {
     let store = tempfile::tempdir().expect("a directory");
     let url = format!("remote.store.url={}", store.path().display());
+    let own = ["--set", &url, "--set", "remote.backup.interval.ms=1000"];
     let mut joined = Joined::places(3, &[]);
-    joined.run(1, &[], &["--set", &url]);
+    joined.run(1, &[], &own);
     let tiered = [TIERED, PROMPT, ("local.retention.bytes", "0")];
     assert_eq!(joined.broker(1).connect().create_replicated("t", 1, 1, &tiered), 0);
-    joined.run(2, &[1], &["--set", &url]);
+    joined.run(2, &[1], &own);
     joined.take(1).kill();
     shell(&joined.directory(1), "rm -rf 3; cp -a 1 3; $0 restore declare 3");
-    joined.run(1, &[], &["--set", &url]);
+    joined.run(1, &[], &own);
     joined.await_sessions();
     let impatient = ["--set", &url, "--set", "unclean.recovery.strategy=after:3000"];
     let copy = joined.begin(3, &[], &impatient);

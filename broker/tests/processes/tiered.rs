@@ -133,3 +133,42 @@ fn the_store_repairs_the_active_segments_of_a_lone_broker() {
     assert_eq!(until("a write", || broker.connect().produce(TOPIC, 0, &["later"]).ok()), 3);
     site.ok(&broker, "kv put s a later");
 }
+
+fn await_health(broker: &Broker, text: &str) {
+    until(text, || broker.json("GET", "/api/v1/cluster/health", "").1.to_string().find(text));
+}
+
+#[test]
+fn a_copy_uploads_only_after_its_original_and_points_keep_the_records_of_its_empty_log() {
+    let site = Site::new();
+    let original = site.start("old", &[]);
+    create(&original, TOPIC, 2, &[TIERED]);
+    assert_eq!(original.connect().produce(TOPIC, 0, &["early"]), Ok(0));
+    site.ok(&original, "backup create");
+    assert!(original.stop().success());
+    let copied =
+        std::process::Command::new("cp").arg("-a").args(["old", "old.copy"].map(|name| site.path(name))).status();
+    assert!(copied.expect("cp runs").success());
+    std::fs::write(site.path("old.copy/restored.json"), "").expect("declared");
+
+    let original = site.start("old", &[]);
+    until("a sign of life", || site.path("store/old/alive").exists().then_some(()));
+    // The second start finds no declaration.
+    for partition in 0..2 {
+        let copy = site.start("old.copy", &[]);
+        await_health(&copy, "Stop this copy");
+        original.connect().produce(TOPIC, partition, &["late"]).expect("accepted");
+        site.ok(&original, "backup create");
+        copy.kill();
+    }
+    original.kill();
+    site.shorten_watch("old");
+    // This claim lies above the epochs that a restored broker skips.
+    let folder = site.files("old").into_iter().find(|path| path.join("0").exists()).expect("the topic's folder");
+    std::fs::write(folder.join("0/manifests/0000005000-0000000000"), "").expect("written");
+
+    let copy = site.start("old.copy", &[]);
+    await_health(&copy, "incomplete: partition 1 of t: the partition is empty");
+    await_health(&copy, "topic restore TOPIC --replace");
+    assert!(copy.connect().metadata(TOPIC).partitions[0].leader_epoch > 5_000);
+}

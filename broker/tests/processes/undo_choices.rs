@@ -90,3 +90,16 @@ fn a_restore_neither_puts_nor_deletes_in_its_source() {
     assert_eq!(site.records(&new, "t").len(), 2);
     assert_eq!(changes(site.path("store")), before);
 }
+
+#[test]
+fn the_offsets_of_a_point_apply_after_two_undos_without_the_point_between_them() {
+    let site = Site::new();
+    let broker = with_point(&site, &["t"], &[]);
+    site.ok(&broker, "topic restore t --point first --replace");
+    commit(&mut broker.connect(), "g", "t", 0, 2);
+    for line in ["backup create --name second", "topic delete t", "topic restore t", "backup delete second"] {
+        site.ok(&broker, line);
+    }
+    assert!(!site.ok(&broker, "backup show first").contains("deleted since"));
+    site.ends(&broker, "group restore g --point first", 0, "t-0: 2 -> 1");
+}

@@ -121,7 +121,7 @@ pub struct SavedTopic {
     /// Whether it was a mirror of another cluster's topic.
     #[serde(default)]
     pub mirror: bool,
-    /// The folder from which it was restored by a copy.
+    /// The first folder from which it descends by one or more copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<String>,
 }
@@ -181,7 +181,7 @@ impl Backup {
             retention: retention(&topic.settings),
             folder: topic.tiering.folder.as_ref().map(|folder| folder.path.clone()),
             mirror: topic.is_mirror(),
-            copy_of: topic.tiering.folder.as_ref().and_then(|folder| Some(folder.source.as_ref()?.folder.clone())),
+            copy_of: topic.tiering.folder.as_ref().and_then(|folder| folder.copy_of().map(str::to_owned)),
         };
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();

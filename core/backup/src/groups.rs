@@ -1,4 +1,4 @@
-//! Reads the offsets of all groups, and restores those of one group.
+//! Reads the offsets of all groups, restores those of one group, and fences the consumers of a replaced topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,6 +23,9 @@ const GROUPS_PER_REQUEST: usize = 200;
 
 /// How long a restore waits for a coordinator to be elected, to load, and to learn of the topics.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long an undo waits for the heartbeats of a replaced topic's consumers. The usual intervals are 3 and 5 s.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The codes with which a coordinator refuses restored offsets permanently.
 const REFUSALS: [(ErrorCode, &str); 5] = [
@@ -114,5 +117,27 @@ pub(crate) async fn put_back(host: &dyn Host, id: &str, group: &SavedGroup) -> R
     answer.map_err(|(Failure::Refused(code) | Failure::Unknown(code))| {
         let refusal = REFUSALS.iter().find(|(known, _)| *known == code);
         refusal.map_or_else(|| interrupted(code.to_string()), |(_, cause)| refused(cause))
+    })
+}
+
+/// Waits until the members of all groups have lost their positions in a replaced topic. This broker's metadata must
+/// have the new topic. Silent members are removed in the end, so that they cannot commit those positions.
+pub(crate) async fn fence(host: &dyn Host, retry_budget: RetryBudget<'_>) -> Result<()> {
+    let (image, heartbeats) = (host.directory().image(), RetryBudget::new(host, HEARTBEAT_TIMEOUT));
+    let ask = async |coordinator: i32, is_forced: bool| {
+        let call = RoutedCall::Fence { coordinator, epoch: image.epoch(), is_forced };
+        let budget = if is_forced { retry_budget } else { heartbeats };
+        routed(&|call| host.call(call), budget, call, &[], |_| Some(())).await
+    };
+    let fence_at = async |coordinator: i32| {
+        if ask(coordinator, false).await.is_ok() { Ok(()) } else { ask(coordinator, true).await }
+    };
+    let coordinators = 0..image.topic(CONSUMER_OFFSETS).map_or(0, |topic| topic.partition_count());
+    let answers = join_all(coordinators.map(&fence_at)).await;
+    answers.into_iter().try_for_each(|answer| answer.map_err(Failure::into_cause)).map_err(|code| {
+        Error::Refused(format!(
+            "the records are back, but a group coordinator does not answer: {code}. Stop the topic's consumers, and \
+             use `millrace group restore`"
+        ))
     })
 }

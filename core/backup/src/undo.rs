@@ -115,7 +115,8 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     let groups = offsets(&point, saved, name).map(|(id, _)| id.clone()).collect();
     let partitions = slices.iter().map(|slice| slice.offsets.clone()).collect();
     let preview = Preview { point: path.clone(), taken_at: point.taken_at, partitions, groups };
-    let (source, old) = (CopySource { point: path, folder: folder.to_owned() }, image.topic(name));
+    let source = CopySource { point: path, folder: folder.to_owned(), copy_of: saved.copy_of.clone() };
+    let old = image.topic(name);
     let is_running =
         image.tiering().copies.get(name).is_some_and(|copy| copy.running_undo().is_some() && copy.source == source);
     if is_running {
@@ -193,8 +194,8 @@ async fn newest_with(host: &dyn Host, image: &Image, name: &str, before: Option<
             return Ok(path);
         }
         // A restored topic continues the one from which it was copied.
-        folders.extend(saved.copy_of.clone());
-        if let Some(ends) = point.ends.get(folder).filter(|_| folders.insert(folder.to_owned())) {
+        let first = saved.copy_of.as_deref().unwrap_or(folder);
+        if let Some(ends) = point.ends.get(folder).filter(|_| folders.insert(first.to_owned())) {
             filled.push((path.clone(), ends.values().map(|one| (one.end - one.start).max(0)).sum::<Offset>()));
         }
         newest.get_or_insert(path);
@@ -334,7 +335,8 @@ async fn carry_out(host: &dyn Host, copy: &TopicCopy, undo: &Undo) -> Result<()>
         };
     let results: Vec<_> =
         stream::iter(offsets(&point, saved, name).map(&put_back)).buffer_unordered(CALLS).collect().await;
-    results.into_iter().try_for_each(|result| result.map_err(Error::Refused))
+    let fenced = if undo.replaces.is_some() { groups::fence(host, retry_budget).await } else { Ok(()) };
+    results.into_iter().try_for_each(|result| result.map_err(Error::Refused)).and(fenced)
 }
 
 async fn copy_partition(host: &dyn Host, copy: &TopicCopy, number: i32, slice: Slice, skips_lost: bool) -> Result<()> {

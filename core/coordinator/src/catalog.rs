@@ -53,6 +53,11 @@ pub trait Catalog: Debug + Send + Sync {
         false
     }
 
+    /// The names under which an unfinished undo has put a restored topic in the place of another one.
+    fn replaced_topics(&self) -> &[Arc<str>] {
+        &[]
+    }
+
     /// Whether all brokers keep the topic ids of offsets up to date.
     fn has_offset_topic_ids(&self) -> bool {
         false

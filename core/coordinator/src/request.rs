@@ -33,6 +33,13 @@ pub enum GroupRequest {
     Import(Arc<str>, Import),
     /// Lists the imports, to compare them with a read of the source in this epoch of the metadata.
     ListImports(u64),
+    /// Asks whether all members have lost their positions in the topics that an undo has replaced.
+    Fence {
+        /// An epoch of the metadata that has the new topic.
+        epoch: u64,
+        /// Whether the remaining members are removed without waiting for their heartbeats.
+        is_forced: bool,
+    },
     /// `OffsetFetch` of one group.
     Fetch(FetchOffsets),
     /// `OffsetDelete`.

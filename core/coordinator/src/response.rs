@@ -34,6 +34,8 @@ pub enum GroupResponse {
     Import(ImportResult),
     /// The groups that hold imports.
     ListImports(Vec<HeldImports>),
+    /// No member has a position in a replaced topic.
+    Fenced,
     /// `OffsetFetch`.
     Fetch(FetchedOffsets),
     /// `OffsetDelete`: topics and partitions in the order of the request.

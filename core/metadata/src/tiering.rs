@@ -32,6 +32,17 @@ pub struct CopySource {
     pub point: String,
     /// The folder of the old topic.
     pub folder: String,
+    /// If that topic was a copy too: the folder with which the series of copies began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy_of: Option<String>,
+}
+
+impl Folder {
+    /// The folder with which the series of copies began, if this is a copy. It outlasts the points in between.
+    #[must_use]
+    pub fn copy_of(&self) -> Option<&str> {
+        self.source.as_ref().map(|source| source.copy_of.as_deref().unwrap_or(&source.folder))
+    }
 }
 
 /// A topic whose records are being copied into its folder (rule B25).

@@ -64,6 +64,7 @@ impl Answer {
             Self::Group(GroupResponse::Share(ShareResponse::Jobs(all))) => RoutedAnswer::Data(JobCounts::encode(&all)),
             Self::Group(GroupResponse::Import(imported)) => RoutedAnswer::Data(imported.encode()),
             Self::Group(GroupResponse::ListImports(held)) => RoutedAnswer::Data(HeldImports::encode(&held)),
+            Self::Group(GroupResponse::Fenced) => RoutedAnswer::Data(bytes::Bytes::new()),
             Self::Partition(PartitionAnswer::Point(answer)) => RoutedAnswer::Data(answer.encode()),
             Self::Transaction(TransactionResponse::Paused { epoch, stamp, missing }) => {
                 RoutedAnswer::Data(PointAnswer::Paused(PausedCoordinator { epoch, stamp, missing }).encode())

@@ -95,6 +95,9 @@ pub enum Event {
         /// The leader's epoch.
         epoch: LeaderEpoch,
     },
+    /// The remote store shows that another leader has had this epoch. A leader steps down, so that the next election
+    /// passes it (rule B29).
+    EpochUsed(LeaderEpoch),
     /// Hand leadership over.
     Transfer {
         /// The next leader, an in-sync data voter.

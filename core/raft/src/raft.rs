@@ -111,6 +111,7 @@ impl Raft {
                 }
             }
             Event::Hint { leader, epoch } => self.hint(leader, epoch, out),
+            Event::EpochUsed(epoch) => self.pass_epoch(epoch, out),
             Event::Transfer { to } => self.transfer(now, to, out),
             Event::Change(change) => self.change_members(change, out),
             Event::Cut => self.cut(out),

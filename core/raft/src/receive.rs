@@ -1,7 +1,7 @@
 //! Checks the receiver, incarnation and epoch of every incoming message, then calls its handler (rules R12, R17, R20).
 
 use millrace_mutation::mutation;
-use millrace_types::{Instant, LeaderEpoch};
+use millrace_types::{Instant, LeaderEpoch, generation_of};
 
 use crate::effect::Effect;
 use crate::identity::{ReplicaInstance, ReplicaKey};
@@ -52,6 +52,17 @@ impl Raft {
     pub(crate) fn enter_later_epoch(&mut self, epoch: LeaderEpoch, out: &mut Vec<Effect>) {
         self.state.enter_epoch(epoch, None, out);
         self.become_unattached(None);
+    }
+
+    /// Acts as on a message of the `used` epoch. The last epoch of a generation and all later ones belong to a takeover
+    /// or a forced configuration, so no leader passes them (rules B21, R15).
+    pub(crate) fn pass_epoch(&mut self, used: LeaderEpoch, out: &mut Vec<Effect>) {
+        let own = self.state.epoch();
+        let epoch = used.max(own.saturating_add(1));
+        let has_room = generation_of(epoch.saturating_add(2)) == generation_of(own);
+        if used >= own && has_room && self.role.as_leader().is_some() && self.state.takes_part() {
+            self.enter_later_epoch(epoch, out);
+        }
     }
 
     fn on_begin_epoch(&mut self, from: ReplicaKey, begin: BeginEpoch, out: &mut Vec<Effect>) {

@@ -13,7 +13,7 @@ use millrace_tier::{
     EpochMark, Lane, Manifest, Outcome, RepairAnswer, RepairContext, RepairReader, StoreHealth, TierStatus,
     TieringProblem, UploadContext, UploadEffect, Uploader,
 };
-use millrace_types::{Instant, Now, Offset, TierSettings, Tiered, restore_epoch};
+use millrace_types::{Instant, LeaderEpoch, Now, Offset, TierSettings, Tiered, restore_epoch};
 
 use crate::event::{ReplicaEffect, StoreTicket};
 use crate::job::DiskJob;
@@ -35,6 +35,8 @@ pub(crate) struct Tiering {
     given_up: Offset,
     /// The offsets from which the published status was computed.
     shown: Option<[Offset; 3]>,
+    /// Whether this replica has tried to pass a claim. It does so once, or two copies could depose each other for ever.
+    has_passed_claim: bool,
     deadline: Instant,
 }
 
@@ -63,6 +65,7 @@ impl Tiering {
             eviction: UNCHECKED,
             given_up: 0,
             shown: None,
+            has_passed_claim: false,
             deadline,
         }
     }
@@ -80,6 +83,19 @@ impl Tiering {
     pub(crate) fn uploader(&mut self) -> Option<&mut Uploader> {
         self.shown = None;
         self.uploader.as_deref_mut()
+    }
+
+    /// Returns the epoch of a claim that the restored cluster has forgotten (rule B29).
+    pub(crate) fn take_forgotten_claim(&mut self) -> Option<LeaderEpoch> {
+        let epoch = self.forgotten_claim()?;
+        self.has_passed_claim = true;
+        Some(epoch)
+    }
+
+    fn forgotten_claim(&self) -> Option<LeaderEpoch> {
+        let may_pass = !self.has_passed_claim && self.store.may_pass_claims();
+        let uploader = self.uploader.as_ref().filter(|uploader| may_pass && uploader.confirmed().is_none())?;
+        if let Some(TieringProblem::Fenced(epoch)) = uploader.problem() { Some(epoch) } else { None }
     }
 
     /// Takes the outcome of a call of the store.
@@ -195,6 +211,9 @@ impl Tiering {
         } else {
             self.deadline = self.deadline.min(now.instant.after(POLL));
         }
+        if self.forgotten_claim().is_some() {
+            self.deadline = now.instant;
+        }
         self.publish(now, &settings, state);
     }
 
@@ -305,7 +324,12 @@ impl Tiering {
         }
         let (log, tiered, uploader) = (state.log.stored(), state.log.tier_state().tiered, self.uploader.as_deref());
         let from = if settings.copies { tiered.offset_in(settings.folder) } else { Offset::MAX };
-        let problem = self.store.doubt().map(TieringProblem::Store).or_else(|| uploader?.problem());
+        let doubt = self.store.doubt();
+        if doubt.is_some() {
+            // No event tells an idle leader that a hold has ended.
+            self.deadline = self.deadline.min(now.instant.after(POLL));
+        }
+        let problem = doubt.map(TieringProblem::Store).or_else(|| uploader?.problem());
         let offsets = [from, log.log_start(), log.sealed_end()];
         let is_shown = self.shown.replace(offsets) == Some(offsets);
         if is_shown && state.view.tier_status().is_some_and(|status| status.problem == problem) {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use millrace_types::{Instant, Timestamp};
@@ -11,10 +11,21 @@ use parking_lot::RwLock;
 
 pub(crate) const UNREAD: &str = "the broker has not read the id of the store yet";
 
+/// The cause of a hold while a broker watches the store (rule B29).
+pub const HELD_FOR_WATCH: &str = "the data directory may be a copy, so the broker watches the store for its original";
+/// The cause of a hold after it has found another writer.
+pub const HELD_BESIDE_ORIGINAL: &str =
+    "another cluster with this id writes to the store, so this broker changes nothing there";
+/// The cause for a partition that has lost all its records.
+pub const EMPTY_LOG: &str = "the partition is empty, but the remote store has records of it";
+
 /// The result of reading the store's id. All replicas of a broker share it.
 #[derive(Debug)]
 pub struct StoreHealth {
     id: RwLock<Result<(), String>>,
+    hold: RwLock<Option<&'static str>>,
+    may_pass_claims: AtomicBool,
+    empty_log: RwLock<Option<String>>,
     purge_failure: RwLock<Option<String>>,
     backup_failure: RwLock<Option<String>>,
     /// The folders that a backup names as deleted; `None` for a host without backups.
@@ -124,6 +135,9 @@ impl Default for StoreHealth {
     fn default() -> Self {
         Self {
             id: RwLock::new(Err(UNREAD.to_owned())),
+            hold: RwLock::default(),
+            may_pass_claims: AtomicBool::new(false),
+            empty_log: RwLock::default(),
             purge_failure: RwLock::default(),
             backup_failure: RwLock::default(),
             announced: RwLock::new(Some(BTreeSet::new())),
@@ -142,10 +156,32 @@ impl StoreHealth {
         self.id.read().is_ok()
     }
 
-    /// The reason why the store is not verified.
+    /// The reason why the store is not verified, or why the broker holds its changes.
     #[must_use]
     pub fn doubt(&self) -> Option<String> {
-        self.id.read().clone().err()
+        let hold = *self.hold.read();
+        self.id.read().clone().err().or_else(|| hold.map(str::to_owned))
+    }
+
+    /// Publishes or withdraws the reason for a hold.
+    pub fn set_hold(&self, cause: Option<&'static str>) {
+        *self.hold.write() = cause;
+    }
+
+    /// Notes that the data directory is restored, and that no other cluster writes (rule B29).
+    pub fn allow_passing_claims(&self) {
+        self.may_pass_claims.store(true, Relaxed);
+    }
+
+    /// Whether a later claim in the store can only be of this cluster, which may have forgotten it.
+    #[must_use]
+    pub fn may_pass_claims(&self) -> bool {
+        self.may_pass_claims.load(Relaxed)
+    }
+
+    /// Publishes or withdraws a partition with [`EMPTY_LOG`].
+    pub fn set_empty_log(&self, cause: Option<String>) {
+        *self.empty_log.write() = cause;
     }
 
     /// Publishes the result of reading the id.
@@ -159,10 +195,11 @@ impl StoreHealth {
         self.purge_failure.read().clone()
     }
 
-    /// The reason why this broker's backups keep failing.
+    /// The reason why this broker's backups keep failing, or else a partition whose records only the store has.
     #[must_use]
     pub fn backup_failure(&self) -> Option<String> {
-        self.backup_failure.read().clone()
+        let failure = self.backup_failure.read().clone();
+        failure.or_else(|| self.empty_log.read().clone())
     }
 
     /// Publishes or withdraws that reason.

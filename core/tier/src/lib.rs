@@ -1,10 +1,11 @@
 //! Tiered storage: the formats in the store, and the state machines that upload, read and delete.
 //!
-//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B28 are in
+//! Nothing here calls a store. A state machine returns a [`Call`], and its host makes it. The rules B1 to B29 are in
 //! `docs/internals/tiered_storage.md`.
 
 #![forbid(unsafe_code)]
 
+pub mod alive;
 mod edit;
 mod health;
 mod join;
@@ -22,7 +23,7 @@ mod store;
 mod upload;
 mod wire;
 
-pub use health::{PointOrders, PointStatus, StoreHealth};
+pub use health::{EMPTY_LOG, HELD_BESIDE_ORIGINAL, HELD_FOR_WATCH, PointOrders, PointStatus, StoreHealth};
 pub use manifest::{Anchor, Entry, EpochMark, Manifest, Page};
 pub use memory::MemoryStore;
 pub use name::{Name, PartitionPath};

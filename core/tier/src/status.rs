@@ -34,7 +34,7 @@ pub enum TieringProblem {
     Local(String),
     /// Another leader has claimed the partition.
     #[error(
-        "the leader of epoch {0} has claimed the partition in the store; another cluster uses its folder, or this one has lost all replicas or runs on old copies of its data directories; `millrace topic restore` copies the topic from a restore point into a new folder"
+        "the leader of epoch {0} has claimed the partition in the store; another cluster uses its folder, or this one has lost all replicas or runs on old copies of its data directories, which need `millrace restore declare`; `millrace topic restore` copies the topic from a restore point into a new folder"
     )]
     Fenced(LeaderEpoch),
     /// Records are in neither tier (rule B7).

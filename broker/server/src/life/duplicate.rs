@@ -1,5 +1,4 @@
-//! Keeps a copy of a data directory from changing the store, and a copy of the only acceptor's from registering and from
-//! serving clients.
+//! Keeps a copy of the only acceptor's data directory from registering and from serving clients.
 //!
 //! A copy of any other directory serves nothing, since it cannot register without the brokers that refuse it. The only
 //! acceptor needs no other broker to register, so its copy would acknowledge writes that the cluster never has.
@@ -10,7 +9,7 @@ use std::time::Duration;
 
 use millrace_node::metadata_core::{MetadataCore, MetadataEvent};
 use millrace_raft::ReplicaKey;
-use millrace_types::{DirectoryId, Instant};
+use millrace_types::Instant;
 
 use super::reminder::WarningTimer;
 use crate::inbox::message::ArbiterMessage;
@@ -21,10 +20,6 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often that wait checks the sessions.
 const INTERVAL: Duration = Duration::from_millis(5);
-
-/// How long the only acceptor's changes of the store wait for an answer, since a late refusal cannot undo them. The wait
-/// has an end because that broker runs the cluster while the others are down, and its backups must go on.
-const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often a broker checks the sessions if it has begun to serve without one.
 const SERVING_INTERVAL: Duration = Duration::from_millis(50);
@@ -77,33 +72,6 @@ pub(super) async fn release_registration(shared: Arc<ServerState>, start: Instan
     hold(false);
 }
 
-/// Lets the broker change the store once it has a session (tiered storage B16). A copy leads the same partitions with
-/// one replica as its original, and would overwrite their objects.
-pub(super) async fn release_store(shared: Arc<ServerState>, directory: DirectoryId, start: Instant) {
-    let mut reminder = WarningTimer::new(start);
-    while !is_accepted(&shared.peers) {
-        let now = shared.clock.instant();
-        let is_refused = shared.life.was_refused_as_duplicate() || shared.life.removal_reason().is_some();
-        let is_only_acceptor = shared.node.directory.image().is_only_acceptor(directory);
-        if may_change_store_alone(is_only_acceptor, is_refused, now.since(start)) {
-            break;
-        }
-        if shared.store.has_held_changes() && reminder.is_due(now) {
-            tracing::warn!(
-                is_refused,
-                "not changing the remote store until another broker accepts this one: its data directory may be a copy"
-            );
-        }
-        tokio::time::sleep(SERVING_INTERVAL).await;
-    }
-    shared.store.release_changes();
-}
-
-/// Whether a broker without a session may change the store. Only the only acceptor has a majority without one.
-fn may_change_store_alone(is_only_acceptor: bool, is_refused: bool, waited: Duration) -> bool {
-    is_only_acceptor && !is_refused && waited >= STORE_TIMEOUT
-}
-
 async fn stop_if_refused(shared: Arc<ServerState>) {
     while !is_accepted(&shared.peers) {
         if shared.life.was_refused_as_duplicate() {
@@ -114,19 +82,6 @@ async fn stop_if_refused(shared: Arc<ServerState>) {
 }
 
 /// Whether this process has ever had a session with another broker.
-fn is_accepted(peers: &PeerState) -> bool {
+pub(super) fn is_accepted(peers: &PeerState) -> bool {
     peers.report().sessions.iter().any(|(_, status)| status.sessions > 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn time_opens_the_store_only_to_an_only_acceptor_that_nobody_refuses() {
-        assert!(may_change_store_alone(true, false, STORE_TIMEOUT));
-        assert!(!may_change_store_alone(true, false, TIMEOUT));
-        assert!(!may_change_store_alone(true, true, Duration::MAX));
-        assert!(!may_change_store_alone(false, false, Duration::MAX));
-    }
 }

@@ -35,6 +35,8 @@ pub(super) struct JoinedDirectory {
     pub(super) is_restored: bool,
     /// Whether the stored metadata have no other broker.
     pub(super) is_alone: bool,
+    /// Whether it is a copy whose original may still use the remote store.
+    pub(super) is_copy: bool,
     /// `None` if the peer port is turned off.
     pub(super) port: Option<PeerPort>,
     pub(super) role: BrokerRole,
@@ -89,6 +91,8 @@ pub(super) async fn enter(
     settle_id(config, data_dir.identity(), registered)?;
     let is_founder = data_dir.identity().joined.is_none();
     let is_alone = image.as_ref().is_some_and(|image| is_founder && image.brokers().len() <= 1) || data_dir.is_fresh();
+    // The repairs below replace the evidence.
+    let is_copy = super::store_hold::note_copy(config, &data_dir)?;
     if !is_alone {
         for fault in data_dir.rescue_journal(&mut Vec::new()).map_err(StartError::SharedJournal)? {
             tracing::error!(%fault, "a file of the shared journal is set aside; its intact batches are replayed");
@@ -104,7 +108,7 @@ pub(super) async fn enter(
         port.tls.become_member(own_id(&config.broker), &data_dir.identity().cluster_id)?;
     }
     let role = config.peering.role.map(MemberRole::of_log).or(role);
-    Ok(JoinedDirectory { data_dir, is_restored, is_alone, port, role: role.unwrap_or_default(), contacts })
+    Ok(JoinedDirectory { data_dir, is_restored, is_alone, is_copy, port, role: role.unwrap_or_default(), contacts })
 }
 
 /// Abandons this directory's cluster if the broker founded it alone and it has no topics (membership J9).

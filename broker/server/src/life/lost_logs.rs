@@ -1,14 +1,13 @@
 //! Reports partitions that have begun empty although the store has their records, as after the loss of all replicas.
 //!
-//! A leader reads the store only once its log has records (rule B5). Until then nothing else shows the loss, and the
-//! restore points from before it expire.
+//! A leader reads the store only once its log has records (rule B5). Until then only a restore point shows the loss.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_replica::PartitionView;
-use millrace_tier::{Call, Lane, PartitionPath, Request, Response};
+use millrace_tier::{Call, EMPTY_LOG, Lane, PartitionPath, Request, Response};
 use millrace_types::TopicPartition;
 
 use crate::state::ServerState;
@@ -18,6 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Lists the folder of each empty partition that this broker leads, once and one at a time.
 pub(super) async fn run(shared: Arc<ServerState>) {
     let (directory, mut checked) = (&shared.node.directory, BTreeSet::<TopicPartition>::new());
+    let mut lost = BTreeMap::<TopicPartition, String>::new();
     loop {
         tokio::time::sleep(INTERVAL).await;
         let image = directory.image();
@@ -26,6 +26,8 @@ pub(super) async fn run(shared: Arc<ServerState>) {
         }
         let empty = directory.partitions_where(leads_empty_log);
         checked = empty.iter().map(|view| view.partition).filter(|partition| checked.contains(partition)).collect();
+        let has_folder = |topic| image.topic_by_id(topic).is_some_and(|topic| topic.settings.tier.is_some());
+        lost.retain(|partition, _| checked.contains(partition) && has_folder(partition.topic));
         for view in empty {
             // A mirror copies its records again from its source.
             let Some(topic) = image.topic_by_id(view.partition.topic).filter(|it| !it.is_mirror()) else { continue };
@@ -39,14 +41,18 @@ pub(super) async fn run(shared: Arc<ServerState>) {
             let Ok(Ok(Response::Page { objects, .. })) = listed.await else { break };
             checked.insert(view.partition);
             if !objects.is_empty() && leads_empty_log(&view) {
+                // A takeover at a point leaves the later objects behind on purpose.
+                if !tier.is_restored {
+                    lost.insert(view.partition, format!("partition {partition} of {}: {EMPTY_LOG}", topic.name));
+                }
                 tracing::error!(
                     topic = &*topic.name,
                     partition,
-                    "the partition is empty, but the remote store has records of it. `millrace topic restore` brings \
-                     them back from a restore point before the loss, until that point expires"
+                    "{EMPTY_LOG}. `millrace topic restore --replace` brings them back from a restore point"
                 );
             }
         }
+        directory.store().set_empty_log(lost.values().next().cloned());
     }
 }
 

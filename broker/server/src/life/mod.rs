@@ -26,4 +26,5 @@ mod returning;
 pub(crate) mod set_aside;
 pub mod shutdown;
 pub mod start;
+mod store_hold;
 mod tier_watch;

@@ -31,6 +31,7 @@ use millrace_types::{Incarnation, TopicPartition};
 
 use super::entering::{self, JoinedDirectory};
 use super::shutdown::RunningBroker;
+use super::store_hold::{self, StoreHold};
 use super::{banner, duplicate, initial_users, janitor, majority, metadata, orphans, peers, restored};
 use crate::actor::journal_thread::JournalThread;
 use crate::actor::threads::Arbiters;
@@ -79,6 +80,7 @@ pub struct OpenedBroker {
     peer: Option<PeerAddress>,
     /// Whether the data directory is restored, and whether it may be a copy.
     doubts: (bool, bool),
+    hold: StoreHold,
 }
 
 impl BoundBroker {
@@ -124,7 +126,7 @@ impl JoinedBroker {
         let (mut wal, mut remembered) = open(&entered, clock)?;
         let options = storage_options(config, &entered.data_dir, &wal)?;
         let (core, journal) = metadata::open(config, &entered, &wal, &listening)?;
-        let JoinedDirectory { data_dir, port, contacts, .. } = entered;
+        let JoinedDirectory { data_dir, port, contacts, is_copy, .. } = entered;
         let peer = port.as_ref().map(|port| port.address.clone());
         let disk = Arc::clone(data_dir.disk());
         let me = ReplicaKey { broker: own_id(&config.broker), directory: data_dir.identity().directory_id };
@@ -133,7 +135,8 @@ impl JoinedBroker {
         millrace_storage::small_files::mark_unknown_logs(&*disk, found.has_unknown_logs())?;
         let doubts = (core.is_restored(), duplicate::needs_acceptance(&core, me));
         let core = core.with_found(&found, wal.peers()).with_held_registration(doubts.1);
-        if core.started_with_others() {
+        let hold = StoreHold { has_peers: core.started_with_others(), is_copy };
+        if hold.has_peers || hold.is_copy {
             remote.hold_changes();
         }
         let audit = AuditLog::start(&config.broker, me.broker, clock)?;
@@ -179,7 +182,7 @@ impl JoinedBroker {
         janitor::start(&shared, recorder.handle());
         let peer_address = peer.clone();
         let running = RunningBroker { shared, accepting: Vec::new(), arbiters, storage, peers, peer_address, data_dir };
-        Ok(OpenedBroker { running, listeners, peer, doubts })
+        Ok(OpenedBroker { running, listeners, peer, doubts, hold })
     }
 }
 
@@ -198,10 +201,10 @@ impl OpenedBroker {
 
     /// Waits for leaders, then accepts clients. Returns the banner, which has the names and URLs in `http`.
     pub async fn serve(self, config: &Config, http: &[(&str, &str)]) -> (RunningBroker, String) {
-        let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), .. } = self;
+        let Self { mut running, listeners, peer, doubts: (is_restored, needs_acceptance), hold } = self;
         let shared = &running.shared;
         tokio::select! {
-            () = led(shared, config, &running.data_dir, is_restored, needs_acceptance) => {}
+            () = led(shared, config, &running.data_dir, is_restored, needs_acceptance, hold) => {}
             () = shared.life.until_expelled() => {}
         }
         super::journals::note_own_registration(shared).await;
@@ -243,6 +246,7 @@ async fn led(
     data_dir: &DataDir,
     is_restored: bool,
     needs_acceptance: bool,
+    hold: StoreHold,
 ) {
     let start = shared.clock.instant();
     if needs_acceptance {
@@ -251,7 +255,7 @@ async fn led(
     if is_restored {
         restored::until_registered(shared).await;
     }
-    actix_rt::spawn(duplicate::release_store(Arc::clone(shared), data_dir.identity().directory_id, start));
+    actix_rt::spawn(store_hold::release(Arc::clone(shared), hold, data_dir.identity().directory_id, start));
     if data_dir.identity().joined.is_some() {
         majority::until_open(shared).await;
     }

@@ -59,12 +59,12 @@ pub struct PointGroup {
     pub topics: Vec<String>,
 }
 
-/// Whether `topic` is the `saved` one of that name, or its restored copy. Without a folder, a point has only the name.
+/// Whether `topic` is the `saved` one of that name, or both descend from one topic by restores. Without a folder, a point
+/// has only the name.
 pub(super) fn is_same(topic: &Topic, saved: &SavedTopic) -> bool {
-    let source = topic.tiering.folder.as_ref().and_then(|own| own.source.as_ref());
-    saved.folder.as_deref().is_none_or(|folder| {
-        topic_of_folder(folder) == Some(topic.id) || source.is_some_and(|source| source.folder == folder)
-    })
+    let first = topic.tiering.folder.as_ref().and_then(|own| topic_of_folder(own.copy_of()?));
+    let mut ids = saved.folder.iter().chain(&saved.copy_of).map(String::as_str).filter_map(topic_of_folder);
+    saved.folder.is_none() || ids.any(|id| id == topic.id || Some(id) == first)
 }
 
 /// The partitions that `point` leaves out. An incomplete point never looks complete, whatever the ACLs hide.

@@ -21,7 +21,7 @@ pub(super) fn explain(findings: &mut Findings<'_>, tiers: &PartitionTiers) {
     if let Some(cause) = &tiers.problem {
         findings.say(format!("Uploads are stalled: {cause}."));
         findings.say("The disks of its replicas grow, because only uploaded segments may leave them.".to_owned());
-        findings.advise(crate::tiers::ADVICE.to_owned());
+        findings.advise(crate::tiers::advice(cause).to_owned());
         findings.wait(Health::Slow, "uploads to the remote store");
     }
     findings.mention(sizes);

@@ -15,7 +15,7 @@ use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::Reply;
 use crate::explain::{advice_for_reopening, advice_for_violation};
-use crate::tiers::ADVICE;
+use crate::tiers;
 
 /// The health of a cluster, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
@@ -158,7 +158,7 @@ fn words(problem: &Problem, count: u64) -> CauseText {
         Problem::RemoteRead(id, ref why) => {
             store("remote-read-failed", Some(id), &format!("A remote read of broker {id} has just failed"), why)
         }
-        Problem::Backup(ref why) => store("backup-stalled", None, "The backup in the store is out of date", why),
+        Problem::Backup(ref why) => backup(why),
         Problem::Link => link(),
         Problem::Mirror(alarm) => mirror(alarm, count),
         Problem::NearlyFull(id, free) => nearly_full(id, free),
@@ -268,8 +268,14 @@ fn link() -> CauseText {
     ("link-failing", None, "The link to the source keeps failing".to_owned(), advice.to_owned())
 }
 
+fn backup(why: &str) -> CauseText {
+    let is_lost = why.contains(millrace_tier::EMPTY_LOG);
+    let summary = if is_lost { "A partition has lost its records" } else { "The backup in the store is out of date" };
+    store("backup-stalled", None, summary, why)
+}
+
 fn store(kind: &'static str, broker: Option<BrokerId>, summary: &str, why: &str) -> CauseText {
-    (kind, broker, format!("{summary}: {why}"), ADVICE.to_owned())
+    (kind, broker, format!("{summary}: {why}"), tiers::advice(why).to_owned())
 }
 
 fn mirror(alarm: Alarm, count: u64) -> CauseText {

@@ -111,6 +111,11 @@ impl Catalog {
         })
     }
 
+    /// Whether the newest point has a manifest of the partition.
+    pub(super) fn has_records(&self, folder: &str, number: i32) -> bool {
+        self.own.values().next_back().is_some_and(|point| point.manifest(folder, number).is_some())
+    }
+
     pub(super) fn has_name(&self, name: &str) -> bool {
         self.own.keys().any(|path| PointKind::matches(path, name))
     }

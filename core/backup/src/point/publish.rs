@@ -6,8 +6,8 @@ use std::time::Duration;
 use millrace_metadata::config::REMOTE_SWEEP_INTERVAL_MS;
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
 use millrace_mutation::mutation;
-use millrace_tier::Anchor;
 use millrace_tier::point::{Extent, ManifestRequest, OPEN_TRANSACTION, PointAnswer, PointCall, UPLOADING};
+use millrace_tier::{Anchor, EMPTY_LOG};
 use millrace_types::{BrokerId, Instant, Offset, Timestamp, TopicPartition};
 
 use super::catalog::Catalog;
@@ -92,6 +92,7 @@ impl PointWriter {
         // A command goes on waiting for a partition that is only slow.
         let wanted = order.wanted.filter(|_| !left_out.iter().any(|one| is_usual(&one.cause)));
         left_out.extend(self.survey.sick.values().map(|(_, part, cause)| part.left_out(cause.clone())));
+        left_out.extend(self.emptied(&measured).into_iter().filter(|_| has_undo(host)));
         let ClusterSnapshot { image, groups, .. } = measured;
         let (is_pinned, unheld) = (has_undo(host), self.survey.unheld.iter().cloned().collect());
         let point =
@@ -138,6 +139,13 @@ impl PointWriter {
         host.directory().store().note_points(|status| status.incomplete = incomplete);
         self.catalog.add(path, size, point);
         Ok(())
+    }
+
+    /// The partitions that have lost their whole log. A point with them would let those with their records expire.
+    fn emptied(&self, measured: &ClusterSnapshot) -> Vec<LeftOut> {
+        let empty = measured.logs.iter().filter(|(part, extent)| extent.end == 0 && !part.topic.is_mirror());
+        let lost = empty.filter(|(part, _)| self.catalog.has_records(part.folder(), part.number));
+        lost.map(|(part, _)| part.left_out(EMPTY_LOG.to_owned())).collect()
     }
 
     fn want(&self, taker: BrokerId, part: &Part, mut extent: Extent) -> ManifestRequest {

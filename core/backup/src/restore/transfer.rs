@@ -24,7 +24,8 @@ impl Plan {
     #[must_use]
     pub fn copy_step(&self, index: usize) -> Option<Step> {
         let topic = Some(&self.topics[index]).filter(|topic| !topic.checked.exists)?;
-        let source = CopySource { point: self.choice().to_owned(), folder: topic.saved.folder.clone()? };
+        let copy_of = topic.saved.copy_of.clone();
+        let source = CopySource { point: self.choice().to_owned(), folder: topic.saved.folder.clone()?, copy_of };
         Some(Step::Copy { name: topic.saved.name.clone(), source, generation: self.generation })
     }
 

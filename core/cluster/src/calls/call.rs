@@ -86,6 +86,16 @@ pub enum RoutedCall {
         /// The epoch of the metadata before the caller has read the source.
         epoch: u64,
     },
+    /// Asks one group coordinator whether all members have lost their positions in the topics that an undo has replaced
+    /// (rule B26). If so, the answer is an empty [`RoutedAnswer::Data`].
+    Fence {
+        /// The coordinator's partition of `__consumer_offsets`.
+        coordinator: i32,
+        /// An epoch of the metadata that has the new topic.
+        epoch: u64,
+        /// Whether the coordinator removes the remaining members without waiting for their heartbeats.
+        is_forced: bool,
+    },
     /// Asks the leader of a partition for its high watermark. The answer is [`RoutedAnswer::Data`] with an `int64`.
     HighWatermark(TopicPartition),
     /// Takes a step of a restore point (tiered storage B19). The body and the [`RoutedAnswer::Data`] have the format of
@@ -125,6 +135,7 @@ impl RoutedCall {
             | Self::FindTransaction { .. }
             | Self::Share { .. }
             | Self::Import { .. }
+            | Self::Fence { .. }
             | Self::ListImports { .. } => ErrorCode::CoordinatorNotAvailable,
         })
     }

@@ -20,6 +20,7 @@ const IMPORT: u8 = 8;
 const LIST_IMPORTS: u8 = 9;
 const POINT: u8 = 10;
 const DEAD_LETTERS: u8 = 11;
+const FENCE: u8 = 12;
 
 /// A message between two brokers. An answer repeats the token of its call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,6 +58,9 @@ impl Message {
                     RoutedCall::Share { group, body } => out.put(&SHARE).put(head).put(group).put(body),
                     RoutedCall::Import { group, body } => out.put(&IMPORT).put(head).put(group).put(body),
                     RoutedCall::ListImports { epoch, .. } => out.put(&LIST_IMPORTS).put(head).put(epoch),
+                    RoutedCall::Fence { epoch, is_forced, .. } => {
+                        out.put(&FENCE).put(head).put(epoch).put(&u8::from(*is_forced))
+                    }
                     RoutedCall::HighWatermark(_) => out.put(&HIGH_WATERMARK).put(head),
                     RoutedCall::Point(_, body) => out.put(&POINT).put(head).put(body),
                     RoutedCall::DeadLetters(_, body) => out.put(&DEAD_LETTERS).put(head).put(body),
@@ -116,6 +120,10 @@ fn read_call(
         SHARE => RoutedCall::Share { group: from.get("group id")?, body: from.get("request")? },
         IMPORT => RoutedCall::Import { group: from.get("group id")?, body: from.get("offsets")? },
         LIST_IMPORTS => RoutedCall::ListImports { coordinator: destination.partition, epoch: from.get("epoch")? },
+        FENCE => {
+            let (epoch, flags): (u64, u8) = (from.get("epoch")?, from.get("flags")?);
+            RoutedCall::Fence { coordinator: destination.partition, epoch, is_forced: flags & 1 != 0 }
+        }
         HIGH_WATERMARK => RoutedCall::HighWatermark(destination),
         POINT => RoutedCall::Point(destination, from.get("step")?),
         DEAD_LETTERS => RoutedCall::DeadLetters(destination, from.get("step")?),

@@ -46,7 +46,7 @@ pub fn route(directory: &Directory, call: &RoutedCall) -> Route {
                 Some(TopicPartition::new(topic.id, coordinator_partition(group, topic.partition_count())?))
             })
         }
-        RoutedCall::ListImports { coordinator, .. } => {
+        RoutedCall::ListImports { coordinator, .. } | RoutedCall::Fence { coordinator, .. } => {
             image.topic(CONSUMER_OFFSETS).map(|topic| TopicPartition::new(topic.id, *coordinator))
         }
         RoutedCall::HighWatermark(partition)

@@ -287,6 +287,7 @@ fn messages_are_read_back_and_truncated_ones_are_refused() {
     ];
     assert_eq!(hex, fields.concat().replace(' ', ""), "the layout of docs/peer_protocol.md");
     for message in calls.into_iter().chain([
+        Message::Call { token: 1, destination, call: RoutedCall::Fence { coordinator: 0, epoch: 8, is_forced: true } },
         Message::Answer { token: 1, error: ErrorCode::UnknownServerError },
         Message::Data { token: 1, body: Bytes::from_static(b"result") },
     ]) {
@@ -369,7 +370,10 @@ fn the_format_is_that_of_earlier_releases() {
     let samples = messages.map(|message| message.encode().body);
     // A changed byte can give the kind of a call that those releases do not have.
     let is_known = |message: &Message| {
-        !matches!(message, Message::Call { call: RoutedCall::Point(..) | RoutedCall::DeadLetters(..), .. })
+        !matches!(
+            message,
+            Message::Call { call: RoutedCall::Point(..) | RoutedCall::DeadLetters(..) | RoutedCall::Fence { .. }, .. }
+        )
     };
     let recode = |bytes: &[u8]| Some(Message::decode(bytes.to_vec().into()).ok().filter(is_known)?.encode().body);
     assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x9c59_a652_6543_5635);

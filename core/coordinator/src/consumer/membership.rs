@@ -73,7 +73,7 @@ impl ConsumerGroup {
     }
 
     /// Removes members, which frees their partitions, and raises the group epoch once.
-    pub(super) fn remove_members(&mut self, ids: &[Arc<str>], work: &mut GroupContext<'_>) {
+    pub(crate) fn remove_members(&mut self, ids: &[Arc<str>], work: &mut GroupContext<'_>) {
         ids.iter().for_each(|id| self.erase(id, work));
         self.follow_patterns(work);
         self.raise_epoch(work);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use millrace_mutation::mutation;
 use millrace_types::{ErrorCode, Timestamp, TopicPartition};
 
-use super::ConsumerGroup;
+use super::{ConsumerGroup, STATIC_LEAVE_EPOCH};
 use crate::catalog::Catalog;
 use crate::record::CurrentValue;
 use crate::request::CommitOffsets;
@@ -46,6 +46,23 @@ impl ConsumerGroup {
             (member, _) if member.classic.is_some() => Err(ErrorCode::IllegalGeneration),
             _ => Err(ErrorCode::StaleMemberEpoch),
         }
+    }
+
+    pub(crate) fn member_ids(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.members.keys()
+    }
+
+    /// Whether `id` is a member that may have a position in a topic that an undo has replaced.
+    pub(crate) fn is_stale(&self, id: &str, catalog: &dyn Catalog) -> bool {
+        let Ok((member, current)) = self.find(id, None) else { return false };
+        let replaced = catalog.replaced_topics();
+        if member.classic.is_some() {
+            return replaced.iter().any(|name| member.subscription.names.contains(name));
+        }
+        // Any deleted id counts, since the assignment may still have the topic that preceded the replaced one.
+        current.epoch != STATIC_LEAVE_EPOCH
+            && current.owned().any(|partition| catalog.public_name(partition.topic).is_none())
+            && self.subscribed_names().any(|name| replaced.contains(name))
     }
 
     /// Returns those of `topics` to which a member subscribes.

@@ -17,6 +17,7 @@ mod member;
 mod membership;
 mod offsets;
 mod rebalance;
+mod replaced;
 mod staged;
 mod sync;
 mod view;
@@ -30,6 +31,7 @@ use millrace_types::Timestamp;
 
 pub(crate) use member::{Member, join_bytes};
 pub(crate) use membership::{refuse_join, refuse_sync};
+pub(crate) use replaced::subscribes_to_replaced;
 pub(crate) use staged::{StagedOffset, staged_bytes};
 
 pub(crate) use crate::work::{GroupContext, Timer, Usage};

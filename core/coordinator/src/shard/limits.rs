@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_types::ErrorCode;
 
 use super::GroupShard;
-use crate::group::{Group, join_bytes};
+use crate::group::{Group, join_bytes, subscribes_to_replaced};
 use crate::record::MAX_STRING_BYTES;
 use crate::request::{CommitInTransaction, CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
 
@@ -27,6 +27,12 @@ impl GroupShard {
         let sessions = self.config.min_session_timeout..=self.config.max_session_timeout;
         if !sessions.contains(&request.session_timeout) {
             return Err(ErrorCode::InvalidSessionTimeout);
+        }
+        // A classic member names topics without ids, so a new one would look like one that has yet to be fenced.
+        if request.member_id.is_empty()
+            && subscribes_to_replaced(&request.protocol_type, &request.protocols, &*self.catalog)
+        {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
         }
         let group = self.groups.get(&request.group);
         if group.is_some_and(|group| group.consumer().is_some() && group.has_members()) {
@@ -86,6 +92,13 @@ impl GroupShard {
         if self.is_share_group(&request.group) {
             return Err(ErrorCode::GroupIdNotFound);
         }
+        // A fenced member of the consumer protocol keeps its id. It would repeat the commit in its new epoch.
+        if request.topics.iter().any(|topic| self.catalog.replaced_topics().contains(&topic.name))
+            && !request.member_id.is_empty()
+            && self.groups.get(&request.group).and_then(Group::consumer).is_some()
+        {
+            return Err(ErrorCode::UnknownMemberId);
+        }
         if request.topics.iter().any(|topic| self.catalog.awaits_offsets(&topic.name)) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }
@@ -142,7 +155,7 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
             fits(&commit.group) && commit.topics.iter().all(|topic| fits(&topic.name))
         }
         GroupRequest::Import(group, _) => fits(group),
-        GroupRequest::WriteMarker(..) | GroupRequest::ListImports(_) => true,
+        GroupRequest::WriteMarker(..) | GroupRequest::ListImports(_) | GroupRequest::Fence { .. } => true,
         GroupRequest::Fetch(request) => fits(&request.group),
         GroupRequest::DeleteOffsets(request) => fits(&request.group),
         // These requests only look up groups, so they need no length check: an overlong name simply matches no group.

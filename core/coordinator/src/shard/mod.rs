@@ -7,6 +7,7 @@ mod consumer_tests;
 mod due;
 mod import;
 mod limits;
+mod replaced;
 mod replay;
 mod requests;
 mod share;

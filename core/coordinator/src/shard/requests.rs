@@ -27,6 +27,7 @@ impl GroupShard {
             return;
         }
         self.follow_topic_ids(now, &request, out);
+        self.fence_sender(now, &request, out);
         let response = match request {
             GroupRequest::Join(request) => return self.join(now, token, &request, out),
             GroupRequest::Sync(request) => return self.sync(now, token, request, out),
@@ -41,6 +42,7 @@ impl GroupShard {
             GroupRequest::ListImports(epoch) => {
                 self.list_imports(epoch).map_or_else(GroupResponse::Failed, GroupResponse::ListImports)
             }
+            GroupRequest::Fence { epoch, is_forced } => self.fence(now, epoch, is_forced, out),
             GroupRequest::Fetch(request) => {
                 self.fetch(request).map_or_else(GroupResponse::Failed, GroupResponse::Fetch)
             }

@@ -96,6 +96,7 @@ pub(crate) fn response(response: &GroupResponse, names: &mut Names) -> String {
             if words.is_empty() { "nothing".to_owned() } else { words.join(" ") }
         }
         GroupResponse::Superseded => "superseded".to_owned(),
+        GroupResponse::Fenced => "fenced".to_owned(),
         GroupResponse::Import(imported) => format!("{imported:?}"),
         GroupResponse::ListImports(held) => format!("{held:?}"),
         GroupResponse::MarkerWritten(_) => "marker written".to_owned(),

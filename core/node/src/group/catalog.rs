@@ -4,7 +4,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use millrace_coordinator::{AdoptedTopic, Catalog, ConsumerTiming, ShareSettings};
-use millrace_metadata::Image;
 use millrace_metadata::config::{
     CONSUMER_ASSIGNMENT_INTERVAL_MS, CONSUMER_HEARTBEAT_INTERVAL_MS, CONSUMER_SESSION_TIMEOUT_MS, DEAD_LETTER_TOPIC,
     GroupKey, SHARE_DELIVERY_COUNT_LIMIT, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_ORDERING,
@@ -12,6 +11,7 @@ use millrace_metadata::config::{
     SHARE_RETRY_BACKOFF_MAX_MS, SHARE_RETRY_BACKOFF_MS, SHARE_SESSION_TIMEOUT_MS,
 };
 use millrace_metadata::membership::Feature;
+use millrace_metadata::{Image, Topic};
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
 
@@ -21,11 +21,20 @@ pub(crate) struct ImageCatalog {
     image: Arc<Image>,
     /// The sorted topic names. Only subscriptions by pattern need them, so they are collected on first use.
     names: OnceLock<Arc<[Arc<str>]>>,
+    /// Each request needs the replaced topics, and a restore can have many thousands of copies to search.
+    replaced: OnceLock<Vec<Arc<str>>>,
+}
+
+/// Whether an unfinished undo has put `topic` in the place of another one, in which consumers may have positions.
+pub(crate) fn is_replacing(image: &Image, topic: &Topic) -> bool {
+    let tiering = image.tiering();
+    tiering.awaits_offsets(topic)
+        && tiering.copies.get(&*topic.name).and_then(|copy| copy.running_undo()?.replaces).is_some()
 }
 
 impl ImageCatalog {
     pub(crate) const fn new(image: Arc<Image>) -> Self {
-        Self { image, names: OnceLock::new() }
+        Self { image, names: OnceLock::new(), replaced: OnceLock::new() }
     }
 }
 
@@ -62,8 +71,16 @@ impl Catalog for ImageCatalog {
     fn awaits_offsets(&self, name: &str) -> bool {
         let tiering = self.image.tiering();
         // A consumer can learn of the topic from a broker whose metadata is ahead of this image.
-        tiering.copies.get(name).is_some_and(|copy| copy.undo.is_some())
+        tiering.copies.get(name).is_some_and(|copy| copy.running_undo().is_some())
             && self.image.topic(name).is_none_or(|topic| tiering.awaits_offsets(topic))
+    }
+
+    fn replaced_topics(&self) -> &[Arc<str>] {
+        let collect = || {
+            let topics = self.image.tiering().copies.keys().filter_map(|name| self.image.topic(name));
+            topics.filter(|topic| is_replacing(&self.image, topic)).map(|topic| Arc::clone(&topic.name)).collect()
+        };
+        self.replaced.get_or_init(collect).as_slice()
     }
 
     fn has_offset_topic_ids(&self) -> bool {

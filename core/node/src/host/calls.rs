@@ -80,6 +80,7 @@ fn deliver(now: Now, from: ReplyTo, destination: Destination, call: RoutedCall, 
             Err(_) => return reply(from, Answer::Gone(ErrorCode::InvalidRequest), host),
         },
         RoutedCall::ListImports { epoch, .. } => Call::Group(number, GroupRequest::ListImports(epoch)),
+        RoutedCall::Fence { epoch, is_forced, .. } => Call::Group(number, GroupRequest::Fence { epoch, is_forced }),
         RoutedCall::HighWatermark(partition) => {
             // A new leader's high watermark may be below that of its predecessor.
             let view = host.context().front.directory.partition(&partition);

@@ -77,7 +77,7 @@ impl Replica {
     /// remove a replica that can read all records. A voter goes on, since acknowledgements depend on it (rule B8).
     fn waits_for_store(&mut self, now: Now) -> bool {
         let votes = self.state.raft.configuration().is_data_voter(self.state.raft.me().key);
-        let Some(cause) = self.store.doubt().filter(|_| !votes) else { return false };
+        let Some(cause) = self.store.doubt().filter(|_| !votes && !self.store.is_verified()) else { return false };
         tracing::warn!(partition = %self.state.partition(), cause, "the copy of a tiered partition waits for the store");
         self.fetching.pause_until(now.instant.after(Duration::from_secs(1)));
         true

@@ -94,6 +94,9 @@ impl Replica {
         if self.state.lifecycle.is_running() && self.fetching.take_due(now) {
             self.deliver(now, Event::Refetch, out);
         }
+        if let Some(epoch) = self.tiering.as_deref_mut().and_then(Tiering::take_forgotten_claim) {
+            self.deliver_running(now, Event::EpochUsed(epoch), out);
+        }
         self.state.log.retry_set_aside(now, out);
         while let Some(response) = self.serving.take_crowded(now, &self.state) {
             if let Some(served) = self.serving.serve(now, response, &self.state, &mut self.integrity, out) {

@@ -85,6 +85,22 @@ fn a_deposed_leader_does_not_confirm_a_manifest_that_its_successor_has_missed() 
 }
 
 #[test]
+fn a_restored_leader_passes_a_forgotten_claim_but_no_takeover() {
+    let takeover = millrace_types::restore_epoch(1);
+    for (epoch, is_restored, uploaded) in [(40, true, 3), (40, false, 0), (takeover, true, 0), (takeover + 2, true, 0)]
+    {
+        let mut stage = Stage::new(config(settings()));
+        stage.store.objects.insert(place().manifest(millrace_tier::Name { epoch, counter: 0 }), "".into());
+        for node in stage.cluster.nodes.iter().filter(|_| is_restored) {
+            node.storage.store.allow_passing_claims();
+        }
+        stage.write("first", 3);
+        stage.settle();
+        assert_eq!(stage.count("first"), uploaded, "after a claim of epoch {epoch}");
+    }
+}
+
+#[test]
 fn a_sweep_spares_the_objects_of_a_round_under_way() {
     let (mut stage, _) = uploaded();
     stage.store.objects.insert(format!("{}notes.txt", place().folder()), "of an outsider".into());

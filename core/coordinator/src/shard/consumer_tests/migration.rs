@@ -46,7 +46,7 @@ pub(super) fn heartbeat(stage: &mut Stage, member_id: &Arc<str>, generation: i32
 }
 
 /// Joins and syncs. As the leader, the member assigns `assignment` to itself. Returns id, generation and partitions.
-fn rebalance(stage: &mut Stage, request: JoinGroup, assignment: Bytes) -> (Arc<str>, i32, Vec<i32>) {
+pub(super) fn rebalance(stage: &mut Stage, request: JoinGroup, assignment: Bytes) -> (Arc<str>, i32, Vec<i32>) {
     let GroupResponse::Join(joined) = stage.ask(GroupRequest::Join(request)) else { panic!("no join") };
     assert_eq!(joined.error, ErrorCode::None);
     let request = sync(&joined.member_id, joined.generation, vec![(joined.member_id.clone(), assignment)]);
@@ -55,7 +55,7 @@ fn rebalance(stage: &mut Stage, request: JoinGroup, assignment: Bytes) -> (Arc<s
     (joined.member_id, joined.generation, topics.into_iter().flat_map(|(_, partitions)| partitions).collect())
 }
 
-fn everything() -> Bytes {
+pub(super) fn everything() -> Bytes {
     encode_assignment(&vec![("a".into(), vec![0, 1, 2, 3])])
 }
 

@@ -2,6 +2,7 @@
 
 mod hidden;
 mod migration;
+mod replaced;
 mod stage;
 mod stories;
 mod walk;

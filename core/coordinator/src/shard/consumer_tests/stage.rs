@@ -18,6 +18,7 @@ pub(super) struct Topics {
     pub(super) topics: BTreeMap<Arc<str>, (u128, i32)>,
     /// The pairs of a user and a topic that the user may not describe.
     pub(super) denied: Vec<(&'static str, &'static str)>,
+    pub(super) replaced: Vec<Arc<str>>,
     /// Counts the lookups by name, in all copies.
     pub(super) lookups: Arc<AtomicUsize>,
 }
@@ -43,6 +44,10 @@ impl Catalog for Topics {
 
     fn public_name(&self, id: TopicId) -> Option<Arc<str>> {
         self.topics.iter().find(|(_, topic)| topic.0 == id.0.as_u128()).map(|(name, _)| name.clone())
+    }
+
+    fn replaced_topics(&self) -> &[Arc<str>] {
+        &self.replaced
     }
 
     fn topic_names(&self) -> Arc<[Arc<str>]> {

@@ -14,6 +14,7 @@ use super::Target;
 use crate::api::share::abortions;
 use crate::api::{Context, adopted, lookup};
 use crate::fetch_session::TopicKey;
+use crate::group::catalog::is_replacing;
 use crate::remote::{BothTiers, RemoteReadError};
 
 /// The maximum number of file ranges that one fetch loads into the page cache. Each range is a job for a storage
@@ -48,8 +49,8 @@ pub(super) struct Outcome {
     pub(super) cold: Option<WarmJob>,
     /// Whether the records are in the store, and have not arrived yet.
     pub(super) awaits_store: bool,
-    /// Whether the fetch offset is beyond the end of a mirror, which has yet to copy the records below it.
-    awaits_source: bool,
+    /// Whether the error passes by itself: a mirror has yet to reach the fetch offset, or an undo has yet to end.
+    is_early: bool,
     /// In a scheduled topic, the time at which the batch after `records` is due.
     pub(super) due: Option<Timestamp>,
     /// The replica that the consumer should read from instead (KIP-392).
@@ -106,7 +107,7 @@ impl Outcome {
             has_more: false,
             cold: None,
             awaits_store: false,
-            awaits_source: false,
+            is_early: false,
             due: None,
             preferred: None,
             diverging: None,
@@ -137,9 +138,9 @@ impl Outcome {
 
     /// Whether the result is final, so the fetch need not wait. A storage error is not final: the records may be
     /// repaired during the wait, and an immediate error would only make the client retry at once. The same holds
-    /// beyond the end of a mirror.
+    /// beyond the end of a mirror, and during an undo.
     pub(super) fn is_final(&self) -> bool {
-        let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError) && !self.awaits_source;
+        let is_error = !matches!(self.error, ErrorCode::None | ErrorCode::KafkaStorageError) && !self.is_early;
         is_error || self.preferred.is_some() || self.diverging.is_some()
     }
 }
@@ -170,6 +171,10 @@ pub(super) fn read(
     let (known_epoch, seen) = (target.wanted.leader_epoch, view.log.high_watermark());
     let found = match serves(cx, &view, known_epoch, consumer) {
         Err(error) => Err(error),
+        // The position may be one in the replaced topic, until the consumer's coordinator has fenced it (rule B26).
+        Ok(()) if is_replacing(image, topic) && !cx.connection.origin.is_local => {
+            Ok(Outcome { is_early: true, seen, ..Outcome::failed(Some(partition), ErrorCode::OffsetNotAvailable) })
+        }
         Ok(()) => match nearer(cx, image, &view, target, consumer) {
             // Only the leader is sure to know where a foreign epoch ends.
             Some(broker) if !topic.is_foreign(target.wanted.last_epoch) => {
@@ -294,7 +299,7 @@ fn slice(
     }
     if from > log.log_end().max(end) && topic.adopted.is_some() && view.cut().is_none() {
         let outcome = Outcome::failed(Some(view.partition), ErrorCode::OffsetNotAvailable);
-        return Ok(Outcome { awaits_source: true, seen: high_watermark, ..outcome });
+        return Ok(Outcome { is_early: true, seen: high_watermark, ..outcome });
     }
     if from < log_start || from > log.log_end().max(end) {
         return Err(ErrorCode::OffsetOutOfRange);

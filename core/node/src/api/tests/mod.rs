@@ -14,6 +14,7 @@ mod leaders;
 mod list_offsets;
 mod produce;
 mod remote;
+mod replaced;
 mod schemas;
 mod share;
 mod transactions;
