@@ -90,15 +90,22 @@ impl BackupFolder {
         Ok(list(host, &self.folder(image)).await?.into_keys().filter(|path| path.ends_with(&owner(image))).collect())
     }
 
-    /// Puts `backup` with the users of `image` under the time `named_at`, and returns its path and size.
+    /// Puts `backup` with the users of `image` after the `newest` object, and returns its path and size.
     pub(crate) async fn put(
         self,
         host: &dyn Host,
         image: &Image,
         mut backup: Backup,
-        named_at: Timestamp,
+        newest: Option<&str>,
         kind: PointKind<'_>,
     ) -> Result<(String, u64)> {
+        // Pruning goes by name, and an earlier clock may have been ahead (rule V10).
+        let named_at = newest.and_then(taken_at).map_or(backup.taken_at, |newest| backup.taken_at.max(newest + 1));
+        let epoch = match newest.and_then(|path| path.rsplit('/').next()?.split('-').next()?.parse::<u64>().ok()) {
+            // A cluster on old data directories has forgotten that epoch, and its objects must still be the newest.
+            Some(later) if later > image.epoch() && later > host.latest_image().await?.epoch() => later,
+            _ => image.epoch(),
+        };
         let (credentials, keys) = (image.security().credentials().cloned().collect::<Vec<_>>(), host.keys());
         let encode = move || {
             keys.iter().try_for_each(|(keys, nonce)| backup.seal(&credentials, keys, *nonce))?;
@@ -106,7 +113,7 @@ impl BackupFolder {
         };
         let bytes = host.apart(encode).await?.map_err(|error| Error::Interrupted(error.to_string()))?;
         let path =
-            format!("{}{:012}-{named_at:014}{}{}", self.folder(image), image.epoch(), kind.label(), owner(image));
+            format!("{}{epoch:012}-{named_at:014}{}{}", self.folder(image), kind.label(), owner(image));
         let size = bytes.len() as u64;
         host.store(Request::Put(path.clone(), vec![bytes.into()])).await?;
         Ok((path, size))

@@ -80,11 +80,9 @@ async fn back_up(host: &dyn Host, image: &Image, written: &mut Option<LastBackup
     let values = (Backup::of(image, groups), credentials, keys);
     if written.as_ref().is_none_or(|(path, earlier)| paths.last() != Some(path) || *earlier != values) {
         let taken_at = host.now().wall;
-        // Pruning goes by name, and an earlier clock may have been ahead (rule V10).
-        let newest = paths.last().and_then(|path| backup_folder::taken_at(path));
-        let named_at = newest.map_or(taken_at, |newest| taken_at.max(newest + 1));
+        let newest = paths.last().map(String::as_str);
         let (path, _) = BackupFolder::Backups
-            .put(host, image, Backup { taken_at, ..values.0.clone() }, named_at, PointKind::Scheduled)
+            .put(host, image, Backup { taken_at, ..values.0.clone() }, newest, PointKind::Scheduled)
             .await?;
         host.directory().store().allow_purges(Some(values.0.purges.iter().cloned().collect()));
         paths.push(path.clone());

@@ -113,7 +113,7 @@ impl PointWriter {
 
     /// Puts `point`, without that which may have lost its objects since it was measured.
     async fn publish(&mut self, host: &dyn Host, image: &Image, mut point: Backup, kind: PointKind<'_>) -> Result<()> {
-        let newest = self.refresh(host).await?;
+        self.refresh(host).await?;
         if self.catalog.has_passed(&point) {
             return Err(Error::Interrupted("another broker has taken points meanwhile".to_owned()));
         }
@@ -130,9 +130,8 @@ impl PointWriter {
             }
             point.remove(&topic.name);
         }
-        // The clock of the broker before may have been ahead.
-        let named_at = newest.map_or(point.taken_at, |newest| point.taken_at.max(newest + 1));
-        let (path, size) = BackupFolder::Points.put(host, image, point.clone(), named_at, kind).await?;
+        let newest = self.catalog.newest().map(String::as_str);
+        let (path, size) = BackupFolder::Points.put(host, image, point.clone(), newest, kind).await?;
         let more =
             point.left_out.len().checked_sub(2).map_or_else(String::new, |rest| format!(" (and {} more)", rest + 1));
         let incomplete = point.left_out.first().map(|first| format!("{first}{more}"));
