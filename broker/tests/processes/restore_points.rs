@@ -23,6 +23,8 @@ async fn a_point_has_whole_transactions_with_their_offsets_and_later_records_sta
     job.write().await;
     job.commit().await;
     assert_eq!(old.connect().produce("later", 0, &["before"]), Ok(0));
+    // New topics bring the scheduled point forward, and that one must not be the one that waits below.
+    site.ok(&old, "backup create");
     let mut open = Writer::connect(&old.address.to_string(), "open", false).await;
     open.write().await;
     let since = old.json("POST", "/api/v1/restore-points", "{}").1["now"].as_i64();

@@ -161,6 +161,8 @@ fn a_copy_uploads_only_after_its_original_and_points_keep_the_records_of_its_emp
         site.ok(&original, "backup create");
         copy.kill();
     }
+    (0..8).for_each(|number| create(&original, &format!("forgotten{number}"), 1, &[]));
+    site.ok(&original, "backup create");
     original.kill();
     site.shorten_watch("old");
     // This claim lies above the epochs that a restored broker skips.
@@ -171,4 +173,6 @@ fn a_copy_uploads_only_after_its_original_and_points_keep_the_records_of_its_emp
     await_health(&copy, "incomplete: partition 1 of t: the partition is empty");
     await_health(&copy, "topic restore TOPIC --replace");
     assert!(copy.connect().metadata(TOPIC).partitions[0].leader_epoch > 5_000);
+    let newest = site.files("old/points").into_iter().rfind(|path| path.extension().is_some_and(|kind| kind == "json"));
+    assert!(!std::fs::read_to_string(newest.expect("a point")).expect("read").contains("forgotten"));
 }
