@@ -23,9 +23,10 @@ export async function until(what, condition) {
 export class Cluster {
   clients = [];
 
-  static async start(binary, isSecured, size = 3) {
+  static async start(binary, isSecured, size = 3, settings = []) {
     const script = fileURLToPath(new URL("../brokers.py", import.meta.url));
     const flags = ["--brokers", `${size}`, "--set", "schema.registry.enable=true", ...(isSecured ? ["--secure"] : [])];
+    flags.push(...settings.flatMap((setting) => ["--set", setting]));
     const host = spawn("python3", [script, binary, ...flags], { stdio: ["pipe", "pipe", "inherit"] });
     const lines = createInterface({ input: host.stdout })[Symbol.asyncIterator]();
     const { value } = await lines.next();

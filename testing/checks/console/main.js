@@ -1,10 +1,13 @@
 // Checks the web console in Chromium, on three real brokers. See docs/operating/console.md.
 
 import { execFileSync } from "node:child_process";
-import { resolve } from "node:path";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { chromium } from "playwright-core";
 import { adopt } from "./adoption.js";
+import { undo } from "./backups.js";
 import { Cluster, until } from "./cluster.js";
 import { fill } from "./data.js";
 import { DETAILS, permissions } from "./details.js";
@@ -40,6 +43,7 @@ async function check(visit, cluster, mode) {
     await visit.step(name, () => work(visit, cluster));
   }
   if (cluster.login) await visit.step("permissions hide pages and actions", () => permissions(visit, cluster));
+  await undo(visit, cluster, { prefix: mode, screenshots });
   await adopt(visit, cluster, { prefix: mode, screenshots });
   await cluster.tell("kill", 3);
   await lookAtPages(visit, BROKEN_PAGES, { prefix: `${mode}-broken`, verdict: "Broker 3 is down", screenshots });
@@ -59,10 +63,12 @@ async function check(visit, cluster, mode) {
 
 const executablePath = process.env.CHROMIUM ?? execFileSync("which", ["chromium"], { encoding: "utf8" }).trim();
 const browser = await chromium.launch({ executablePath });
+const store = await mkdtemp(join(tmpdir(), "millrace-store-"));
+const settings = options.large ? [] : [`remote.store.url=${store}`];
 try {
   for (const mode of modes) {
     console.log(`Three brokers, ${mode}`);
-    const cluster = await Cluster.start(resolve(positionals[0]), mode === "secured");
+    const cluster = await Cluster.start(resolve(positionals[0]), mode === "secured", 3, settings);
     try {
       const visit = await Visit.begin(browser, cluster.url, options);
       await visit.open("");
@@ -79,4 +85,5 @@ try {
   }
 } finally {
   await browser.close();
+  await rm(store, { recursive: true });
 }
