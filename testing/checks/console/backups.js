@@ -24,7 +24,8 @@ async function takePoint(visit, cluster, audit) {
   await cluster.produce("journal", VALUES.map((value) => ({ value })));
   await moveGroup(cluster, 2);
   await visit.open("backups");
-  await cluster.run(["backup", "create", "--name", POINT]);
+  await visit.click("New point");
+  await visit.type(`${POINT}\n`);
   await visit.see(new RegExp(`named ${POINT}.*never`), "tr");
   await visit.see("The points lack the records of", ".note");
   await audit("backups");
@@ -61,9 +62,10 @@ async function copyAndReplace(visit, cluster, audit) {
   await visit.click("Restore journal");
   await page.getByLabel("Name", { exact: true }).fill("journal");
   await visit.click("Restore");
-  await visit.see("The topic journal exists", "dialog .note.bad");
+  await visit.see("The topic journal exists. Choose another name, or select", "dialog .note.bad");
   await audit("restore-refused");
   await page.getByLabel("Delete the topic that has this name now").check();
+  await visit.see("This deletes any present topic journal.", "dialog");
   await visit.click("Restore");
   await visit.see("Restore of journal: done", ".note.good");
   for (const topic of ["journal", "journal-old"]) assert.deepEqual(await values(cluster, topic), VALUES);
@@ -87,7 +89,8 @@ async function undoReset(visit, cluster, audit) {
 async function deletePoint(visit, cluster) {
   await visit.open("backups");
   const row = await visit.see(POINT, "tr");
-  await cluster.run(["backup", "delete", POINT]);
+  await visit.click(`Delete ${POINT}`);
+  await visit.click("Delete");
   await row.waitFor({ state: "detached" });
   for (const topic of ["journal", "journal-old"]) await cluster.ask("DELETE", `topics/${topic}`);
 }

@@ -20,9 +20,20 @@ export class Outlook extends Component {
     this.setState(outlook ?? { message: null });
   }
 
-  render({ tieringOff }, { possible, message }) {
-    return message && h(Note, { tone: possible && !tieringOff ? "good" : "warn" }, sentence(message));
+  render({ tieringOff }, { possible, point, message }) {
+    return message && h(Note, { tone: possible && !tieringOff ? "good" : "warn" }, sentence(message),
+      point && `\nUnder Backups, this is the point of ${dateTime(point.taken_at)}.`);
   }
+}
+
+const FIELDS = {
+  " with --as": "", " with --point": "", "let --replace delete it": 'select "Delete the topic"',
+  "add --accept-loss": 'select "Accept partitions"', "Add --config retention.ms=-1": 'Select "Keep records of any age"',
+};
+
+/** The broker's refusals name the command's flags, which are fields here. */
+function withoutFlags({ message }) {
+  throw new Error(Object.entries(FIELDS).reduce((text, [flag, words]) => text.replace(flag, words), message));
 }
 
 export function restoreTopic(point, { name, deleted }) {
@@ -32,17 +43,20 @@ export function restoreTopic(point, { name, deleted }) {
       point: point.path, new_name: target.trim(), replace: Boolean(replace), accept_loss: Boolean(loss),
       configs: keep ? { "retention.ms": "-1" } : {}, dry_run: isDry,
     },
-  });
+  }).catch(withoutFlags);
   const check = async (values) => {
-    const { partitions, groups } = await order(values, true);
-    return `This restores ${plural(offsetsIn(partitions), "offset")}, and moves ${plural(groups.length, "group")}.`;
+    const { partitions, groups, expired } = await order(values, true);
+    return `This restores ${plural(offsetsIn(partitions), "offset")}, and moves ${plural(groups.length, "group")}.` +
+      (expired ? ` Retention deletes ${plural(expired, "offset")} at once.` : "");
   };
   openForm({
     title: `Restore ${name}`,
     text: `It returns as of ${dateTime(point.taken_at)}. Under its own name, its groups get their offsets back.`,
-    fields: () => [
+    fields: ({ target, replace }) => [
       field("target", "Name", { value: deleted ? name : `${name}-restored`, required: true }),
       field("replace", "Delete the topic that has this name now", { type: "checkbox" }),
+      replace && h(Note, { tone: "bad" }, `This deletes any present topic ${target}. Its records are lost, unless a `,
+        "restore point has them. Stop consumers without a group first."),
       field("keep", "Keep records of any age (retention.ms=-1)", { type: "checkbox" }),
       point.left_out.length > 0 && field("loss", "Accept partitions that lack records", { type: "checkbox" }),
     ],
