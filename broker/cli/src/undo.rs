@@ -104,7 +104,7 @@ pub(super) async fn restore_topic(
         await_topic(admin, &restore, pin!(sleep(Duration::from_secs(args.wait)))).await?;
     }
     connect.print(&json!(restore), || {
-        let TopicRestore { name, point, taken_at, partitions, groups, .. } = &restore;
+        let TopicRestore { name, point, taken_at, partitions, groups, expired, .. } = &restore;
         let verb = if args.dry_run { "would restore" } else { "restored" };
         let mut lines = vec![format!("{verb} {name} as of {} from {point}", time(*taken_at))];
         lines.extend(
@@ -115,6 +115,9 @@ pub(super) async fn restore_topic(
         let ranges = partitions.iter().enumerate();
         lines.extend(ranges.map(|(number, one)| format!("  partition {number}: offsets {} to {}", one.start, one.end)));
         lines.extend((!groups.is_empty()).then(|| format!("  with the offsets of: {}", groups.join(", "))));
+        lines.extend((*expired > 0).then(|| {
+            format!("  retention deletes {expired} of these offsets at once; --config retention.ms=-1 keeps them")
+        }));
         lines
     })
 }

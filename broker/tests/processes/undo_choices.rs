@@ -103,3 +103,24 @@ fn the_offsets_of_a_point_apply_after_two_undos_without_the_point_between_them()
     assert!(!site.ok(&broker, "backup show first").contains("deleted since"));
     site.ends(&broker, "group restore g --point first", 0, "t-0: 2 -> 1");
 }
+
+#[test]
+fn the_offsets_of_an_undone_history_are_refused() {
+    let site = Site::new();
+    let broker = with_point(&site, &["t"], &[]);
+    site.ok(&broker, "backup create --name second");
+    site.ok(&broker, "topic restore t --point first --replace");
+    site.ends(&broker, "group restore g --point second", 5, "restored from an earlier point");
+}
+
+#[test]
+fn a_compacted_topic_keeps_the_limits_that_it_has_inherited() {
+    let site = Site::new();
+    let old = site.start("old", &["log.cleaner.min.compaction.lag.ms=123456789"]);
+    create(&old, "t", 1, &[TIERED, ("cleanup.policy", "compact")]);
+    site.ok(&old, "backup create");
+    let new = site.start("new", &[]);
+    site.ok(&new, "restore --from ./store");
+    let described = site.ends(&new, "topic describe t", 0, "min.compaction.lag.ms");
+    assert!(!described.contains("delete.retention.ms"), "{described}");
+}

@@ -112,8 +112,7 @@ impl BackupFolder {
             backup.encode()
         };
         let bytes = host.apart(encode).await?.map_err(|error| Error::Interrupted(error.to_string()))?;
-        let path =
-            format!("{}{epoch:012}-{named_at:014}{}{}", self.folder(image), kind.label(), owner(image));
+        let path = format!("{}{epoch:012}-{named_at:014}{}{}", self.folder(image), kind.label(), owner(image));
         let size = bytes.len() as u64;
         host.store(Request::Put(path.clone(), vec![bytes.into()])).await?;
         Ok((path, size))

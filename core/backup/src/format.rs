@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use millrace_cluster::keys::KeyRing;
-use millrace_metadata::config::{CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS, TopicSettings};
+use millrace_metadata::config::{
+    CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS, TopicSettings,
+};
 use millrace_metadata::security::{Quota, UserCredential};
 use millrace_metadata::{ConfigResource, Image, Topic, is_internal};
 use millrace_protocol::crc32c;
@@ -154,13 +156,18 @@ struct Envelope<'a> {
 }
 
 /// The settings that delete records.
-pub(crate) fn retention(settings: &TopicSettings) -> BTreeMap<String, String> {
+pub(crate) fn retention(settings: &TopicSettings, with_compaction: bool) -> BTreeMap<String, String> {
     let policies = [settings.compact.then_some("compact"), settings.delete.then_some("delete")];
-    BTreeMap::from([
+    let mut all = BTreeMap::from([
         (CLEANUP_POLICY.name.to_owned(), policies.into_iter().flatten().collect::<Vec<_>>().join(",")),
         (RETENTION_BYTES.name.to_owned(), settings.retention_bytes.to_string()),
         (RETENTION_MS.name.to_owned(), settings.retention_ms.to_string()),
-    ])
+    ]);
+    if with_compaction {
+        all.insert(DELETE_RETENTION_MS.name.to_owned(), settings.delete_retention_ms.to_string());
+        all.insert(MIN_COMPACTION_LAG_MS.name.to_owned(), settings.min_compaction_lag_ms.to_string());
+    }
+    all
 }
 
 /// The dynamic settings that belong neither to a topic nor to a single broker.
@@ -178,7 +185,7 @@ impl Backup {
             partitions: topic.partition_count(),
             replication_factor: topic.replication_factor(),
             overrides: topic.overrides.clone(),
-            retention: retention(&topic.settings),
+            retention: retention(&topic.settings, topic.settings.compact),
             folder: topic.tiering.folder.as_ref().map(|folder| folder.path.clone()),
             mirror: topic.is_mirror(),
             copy_of: topic.tiering.folder.as_ref().and_then(|folder| folder.copy_of().map(str::to_owned)),

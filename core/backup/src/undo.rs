@@ -66,6 +66,8 @@ pub struct Preview {
     pub partitions: Vec<Range<Offset>>,
     /// The groups that get their offsets.
     pub groups: Vec<String>,
+    /// The number of offsets that are past the topic's retention.
+    pub expired: Offset,
 }
 
 /// The state of the last undo or restore for a topic's name.
@@ -114,7 +116,7 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     let slices = slices(&point, saved);
     let groups = offsets(&point, saved, name).map(|(id, _)| id.clone()).collect();
     let partitions = slices.iter().map(|slice| slice.offsets.clone()).collect();
-    let preview = Preview { point: path.clone(), taken_at: point.taken_at, partitions, groups };
+    let mut preview = Preview { point: path.clone(), taken_at: point.taken_at, partitions, groups, expired: 0 };
     let source = CopySource { point: path, folder: folder.to_owned(), copy_of: saved.copy_of.clone() };
     let old = image.topic(name);
     let is_running =
@@ -134,12 +136,13 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     let mut new = SavedTopic { name: name.clone(), ..saved.clone() };
     new.replication_factor = order.replication_factor.unwrap_or(new.replication_factor);
     new.overrides.extend(order.configs.clone());
+    let oldest = new.retention_ms().map_or(0, |limit| host.now().wall - limit);
     let checks = (0..)
         .zip(&slices)
         .filter(|(number, _)| !point.leaves_out(topic, *number))
-        .map(|(number, slice)| verify(host, PartitionPath::new(folder, number), slice));
-    let times: Vec<_> = stream::iter(checks).buffer_unordered(CALLS).try_collect().await?;
-    times.into_iter().flatten().max().map_or(Ok(()), |newest| check_retention(&new, host.now().wall - newest))?;
+        .map(|(number, slice)| verify(host, PartitionPath::new(folder, number), slice, oldest));
+    preview.expired = stream::iter(checks).buffer_unordered(CALLS).try_collect::<Vec<_>>().await?.into_iter().sum();
+    check_retention(&new, &preview)?;
     let epoch = slices.iter().filter_map(|slice| slice.manifest).map(|name| name.epoch).max();
     let generation = generation_above(epoch.unwrap_or(0));
     let is_numbered = name == SCHEMAS || CONDITIONAL_APPEND_ENABLE.is_true_in(&new.overrides);
@@ -164,19 +167,23 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     }
 }
 
-/// Checks that the store has the objects of `slice`. Returns the time of their newest record.
-async fn verify(host: &dyn Host, place: PartitionPath, slice: &Slice) -> Result<Option<Timestamp>> {
+/// Checks that the store has the objects of `slice`. Returns the number of its first offsets that are before `oldest`.
+async fn verify(host: &dyn Host, place: PartitionPath, slice: &Slice, oldest: Timestamp) -> Result<Offset> {
     let lacks = |path| Error::Refused(format!("{path} is missing in the store. Choose another point with --point"));
     let store = |request| host.store(request);
     match slice.objects(&store, &place).await {
         Err(RestoreError::Missing(path)) => Err(lacks(path)),
         Ok(SliceObjects { lost: Some(name), .. }) => Err(lacks(place.data(name))),
-        objects => Ok(objects?.entries.iter().map(|entry| entry.max_timestamp).filter(|time| *time >= 0).max()),
+        objects => {
+            let expired = objects?.entries.into_iter().take_while(|entry| (0..oldest).contains(&entry.max_timestamp));
+            Ok(expired.last().map_or(0, |last| last.end - slice.offsets.start))
+        }
     }
 }
 
-fn check_retention(topic: &SavedTopic, age: i64) -> Result<()> {
-    topic.retention_ms().filter(|limit| *limit < age).map_or(Ok(()), |limit| {
+fn check_retention(topic: &SavedTopic, preview: &Preview) -> Result<()> {
+    let all: Offset = preview.partitions.iter().map(|range| range.end - range.start).sum();
+    topic.retention_ms().filter(|_| all > 0 && preview.expired == all).map_or(Ok(()), |limit| {
         Err(Error::Refused(format!(
             "retention.ms={limit} would delete the records of this point at once. Add --config retention.ms=-1"
         )))

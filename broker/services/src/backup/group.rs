@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use millrace_backup::Error;
+use millrace_backup::{Error, SavedTopic, taken_at};
+use millrace_metadata::Image;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -41,6 +42,13 @@ pub struct GroupRestore {
     reset: ResetResult,
 }
 
+/// Whether the topic has gone back to a time before `point`, so that later offsets have other records now.
+fn is_undone(image: &Image, saved: &SavedTopic, point: &str) -> bool {
+    let folder = image.topic(&saved.name).and_then(|topic| topic.tiering.folder.as_ref());
+    let source = folder.filter(|own| Some(&own.path) != saved.folder.as_ref()).and_then(|own| own.source.as_ref());
+    source.is_some_and(|source| taken_at(&source.point) < taken_at(point))
+}
+
 /// Resets the offsets of a group without members to those of a point, or shows them.
 pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'static, GroupRestore> {
     Box::pin(async move {
@@ -61,6 +69,16 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
                 && caller.may(Operation::Describe, ResourceType::Topic, topic)
         });
         let (offsets, others): (Vec<_>, Vec<_>) = wanted.partition(|(topic, ..)| kept.contains(topic));
+        if let Some(saved) = point
+            .topics
+            .iter()
+            .find(|saved| is_undone(&image, saved, &path) && offsets.iter().any(|(topic, ..)| *topic == saved.name))
+        {
+            let name = &saved.name;
+            return Err(refusal(Error::Refused(format!(
+                "the topic {name} was restored from an earlier point, so these offsets may skip its new records. Choose another point"
+            ))));
+        }
         drop(kept);
         drop(point);
         let skipped = Vec::from_iter(others.into_iter().map(|(topic, ..)| topic).collect::<BTreeSet<_>>());

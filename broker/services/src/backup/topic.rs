@@ -49,6 +49,8 @@ pub struct TopicRestore {
     pub partitions: Vec<PointRange>,
     /// The groups that get their offsets, as far as the user may describe them.
     pub groups: Vec<String>,
+    /// At least so many offsets are past the topic's retention, which deletes them again.
+    pub expired: i64,
     /// Whether the request was only checked.
     pub dry_run: bool,
     /// A metadata epoch that has the order. Pass it when you ask for the progress.
@@ -116,7 +118,7 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
             dry_run,
         };
         let _turn = broker.turn().await;
-        let Preview { point, taken_at, partitions, mut groups } =
+        let Preview { point, taken_at, partitions, mut groups, expired } =
             undo::order(&broker, &order).await.map_err(refusal)?;
         let (Order { topic, name, .. }, epoch) = (order, caller.node.directory.image().epoch());
         if !dry_run {
@@ -126,7 +128,7 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
         groups.retain(|id| caller.may(Operation::Describe, ResourceType::Group, id));
         let partitions =
             partitions.into_iter().map(|range| PointRange { start: range.start, end: range.end }).collect();
-        Ok(TopicRestore { name, point, taken_at, partitions, groups, dry_run, epoch })
+        Ok(TopicRestore { name, point, taken_at, partitions, groups, expired, dry_run, epoch })
     })
 }
 

@@ -255,7 +255,7 @@ async fn create(
 }
 
 pub(crate) fn new_topic(saved: &SavedTopic, image: &Image) -> NewTopic {
-    let (defaults, mut configs) = (retention(&image.defaults().topic), saved.retention.clone());
+    let (defaults, mut configs) = (retention(&image.defaults().topic, true), saved.retention.clone());
     // A shorter default of this cluster would delete the restored records at once.
     configs.retain(|key, value| defaults.get(key) != Some(value));
     configs.extend(saved.overrides.clone());
