@@ -16,15 +16,9 @@ COPY millrace /millrace
 FROM ${PROGRAM} AS program
 
 FROM ${BASE}
-# Compose files for Kafka mount their volumes at the other folders, and a new volume takes its folder's owner.
-RUN groupadd --gid 9092 millrace \
-    && useradd --uid 9092 --gid 9092 --home-dir /var/lib/millrace --shell /usr/sbin/nologin millrace \
-    && install -d -o millrace -g millrace -m 0750 /var/lib/millrace /var/lib/kafka/data /bitnami /bitnami/kafka \
-    && install -d /etc/kafka/docker /etc/confluent/docker \
-    && ln -s /etc/kafka/docker/run /etc/confluent/docker/run
+COPY packaging/image/*.sh /usr/local/lib/millrace/
+RUN /usr/local/lib/millrace/install.sh
 COPY --from=program /millrace /usr/local/bin/millrace
-COPY packaging/image/entrypoint.sh /usr/local/bin/millrace-entrypoint
-COPY packaging/image/run.sh /etc/kafka/docker/run
 LABEL org.opencontainers.image.title=Millrace org.opencontainers.image.licenses=Apache-2.0
 ENV MILLRACE_DEFAULTS="listeners=0.0.0.0:9092 log.dir=/var/lib/millrace" MILLRACE_KAFKA_VARIABLES=all
 USER 9092:9092

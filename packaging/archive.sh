@@ -5,7 +5,9 @@ set -euo pipefail
 umask 022
 root=$(cd "$(dirname "$0")/.." && pwd)
 binary=$(realpath "$1") folder=$2
-name=millrace-$("$binary" --version | cut -d ' ' -f 2)-linux-$(uname -m)
+description=$("$root/packaging/describe.sh" "$binary")
+read -r version arch _ <<<"$description"
+name=millrace-$version-linux-$arch
 time=${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct 2>/dev/null || date +%s)}
 
 work=$(mktemp -d)

@@ -1,16 +1,20 @@
 //! A broker inside another program, such as a test.
 
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use actix_rt::System;
 use millrace_metadata::config::{ADMIN_LISTENER, LISTENERS, LOG_DIR, PEER_LISTENER};
+use millrace_node::fault::Faults;
 use millrace_server::config::{Config, Flags};
 use millrace_server::error::StartError;
 use millrace_server::metrics::Recorder;
+use millrace_server::state::ServerState;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
+use crate::ports::{ANY_PORT, ReservedPorts};
 use crate::start::{Addresses, Started, start};
 
 /// The keys that differ from those of the binary unless they are set, so that brokers of parallel tests do not collide.
@@ -26,13 +30,30 @@ const FREE_PORTS: [&str; 3] = [LISTENERS.name, ADMIN_LISTENER.name, PEER_LISTENE
 /// let address = broker.bootstrap(); // for any Kafka client
 /// # Ok::<(), millrace_broker::StartError>(())
 /// ```
-#[derive(Debug)]
 pub struct Broker {
+    pub(crate) config: Config,
     addresses: Addresses,
-    /// Dropping the sender stops the broker, whose thread then ends.
-    running: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
+    faults: Faults,
+    running: Option<Running>,
+    _ports: ReservedPorts,
     /// The data directory, unless the configuration names one.
     _temporary: Option<TempDir>,
+}
+
+struct Running {
+    /// Dropping the sender stops the broker, whose thread then ends.
+    stop: oneshot::Sender<()>,
+    thread: JoinHandle<()>,
+    state: Arc<ServerState>,
+}
+
+/// The result of a start.
+type Report = Result<(Addresses, Arc<ServerState>), StartError>;
+
+impl std::fmt::Debug for Broker {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Broker").field("addresses", &self.addresses).finish_non_exhaustive()
+    }
 }
 
 impl Broker {
@@ -44,23 +65,66 @@ impl Broker {
     /// # Errors
     /// When a key or value is invalid, or an address or the data directory cannot be used.
     pub fn start(config: &[(&str, &str)]) -> Result<Self, StartError> {
+        let mut broker = Self::prepare(config, Faults::default())?;
+        broker.start_again()?;
+        Ok(broker)
+    }
+
+    /// Returns a stopped broker with its ports and its directory.
+    pub(crate) fn prepare(config: &[(&str, &str)], faults: Faults) -> Result<Self, StartError> {
         let is_set = |wanted: &str| config.iter().any(|(key, _)| key.eq_ignore_ascii_case(wanted));
         let has_directory = is_set(LOG_DIR.name) || is_set("log.dirs");
         let temporary = (!has_directory).then(|| TempDir::with_prefix("millrace-")).transpose();
         let temporary = temporary.map_err(StartError::TemporaryDirectory)?;
         let directory = temporary.iter().map(|folder| (LOG_DIR.name, folder.path().display().to_string()));
-        let ports = FREE_PORTS.into_iter().filter(|key| !is_set(key)).map(|key| (key, "127.0.0.1:0".to_owned()));
+        let ports = FREE_PORTS.into_iter().filter(|key| !is_set(key)).map(|key| (key, ANY_PORT.to_owned()));
         let given = config.iter().map(|(key, value)| (*key, (*value).to_owned()));
-        let values = directory.chain(ports).chain(given).map(|(key, value)| ("--set", key.to_owned(), value));
-        let config = Config::load(&Flags { config: None, values: values.collect() }, std::iter::empty())?;
+        let (mut values, mut reserved) = (Vec::new(), ReservedPorts::default());
+        for (key, value) in directory.chain(ports).chain(given) {
+            let binds = key == LISTENERS.name || (key.ends_with(".listener") && !key.contains("advertised"));
+            values.push(("--set", key.to_owned(), if binds { reserved.fill(&value)? } else { value }));
+        }
+        let config = Config::load(&Flags { config: None, values }, std::iter::empty())?;
+        let addresses = Addresses::default();
+        Ok(Self { config, addresses, faults, running: None, _ports: reserved, _temporary: temporary })
+    }
 
-        let recorder = Recorder::new()?;
+    /// Stops the broker cleanly, if it runs. It keeps its data, its faults and its ports on 127.0.0.1.
+    pub fn stop(&mut self) {
+        let Some(Running { stop, thread, state }) = self.running.take() else { return };
+        drop((state, stop));
+        if thread.join().is_err() {
+            tracing::error!("the broker's thread has panicked");
+        }
+    }
+
+    /// Starts the broker after [`Self::stop`], and returns when it serves clients. Does nothing if it runs.
+    ///
+    /// # Errors
+    /// When an address or the data directory cannot be used.
+    pub fn start_again(&mut self) -> Result<(), StartError> {
+        if self.running.is_some() {
+            return Ok(());
+        }
+        let (config, faults, recorder) = (self.config.clone(), self.faults.clone(), Recorder::new()?);
         let ((report, started), (stop, stopped)) = (sync_channel(1), oneshot::channel());
-        let run = move || recorder.around(|| System::new().block_on(serve(config, &recorder, report, stopped)));
+        let run = move || recorder.around(|| System::new().block_on(serve(config, faults, &recorder, report, stopped)));
         let thread = std::thread::Builder::new().name("broker".to_owned()).spawn(run).map_err(StartError::Thread)?;
         let ended = |_| StartError::Thread(std::io::Error::other("the broker's thread has panicked"));
-        let addresses = started.recv().map_err(ended)??;
-        Ok(Self { addresses, running: Some((stop, thread)), _temporary: temporary })
+        let (addresses, state) = started.recv().map_err(ended)??;
+        self.addresses = addresses;
+        self.running = Some(Running { stop, thread, state });
+        Ok(())
+    }
+
+    /// Returns the errors, delays and disconnects that this broker gives to its Kafka clients.
+    #[must_use]
+    pub const fn faults(&self) -> &Faults {
+        &self.faults
+    }
+
+    pub(crate) fn state(&self) -> Option<Arc<ServerState>> {
+        self.running.as_ref().map(|running| Arc::clone(&running.state))
     }
 
     /// Returns `host:port` of the first listener for Kafka clients.
@@ -75,6 +139,12 @@ impl Broker {
         self.addresses.admin.as_deref()
     }
 
+    /// Returns the URL of the schema registry, if `schema.registry.listener` is set.
+    #[must_use]
+    pub fn registry_url(&self) -> Option<&str> {
+        self.addresses.registry.as_deref()
+    }
+
     /// Returns `host:port` for other brokers, unless `peer.listener` is off.
     #[must_use]
     pub fn peer(&self) -> Option<&str> {
@@ -84,26 +154,23 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        let Some((stop, thread)) = self.running.take() else { return };
-        drop(stop);
-        if thread.join().is_err() {
-            tracing::error!("the broker's thread has panicked");
-        }
+        self.stop();
     }
 }
 
 /// Starts the broker and reports the result. Serves until `stopped` ends, or the cluster expels the broker.
 async fn serve(
     config: Config,
+    faults: Faults,
     recorder: &Recorder,
-    report: SyncSender<Result<Addresses, StartError>>,
+    report: SyncSender<Report>,
     stopped: oneshot::Receiver<()>,
 ) {
-    let Started { running, http, addresses, .. } = match start(config, recorder, None).await {
+    let Started { running, http, addresses, .. } = match start(config, recorder, None, Some(faults)).await {
         Ok(started) => started,
         Err(error) => return drop(report.send(Err(error))),
     };
-    drop(report.send(Ok(addresses)));
+    drop(report.send(Ok((addresses, Arc::clone(&running.shared)))));
     tokio::select! {
         _ = stopped => {}
         () = running.shared.life.until_expelled() => {}
@@ -119,6 +186,8 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::TcpStream;
     use std::time::Duration;
+
+    use millrace_node::fault::{Action, ApiKey, Fault};
 
     use super::*;
 
@@ -154,7 +223,7 @@ mod tests {
 
         let folder = tempfile::tempdir().unwrap();
         let kept = [("log.dir", folder.path().to_str().unwrap())];
-        let (first, second) = (Broker::start(&kept).unwrap(), Broker::start(&[]).unwrap());
+        let (mut first, second) = (Broker::start(&kept).unwrap(), Broker::start(&[]).unwrap());
         assert!(http(&first, "POST /api/v1/topics", r#"{"name":"kept"}"#).contains(" 201 "));
         let mut client = TcpStream::connect(first.bootstrap()).unwrap();
         client.write_all(b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff").unwrap();
@@ -165,6 +234,13 @@ mod tests {
         assert!(http(&joined, "GET /api/v1/brokers", "").contains(second.bootstrap().rsplit(':').next().unwrap()));
 
         let address = first.bootstrap().to_owned();
+        first.faults().add(Fault::once(ApiKey::ApiVersions, Action::DisconnectBefore)).unwrap();
+        first.stop();
+        assert!(TcpStream::connect(&address).is_err());
+        first.start_again().unwrap();
+        let mut client = TcpStream::connect(&address).unwrap();
+        client.write_all(b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff").unwrap();
+        assert!(client.read_exact(&mut [0; 8]).is_err() && first.faults().list()[0].hits == 1);
         drop(first);
         assert!(TcpStream::connect(address).is_err());
         let again = Broker::start(&kept).unwrap();

@@ -4,10 +4,14 @@
 
 #![forbid(unsafe_code)]
 
+#[doc(hidden)]
+pub mod dev;
 mod embedded;
+mod ports;
 pub mod process;
 mod start;
 
 pub use embedded::Broker;
+pub use millrace_node::fault;
 pub use millrace_server::error::StartError;
 pub use millrace_server::{config, metrics};

@@ -41,7 +41,7 @@ async fn serve(config: Config, recorder: &Recorder, filter: Filter) -> Result<bo
     let mut signals = Signals::listen().map_err(StartError::Signals)?;
     let path = config.absolute_data_dir();
     let Started { running, http, banner, .. } = tokio::select! {
-        started = start(config, recorder, Some(filter)) => started?,
+        started = start(config, recorder, Some(filter), None) => started?,
         signal = signals.wait() => {
             // It is safe to exit now: nothing was acknowledged yet, and the next start runs recovery.
             tracing::info!(%signal, "received a signal during startup; exiting");

@@ -1,6 +1,7 @@
 //! Starts the server and its HTTP interface together.
 
 use millrace_http::{Ports, Servers, waiting};
+use millrace_node::fault::Faults;
 use millrace_server::config::Config;
 use millrace_server::error::StartError;
 use millrace_server::life::shutdown::RunningBroker;
@@ -18,10 +19,11 @@ pub(crate) struct Started {
 }
 
 /// The addresses of a broker, with the ports that were bound.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Addresses {
     pub(crate) listeners: Vec<String>,
     pub(crate) admin: Option<String>,
+    pub(crate) registry: Option<String>,
     pub(crate) peer: Option<String>,
 }
 
@@ -29,6 +31,7 @@ pub(crate) async fn start(
     mut config: Config,
     recorder: &Recorder,
     filter: Option<Filter>,
+    faults: Option<Faults>,
 ) -> Result<Started, StartError> {
     let bound = BoundBroker::new(&config)?;
     let ports = Ports::bind(&config)?;
@@ -36,10 +39,15 @@ pub(crate) async fn start(
     let member = waiting::answer_during(&ports, bound.enter(&mut config)).await;
     let opened = member.and_then(|member| member.open(&config, recorder, filter));
     let opened = opened.map_err(|error| error.with_way_on(&config.absolute_data_dir()))?;
+    if let Some(faults) = faults {
+        opened.running.shared.node.faults.get_or_init(|| faults);
+    }
     let http = millrace_http::start(&config, &ports, &opened.running.shared, recorder.handle())?;
+    let url = |wanted: &str| urls.iter().find(|(name, _)| *name == wanted).map(|(_, url)| (*url).to_owned());
     let addresses = Addresses {
         listeners: opened.listeners().iter().map(|one| one.dialed()).collect(),
-        admin: urls.iter().find(|(name, _)| *name == "admin").map(|(_, url)| (*url).to_owned()),
+        admin: url("admin"),
+        registry: url("registry"),
         peer: opened.peer().map(ToString::to_string),
     };
     let (running, banner) = opened.serve(&config, &urls).await;

@@ -38,11 +38,9 @@ def unpack(binary: str, folder: Path) -> Path:
     run("buildah", "add", "base", f"{debian()}/", "/")
     run("buildah", "commit", "--rm", "base", "localhost/base")
     run(ROOT / "packaging/image/build.sh", binary, folder, "localhost/base")
-    (folder / "layout").mkdir()
-    run("tar", "-xf", folder / "millrace-image.tar", "-C", folder / "layout")
-    [manifest] = json.loads((folder / "layout/index.json").read_text())["manifests"]
-    name = manifest["annotations"]["org.opencontainers.image.ref.name"]
-    run("umoci", "unpack", "--image", f"{folder}/layout:{name}", folder / "bundle")
+    image = run("buildah", "pull", "--quiet", f"docker-archive:{folder}/millrace-image.tar").split()[-1]
+    run("buildah", "push", "--disable-compression", image, f"oci:{folder}/layout:image")
+    run("umoci", "unpack", "--image", f"{folder}/layout:image", folder / "bundle")
     return folder / "bundle"
 
 
@@ -54,6 +52,7 @@ class Engine:
         bundle = unpack(binary, folder)
         self.root = bundle / "rootfs"
         self.process = json.loads((bundle / "config.json").read_text())["process"]
+        self.proc_options = "rw"
         self.hosts = folder / "hosts"
         self.names = {"localhost": "127.0.0.1"}
         self.containers: list[Container] = []
@@ -100,13 +99,15 @@ class Container:
         self.tmp = engine.volume(f"{self.id}-tmp")
         self._connect()
         mounts = {"/tmp": self.tmp, "/var/lib/millrace": engine.volume(self.id), "/etc/hosts": engine.hosts}
+        mounts |= {device: Path(device) for device in ("/dev/null", "/dev/urandom")}
         root = engine.root
         steps: list[list[str | Path]] = [["hostname", name.split(".")[0]], ["mount", "--bind", "-o", "ro", root, root]]
         for path, source in (mounts | dict(volumes or {})).items():
             target = root / path[1:]
+            target.parent.mkdir(parents=True, exist_ok=True)
             target.mkdir(exist_ok=True) if source.is_dir() else target.touch()
             steps.append(["mount", "--bind", source, target])
-        steps.append(["mount", "-t", "proc", "proc", root / "proc"])
+        steps.append(["mount", "-t", "proc", "-o", engine.proc_options, "proc", root / "proc"])
         environment = engine.process["env"] + [f"{key}={value}" for key, value in (variables or {}).items()]
         user = "--userspec={uid}:{gid}".format(**engine.process["user"])
         chroot = [shutil.which("chroot") or "chroot", user, str(root)]

@@ -2,18 +2,45 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 import tempfile
 from pathlib import Path
 
+from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
+import image_zookeeper
 from brokers import until
-from containers import Container, Engine, consume, prepare, produce
-from machine import passed
+from containers import GATEWAY, Container, Engine, consume, prepare, produce
+from machine import passed, run
 
 CLUSTER_ID = "4L6g3nShT-eMCtK--X86sw"
+CONFLUENT = "/etc/confluent/docker"
+PROBES = [
+    "nc -z kafka 9092",
+    "nc -vz kafka 9092 -w 2",
+    "kafka-topics --bootstrap-server kafka:9092 --list",
+    "/opt/kafka/bin/kafka-broker-api-versions.sh --bootstrap-server=PLAINTEXT://kafka:9092",
+    "kafka-cluster.sh cluster-id --bootstrap-server kafka:9092",
+    "cub kafka-ready -b kafka:9092 1 30",
+]
+INIT = """
+    at='--bootstrap-server kafka:9092'
+    kafka-topics.sh $at --create --if-not-exists --topic made --partitions 2 --config retention.ms=-1
+    kafka-topics $at --alter --topic made --partitions 3
+    kafka-configs $at --alter --entity-type topics --entity-name made --add-config 'cleanup.policy=[compact,delete]'
+    kafka-topics $at --describe --topic made | grep compact,delete
+    echo k:v | kafka-console-producer $at --topic made --property parse.key=true --property key.separator=:
+    kafka-console-consumer $at --topic made --from-beginning --max-messages 1 --group readers | grep -x v
+    kafka-consumer-groups $at --list | grep -x readers
+    kafka-configs $at --alter --user late --add-config 'SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[password=b]'
+    kafka-topics $at --list | grep -x made
+    kafka-topics $at --delete --topic 'ma.*'
+    kafka-topics $at --describe --topic made 2>&1 | grep 'does not exist'
+    kafka-topics $at --create --topic made --replica-assignment 1 2>&1 | grep 'millrace topic'
+"""
 
 
 def variables(text: str, prefix: str = "KAFKA_") -> dict[str, str]:
@@ -36,17 +63,20 @@ def check_testcontainers(engine: Engine, script: str) -> None:
         LOG_FLUSH_INTERVAL_MESSAGES=9223372036854775807
     """)
     waiting = "until [ -f /tmp/start.sh ]; do sleep 0.1; done; /tmp/start.sh"
-    container = Container(engine, "tested", ["sh", "-c", waiting], settings | {"CLUSTER_ID": CLUSTER_ID})
+    writable = {CONFLUENT: engine.volume("confluent")}
+    run("cp", "-a", f"{engine.root}{CONFLUENT}/.", writable[CONFLUENT])
+    container = Container(engine, "tested", ["sh", "-c", waiting], settings | {"CLUSTER_ID": CLUSTER_ID}, writable)
     advertised = f"PLAINTEXT://{container.address}:9092,BROKER://tested:9093"
     draft = container.tmp / "draft"
-    draft.write_text(f"#!/bin/bash\nexport KAFKA_ADVERTISED_LISTENERS={advertised}\n{script} \n")
+    draft.write_text(f"#!/bin/sh -e\nexport KAFKA_ADVERTISED_LISTENERS={advertised}\n{script} \n")
     draft.chmod(0o777)
     draft.rename(container.tmp / "start.sh")
-    container.wait_for("Transitioning from RECOVERY to RUNNING")
+    for line in "Transitioning from RECOVERY to RUNNING", "[KafkaServer id=1] started", "Kafka Server started":
+        container.wait_for(line)
     assert f"of cluster {CLUSTER_ID}" in container.output()
     round_trip(f"{container.address}:9092")
     container.stop(signal.SIGKILL)
-    passed(f"Testcontainers with {script}")
+    passed(f"Testcontainers with {script.split()[-1]}")
 
 
 def check_three_voters(engine: Engine) -> None:
@@ -99,10 +129,127 @@ def check_arguments(engine: Engine) -> None:
     passed("commands, flags, probes and --dev")
 
 
+def started_with(
+    engine: Engine, settings: dict[str, str], volumes: dict[str, Path] | None = None, text: str = "data in"
+) -> Container:
+    container = Container(engine, "kafka", variables=settings, volumes=volumes)
+    container.wait_for(text)
+    return container
+
+
+def brokers_at(address: str, login: dict[str, str] | None = None, seconds: int = 30) -> list[str]:
+    """Returns the advertised addresses, or none if the client is not served."""
+    admin = AdminClient({"bootstrap.servers": address, "log_level": 0, **(login or {})})
+    try:
+        return sorted(f"{one.host}:{one.port}" for one in admin.list_topics(timeout=seconds).brokers.values())
+    except KafkaException:
+        return []
+
+
+def check_scripts(engine: Engine) -> None:
+    """The init container starts first, since it must wait for the broker."""
+    init = Container(engine, "init", ["sh", "-exc", INIT + "\n".join(PROBES)])
+    broker = started_with(engine, variables("ADVERTISED_HOST_NAME=kafka GROUP_INITIAL_REBALANCE_DELAY_MS=0"))
+    assert init.process.wait(180) == 0
+    broker.stop()
+    failing = "".join(f"timeout 2 {probe} && echo HEALTHY &\n" for probe in PROBES)
+    probes = Container(engine, "kafka", ["sh", "-c", failing + "wait"])
+    assert probes.process.wait(60) == 0 and "HEALTHY" not in probes.output()
+    passed("healthchecks and an init container")
+
+
+def check_addresses(engine: Engine) -> None:
+    for settings, expected in (
+        ({}, "localhost:9092"),
+        (variables("ADVERTISED_HOST_NAME=127.0.0.1 ADVERTISED_PORT=9094"), "127.0.0.1:9094"),
+        ({"HOSTNAME_COMMAND": "echo told"}, "told:9092"),
+    ):
+        broker = started_with(engine, settings)
+        assert brokers_at("kafka:9092") == [expected]
+        broker.stop()
+    passed("advertised addresses")
+
+
+def check_topics_without_boot_id(engine: Engine) -> None:
+    engine.proc_options = "subset=pid"
+    topics = "ADVERTISED_HOST_NAME=kafka CREATE_TOPICS=orders:4:1;prices:2:1:compact CREATE_TOPICS_SEPARATOR=;"
+    broker = started_with(engine, variables(topics))
+    engine.proc_options = "rw"
+    listed = AdminClient({"bootstrap.servers": "kafka:9092"}).list_topics(timeout=60).topics
+    assert [len(listed[name].partitions) for name in ("orders", "prices")] == [4, 2]
+    broker.stop()
+    passed("initial topics, in a sandbox without a boot id")
+
+
+def check_logins(engine: Engine) -> None:
+    """A mounted file demands the login, and the user is in a variable or a JAAS file."""
+    users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_shop="right";'
+    folder = engine.volume("config")
+    (folder / "server.properties").write_text("listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN\n")
+    (folder / "jaas").write_text(f"KafkaServer {{ {users} }};")
+    login = variables("security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=shop", "")
+    for path, settings in (
+        ("/mnt/shared/config", {"KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG": users}),
+        ("/bitnami/kafka/config", {"KAFKA_OPTS": "-Djava.security.auth.login.config=/bitnami/kafka/config/jaas"}),
+    ):
+        broker = started_with(engine, settings, {path: folder})
+        assert brokers_at("kafka:9092", login | {"sasl.password": "right"})
+        assert not any(brokers_at("kafka:9092", one, 1) for one in ({}, login | {"sasl.password": "wrong"}))
+        broker.stop()
+    passed("mounted files and JAAS users")
+
+
+def check_data_folders(engine: Engine) -> None:
+    for number, path in enumerate(["/bitnami/kafka/data", "/kafka", "/var/lib/kafka"]):
+        started_with(engine, {}, {path: engine.volume(f"place-{number}")}, f"data in {path}").stop()
+    upgraded = {"/var/lib/millrace": engine.volume("place-0"), "/kafka": engine.volume("unused")}
+    started_with(engine, {}, upgraded, "data in /var/lib/millrace").stop()
+    (engine.volume("copied") / "data").mkdir()
+    started_with(engine, variables("LOG_DIRS=/var/lib/kafka"), {"/var/lib/kafka": engine.volume("copied")}).stop()
+    old, foreign = engine.volume("old"), engine.volume("foreign")
+    (old / "meta.properties").touch()
+    os.chown(foreign, 1001, 0)
+    for folder, text in (old, "Kafka's data"), (foreign, 'user: "1001"'):
+        assert started_with(engine, {}, {"/var/lib/kafka/data": folder}, text).process.wait(60) == 1
+    passed("volumes, and the refusal of unusable ones")
+
+
+def check_zookeeper(engine: Engine) -> None:
+    def node(number: int, connect: str) -> Container:
+        settings = f"BROKER_ID={number} ZOOKEEPER_CONNECT={connect} ADVERTISED_LISTENERS=PLAINTEXT://old{number}:9092"
+        return Container(engine, f"old{number}", variables=variables(settings))
+
+    image_zookeeper.serve(GATEWAY)
+    nodes = [node(number, f"{GATEWAY}:2181") for number in range(3)]
+    apart, lost = node(3, f"{GATEWAY}/other"), node(4, "localhost:2181")
+    for one in *nodes, apart:
+        one.wait_for("data in")
+    until("one cluster", lambda: brokers_at("old2:9092") == [f"old{number}:9092" for number in range(3)])
+    assert brokers_at("old3:9092") == ["old3:9092"]
+    assert lost.process.wait(60) == 1 and "MILLRACE_JOIN" in lost.output()
+    for one in *nodes, apart:
+        one.stop(signal.SIGKILL)
+    passed("brokers that share a ZooKeeper")
+
+
+def check_controller(engine: Engine) -> None:
+    common = "CONTROLLER_QUORUM_VOTERS=1@voter:9093 CONTROLLER_LISTENER_NAMES=C GROUP_INITIAL_REBALANCE_DELAY_MS=0"
+    voter = Container(
+        engine, "voter", (), variables(f"{common} NODE_ID=1 PROCESS_ROLES=controller LISTENERS=C://:9093")
+    )
+    broker = started_with(engine, variables(f"{common} NODE_ID=2 PROCESS_ROLES=broker LISTENERS=PLAINTEXT://:9092"))
+    round_trip("kafka:9092")
+    assert brokers_at("kafka:9092") == ["kafka:9092"]
+    assert [broker.stop(), voter.stop()] == [0, 0]
+    passed("a separate controller")
+
+
 def check(engine: Engine) -> None:
     check_arguments(engine)
     check_testcontainers(engine, "/etc/kafka/docker/run")
     check_testcontainers(engine, "/etc/confluent/docker/run")
+    formatting = "echo 'kafka-storage format -t $(kafka-storage random-uuid)' >>configure"
+    check_testcontainers(engine, f"cd {CONFLUENT}; . ./bash-config; {formatting}; ./configure; ./launch")
     confluent = """
         BROKER_ID=1 ZOOKEEPER_CONNECT=zookeeper:2181 ADVERTISED_LISTENERS=PLAINTEXT://cp-kafka:29092,HOST://localhost:9092
         LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT OFFSETS_TOPIC_REPLICATION_FACTOR=1
@@ -117,6 +264,13 @@ def check(engine: Engine) -> None:
     """
     check_volume(engine, "bitnami", "/bitnami", variables(bitnami, "KAFKA_CFG_"), 9092)
     check_three_voters(engine)
+    check_controller(engine)
+    check_zookeeper(engine)
+    check_scripts(engine)
+    check_addresses(engine)
+    check_topics_without_boot_id(engine)
+    check_logins(engine)
+    check_data_folders(engine)
 
 
 if __name__ == "__main__":

@@ -24,9 +24,10 @@ python_environment
 if [[ $check == schemas ]]; then
   node_environment serializers
 fi
+[[ $check != engine ]] || node_environment starters
 folder=testing/checks
 if [[ $check == *_speed ]]; then
   folder=bench
-  export PYTHONPATH=$PWD/testing/checks
+  export PYTHONPATH=$PWD/testing/checks:$PWD/packaging/python
 fi
 exec python "$folder/$check.py" ${binary:+"$binary"} "${@:3}"

@@ -81,7 +81,7 @@ enum Command {
     Sim(sim::Sweep),
     /// Break every rule on purpose, and print the test that notices it. Fails if no test notices a broken rule.
     Mutations,
-    /// Build the binary, its archive, the Debian package, the image and the Helm chart into target/package.
+    /// Build the binary, archive, Debian package, image, Helm chart, wheel and npm package into target/package.
     Package(package::Options),
     /// Format the sources and write the generated documents.
     Fix,

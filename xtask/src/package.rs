@@ -1,8 +1,9 @@
 //! Builds the packages and their checksums: the binary with its symbols in a separate file, an archive of it, the
-//! Debian package, the image and the chart.
+//! Debian package, the image, the chart, the wheel and the npm package.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::env::consts::ARCH;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
@@ -11,10 +12,11 @@ use std::{fs, io};
 use clap::{Args, ValueEnum};
 
 use crate::programs::all_passed;
-use crate::{cargo, script};
+use crate::script;
 
 /// The target folder, relative to the project's folder.
 pub(crate) const FOLDER: &str = "target/package";
+const PROFILE: &str = "dist";
 const SUMS: &str = "SHA256SUMS";
 
 /// A package.
@@ -26,11 +28,18 @@ enum Kind {
     Archive,
     /// The Debian package; needs dpkg-dev.
     Deb,
-    /// The image, as an OCI archive; needs buildah.
+    /// The image, as an archive for Docker and Podman; needs buildah.
     Image,
     /// The Helm chart; needs helm.
     Chart,
+    /// The Python wheel, with the pytest fixture.
+    Wheel,
+    /// The npm package.
+    Npm,
 }
+
+/// The packages that a machine can build for another architecture, because their scripts do not run the binary.
+const CROSS_KINDS: &[Kind] = &[Kind::Binary, Kind::Archive, Kind::Wheel, Kind::Npm];
 
 /// The options of `package`.
 #[derive(Debug, Args)]
@@ -40,27 +49,48 @@ pub(crate) struct Options {
     /// Package this binary instead of building one.
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
+    /// The architecture. The files for another one than this machine's go into a subfolder of that name.
+    #[arg(long, default_value = ARCH, value_parser = ["x86_64", "aarch64"])]
+    arch: String,
+    /// Cargo's profile for the binary.
+    #[arg(long, default_value = PROFILE, value_parser = ["dist", "release", "quick", "dev"], conflicts_with = "binary")]
+    profile: String,
     /// The image's base, which must be a Debian [default: that of the Containerfile].
     #[arg(long, value_name = "IMAGE")]
     base: Option<OsString>,
 }
 
+/// Returns the `named` packages, or else all that this machine can build for `arch`.
+fn select<'a>(named: &'a [Kind], arch: &str) -> Result<&'a [Kind], String> {
+    let possible = if arch == ARCH { Kind::value_variants() } else { CROSS_KINDS };
+    if named.iter().any(|kind| !possible.contains(kind)) {
+        return Err(format!("for {arch}, this machine builds only binary, archive, wheel and npm"));
+    }
+    Ok(if named.is_empty() { possible } else { named })
+}
+
 /// Builds the selected packages, also after one has failed.
 pub(crate) fn run(root: &Path, options: &Options) -> Result<(), String> {
-    let kinds = if options.kinds.is_empty() { Kind::value_variants() } else { &options.kinds[..] };
-    let earlier = files(&root.join(FOLDER)).map_err(|error| format!("cannot list {FOLDER}: {error}"))?;
-    let needs_binary = kinds.iter().any(|kind| *kind != Kind::Chart);
-    let binary = if needs_binary { program(root, options.binary.as_deref())? } else { PathBuf::new() };
-    let (binary, folder, base) = (binary.as_os_str(), FOLDER.as_ref(), options.base.as_deref().unwrap_or_default());
+    let kinds = select(&options.kinds, &options.arch)?;
+    let output = if options.arch == ARCH { FOLDER.to_owned() } else { format!("{FOLDER}/{}", options.arch) };
+    let earlier = files(&root.join(&output)).map_err(|error| format!("cannot list {output}: {error}"))?;
+    let binary = match options.binary.as_deref() {
+        _ if kinds.iter().all(|kind| *kind == Kind::Chart) => PathBuf::new(),
+        Some(ready) => program(root, Some(ready))?,
+        None => compile(root, &options.arch, &options.profile, &output)?,
+    };
+    let (binary, folder, base) = (binary.as_os_str(), OsStr::new(&output), options.base.as_deref().unwrap_or_default());
     let build = |kind: &Kind| match kind {
         Kind::Binary => Ok(()),
         Kind::Archive => script::run(root, "packaging/archive.sh", &[binary, folder]),
         Kind::Deb => script::run(root, "packaging/debian/build.sh", &[binary, folder]),
         Kind::Image => script::run(root, "packaging/image/build.sh", &[binary, folder, base]),
         Kind::Chart => script::run(root, "packaging/helm/build.sh", &[folder]),
+        Kind::Wheel => script::run(root, "packaging/python/build.sh", &[binary, folder]),
+        Kind::Npm => script::run(root, "packaging/npm/build.sh", &[binary, folder]),
     };
     all_passed(kinds.iter().map(build))?;
-    write_sums(&root.join(FOLDER), &earlier).map_err(|error| format!("cannot write {FOLDER}/{SUMS}: {error}"))
+    write_sums(&root.join(&output), &earlier).map_err(|error| format!("cannot write {output}/{SUMS}: {error}"))
 }
 
 /// The names of files, each with the time of its last change.
@@ -87,33 +117,18 @@ fn write_sums(folder: &Path, earlier: &Files) -> io::Result<()> {
     fs::write(folder.join(SUMS), output.stdout)
 }
 
-/// Returns the full path of `ready`. Without one, builds `millrace` and splits it into the program and
-/// `millrace.debug`. Backtraces, debuggers and perf find the symbols if both files are in the same folder.
+/// Returns the full path of `ready`. Without one, builds the packages' binary for this machine.
 pub(crate) fn program(root: &Path, ready: Option<&Path>) -> Result<PathBuf, String> {
     if let Some(ready) = ready {
         return ready.canonicalize().map_err(|error| format!("{}: {error}", ready.display()));
     }
-    // The profile strips the binary, but objcopy needs the symbols.
-    let build = ["build", "--profile", "dist", "--locked", "-p", "millrace-broker", "--bin", "millrace"];
-    cargo::run(root, &build, &[("CARGO_PROFILE_DIST_STRIP", "none"), ("CARGO_TARGET_DIR", "target")])?;
-    let folder = root.join(FOLDER);
-    fs::create_dir_all(&folder).map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
-    let built = root.join("target/dist/millrace");
-    let built = built.to_str().ok_or("the project's path is not UTF-8")?;
-    objcopy(&folder, &["--only-keep-debug", "--compress-debug-sections=zlib", built, "millrace.debug"])?;
-    objcopy(&folder, &["--strip-all", "--add-gnu-debuglink=millrace.debug", built, "millrace"])?;
-    for file in ["millrace", "millrace.debug"] {
-        let path = folder.join(file);
-        let size = path.metadata().map_err(|error| format!("{}: {error}", path.display()))?.len();
-        println!("{FOLDER}/{file}: {:.1} MB", size as f64 / 1e6);
-    }
-    Ok(folder.join("millrace"))
+    compile(root, ARCH, PROFILE, FOLDER)
 }
 
-fn objcopy(folder: &Path, arguments: &[&str]) -> Result<(), String> {
-    let status = Command::new("objcopy").current_dir(folder).args(arguments).status();
-    let status = status.map_err(|error| format!("cannot start objcopy (part of binutils): {error}"))?;
-    if status.success() { Ok(()) } else { Err(format!("`objcopy {}` failed", arguments.join(" "))) }
+/// Builds a portable binary into `folder`, and returns its full path.
+fn compile(root: &Path, arch: &str, profile: &str, folder: &str) -> Result<PathBuf, String> {
+    script::run(root, "packaging/binary.sh", &[OsStr::new(arch), OsStr::new(profile), OsStr::new(folder)])?;
+    Ok(root.join(folder).join("millrace"))
 }
 
 #[cfg(test)]
@@ -121,6 +136,14 @@ mod tests {
     use super::*;
 
     const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+    #[test]
+    fn another_architecture_gets_only_the_packages_that_do_not_run_the_binary() {
+        assert_eq!(select(&[], ARCH).unwrap(), Kind::value_variants());
+        assert_eq!(select(&[], "other").unwrap(), CROSS_KINDS);
+        assert_eq!(select(&[Kind::Wheel], "other").unwrap(), [Kind::Wheel]);
+        assert!(select(&[Kind::Wheel, Kind::Deb], "other").is_err());
+    }
 
     #[test]
     fn the_checksums_leave_out_the_files_of_an_earlier_build() {

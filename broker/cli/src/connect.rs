@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::Write;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use clap::Args;
 use millrace_client::{Admin, ClientConfig, PartitionDescription, Secured, TopicPartition};
+use millrace_server::config::{self, Config, Flags};
 use millrace_server::signals::Signals;
 use millrace_server::terminal::Text;
 
@@ -23,8 +25,12 @@ pub(super) const LEADER_WAIT: Duration = Duration::from_millis(2500);
 /// The default of `--timeout`.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The default address of a broker's listener.
-const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+/// The default address of a broker's listener. In the image, the environment describes the container's own broker.
+static DEFAULT_BOOTSTRAP: LazyLock<String> = LazyLock::new(|| {
+    let is_image = std::env::var("MILLRACE_KAFKA_VARIABLES").is_ok_and(|mode| mode == "all");
+    let own = is_image.then(|| Config::load(&Flags::default(), config::variables()).ok()?.address_for_commands());
+    own.flatten().unwrap_or_else(|| "127.0.0.1:9092".to_owned())
+});
 
 /// Flags for the cluster's address, the output format, the timeout and security.
 #[derive(Debug, Clone, Args)]
@@ -49,8 +55,9 @@ impl ConnectFlags {
         // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
         let flag = self.bootstrap.as_deref().filter(|addresses| !addresses.trim().is_empty());
         // An error in the file is not lost here, because `secure` reports it before any connection is made.
-        let bootstrap =
-            flag.or_else(|| self.security.settings().ok()?.bootstrap.as_deref()).unwrap_or(DEFAULT_BOOTSTRAP);
+        let bootstrap = flag
+            .or_else(|| self.security.settings().ok()?.bootstrap.as_deref())
+            .unwrap_or_else(|| DEFAULT_BOOTSTRAP.as_str());
         let mut config = ClientConfig::new(bootstrap);
         config.client_id = "millrace-cli".to_owned();
         config.api_timeout = self.timeout();

@@ -10,13 +10,14 @@ use super::{
     transaction, user,
 };
 
-/// Runs the command and returns the exit code. `broker` runs a broker until it ends, and `routes` returns the table of
-/// its HTTP routes.
+/// Runs the command and returns the exit code. `broker` runs a broker until it ends, `dev` starts temporary ones,
+/// and `routes` returns the table of the HTTP routes.
 #[must_use]
-pub fn run(cli: Cli, broker: serve::RunBroker, routes: fn() -> String) -> ExitCode {
+pub fn run(cli: Cli, broker: serve::RunBroker, dev: crate::dev::StartCluster, routes: fn() -> String) -> ExitCode {
     let result = match cli.command {
         None => serve::run(&cli.serve, broker),
         Some(Command::Serve(args)) => serve::run(&args, broker),
+        Some(Command::Dev(args)) => crate::dev::run(&args, dev),
         Some(Command::Topic(args)) => topic::run(&args),
         Some(Command::Broker(args)) => broker::run(&args),
         Some(Command::Cluster(args)) => cluster::run(&args),

@@ -15,6 +15,7 @@ mod config;
 mod connect;
 mod consume;
 mod counted;
+pub mod dev;
 mod dispatch;
 mod docs;
 mod error;
@@ -59,8 +60,6 @@ mod undo;
 mod user;
 mod values;
 
-use clap::{Parser, Subcommand};
-
 pub use dispatch::run;
 use printer::complain;
 pub use serve::ServeArgs;
@@ -69,7 +68,7 @@ pub use serve::ServeArgs;
 pub type CliResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
 
 /// A partitioned, durable log that every Kafka client can use.
-#[derive(Debug, Parser)]
+#[derive(Debug, clap::Parser)]
 #[command(name = "millrace", version, args_conflicts_with_subcommands = true)]
 pub struct Cli {
     /// The command; `serve` by default.
@@ -81,10 +80,12 @@ pub struct Cli {
 }
 
 /// The commands.
-#[derive(Debug, Subcommand)]
+#[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Run a broker.
     Serve(ServeArgs),
+    /// Run temporary brokers for tests, with faults on request.
+    Dev(dev::DevArgs),
     /// Create, list, describe, alter and delete topics.
     Topic(topic::TopicArgs),
     /// List the brokers of a cluster and whether each is reachable.

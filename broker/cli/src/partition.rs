@@ -39,7 +39,7 @@ enum PartitionCommand {
         partition: i32,
         /// Admin addresses of the brokers, separated by commas [default: admin.url of --client-config, or
         /// 127.0.0.1:9644].
-        #[arg(long, value_delimiter = ',')]
+        #[arg(long, env = "MILLRACE_ADMIN_URL", value_delimiter = ',')]
         admin: Vec<String>,
     },
     /// Continue without the replicas that are permanently lost. Acknowledged records that only they had are lost.
@@ -56,7 +56,7 @@ enum PartitionCommand {
         #[arg(long)]
         accept_loss: bool,
         /// Admin address of one of these brokers [default: admin.url of --client-config, or 127.0.0.1:9644].
-        #[arg(long)]
+        #[arg(long, env = "MILLRACE_ADMIN_URL")]
         admin: Option<String>,
     },
 }

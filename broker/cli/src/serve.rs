@@ -49,7 +49,7 @@ pub struct ServeArgs {
     #[arg(long, value_name = "DIRECTORY")]
     pub secure: Option<String>,
     /// For development: lets other machines use the console and the HTTP interface without a login, by default at
-    /// 0.0.0.0:9644.
+    /// 0.0.0.0:9644. New groups do not wait for further members.
     #[arg(long)]
     pub dev: bool,
     /// A file with configuration keys: TOML, or the server.properties of a Kafka broker.
@@ -110,4 +110,21 @@ pub(super) fn run(args: &ServeArgs, broker: RunBroker) -> CliResult {
     let config = Config::load(&args.flags()?, config::variables())?;
     broker(config)?;
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_metadata::config::GROUP_INITIAL_REBALANCE_DELAY_MS;
+
+    use super::*;
+
+    #[test]
+    fn dev_removes_the_rebalance_delay_unless_it_is_set() {
+        for (dev, set, expected) in [(false, "", 3_000), (true, "", 0), (true, "7", 7)] {
+            let variables = [("MILLRACE_GROUP_INITIAL_REBALANCE_DELAY_MS".to_owned(), set.to_owned())];
+            let flags = ServeArgs { dev, ..ServeArgs::default() }.flags().unwrap();
+            let config = Config::load(&flags, variables.into_iter()).unwrap();
+            assert_eq!(config.broker.get(GROUP_INITIAL_REBALANCE_DELAY_MS), expected);
+        }
+    }
 }

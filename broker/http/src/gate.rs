@@ -150,7 +150,7 @@ fn unauthenticated_client(request: &HttpRequest, connection: &Connection) -> Opt
 }
 
 /// Refuses a request that is meant for another host. HTTP/1.0 may omit `Host`, since browsers always send it.
-fn check_host(site: &SitePolicy, request: &HttpRequest) -> Result<(), ApiError> {
+pub(super) fn check_host(site: &SitePolicy, request: &HttpRequest) -> Result<(), ApiError> {
     match header(request, HOST) {
         Some("") => Err(ApiError::no_host()),
         None if request.version() > Version::HTTP_10 => Err(ApiError::no_host()),

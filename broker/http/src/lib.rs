@@ -12,6 +12,7 @@ mod brokers;
 mod caller;
 mod commands;
 mod console;
+pub mod control;
 mod emergency;
 mod error;
 mod explain;

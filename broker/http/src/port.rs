@@ -61,14 +61,14 @@ impl Ports {
 
 /// A bound socket.
 pub(crate) struct Port {
-    url: String,
+    pub(super) url: String,
     pub(super) site: SitePolicy,
     listener: TcpListener,
     tls: Option<Arc<ServerTls>>,
 }
 
 impl Port {
-    fn bind(address: SocketAddr, site: SitePolicy, tls: Option<Arc<ServerTls>>) -> Result<Self, StartError> {
+    pub(super) fn bind(address: SocketAddr, site: SitePolicy, tls: Option<Arc<ServerTls>>) -> Result<Self, StartError> {
         let url = |address: SocketAddr| format!("{}://{address}", if tls.is_some() { "https" } else { "http" });
         let bound = TcpListener::bind(address).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let (chosen, listener) = bound.map_err(|source| StartError::Bind { address: url(address), source })?;

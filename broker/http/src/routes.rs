@@ -10,7 +10,7 @@ use super::{fallback, gate, head, session};
 
 /// The headers of every response that does not set them itself. They keep a browser from storing a response, from
 /// running it as a page or a script, and from showing it inside a foreign page.
-const HEADERS: [(&str, &str); 6] = [
+pub(super) const HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
     ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
     ("cross-origin-resource-policy", "same-origin"),

@@ -263,3 +263,15 @@ fn settings_with_which_nobody_could_log_in_refuse_the_start() {
         assert!(!output.status.success() && said.contains(fault), "{said}");
     }
 }
+
+#[test]
+fn each_start_applies_the_users_of_a_jaas_line() {
+    let data = tempfile::tempdir().expect("a folder");
+    for (users, expected) in [("user_a=old user_b=old", [0, 58, 0]), ("user_a=new", [58, 0, 58])] {
+        let jaas = format!("listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required {users};");
+        let broker = Broker::start(data.path(), &[SASL, &jaas, "connection.failed.authentication.delay.ms=0"]);
+        let code = |token: &str| shake_hands(broker.connect(), "PLAIN", 1).call(&authenticate(token), 2).error_code;
+        assert_eq!(["\0a\0old", "\0a\0new", "\0b\0old"].map(code), expected);
+        broker.kill();
+    }
+}

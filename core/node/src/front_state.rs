@@ -1,8 +1,8 @@
 //! The state that all client connections of one broker share.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 use millrace_cluster::Directory;
 use millrace_coordinator::Pattern;
@@ -14,6 +14,7 @@ use millrace_types::Now;
 use parking_lot::Mutex;
 
 use crate::delays::Delays;
+use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
 use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
@@ -57,6 +58,8 @@ pub struct FrontState {
     pub loggers: Loggers,
     /// Checks the signatures of OAUTHBEARER tokens. The host sets it; without it, no token is accepted.
     pub tokens: Option<Arc<dyn TokenVerifier>>,
+    /// The faults of a test, for the connections that begin after this is set. `millrace serve` never sets it.
+    pub faults: OnceLock<Faults>,
     /// The time of the last warning of [`FrontState::warn_of_internal_topic`], in milliseconds since the Unix epoch.
     warned: AtomicI64,
     /// The number of client connections since the start.
@@ -88,6 +91,7 @@ impl FrontState {
             responses,
             loggers: Loggers::default(),
             tokens: None,
+            faults: OnceLock::new(),
             warned,
             connections: AtomicU64::new(0),
             reserved: Mutex::default(),

@@ -16,6 +16,7 @@ pub mod coordinator;
 pub mod dead_letters;
 mod deadline;
 mod delays;
+pub mod fault;
 mod fetch_session;
 mod front_state;
 pub mod group;

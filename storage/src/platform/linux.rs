@@ -21,8 +21,9 @@ pub(super) fn zero_range(file: &File, range: &Range<u64>) -> io::Result<()> {
     Ok(rustix::io::retry_on_intr(|| fallocate(file, flags, range.start, range.end - range.start))?)
 }
 
+/// Some sandboxes hide the id. Each process then counts as a new boot.
 pub(super) fn boot() -> io::Result<String> {
-    std::fs::read_to_string("/proc/sys/kernel/random/boot_id")
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").or_else(|_| super::portable::boot())
 }
 
 pub(super) fn open_proc(path: &str) -> io::Result<File> {

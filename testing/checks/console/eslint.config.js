@@ -21,6 +21,7 @@ export default [
     },
   },
   { files: ["broker/http/src/console/**"], languageOptions: { globals: globals.browser } },
+  { files: ["packaging/npm/*.js"], languageOptions: { sourceType: "commonjs", globals: globals.node } },
   // Some functions of the console's check run in the page.
   { files: ["testing/checks/**"], languageOptions: { globals: { ...globals.node, ...globals.browser } } },
 ];

@@ -117,8 +117,14 @@ pub(crate) enum Acceptance {
     Deb,
     /// Build the image, and run it as Testcontainers and Compose do.
     Image,
+    /// Start the image with Testcontainers on Docker, and the Debian package under systemd.
+    Engine,
     /// Install, scale and upgrade the Helm chart against a real API server.
     Chart,
+    /// Install the wheel and the npm package, and run the manual's examples.
+    Wrappers,
+    /// Run the binary on glibc 2.17, and under QEMU that of `package --arch`, if it was built.
+    Portable,
 }
 
 impl Stage for Candidate {

@@ -1,7 +1,7 @@
 //! `millrace lock`: runs a command under a lock, or performs one step on a lock.
 
 mod hold;
-mod processes;
+pub(super) mod processes;
 mod steps;
 pub(super) mod watchdog;
 

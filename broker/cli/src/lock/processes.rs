@@ -22,18 +22,23 @@ pub(super) fn uptime() -> io::Result<Duration> {
 }
 
 /// Whether the keys of a terminal, such as Ctrl-C, signal the group of this process.
-pub(super) fn is_in_foreground() -> bool {
+pub(crate) fn is_in_foreground() -> bool {
     Stat::read("self").is_some_and(|stat| stat.group == stat.foreground)
 }
 
+/// The process group of this process, unless it has no id in this namespace.
+pub(crate) fn own_group() -> Option<i32> {
+    Stat::read("self").map(|stat| stat.group).filter(|group| *group > 0)
+}
+
 /// The exit code as a shell shows it.
-pub(super) fn exit_code(status: ExitStatus) -> u8 {
+pub(crate) fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| Some(128 + status.signal()?));
     code.and_then(|code| code.try_into().ok()).unwrap_or(1)
 }
 
 /// Reaps the children that have ended, and sets `status` if `child` is one of them. Returns whether any remain.
-pub(super) fn reap(child: Pid, status: &mut Option<ExitStatus>) -> bool {
+pub(crate) fn reap(child: Pid, status: &mut Option<ExitStatus>) -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some((pid, ended))) if pid == child => *status = status.or(Some(ExitStatus::from_raw(ended.as_raw()))),
@@ -45,20 +50,20 @@ pub(super) fn reap(child: Pid, status: &mut Option<ExitStatus>) -> bool {
 }
 
 /// The processes that this one starts, directly or not. Unlike a process group, they include daemons.
-pub(super) struct Descendants {
+pub(crate) struct Descendants {
     /// A shell may leave children to the program that replaces it, such as the `tee` of `> >(tee log)`.
     inherited: Vec<i32>,
 }
 
 impl Descendants {
     /// Makes this process the parent of all orphans among its descendants.
-    pub(super) fn adopt() -> io::Result<Self> {
+    pub(crate) fn adopt() -> io::Result<Self> {
         platform::adopt_orphans()?;
         Ok(Self { inherited: Self { inherited: Vec::new() }.list() })
     }
 
     /// Signals all of them, parents first. Returns whether there was one.
-    pub(super) fn signal(&self, signal: Signal) -> bool {
+    pub(crate) fn signal(&self, signal: Signal) -> bool {
         let all = self.list();
         for pid in all.iter().filter_map(|pid| Pid::from_raw(*pid)) {
             // The process has just ended, or belongs to another user. The caller waits for it in either case.

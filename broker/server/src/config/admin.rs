@@ -3,7 +3,8 @@
 use std::net::{SocketAddr, TcpListener, ToSocketAddrs};
 
 use millrace_metadata::config::{
-    ADMIN_LISTENER, ADMIN_OPEN, ADMIN_SECURITY_PROTOCOL, BrokerConfig, BrokerKey, MONITORING_LISTENER,
+    ADMIN_LISTENER, ADMIN_OPEN, ADMIN_SECURITY_PROTOCOL, BrokerConfig, BrokerKey, GROUP_INITIAL_REBALANCE_DELAY_MS,
+    MONITORING_LISTENER,
 };
 use millrace_types::SecurityProtocol;
 
@@ -11,8 +12,13 @@ use super::layers::{Origin, Values};
 use super::logins::{ADMIN_LISTENER_NAME, demands_login};
 use crate::error::StartError;
 
-/// Moves the default of `admin.listener` to every interface, if `admin.open` is set.
+/// Moves the default of `admin.listener` to every interface, if `admin.open` is set. The flag `--dev` also removes
+/// the default delay of a group's first rebalance.
 pub(super) fn imply_open(values: &mut Values) {
+    let (flag, delay) = ("flag --dev", GROUP_INITIAL_REBALANCE_DELAY_MS.name);
+    if values.location(ADMIN_OPEN.name) == Some(flag) && values.location(delay).is_none() {
+        values.set(delay, "0", flag.to_owned(), Origin::Flag);
+    }
     let Some(open) =
         values.known.get(ADMIN_OPEN.name).filter(|_| values.location(ADMIN_LISTENER.name).is_none()).cloned()
     else {

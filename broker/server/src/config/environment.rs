@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use millrace_metadata::config::{
-    ADMIN_LISTENER, ADVERTISED_LISTENERS, CLUSTER_JOIN, LISTENERS, LOG_DIR, broker_keys, listener_key, why_no_effect,
+    ADMIN_LISTENER, ADVERTISED_LISTENERS, ADVERTISED_PEER_LISTENER, CLUSTER_JOIN, LISTENERS, LOG_DIR, PEER_LISTENER,
+    broker_keys, listener_key, why_no_effect,
 };
 
 use super::Flags;
@@ -15,11 +16,11 @@ const PREFIX: &str = "MILLRACE_";
 /// The defaults of a package such as the image, as `KEY=VALUE` between spaces. Every other source overrides them.
 const DEFAULTS: &str = "MILLRACE_DEFAULTS";
 
-/// Selects which of Kafka's variables apply: `auto`, `all` or `none`.
+/// Selects which of Kafka's variables apply: `auto`, `all`, `override` or `none`.
 pub(super) const KAFKA_VARIABLES: &str = "MILLRACE_KAFKA_VARIABLES";
 
 /// Variables that are not named after a configuration key.
-const OTHERS: [&str; 7] = [
+const OTHERS: [&str; 9] = [
     DEFAULTS,
     KAFKA_VARIABLES,
     "MILLRACE_CONFIG",
@@ -27,6 +28,8 @@ const OTHERS: [&str; 7] = [
     "MILLRACE_BOOTSTRAP_SERVER",
     "MILLRACE_CLIENT_CONFIG",
     "MILLRACE_PASSWORD",
+    "MILLRACE_ADMIN_URL",
+    "MILLRACE_CONTROL_URL",
 ];
 
 /// Variables named after the flags of `serve`, with the keys that they set. A variable named after the key takes
@@ -96,6 +99,9 @@ pub(super) fn read(environment: &BTreeMap<String, String>, flags: &Flags, values
 
 /// Sets the keys of `MILLRACE_DEFAULTS` that no other source has set.
 pub(super) fn apply_defaults(values: &mut Values) {
+    if values.known.get(PEER_LISTENER.name).is_some_and(|setting| setting.value.eq_ignore_ascii_case("off")) {
+        values.defaults.remove(ADVERTISED_PEER_LISTENER.name);
+    }
     for (key, value) in std::mem::take(&mut values.defaults) {
         if values.location(&key).is_none() {
             values.set(&key, &value, format!("environment variable {DEFAULTS}"), Origin::Flag);
@@ -131,7 +137,8 @@ pub(super) fn key_of_listener(name: &str, listeners: &[String]) -> Option<String
         splits.filter(|(_, ending)| ["ssl_", "sasl_", "connections_"].iter().any(|kind| ending.starts_with(kind)));
     let guessed: Vec<String> = endings.map(|(listener, ending)| key(listener, ending)).collect();
     let supported = named.iter().map(|(_, key)| key).chain(&guessed).find(|key| listener_key(key).is_some());
-    supported.or_else(|| guessed.first()).cloned()
+    let of_login = named.iter().map(|(_, key)| key).find(|key| key.contains(".sasl."));
+    supported.or(of_login).or_else(|| guessed.first()).cloned()
 }
 
 /// Returns the name of the environment variable for a configuration key.

@@ -9,6 +9,15 @@ use super::layers::{Setting, Values};
 use crate::error::StartError;
 use crate::net::address::ListenerAddress;
 
+/// The keys from which the listeners and the seeds follow. They have had their effect, so they get no warning.
+const LAYOUT: [&str; 5] = [
+    "controller.listener.names",
+    "controller.quorum.bootstrap.servers",
+    "controller.quorum.voters",
+    "inter.broker.listener.name",
+    "process.roles",
+];
+
 /// Handles Kafka-only keys after all sources have been read: removes the controller listeners, and warns about keys
 /// that have no effect.
 ///
@@ -29,8 +38,8 @@ pub(super) fn settle(values: &mut Values) {
     for (key, setting) in &foreign {
         let refused = match key.as_str() {
             "process.roles" if !value(key).split(',').any(|role| role.trim().eq_ignore_ascii_case("broker")) => Some(
-                "it is the configuration of a controller, and there are only brokers: use the file of a broker, or give \
-                 this node the roles broker,controller"
+                "a controller becomes a witness only with `controller.quorum.voters`, and with `cluster.key.file` if its \
+                 listener is secured. Set these, or remove this node and name the brokers in MILLRACE_JOIN"
                     .to_owned(),
             ),
             "process.roles" if value(key).to_ascii_lowercase().contains("controller") && nothing_left_out => Some(
@@ -56,6 +65,7 @@ pub(super) fn settle(values: &mut Values) {
                 let reason = format!("`{key}` is {}: {reason}", value(key));
                 values.fault(StartError::ConfigSyntax { location, reason });
             }
+            None if LAYOUT.contains(&key.as_str()) => {}
             None => values.notice(location, key, why_no_effect(key).unwrap_or_default()),
         }
     }
@@ -80,16 +90,9 @@ fn others(values: &Values, controllers: &str) -> Option<String> {
     {
         return None;
     }
-    let broker = |(number, one): (usize, &&str)| match one.split_once('@') {
-        Some((id, peer)) => format!("{{ id = {id}, peer = \"{peer}\" }}"),
-        None => format!("{{ id = {}, peer = \"{one}\" }}", number + 1),
-    };
-    let brokers: Vec<String> = controllers.iter().enumerate().map(broker).collect();
-    Some(format!(
-        "this broker would start alone. Write a file with `cluster_id = \"NAME\"` and `brokers = [{}]`, with the ids and addresses of \
-         all brokers, and name it in `cluster.file` on each of them; or remove the key if this broker is alone",
-        brokers.join(", ")
-    ))
+    let advice = "this broker would start alone. Name the hosts of all brokers in --join or MILLRACE_JOIN, or remove the key \
+        if this broker is alone";
+    Some(advice.to_owned())
 }
 
 /// Removes the listeners named in `controller.listener.names`.

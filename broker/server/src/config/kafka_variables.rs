@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_metadata::config::{
-    ADVERTISED_LISTENERS, CLUSTER_ID, LISTENERS, LOG_DIR, NODE_ID, TOPIC_KEYS, broker_keys, startup_key, why_no_effect,
+    ADVERTISED_LISTENERS, CLUSTER_ID, INITIAL_TOPICS, LISTENERS, LOG_DIR, NODE_ID, TOPIC_KEYS, broker_keys,
+    startup_key, why_no_effect,
 };
 
 use super::environment::{KAFKA_VARIABLES, is_of_service, key_of_listener, listener_names, variable};
@@ -30,18 +31,26 @@ pub(super) fn read(environment: &BTreeMap<String, String>, values: &mut Values) 
     let mode = environment.get(KAFKA_VARIABLES).map(|mode| mode.trim().to_ascii_lowercase()).unwrap_or_default();
     match mode.as_str() {
         "none" => return,
-        "" | "auto" | "all" => {}
+        "" | "auto" | "all" | "override" => {}
         _ => {
             let location = format!("environment variable {KAFKA_VARIABLES}");
-            let reason = format!("`{mode}` is not one of auto, all and none");
+            let reason = format!("`{mode}` is not one of auto, all, override and none");
             return values.fault(StartError::ConfigSyntax { location, reason });
         }
     }
     let keys = by_key(environment, values);
+    if mode == "override" {
+        for key in keys.keys() {
+            if let Some(place) = set_elsewhere(values, key) {
+                values.known.retain(|_, setting| !setting.is_of_file || setting.location != place);
+            }
+        }
+    }
+    let is_all = mode == "all" || mode == "override";
     // A broker with listeners of its own is another one than that of `KAFKA_LISTENERS`.
     let is_another = keys.contains_key(LISTENERS.name) && values.location(LISTENERS.name).is_some();
-    let is_for_broker = mode == "all" || !is_another && OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
-    let may_delete = mode == "all" || keys.contains_key("log.dirs") && set_elsewhere(values, "log.dirs").is_none();
+    let is_for_broker = is_all || !is_another && OF_A_BROKER.iter().any(|key| keys.contains_key(*key));
+    let may_delete = is_all || keys.contains_key("log.dirs") && set_elsewhere(values, "log.dirs").is_none();
     let is_uncertain = |key: &str| {
         !is_for_broker && UNCERTAIN.split_whitespace().any(|start| key.starts_with(start))
             || !may_delete && DELETING.iter().any(|start| key.starts_with(start))
@@ -86,10 +95,12 @@ fn is_kafkas(name: &str) -> bool {
 /// Returns the name and the value of the variable for each key, and warns of the variables that set no key.
 fn by_key<'a>(environment: &'a BTreeMap<String, String>, values: &mut Values) -> BTreeMap<String, (&'a str, &'a str)> {
     let mut all: Vec<_> = environment.iter().filter(|(name, value)| is_kafkas(name) && !value.is_empty()).collect();
+    all.retain(|(name, value)| !super::kafka_security::reads(name, value));
     all.sort_by_key(|(name, _)| name.starts_with("KAFKA_CFG_"));
     let listeners = ["KAFKA_LISTENERS", "KAFKA_CFG_LISTENERS", "KAFKA_ADVERTISED_LISTENERS"];
-    let listeners: Vec<String> =
+    let mut listeners: Vec<String> =
         listeners.iter().filter_map(|name| environment.get(*name)).flat_map(|value| listener_names(value)).collect();
+    listeners.extend(values.known.get(LISTENERS.name).map(|set| listener_names(&set.value)).unwrap_or_default());
     let (mut keys, mut unused) = (BTreeMap::new(), BTreeMap::<String, Vec<&str>>::new());
     for (name, value) in all {
         match key(name, value, &listeners) {
@@ -118,6 +129,8 @@ fn key(name: &str, value: &str, listeners: &[String]) -> Result<String, String> 
         Err("there is no Java here".to_owned())
     } else if name == "KAFKA_LOG_DIR" {
         Err("it often names the folder of log files; KAFKA_LOG_DIRS names the data directory".to_owned())
+    } else if key == "create.topics" {
+        Ok(INITIAL_TOPICS.name.to_owned())
     } else if key == "kraft.cluster.id" {
         Ok(CLUSTER_ID.name.to_owned())
     } else if key == "log.dirs" || startup_key(&key).is_some() || why_no_effect(&key).is_some() {

@@ -22,14 +22,8 @@ pub(super) fn bound(broker: &BrokerConfig) -> Result<Vec<ListenerAddress>, Start
     Ok(listeners)
 }
 
-/// Returns the security of each listener name, and loads the certificates of the listeners with TLS.
-///
-/// A listener without an entry in `listener.security.protocol.map` has the protocol that it is named after, or else
-/// PLAINTEXT. Kafka's default map also lists SSL, so only the names in `listeners` need certificates.
-pub(super) fn security(
-    broker: &BrokerConfig,
-    listeners: &[ListenerAddress],
-) -> Result<BTreeMap<String, ListenerSecurity>, StartError> {
+/// Returns the protocols of `listener.security.protocol.map`, and of the listeners that are named after a protocol.
+pub(super) fn protocols(broker: &BrokerConfig) -> Result<BTreeMap<String, SecurityProtocol>, StartError> {
     let mut protocols: BTreeMap<String, SecurityProtocol> =
         SecurityProtocol::EVERY.iter().map(|protocol| (protocol.name().to_owned(), *protocol)).collect();
     for entry in broker.get(LISTENER_SECURITY_PROTOCOL_MAP) {
@@ -40,6 +34,18 @@ pub(super) fn security(
         let protocol = protocol.parse::<SecurityProtocol>().map_err(|error| refused(error.to_string()))?;
         protocols.insert(name.trim().to_ascii_uppercase(), protocol);
     }
+    Ok(protocols)
+}
+
+/// Returns the security of each listener name, and loads the certificates of the listeners with TLS.
+///
+/// A listener without an entry in `listener.security.protocol.map` has the protocol that it is named after, or else
+/// PLAINTEXT. Kafka's default map also lists SSL, so only the names in `listeners` need certificates.
+pub(super) fn security(
+    broker: &BrokerConfig,
+    listeners: &[ListenerAddress],
+) -> Result<BTreeMap<String, ListenerSecurity>, StartError> {
+    let protocols = protocols(broker)?;
     let mut security = BTreeMap::new();
     for ListenerAddress { name, .. } in listeners {
         if !security.contains_key(name) {
@@ -54,6 +60,18 @@ pub(super) fn security(
 }
 
 impl super::Config {
+    /// Returns the best address for a command in the broker's container: one without security, whose advertised port
+    /// is not a published one that exists only outside.
+    #[must_use]
+    pub fn address_for_commands(&self) -> Option<String> {
+        let best = self.listeners.iter().min_by_key(|one| {
+            let is_mapped =
+                self.advertised.0.iter().any(|set| set.name == one.name && ![0, one.port].contains(&set.port));
+            (self.protocol(&one.name) != SecurityProtocol::Plaintext, is_mapped, one.port != 9092)
+        });
+        best.map(ListenerAddress::dialed)
+    }
+
     /// Returns the security protocol of the listener with the name `listener`. A name that is not in `listeners` counts
     /// as PLAINTEXT.
     #[must_use]

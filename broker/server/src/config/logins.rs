@@ -50,7 +50,10 @@ pub(super) fn check(broker: &BrokerConfig, listener: &str) -> Result<(), StartEr
     let is_unset = |key: &&Key| own.value(key).is_none_or(|value| value.trim_matches([',', ' ']).is_empty());
     let missing: Vec<&str> = TOKEN_KEYS.into_iter().filter(is_unset).map(|key| key.name).collect();
     if mechanisms.contains(&SaslMechanism::OAuthBearer) && !missing.is_empty() {
-        return Err(refused(format!("OAUTHBEARER needs `{}`", missing.join("`, `"))));
+        return Err(refused(format!(
+            "OAUTHBEARER needs `{}`: set them, or remove that mechanism",
+            missing.join("`, `")
+        )));
     }
     Ok(())
 }

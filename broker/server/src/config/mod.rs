@@ -11,6 +11,7 @@ mod file;
 mod id;
 mod kafka;
 mod kafka_addresses;
+mod kafka_security;
 mod kafka_variables;
 mod keys;
 mod layers;

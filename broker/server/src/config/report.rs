@@ -1,7 +1,8 @@
 //! A configuration with its errors, the settings without effect, and the source of each value.
 
-use millrace_metadata::config::{ADMIN_OPEN, Key, broker_keys, listener_key};
+use millrace_metadata::config::{ADMIN_OPEN, GROUP_INITIAL_REBALANCE_DELAY_MS, Key, broker_keys, listener_key};
 
+use super::kafka_security::KafkaSecurity;
 use super::layers::{Origin, Values};
 use super::{Config, Flags, access, admin, environment, file, kafka, kafka_addresses, kafka_variables};
 use crate::error::StartError;
@@ -55,14 +56,20 @@ impl Report {
             values.set(key, value, format!("flag {flag}"), Origin::Flag);
         }
         kafka_variables::read(&environment, &mut values);
+        let security = KafkaSecurity::take(&environment, &mut values);
         kafka_addresses::find_peers(&mut values);
         kafka::settle(&mut values);
         kafka_addresses::complete_listeners(&mut values);
         admin::imply_open(&mut values);
+        if flags.values.iter().any(|(flag, ..)| *flag == "--dev") {
+            values.defaults.insert(GROUP_INITIAL_REBALANCE_DELAY_MS.name.to_owned(), "0".to_owned());
+        }
         environment::apply_defaults(&mut values);
         super::security_dir::imply(&mut values);
+        let jaas_users = security.apply(&mut values);
         let mut config = Config::new(&mut values);
         if let Some(config) = &mut config {
+            config.jaas_users = jaas_users;
             access::check(&mut values, config);
             values.noted(ADMIN_OPEN, config.check_open_interface());
         }

@@ -199,21 +199,11 @@ fn a_kafka_brokers_own_file_starts_a_broker() {
     assert_eq!(config.data_dir, Path::new("/tmp/kraft-combined-logs"));
     assert_eq!(config.broker.get(LOG_RETENTION_HOURS), 168);
     let told = |key: &str| config.notices.iter().filter(|notice| notice.contains(&format!(": {key}: "))).count();
-    for key in [
-        "process.roles",
-        "controller.quorum.bootstrap.servers",
-        "num.io.threads",
-        "share.coordinator.state.topic.min.isr",
-    ] {
+    for key in ["num.io.threads", "share.coordinator.state.topic.min.isr"] {
         assert_eq!(told(key), 1, "{key}: {:?}", config.notices);
     }
     assert_eq!(told("log.dirs") + told("listeners") + told("node.id"), 0);
-    assert!(
-        config
-            .notices
-            .iter()
-            .any(|notice| notice.contains("server.properties:1: process.roles: there is no controller"))
-    );
+    assert_eq!(told("process.roles") + told("controller.quorum.bootstrap.servers"), 0);
     let location = |key: &str| report.in_force.iter().find(|row| row.key == key).and_then(|row| row.location.clone());
     assert!(location("log.dir").expect("set").ends_with("server.properties:14"));
     assert_eq!(location("fetch.max.bytes"), None);
@@ -248,7 +238,6 @@ fn security_that_cannot_be_had_refuses_the_start() {
         "log.dirs=/a,/b",
         "log.dir=${env:DIR}",
         "node.id=1\ncontroller.quorum.voters=1@a:9093,2@b:9093",
-        "node.id=4\nprocess.roles=broker\ncontroller.quorum.voters=1@a:1,2@b:1,3@c:1",
         "controller.quorum.bootstrap.servers=a:9093,b:9093,c:9093",
         "[log]\ndir = 1",
     ] {
@@ -329,4 +318,14 @@ fn what_looks_like_something_else_is_named() {
     assert!(odd[0].contains("U+00A0"), "{odd:?}");
     let report = report("server.properties", "log.dirs=/d  # note\n");
     assert!(report.notices.iter().any(|notice| notice.contains("put a comment on a line of its own")));
+}
+
+#[test]
+fn the_flag_dev_removes_the_rebalance_delay_unless_it_is_set() {
+    let flags = Flags { config: None, values: vec![("--dev", "admin.open".to_owned(), "true".to_owned())] };
+    for (set, expected) in [("", 0), ("5", 5)] {
+        let variable = ("MILLRACE_GROUP_INITIAL_REBALANCE_DELAY_MS".to_owned(), set.to_owned());
+        let config = Config::load(&flags, std::iter::once(variable)).expect("valid");
+        assert_eq!(config.broker.get(millrace_metadata::config::GROUP_INITIAL_REBALANCE_DELAY_MS), expected);
+    }
 }

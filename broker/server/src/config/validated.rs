@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use millrace_metadata::config::{
     ADMIN_LISTENER, ADMIN_SECURITY_PROTOCOL, ADVERTISED_LISTENERS, BROKER_RACK, BrokerConfig, CLUSTER_FILE, CLUSTER_ID,
-    CLUSTER_KEY_FILE, LISTENERS, LOG_DIR, LOG_LEVEL, MONITORING_LISTENER, NUM_NETWORK_THREADS,
+    CLUSTER_KEY_FILE, INITIAL_TOPICS, LISTENERS, LOG_DIR, LOG_LEVEL, MONITORING_LISTENER, NUM_NETWORK_THREADS,
     PEER_SSL_KEYSTORE_LOCATION, REMOTE_STORE_URL, SCHEMA_REGISTRY_LISTENER,
 };
 
@@ -15,6 +15,7 @@ use super::listeners::{self, Advertised};
 use super::members::Members;
 use super::peering::PeerConfig;
 use super::{admin, cluster_file, id, kafka_variables, logins, store};
+use crate::error::StartError;
 use crate::logging;
 use crate::net::address::ListenerAddress;
 use crate::tls::peer_certificates::PeerCertificates;
@@ -70,6 +71,8 @@ pub struct Config {
     pub keys: Keys,
     /// The operator's certificate and CAs for TLS between brokers; `None` if they are derived from the keys.
     pub(crate) peer_certificates: Option<std::sync::Arc<PeerCertificates>>,
+    /// The password of each user of Kafka's JAAS settings.
+    pub(crate) jaas_users: std::collections::BTreeMap<String, millrace_types::Secret>,
     /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
     /// The names of Kafka's environment variables that set a key.
@@ -91,6 +94,7 @@ impl Config {
             .map(|key| admin_protocol.and_then(|one| values.noted(key, admin::address(&broker, key, one))));
         let monitoring = values.noted(MONITORING_LISTENER, admin::monitoring(&broker));
         values.noted(CLUSTER_ID, id::check_cluster_id(&broker));
+        values.noted(INITIAL_TOPICS, millrace_metadata::initial_topics(&broker).map_err(StartError::Contradiction));
         let keys = values.noted(CLUSTER_KEY_FILE, Keys::of(&broker));
         let peer_certificates = values.noted(PEER_SSL_KEYSTORE_LOCATION, PeerCertificates::load(&broker));
         let level = logging::check(&broker.get(LOG_LEVEL));
@@ -121,6 +125,7 @@ impl Config {
             listener_security: security?,
             advertised: advertised?,
             broker,
+            jaas_users: std::collections::BTreeMap::new(),
             notices: values.notices.clone(),
             kafka_variables: kafka_variables::in_force(values),
         })

@@ -10,6 +10,10 @@
 //! | was removed by healing | joins again | joins again |
 //! | any other | starts | starts |
 
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
 use millrace_cluster::Contact;
 use millrace_cluster::join::{Binding, JoinOptions, SoleBroker, SoleBrokerDecision};
 use millrace_metadata::config::CLUSTER_ID;
@@ -18,7 +22,9 @@ use millrace_metadata::{Broker, BrokerRole, Image};
 use millrace_node::journals::preview;
 use millrace_storage::joining::{self, Affiliation, CoFounder, Joined, Unformatted};
 use millrace_storage::restored::Evidence;
-use millrace_storage::{DataDir, DataDirError, Disk, Identity, LockedDir, NewIdentity, list_logs, metadata_remains};
+use millrace_storage::{
+    DataDir, DataDirError, Disk, DiskError, Identity, LockedDir, NewIdentity, list_logs, metadata_remains,
+};
 use millrace_types::DirectoryId;
 
 use super::peer_port::{self, PeerPort};
@@ -46,7 +52,30 @@ pub(super) struct JoinedDirectory {
 
 /// Locks the data directory.
 pub(super) fn lock(config: &Config) -> Result<LockedDir, StartError> {
-    LockedDir::lock(&config.data_dir).map_err(|source| unusable(config, source))
+    LockedDir::lock(&config.data_dir).map_err(|source| match advice(&config.absolute_data_dir(), &source) {
+        Some(way_on) => StartError::File { source: Box::new(unusable(config, source)), way_on },
+        None => unusable(config, source),
+    })
+}
+
+/// Explains the two usual faults of a folder that was made for Kafka: its data and its owner.
+fn advice(path: &Path, error: &DataDirError) -> Option<String> {
+    match error {
+        DataDirError::Foreign { .. } if path.join("meta.properties").exists() => Some(
+            "These are Kafka's data, which have another format: use a new volume. `millrace adopt` copies the records \
+             of a running Kafka"
+                .to_owned(),
+        ),
+        DataDirError::Disk(DiskError::Io { source, .. }) if source.kind() == ErrorKind::PermissionDenied => {
+            let (folder, owner) = path.ancestors().find_map(|one| Some((one.display(), one.metadata().ok()?.uid())))?;
+            let user = rustix::process::geteuid().as_raw();
+            Some(format!(
+                "The broker runs as user {user}, and {folder} belongs to user {owner}: let user {user} write to the data \
+                 directory, or set `user: \"{owner}\"` in a Compose file"
+            ))
+        }
+        _ => None,
+    }
 }
 
 /// Binds the peer port, and waits until the data directory belongs to a cluster. Sets `node.id` to the broker id stored

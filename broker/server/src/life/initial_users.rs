@@ -5,6 +5,8 @@ use millrace_metadata::membership::Feature;
 use std::time::Duration;
 
 use millrace_metadata::config::INITIAL_USERS_FILE;
+use millrace_node::login::LoginSettings;
+use millrace_types::SaslMechanism;
 
 use crate::config::Config;
 use crate::state::ServerState;
@@ -35,6 +37,15 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
     let has_file = config.broker.configured(INITIAL_USERS_FILE).is_some_and(|path| !path.is_empty());
     if has_file && tokio::time::timeout(TIMEOUT, wait).await.is_err() {
         tracing::warn!("the users of `initial.users.file` do not exist yet; clients are served without them");
+    }
+    let sasl = config.listeners.iter().filter(|listener| config.protocol(&listener.name).has_sasl());
+    let mut mechanisms = sasl.flat_map(|one| LoginSettings::new(&config.broker.of_listener(&one.name)).mechanisms);
+    let has_users = has_file || !config.jaas_users.is_empty() || shared.node.directory.image().security().has_users();
+    if !has_users && mechanisms.any(|mechanism| mechanism != SaslMechanism::OAuthBearer) {
+        tracing::warn!(
+            "a listener asks for passwords, but there is no user yet: list users in `sasl.jaas.config` or in the \
+             section KafkaServer of a JAAS file, or run `millrace user add` through another listener"
+        );
     }
 }
 

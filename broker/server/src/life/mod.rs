@@ -1,6 +1,7 @@
 //! Broker startup, periodic background tasks, and shutdown.
 
 pub mod banner;
+mod declared;
 mod discovery_server;
 mod duplicate;
 pub mod entering;

@@ -125,7 +125,10 @@ fn exposure(
              require"
         }
         PeerTlsMode::Off if restricts_clients && config.configured(PEER_TLS).is_none() => {
-            return Err(StartError::Contradiction(format!("{BYPASS}, or `peer.tls=off` behind a firewall")));
+            return Err(StartError::Contradiction(format!(
+                "{BYPASS}, or `peer.tls=off` behind a firewall. In a Compose file, give every broker \
+                 MILLRACE_CLUSTER_KEY_FILE with the same file from `openssl rand -hex 32`, or MILLRACE_PEER_TLS=off"
+            )));
         }
         PeerTlsMode::Off if restricts_clients || has_acls => BYPASS,
         PeerTlsMode::Off => {

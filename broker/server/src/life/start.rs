@@ -235,7 +235,7 @@ fn front(config: &Config, incarnation: Incarnation, replayed: &Image, contacts: 
     FrontState::new(directory, Arc::new(settings), random::seed())
 }
 
-/// Waits, for a limited time, until the partitions of this broker have leaders, and its initial users exist.
+/// Waits, for a limited time, until the partitions of this broker have leaders, and its initial state exists.
 ///
 /// If the broker entered its cluster through seeds, it first waits, without a time limit, until it has
 /// registered and the cluster is open to clients. A broker that `is_restored` waits for its registration too. With
@@ -268,6 +268,7 @@ async fn led(
         tracing::warn!(missing, "some partitions have no leader yet; the others are served");
     }
     initial_users::until_created(shared, config, data_dir.is_fresh()).await;
+    super::declared::create(shared, config).await;
     initial_users::warn_if_unenforced(shared);
     super::redundancy::start(shared);
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use millrace_client::certificates::{self, Role, Trust};
 use millrace_metadata::config::{
-    BrokerConfig, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_TYPE,
+    BrokerConfig, SSL_TRUSTSTORE_CERTIFICATES, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_PASSWORD, SSL_TRUSTSTORE_TYPE,
 };
 use millrace_types::Principal;
 use rustls::client::danger::HandshakeSignatureValid;
@@ -21,10 +21,10 @@ const HINT_BYTES: usize = 16 * 1024;
 
 /// Loads the truststore. The CAs of the system are no fallback, since everybody can get a certificate from them.
 pub(super) fn load_trust(config: &BrokerConfig) -> Result<ReloadableStore<Trust>, String> {
-    options::require_pem(config, "truststore", SSL_TRUSTSTORE_TYPE, SSL_TRUSTSTORE_LOCATION)?;
+    options::check_store_type(config, SSL_TRUSTSTORE_TYPE)?;
     let source = Source::of(config, SSL_TRUSTSTORE_LOCATION, SSL_TRUSTSTORE_CERTIFICATES)?;
-    let missing = "`ssl.client.auth` needs the CAs of the clients: set `ssl.truststore.location` to a PEM file";
-    ReloadableStore::load(vec![source.ok_or(missing)?], trusted)
+    let missing = "`ssl.client.auth` needs the CAs of the clients: set `ssl.truststore.location` to their file";
+    ReloadableStore::load(vec![source.ok_or(missing)?.or_java_store(config, SSL_TRUSTSTORE_PASSWORD)], trusted)
 }
 
 /// The check of client certificates on one listener.

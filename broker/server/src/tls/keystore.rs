@@ -5,7 +5,7 @@ use std::sync::Arc;
 use millrace_client::certificates::{self, PairError};
 use millrace_metadata::config::{
     BrokerConfig, SSL_KEY_LOCATION, SSL_KEYSTORE_CERTIFICATE_CHAIN, SSL_KEYSTORE_KEY, SSL_KEYSTORE_LOCATION,
-    SSL_KEYSTORE_TYPE, SSL_SNI_KEYSTORE_LOCATIONS,
+    SSL_KEYSTORE_PASSWORD, SSL_KEYSTORE_TYPE, SSL_SNI_KEYSTORE_LOCATIONS,
 };
 use rustls::client::verify_server_name;
 use rustls::pki_types::ServerName;
@@ -21,15 +21,19 @@ pub(super) struct Keystores(pub(super) Vec<ReloadableStore<CertifiedKey>>);
 
 impl Keystores {
     pub(super) fn load(config: &BrokerConfig) -> Result<Self, String> {
-        options::require_pem(config, "keystore", SSL_KEYSTORE_TYPE, SSL_KEYSTORE_LOCATION)?;
+        options::check_store_type(config, SSL_KEYSTORE_TYPE)?;
         let chain = Source::of(config, SSL_KEYSTORE_LOCATION, SSL_KEYSTORE_CERTIFICATE_CHAIN)?.ok_or(
-            "TLS needs a certificate: set `ssl.keystore.location` to a PEM file with the certificate and its private \
-             key. `millrace secure` creates one",
+            "TLS needs a certificate: set `ssl.keystore.location` to a PEM, PKCS#12 or JKS file with the certificate \
+             and its private key. `millrace secure` creates one",
         )?;
+        let chain = chain.or_java_store(config, SSL_KEYSTORE_PASSWORD);
         let key = Source::of(config, SSL_KEY_LOCATION, SSL_KEYSTORE_KEY)?;
         let mut keystores = vec![ReloadableStore::load(std::iter::once(chain).chain(key).collect(), pair)?];
         for path in config.get(SSL_SNI_KEYSTORE_LOCATIONS) {
-            keystores.push(ReloadableStore::load(vec![Source::file(SSL_SNI_KEYSTORE_LOCATIONS.name, &path)], pair)?);
+            keystores.push(ReloadableStore::load(
+                vec![Source::file(SSL_SNI_KEYSTORE_LOCATIONS.name, &path).or_java_store(config, SSL_KEYSTORE_PASSWORD)],
+                pair,
+            )?);
         }
         Ok(Self(keystores))
     }
@@ -39,7 +43,8 @@ impl Keystores {
 pub(super) fn pair(texts: &[Text<'_>]) -> Result<CertifiedKey, String> {
     let (Some(first), Some(last)) = (texts.first(), texts.last()) else { return Err("there is no keystore".into()) };
     let (chain_name, key_name) = (first.source.name(), last.source.name());
-    certificates::pair(first.certificates()?, &last.private_key()?).map_err(|error| match error {
+    let (chain, key) = first.chain_and_key(last)?;
+    certificates::pair(chain, &key).map_err(|error| match error {
         PairError::UnsupportedKey => format!("{key_name}: {error}"),
         PairError::Malformed => format!("{chain_name}: {error}"),
         PairError::Mismatch => format!("the private key of {key_name} fits no certificate of {chain_name}"),

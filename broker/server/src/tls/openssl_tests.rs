@@ -232,10 +232,8 @@ fn the_command_in_an_error_writes_a_new_file_that_works() {
     for (role, name, maker) in [
         ("ssl.keystore.location", "key.pem", both.clone()),
         ("ssl.keystore.location", "it's old", both.replace("pkey", "ec")),
-        ("ssl.keystore.location", "a.p12", format!("openssl pkcs12 -export -in usual.pem {secret}")),
         ("ssl.key.location", "a.der", "openssl pkey -in usual.key -outform DER".to_owned()),
         ("ssl.key.location", "b.der", format!("openssl pkcs8 -topk8 -in usual.key -outform DER {secret}")),
-        ("ssl.truststore.location", "b.p12", format!("openssl pkcs12 -export -nokeys -in ca.crt {secret}")),
         ("ssl.truststore.location", "c.der", "openssl x509 -in ca.crt -outform DER".to_owned()),
         ("ssl.truststore.location", "a.p7b", "openssl crl2pkcs7 -nocrl -certfile ca.crt".to_owned()),
         ("ssl.truststore.location", "b.p7b", "openssl crl2pkcs7 -nocrl -certfile ca.crt -outform DER".to_owned()),
@@ -257,4 +255,45 @@ fn the_command_in_an_error_writes_a_new_file_that_works() {
     }
     let files = [("ssl.keystore.location", folder.path("it's old")), ("ssl.key.location", folder.path("usual.key"))];
     assert!(load(Ssl, &files.each_ref().map(|(key, path)| (*key, path.as_str()))).is_ok(), "the other key is not read");
+}
+
+/// Checks a handshake with the files `keys` and `trust`, and the errors of wrong settings.
+fn check_java_stores(folder: &Folder) {
+    let (keys, trust) = (folder.path("keys"), folder.path("trust"));
+    let listener = |change: (&str, &str)| {
+        let stores = [("ssl.keystore.location", keys.as_str()), ("ssl.truststore.location", trust.as_str())];
+        let passwords = [("ssl.keystore.password", "hunter1"), ("ssl.truststore.password", "hunter2")];
+        let others = [("ssl.key.password", "hunter3"), ("ssl.client.auth", "required")];
+        load(Ssl, &[&stores[..], &passwords[..], &others[..], &[change][..]].concat())
+    };
+    let tls = listener(("ssl.keystore.type", "jks")).unwrap();
+    assert!(connect(&tls, folder.client("usual.pem", "ca.crt")).is_ok());
+    for key in ["ssl.keystore.password", "ssl.truststore.password"] {
+        let error = listener((key, "hunter4")).unwrap_err();
+        assert!(error.contains(key) && !error.contains("hunter"), "{error}");
+    }
+    folder.run("truncate -s 300 keys");
+    assert!(listener(("ssl.keystore.type", "PKCS12")).unwrap_err().contains("cannot decode"));
+}
+
+#[test]
+fn pkcs12_stores_work_with_new_and_old_ciphers() {
+    let script = "openssl pkcs12 -export -in usual.pem -passout pass:hunter1 -out keys
+        openssl pkcs12 -export -nokeys -in ca.crt -certpbe PBE-SHA1-3DES -macalg sha1 -passout pass:hunter2 -out trust";
+    let Some(folder) = Folder::with(script) else { return };
+    check_java_stores(&folder);
+}
+
+#[test]
+fn jks_stores_work() {
+    if Command::new("keytool").output().is_err() {
+        millrace_support::skip("the command `keytool` is not installed");
+        return;
+    }
+    let script = "openssl pkcs12 -export -in usual.pem -name own -passout pass:hunter1 -out a.p12
+        keytool -importkeystore -srckeystore a.p12 -srcstorepass hunter1 -srcalias own \
+            -destkeystore keys -deststoretype JKS -deststorepass hunter1 -destkeypass hunter3
+        keytool -importcert -noprompt -file ca.crt -keystore trust -storetype JKS -storepass hunter2";
+    let Some(folder) = Folder::with(script) else { return };
+    check_java_stores(&folder);
 }

@@ -1,9 +1,7 @@
 //! Reads the keys of a TLS listener that name no file: versions, cipher suites, store types and `ssl.client.auth`.
 
-use std::path::Path;
 use std::sync::Arc;
 
-use millrace_client::pem;
 use millrace_metadata::config::{
     BrokerConfig, BrokerKey, SSL_CIPHER_SUITES, SSL_CLIENT_AUTH, SSL_ENABLED_PROTOCOLS, listener_key,
 };
@@ -44,26 +42,15 @@ impl ClientAuth {
     }
 }
 
-/// Fails unless the type of `store`, which is `keystore` or `truststore`, is PEM. The error says how to convert it.
-pub(super) fn require_pem(
-    config: &BrokerConfig,
-    store: &str,
-    type_key: BrokerKey<String>,
-    file_key: BrokerKey<Option<String>>,
-) -> Result<(), String> {
-    let kind = config.get(type_key).trim().to_ascii_uppercase();
-    if kind == "PEM" || kind.is_empty() {
-        return Ok(());
+/// Fails if `key` names a type of store that only Java reads.
+pub(super) fn check_store_type(config: &BrokerConfig, key: BrokerKey<String>) -> Result<(), String> {
+    match config.get(key).to_ascii_uppercase().as_str() {
+        "" | "PEM" | "PKCS12" | "JKS" => Ok(()),
+        kind => Err(format!(
+            "`{key}` is {kind}: set it to PKCS12, and convert the store with `keytool -importkeystore -srckeystore FILE \
+             -srcstoretype {kind} -destkeystore store.p12 -deststoretype PKCS12`"
+        )),
     }
-    let file = config.configured(file_key).map(|path| Path::new(path.trim()));
-    let remedy = match file.filter(|file| !pem::read(file).is_ok_and(|text| pem::certificates(text.expose()).is_ok())) {
-        None => "set it to PEM".to_owned(),
-        Some(file) => format!(
-            "convert the file with {}, name the result in `{file_key}`, and set the type to PEM",
-            pem::store_conversion(file, store, kind == "PKCS12")
-        ),
-    };
-    Err(format!("`{type_key}` is {kind}, but only PEM is read: {remedy}"))
 }
 
 /// Starts a server configuration with the versions of `ssl.enabled.protocols` and the suites of `ssl.cipher.suites`.

@@ -1,4 +1,4 @@
-//! PEM texts from files or from the configuration, and a value that is parsed from them again when they change.
+//! Stores from files or from the configuration, and a value that is parsed from them again when they change.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,12 +11,16 @@ use millrace_types::Secret;
 use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};
 
-/// The place of a PEM text.
+use super::java_store::JavaStore;
+
+/// The place of a PEM text, or of a store of Java.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     /// The configuration key that names the file or holds the text.
     key: &'static str,
     place: PemLocation,
+    /// `None` if only PEM is read.
+    java: Option<JavaStore>,
 }
 
 #[derive(Debug, Clone)]
@@ -27,7 +31,15 @@ enum PemLocation {
 
 impl Source {
     pub(super) fn file(key: &'static str, path: &str) -> Self {
-        Self { key, place: PemLocation::File(path.trim().into()) }
+        Self { key, place: PemLocation::File(path.trim().into()), java: None }
+    }
+
+    /// Lets the file also be PKCS#12 or JKS, with the password in the key `password`.
+    pub(super) fn or_java_store(mut self, config: &BrokerConfig, password: BrokerKey<Option<String>>) -> Self {
+        if let PemLocation::File(path) = &self.place {
+            self.java = Some(JavaStore::new(path, config, password));
+        }
+        self
     }
 
     /// Returns the file that `file_key` names or the text that `inline_key` holds, or `None` if neither is set.
@@ -40,7 +52,9 @@ impl Source {
         match (set(file_key), set(inline_key)) {
             (Some(_), Some(_)) => Err(format!("`{file_key}` and `{inline_key}` are both set: remove one of them")),
             (Some(path), None) => Ok(Some(Self::file(file_key.name, path))),
-            (None, text) => Ok(text.map(|text| Self { key: inline_key.name, place: PemLocation::Inline(text.into()) })),
+            (None, text) => {
+                Ok(text.map(|text| Self { key: inline_key.name, place: PemLocation::Inline(text.into()), java: None }))
+            }
         }
     }
 
@@ -54,10 +68,17 @@ impl Source {
 
     fn read(&self) -> Result<Text<'_>, String> {
         let bytes = match &self.place {
-            PemLocation::File(path) => pem::read(path).map_err(|error| self.explain(error))?,
+            PemLocation::File(path) => match pem::read(path) {
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    let java = self.java.as_ref();
+                    let bytes = java.and_then(JavaStore::read).ok_or_else(|| self.explain(error))?;
+                    return Ok(Text { source: self, bytes, java });
+                }
+            },
             PemLocation::Inline(text) => Secret::new(text.expose().as_bytes().to_vec()),
         };
-        Ok(Text { source: self, bytes })
+        Ok(Text { source: self, bytes, java: None })
     }
 
     fn explain(&self, error: PemError) -> String {
@@ -72,15 +93,27 @@ impl Source {
 pub(super) struct Text<'a> {
     pub(super) source: &'a Source,
     bytes: Secret<Vec<u8>>,
+    /// `None` if the bytes are PEM.
+    java: Option<&'a JavaStore>,
 }
 
 impl Text<'_> {
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        pem::certificates(self.bytes.expose()).map_err(|error| self.source.explain(error))
+    fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        match self.java {
+            Some(store) => store.trusted(self.bytes.expose()).map_err(|why| format!("{}: {why}", self.source.name())),
+            None => pem::certificates(self.bytes.expose()).map_err(|error| self.source.explain(error)),
+        }
     }
 
-    pub(super) fn private_key(&self) -> Result<PrivateKeyDer<'static>, String> {
-        pem::private_key(self.bytes.expose()).map_err(|error| self.source.explain(error))
+    /// Returns the certificates of a keystore and their private key. For PEM, that is in the text `key`.
+    pub(super) fn chain_and_key(
+        &self,
+        key: &Self,
+    ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+        if let Some(store) = self.java {
+            return store.pair(self.bytes.expose()).map_err(|why| format!("{}: {why}", self.source.name()));
+        }
+        Ok((self.certificates()?, pem::private_key(key.bytes.expose()).map_err(|error| key.source.explain(error))?))
     }
 }
 

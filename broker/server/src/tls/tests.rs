@@ -155,9 +155,8 @@ fn settings_that_cannot_work_are_refused_with_the_remedy() {
     std::fs::write(&jks, [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2]).unwrap();
     let asks = ("ssl.client.auth", "required");
     for (settings, expected) in [
-        (&[("ssl.keystore.type", "jks"), ("ssl.keystore.location", text(&jks))][..], "keytool -importkeystore"),
-        (&[("ssl.truststore.type", "PKCS12"), ("ssl.truststore.location", "/no/a.p12"), asks], "openssl pkcs12 -in"),
-        (&[("ssl.keystore.type", "jks")], "only PEM is read: set it to PEM"),
+        (&[("ssl.keystore.type", "jceks")][..], "-srcstoretype JCEKS"),
+        (&[("ssl.truststore.type", "BCFKS"), asks], "set it to PKCS12"),
         (&[("ssl.sni.keystore.locations", text(&jks))], "keytool -importkeystore"),
         (&[("ssl.keystore.key", &unauthenticated_client)], "fits no certificate"),
         (&[("ssl.key.location", "/no/such/file")], "`ssl.key.location`: cannot read /no/such/file"),

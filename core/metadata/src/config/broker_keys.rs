@@ -155,6 +155,8 @@ keys! {
         .unit(Unit::Millis);
     GROUP_SHARE_SESSION_TIMEOUT_MS: i64 = key("group.share.session.timeout.ms", int(1, 45_000),
         "The time without a heartbeat after which a member of a share group is removed.").unit(Unit::Millis);
+    INITIAL_TOPICS: Option<String> = key("initial.topics", Kind::Text(None, Valid::Any),
+        "Topics that each start creates if they are missing, before the broker is ready: NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY between commas, as in orders:4,prices:2:1:compact. Only the name is required. An existing topic is never changed.");
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 = key("leader.imbalance.check.interval.seconds",
         Kind::Long(range(60, 1, 86_400)),
         "How long a preferred leader must be in sync before it takes over. Every broker checks this six times in that interval, and at least every 10 s.")

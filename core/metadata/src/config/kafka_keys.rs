@@ -13,8 +13,7 @@ const GROUPS: &str = "classic, consumer and share groups are always served, and 
 const CLASSES: &str = "there is no Java here to load a class";
 const METRICS: &str = "metrics are at /metrics of `admin.listener`";
 const THREADS: &str = "num.network.threads and storage.flush.threads set the numbers of threads";
-const USERS: &str = "users are in the metadata log: create them with `millrace user` or `initial.users.file`";
-const PASSWORDS: &str = "keys and certificates are PEM files without a password";
+const USERS: &str = "it applies only at the start, to a SASL listener for clients, and without `initial.users.file`";
 const PEERS: &str = "brokers do not log in to each other with SASL: `peer.tls` protects their connections";
 const TLS: &str = "TLS is not Java's here, and has only the `ssl.` keys that `millrace config` lists";
 const ONE_LISTENER: &str = "only `ssl.` and `sasl.` keys and connections.max.reauth.ms can be set for one listener";
@@ -124,9 +123,6 @@ const REASONS: &[(&str, &str)] = &[
     ("socket.listen.backlog.size", "the operating system's limit applies (net.core.somaxconn)"),
     ("socket.receive.buffer.bytes", SOCKETS),
     ("socket.send.buffer.bytes", SOCKETS),
-    ("ssl.key.password", PASSWORDS),
-    ("ssl.keystore.password", PASSWORDS),
-    ("ssl.truststore.password", PASSWORDS),
     ("ssl.", TLS),
     ("telemetry.max.bytes", "clients push no metrics to the broker"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", EXACT_TIMERS),

@@ -1,7 +1,7 @@
 //! The keys of TLS, logins, ACLs, quotas and the audit log. None of the first three can be changed by a request, since
 //! they name files and URLs that the broker reads (security S8).
 //!
-//! A value that Kafka knows and Millrace does not, such as `ssl.keystore.type=JKS`, passes this table. It is refused
+//! A value that Kafka knows and Millrace does not, such as `ssl.keystore.type=PKCS11`, passes this table. It is refused
 //! when a listener needs it, so that a Kafka configuration with unused keys still starts.
 
 use super::broker_keys::{dynamic, int, key, long};
@@ -88,6 +88,8 @@ keys! {
     SASL_OAUTHBEARER_SUB_CLAIM_NAME: String = key("sasl.oauthbearer.sub.claim.name",
         Kind::Text(Some("sub"), Valid::NotEmpty),
         "The claim of a token that names the user.");
+    SASL_PLAIN_USERS: Vec<String> = list("sasl.plain.users", "",
+        "The users who may log in to a Kafka listener with PLAIN; empty for all. A listener's JAAS settings set it to their users.");
     SASL_SERVER_MAX_RECEIVE_SIZE: i64 = key("sasl.server.max.receive.size", int(1, 524_288),
         "The largest request of a client that has not logged in.").unit(Unit::Bytes);
     SECURITY_DIR: Option<String> = key("security.dir", Kind::Text(None, Valid::NotEmpty),
@@ -102,24 +104,30 @@ keys! {
         "The versions of TLS: TLSv1.2, TLSv1.3 or both.");
     SSL_KEY_LOCATION: Option<String> = text("ssl.key.location",
         "A PEM file with the private key, if 'ssl.keystore.location' does not contain it.");
+    SSL_KEY_PASSWORD: Option<String> = text("ssl.key.password",
+        "The password of the private key in a JKS keystore, if it differs from 'ssl.keystore.password'.").sensitive();
     SSL_KEYSTORE_CERTIFICATE_CHAIN: Option<String> = text("ssl.keystore.certificate.chain",
         "The broker's certificate and its issuers as PEM text, instead of a file.").sensitive();
     SSL_KEYSTORE_KEY: Option<String> = text("ssl.keystore.key",
         "The private key as PEM text, instead of a file.").sensitive();
     SSL_KEYSTORE_LOCATION: Option<String> = text("ssl.keystore.location",
-        "A PEM file with the broker's certificate, its issuers and its private key. New connections use a changed file without a restart.");
+        "A PEM, PKCS#12 or JKS file with the broker's certificate, its issuers and its private key. New connections use a changed file without a restart.");
+    SSL_KEYSTORE_PASSWORD: Option<String> = text("ssl.keystore.password",
+        "The password of a PKCS#12 or JKS keystore.").sensitive();
     SSL_KEYSTORE_TYPE: String = key("ssl.keystore.type", Kind::Text(Some("PEM"), Valid::Any),
-        "The format of the keystore, which must be PEM.");
+        "The format of the keystore: PEM, PKCS12 or JKS. The file's content decides among these.");
     SSL_PRINCIPAL_MAPPING_RULES: String = key("ssl.principal.mapping.rules", Kind::Text(Some("DEFAULT"), Valid::Any),
         "Rules that turn the subject of a client certificate into a user name, as RULE:pattern/replacement/[LU] (KIP-371). DEFAULT is the whole subject.");
     SSL_SNI_KEYSTORE_LOCATIONS: Vec<String> = list("ssl.sni.keystore.locations", "",
-        "Further PEM files like 'ssl.keystore.location'. A client gets the first certificate that fits the host name it asks for.");
+        "Further files like 'ssl.keystore.location'. A client gets the first certificate that fits the host name it asks for.");
     SSL_TRUSTSTORE_CERTIFICATES: Option<String> = text("ssl.truststore.certificates",
         "The CAs of client certificates as PEM text, instead of a file.").sensitive();
     SSL_TRUSTSTORE_LOCATION: Option<String> = text("ssl.truststore.location",
-        "A PEM file with the CAs of client certificates. It is read again when it changes.");
+        "A PEM, PKCS#12 or JKS file with the CAs of client certificates. It is read again when it changes.");
+    SSL_TRUSTSTORE_PASSWORD: Option<String> = text("ssl.truststore.password",
+        "The password of a PKCS#12 or JKS truststore.").sensitive();
     SSL_TRUSTSTORE_TYPE: String = key("ssl.truststore.type", Kind::Text(Some("PEM"), Valid::Any),
-        "The format of the truststore, which must be PEM.");
+        "The format of the truststore: PEM, PKCS12 or JKS. The file's content decides among these.");
     SUPER_USERS: Option<String> = text("super.users",
         "Principals that may do everything, separated by semicolons, as User:admin;User:ops. One that the cluster's value lacks counts only from this broker's machine.");
 }

@@ -127,9 +127,10 @@ impl Context<'_> {
         allowed
     }
 
-    /// Like [`Context::may`], with the error code of the refusal.
+    /// Like [`Context::may`], with the error code of the refusal, or with an injected one.
     #[inline]
     pub(super) fn require(&mut self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
+        self.injected(resource)?;
         if self.may(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
     }
 

@@ -41,7 +41,7 @@ pub(super) const DELETE: Api = Api { key: ApiKey::DeleteAcls, min: 1, advertised
 const ANY: i8 = 1;
 
 fn admit(cx: &mut Context<'_>, operation: Operation, items: usize) -> Outcome<()> {
-    if !cx.authorizer().is_enabled() {
+    if !cx.authorizer().is_enabled() && cx.connection.injected.is_none() {
         let text = "ACLs are off on this broker: set authorizer.class.name=standard and restart it.";
         return Err(ItemError::new(ErrorCode::SecurityDisabled, text));
     }

@@ -86,7 +86,8 @@ impl Context<'_> {
         make: impl FnOnce(&Context<'_>) -> R + Send + 'static,
     ) -> Result<Answered, WireError> {
         let version = self.version;
-        if size < LARGE_RESPONSE_ITEMS {
+        // A response with an injected error must neither come from the cache nor enter it.
+        if size < LARGE_RESPONSE_ITEMS || self.connection.injected.is_some() {
             return wire::encode_body(&make(self), version).map(Answered::Ready);
         }
         let question = self.question(api, request());

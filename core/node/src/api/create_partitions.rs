@@ -22,6 +22,7 @@ pub(super) const API: Api = Api { key: ApiKey::CreatePartitions, min: 0, adverti
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let mut request: CreatePartitionsRequest = wire::decode(body, cx.version)?;
     let mut refused = RefusedTopics::default();
+    request.topics.retain(|topic| !refused.injects(cx, &topic.name));
     request.topics.retain(|topic| refused.unless(cx.may(Operation::Alter, Resource::Topic(&topic.name)), &topic.name));
     let is_all_refused = request.topics.is_empty() && !refused.is_empty();
     let names: Vec<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();

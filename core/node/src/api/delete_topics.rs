@@ -80,6 +80,7 @@ fn refuse(cx: &mut Context<'_>, topics: &mut Vec<TopicRef>) -> Vec<DeletableTopi
     let (image, deletes_any) = (cx.image(), cx.allows(Operation::Delete, Resource::Cluster));
     let (mut by_name, mut by_id) = (RefusedTopics::default(), BTreeMap::new());
     topics.retain(|topic| match topic {
+        TopicRef::Name(name) if by_name.injects(cx, name) => false,
         TopicRef::Name(name) => {
             let is_visible = deletes_any || cx.may(Operation::Describe, Resource::Topic(name));
             if is_visible && cx.may_administer(Operation::Delete, name) {
@@ -93,7 +94,10 @@ fn refuse(cx: &mut Context<'_>, topics: &mut Vec<TopicRef>) -> Vec<DeletableTopi
         }
         TopicRef::Id(id) => {
             let (error, name) = match image.topic_by_public_id(*id).map(|topic| &*topic.name) {
-                Some(name) if cx.may_administer(Operation::Delete, name) => return true,
+                Some(name) if cx.may_administer(Operation::Delete, name) => match cx.injected(Resource::Topic(name)) {
+                    Ok(()) => return true,
+                    Err(error) => (error, Some(TopicName(string(name)))),
+                },
                 Some(name) => {
                     let is_visible = cx.allows(Operation::Describe, Resource::Topic(name));
                     (ErrorCode::TopicAuthorizationFailed, is_visible.then(|| TopicName(string(name))))

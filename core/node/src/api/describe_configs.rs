@@ -81,7 +81,8 @@ fn describe(
         .with_resource_name(resource.resource_name.clone());
     let (me, name) = (cx.settings.broker_id, &resource.resource_name);
     let refused = protector(resource.resource_type, name).filter(|one| !cx.allows(Operation::DescribeConfigs, *one));
-    let rows = if let Some(code) = refused.map(Resource::refusal) {
+    let injected = protector(resource.resource_type, name).and_then(|one| cx.injected(one).err());
+    let rows = if let Some(code) = refused.map(Resource::refusal).or(injected) {
         Err(ItemError::new(code, code.message()))
     } else if resource.resource_type == BROKER_LOGGER {
         broker_loggers::describe(&cx.shared.loggers, me, name)

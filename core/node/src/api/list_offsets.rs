@@ -48,7 +48,7 @@ const LATEST_TIERED_FROM: i16 = 9;
 /// First version that knows [`EARLIEST_PENDING_UPLOAD`] (KIP-1023).
 const PENDING_UPLOAD_FROM: i16 = 11;
 /// The codec's last version. The next one has the same fields.
-const CODEC_MAX: i16 = 10;
+pub(super) const CODEC_MAX: i16 = 10;
 /// First version with leader epochs (KIP-320).
 const EPOCH_FROM: i16 = 4;
 /// First version that knows `OFFSET_NOT_AVAILABLE` (KIP-207).
@@ -169,6 +169,8 @@ impl PendingListOffsets {
             for (at, wanted) in topic.partitions.iter().enumerate() {
                 if !is_allowed {
                     refused.push(((index, at), ErrorCode::TopicAuthorizationFailed));
+                } else if let Err(error) = cx.injected(Resource::Topic(&topic.name)) {
+                    refused.push(((index, at), error));
                 } else if twice.contains(&(&topic.name[..], wanted.partition_index)) {
                     refused.push(((index, at), ErrorCode::InvalidRequest));
                 } else {

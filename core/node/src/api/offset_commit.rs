@@ -22,12 +22,17 @@ use crate::wire::{self, Frame, WireError};
 pub(super) const API: Api =
     Api { key: ApiKey::OffsetCommit, min: oldest::VERSION, advertised_min: oldest::VERSION, max: 10, handle };
 
-fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let (request, timestamps) = match cx.version {
+/// Decodes any version. Version 1 also has a timestamp for each partition.
+pub(super) fn decode(body: Bytes, version: i16) -> Result<(OffsetCommitRequest, Vec<i64>), WireError> {
+    Ok(match version {
         oldest::VERSION => oldest::decode(&body)?,
         wire::OFFSET_TOPIC_IDS_FROM => (wire::decode_offset_commit(&body)?, Vec::new()),
         version => (wire::decode::<OffsetCommitRequest>(body, version)?, Vec::new()),
-    };
+    })
+}
+
+fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
+    let (request, timestamps) = decode(body, cx.version)?;
     let mut timestamps = timestamps.into_iter();
     let image = cx.image();
     let mut pending = Pending { response: OffsetCommitResponse::default(), slots: Vec::new() };

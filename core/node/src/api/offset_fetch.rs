@@ -19,16 +19,18 @@ use millrace_types::acl::Operation;
 use super::access::{Permissions, Resource};
 use super::groups::{self, Answered, string};
 use super::{Api, Context, Step, lookup};
+use crate::fault::InjectedError;
 use crate::wire::{self, Frame, WireError};
 
 /// The API `OffsetFetch`.
 pub(super) const API: Api = Api { key: ApiKey::OffsetFetch, min: 1, advertised_min: 1, max: 10, handle };
 
+pub(super) fn decode(body: Bytes, version: i16) -> Result<OffsetFetchRequest, WireError> {
+    if version == wire::OFFSET_TOPIC_IDS_FROM { wire::decode_offset_fetch(&body) } else { wire::decode(body, version) }
+}
+
 fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
-    let request = match cx.version {
-        wire::OFFSET_TOPIC_IDS_FROM => wire::decode_offset_fetch(&body)?,
-        version => wire::decode(body, version)?,
-    };
+    let request = decode(body, cx.version)?;
     if cx.version >= 8 { fetch_groups(cx, request) } else { fetch_one(cx, request) }
 }
 
@@ -155,24 +157,26 @@ struct Filter {
     rights: Permissions,
     /// Whether the request names its topics. Such a topic gets an error, and any other is left out.
     is_named: bool,
+    injected: Option<Box<InjectedError>>,
 }
 
 impl Filter {
     fn new(cx: &mut Context<'_>, named: Option<&[TopicPartitions]>) -> Self {
         cx.audit_refusals(Operation::Describe, named.into_iter().flatten().map(|topic| Resource::Topic(&topic.name)));
-        Self { rights: cx.rights(), is_named: named.is_some() }
+        Self { rights: cx.rights(), is_named: named.is_some(), injected: cx.connection.injected.clone() }
     }
 
     fn fetched(&self, answer: Answered) -> Fetched {
         let GroupResponse::Fetch(mut fetched) = answer? else { return Err(ErrorCode::UnknownServerError) };
         fetched.topics.retain_mut(|topic| {
-            if self.rights.sees_topic(&topic.name) {
-                return true;
-            }
+            let is_visible = self.rights.sees_topic(&topic.name);
+            let injected = self.injected.as_ref().and_then(|error| error.check(Some(&*topic.name)).err());
+            let error = if is_visible { injected } else { Some(ErrorCode::TopicAuthorizationFailed) };
+            let Some(error) = error else { return true };
             for offset in &mut topic.partitions {
-                *offset = refused_offset(offset.partition, ErrorCode::TopicAuthorizationFailed);
+                *offset = refused_offset(offset.partition, error);
             }
-            self.is_named
+            is_visible || self.is_named
         });
         Ok(fetched.topics)
     }

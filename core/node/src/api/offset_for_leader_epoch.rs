@@ -21,7 +21,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let image = cx.image();
     let is_broker = cx.allows(Operation::ClusterAction, Resource::Cluster);
     let topics = request.topics.into_iter().map(|topic| {
-        let allowed = if is_broker { Ok(()) } else { cx.require(Operation::Describe, Resource::Topic(&topic.topic)) };
+        let resource = Resource::Topic(&topic.topic);
+        let allowed = if is_broker { cx.injected(resource) } else { cx.require(Operation::Describe, resource) };
         let partitions = topic.partitions.iter().map(|wanted| {
             let response = EpochEndOffset::default().with_partition(wanted.partition);
             match allowed.and_then(|()| end_of(cx, &image, &topic.topic, wanted)) {

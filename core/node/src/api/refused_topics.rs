@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use millrace_metadata::{ItemError, Outcome};
 use millrace_types::ErrorCode;
 
+use super::Context;
+use super::access::Resource;
+
 /// The refused topics, by name.
 #[derive(Default)]
 pub(super) struct RefusedTopics(BTreeMap<String, ErrorCode>);
@@ -21,6 +24,11 @@ impl RefusedTopics {
             self.add(name, ErrorCode::TopicAuthorizationFailed);
         }
         is_allowed
+    }
+
+    /// Refuses the topic `name` if it has an injected error, and returns whether it has.
+    pub(super) fn injects(&mut self, cx: &Context<'_>, name: &str) -> bool {
+        cx.injected(Resource::Topic(name)).inspect_err(|error| self.add(name, *error)).is_err()
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -16,6 +16,7 @@ use crate::wire::{Response, WireError};
 
 /// Checks that the client may perform `operation` on the cluster, and that its request has not too many items.
 pub(super) fn admit(cx: &mut Context<'_>, operation: Operation, items: usize) -> Outcome<()> {
+    cx.injected(Resource::Cluster).map_err(|code| ItemError::new(code, code.message()))?;
     if !cx.may(operation, Resource::Cluster) {
         let text = format!("The request needs {operation} on the cluster.");
         return Err(ItemError::new(ErrorCode::ClusterAuthorizationFailed, text));

@@ -42,7 +42,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             let mut partitions = Vec::with_capacity(topic.partition_indexes.len());
             for number in topic.partition_indexes {
                 let mut result = WritableTxnMarkerPartitionResult::default().with_partition_index(number);
-                match routed(&image, &topic.name, number, marker) {
+                match cx.injected(Resource::Cluster).and_then(|()| routed(&image, &topic.name, number, marker)) {
                     _ if !allowed => result.error_code = ErrorCode::ClusterAuthorizationFailed.code(),
                     Ok(_) if calls.len() >= MAX_MARKERS => result.error_code = ErrorCode::RequestTimedOut.code(),
                     Ok(call) => calls.push(Call::Routed(call)),

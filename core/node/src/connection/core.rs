@@ -9,6 +9,7 @@
 //! - A request that only waits for an election changes nothing. So later requests may begin while it waits. Their
 //!   responses are still sent after its response.
 
+mod faults;
 mod quotas;
 
 use std::collections::{HashMap, VecDeque};
@@ -19,6 +20,7 @@ use kafka_protocol::messages::ApiKey;
 use millrace_replica::{ConnectionId, Core, PartitionAnswer, PartitionOp};
 use millrace_types::{Instant, Now};
 
+use self::faults::Injector;
 use super::gate::{Gate, GateContext};
 use super::request::{Request, State};
 use super::{ConnectionEffect, ConnectionEvent, ConnectionLoad};
@@ -37,6 +39,8 @@ pub struct Connection {
     shared: Arc<FrontState>,
     state: ConnectionState,
     gate: Gate,
+    /// `None` unless the broker runs for a test. The broker's own requests get no faults.
+    injector: Option<Box<Injector>>,
     /// Requests in the order of arrival. Invariant: the requests that have not begun (`State::Held`) come after all
     /// others.
     requests: VecDeque<Request>,
@@ -70,6 +74,7 @@ impl Connection {
     pub fn new(id: ConnectionId, origin: Origin, shared: Arc<FrontState>) -> Self {
         Self {
             gate: Gate::new(&origin, &shared),
+            injector: shared.faults.get().filter(|_| !origin.is_local).map(Injector::new),
             state: ConnectionState { serial: shared.count_connection(), ..ConnectionState::new(id, origin) },
             shared,
             requests: VecDeque::new(),
@@ -168,6 +173,9 @@ impl Connection {
     /// Sends finished responses and starts held requests until no more progress is possible.
     fn proceed(&mut self, now: Now, out: &mut Vec<ConnectionEffect>) -> Result<(), CloseReason> {
         loop {
+            if self.injector.is_some() {
+                self.end_fault(now)?;
+            }
             self.send_done(now, out);
             let Some(next) = self.next_to_begin() else {
                 self.hurry_first(now);
@@ -175,6 +183,9 @@ impl Connection {
                 return if self.requests.is_empty() { self.gate.proceed(turn) } else { Ok(()) };
             };
             if !self.gate.admits(next == 0, GateContext { now, state: &mut self.state, out })? {
+                return Ok(());
+            }
+            if self.injector.is_some() && !self.begin_fault(now, next)? {
                 return Ok(());
             }
             self.begin(now, next, out)?;
@@ -220,14 +231,15 @@ impl Connection {
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Held(body) = &mut request.state else { return Ok(()) };
         let body = std::mem::take(body);
-        let handle = request.api.handle;
+        let (handle, is_injected) = (request.api.handle, self.state.injected.is_some());
         // Before a login no quota applies, so unauthenticated clients cannot use up the rates of others.
         if self.gate.is_authenticated() {
             let ConnectionState { throttle, principal, .. } = &mut self.state;
             throttle.begin(&self.shared.quotas, now.instant, principal, &request.header, request.size);
         }
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);
-        let step = handle(&mut cx, body).map_err(|error| refused(&request.header, &error))?;
+        let step = if is_injected { api::handle_injected(request.api, &mut cx, body) } else { handle(&mut cx, body) };
+        let step = step.map_err(|error| refused(&request.header, &error))?;
         request.state = match step {
             Step::Reply(body) => State::Done(Some(respond(request, body)?)),
             Step::Silent => State::Done(None),
@@ -361,6 +373,7 @@ impl Connection {
         let earliest = self.requests.iter().map(Request::deadline).fold(self.gate.deadline(), Instant::min);
         let earliest = earliest.min(self.state.throttle.deadline());
         let earliest = earliest.min(self.outbox.downloads.retry.unwrap_or(Instant::NEVER));
+        let earliest = self.injector.as_ref().map_or(earliest, |injector| earliest.min(injector.deadline));
         if earliest < self.timer {
             self.timer = earliest;
             out.push(ConnectionEffect::Timer(earliest));

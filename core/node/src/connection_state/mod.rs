@@ -18,6 +18,7 @@ use first_batches::{ConfirmedTransactions, FirstBatches};
 pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
 
+use crate::fault::InjectedError;
 use crate::quota::Throttle;
 
 /// The origin of a connection.
@@ -78,6 +79,8 @@ pub struct ConnectionState {
     pub(crate) clock_doubt: i64,
     /// The share sessions that were opened on this connection.
     pub(crate) share_sessions: BTreeMap<ShareSessionKey, ShareSession>,
+    /// The injected error of the running request. No other request runs meanwhile.
+    pub(crate) injected: Option<Box<InjectedError>>,
 }
 
 impl ConnectionState {
@@ -99,6 +102,7 @@ impl ConnectionState {
             first_metadata_at: None,
             clock_doubt: 0,
             share_sessions: BTreeMap::new(),
+            injected: None,
         }
     }
 }

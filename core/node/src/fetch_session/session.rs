@@ -147,7 +147,12 @@ impl FetchSession {
         }
     }
 
-    fn set_all_pending(&mut self) {
+    /// Returns the topic of each partition.
+    pub(crate) fn topics(&self) -> Vec<TopicKey> {
+        self.slots.values().map(|slot| slot.key.topic.clone()).collect()
+    }
+
+    pub(crate) fn set_all_pending(&mut self) {
         let slots: Vec<SlotId> = self.slots.keys().copied().collect();
         for slot in slots {
             self.set_pending(slot);

@@ -84,7 +84,7 @@ fn first(mechanism: SaslMechanism, token: &[u8], around: &LoginContext<'_>) -> R
         return Ok(Progress::Challenge(Exchange::Proof(Box::new(challenge)), answer.into()));
     }
     if mechanism == SaslMechanism::Plain {
-        return plain::begin(around.image, token).map(Progress::Verify);
+        return plain::begin(around.image, &around.settings.plain_users, token).map(Progress::Verify);
     }
     let verifier = around.verifier.ok_or(Refusal::new("the broker has no keys for tokens"))?;
     let check = TokenCheck {

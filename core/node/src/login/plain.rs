@@ -54,7 +54,9 @@ impl PasswordCheck {
 }
 
 /// Reads the client's only message, `authorization id NUL user NUL password`, and returns the job that checks it.
-pub(super) fn begin(image: &Image, message: &[u8]) -> Result<LoginJob, Refusal> {
+///
+/// Unless `admitted` is empty, a user outside it fails like an unknown one, and in the same time.
+pub(super) fn begin(image: &Image, admitted: &[String], message: &[u8]) -> Result<LoginJob, Refusal> {
     let malformed = Refusal::new("the PLAIN message is malformed");
     let mut parts = std::str::from_utf8(message).unwrap_or_default().split('\0');
     let (Some(authorization), Some(user), Some(password), None) =
@@ -68,6 +70,9 @@ pub(super) fn begin(image: &Image, message: &[u8]) -> Result<LoginJob, Refusal> 
     if !gs2::acts_as_itself(authorization, user) {
         return Err(Refusal::of(user, gs2::OTHER_AUTHORIZATION));
     }
-    let check = PasswordCheck::new(image, user, password.into());
+    let mut check = PasswordCheck::new(image, user, password.into());
+    for candidate in &mut check.candidates {
+        candidate.is_real &= admitted.is_empty() || admitted.iter().any(|name| name == user);
+    }
     Ok(LoginJob::new(move || check.decision()))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_metadata::config::{
     BrokerConfig, BrokerKey, CONNECTION_FAILED_AUTHENTICATION_DELAY_MS, CONNECTIONS_MAX_REAUTH_MS,
     SASL_ENABLED_MECHANISMS, SASL_OAUTHBEARER_CLOCK_SKEW_SECONDS, SASL_OAUTHBEARER_EXPECTED_AUDIENCE,
-    SASL_OAUTHBEARER_EXPECTED_ISSUER, listener_key,
+    SASL_OAUTHBEARER_EXPECTED_ISSUER, SASL_PLAIN_USERS, listener_key,
 };
 use millrace_types::SaslMechanism;
 
@@ -41,6 +41,8 @@ impl Logins {
 pub struct LoginSettings {
     /// The mechanisms that clients may use (`sasl.enabled.mechanisms`).
     pub mechanisms: Vec<SaslMechanism>,
+    /// The users who may log in with PLAIN (`sasl.plain.users`); empty for all.
+    pub(super) plain_users: Vec<String>,
     /// How long the answer to a failed login is held back (`connection.failed.authentication.delay.ms`).
     pub failure_delay: Duration,
     /// The mechanisms whose logins are valid for a limited time (`connections.max.reauth.ms`), with that time.
@@ -76,6 +78,7 @@ impl LoginSettings {
         Self {
             max_lifetimes: mechanisms.iter().map(lifetime).filter(|(_, lifetime)| !lifetime.is_zero()).collect(),
             mechanisms,
+            plain_users: config.get(SASL_PLAIN_USERS),
             failure_delay: millis(config, CONNECTION_FAILED_AUTHENTICATION_DELAY_MS),
             tokens: TokenRules {
                 issuer: config.get(SASL_OAUTHBEARER_EXPECTED_ISSUER).filter(|issuer| !issuer.is_empty()),

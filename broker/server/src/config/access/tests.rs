@@ -61,7 +61,7 @@ fn a_key_of_one_listener_is_read_from_every_source() {
     assert_ne!(of_listener(&report, "IN", "sasl.enabled.mechanisms"), "PLAIN");
     let said = said(&report);
     assert!(said.contains("listener.name.sasl_ssl.ssl.keystore.location: `listeners` has no listener"), "{said}");
-    assert!(said.contains("sasl.jaas.config: users are in the metadata log"), "{said}");
+    assert!(said.contains("sasl.jaas.config: it applies only at the start"), "{said}");
     assert!(report.in_force.iter().any(|row| row.key == "listener.name.my-ssl.ssl.client.auth"));
 }
 

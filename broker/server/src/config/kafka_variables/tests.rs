@@ -32,9 +32,10 @@ fn a_lone_broker_of_the_apache_image_starts_and_names_every_unused_variable() {
          KAFKA_PORT=tcp://10.0.0.1:9092 KAFKA_SERVICE_HOST=10.0.0.1 KAFKA_CLIENT_PASSWORDS=hunter2 KAFKA_LOG_DIR=/logs",
         "cluster.id=c node.id=3 listeners=PLAINTEXT://:9092 log.dir=/data cluster.join= peer.listener=",
     );
-    for name in ["ROLES", "VOTERS", "HEAP_OPTS", "PORT", "SERVICE_HOST", "PASSWORDS", "LOG_DIR:", "NUM_PARTITIONS?"] {
+    for name in ["HEAP_OPTS", "PORT", "SERVICE_HOST", "PASSWORDS", "LOG_DIR:", "NUM_PARTITIONS?"] {
         assert!(warnings.contains(name), "{name}: {warnings}");
     }
+    assert!(!warnings.contains("ROLES") && !warnings.contains("VOTERS"), "{warnings}");
     assert!(!warnings.contains("hunter2"), "{warnings}");
 }
 
@@ -50,11 +51,48 @@ fn the_voters_become_seeds() {
         (&voter, "VOTERS=2@b:3", "cluster.join= peer.listener= advertised.peer.listener=own"),
         (&voter, "VOTERS=1@a:3,2@b:3 MILLRACE_JOIN=x", "cluster.join=x peer.listener="),
         (&other, "VOTERS=1@a:3,3@c:3", "cluster.join=a:3,c:3 peer.listener= advertised.peer.listener=own"),
-        (&other, "VOTERS=1@a:3", "cluster.join=a peer.listener= advertised.peer.listener=own"),
+        (&other, "VOTERS=1@a:3", "cluster.join=a,a:3 peer.listener= advertised.peer.listener=own"),
     ] {
         sets(&format!("{node} KAFKA_CONTROLLER_QUORUM_{quorum}"), expected);
     }
-    assert!(load("KAFKA_PROCESS_ROLES=controller").expect_err("no broker").contains("there are only brokers"));
+    assert!(load("KAFKA_PROCESS_ROLES=controller").expect_err("no broker").contains("remove this node"));
+}
+
+#[test]
+fn a_controller_becomes_a_witness_unless_it_would_lose_its_login() {
+    let node = "KAFKA_PROCESS_ROLES=controller KAFKA_NODE_ID=1 KAFKA_LISTENERS=C://:3 KAFKA_CONTROLLER_LISTENER_NAMES=C \
+        KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:3";
+    let witness = "broker.role=witness listeners=WITNESS://127.0.0.1:0 peer.listener=:3 advertised.peer.listener=a:3";
+    assert_eq!(sets(node, &format!("{witness} cluster.join=")), "");
+    sets(&format!("{node},2@b:3"), &format!("{witness} cluster.join=a:3,b:3"));
+    let secured = load(&format!("{node} KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=C:SASL_PLAINTEXT"));
+    assert!(secured.expect_err("open").contains("cluster.key.file"));
+}
+
+#[test]
+fn a_file_gives_seeds_too_and_variables_can_override_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("server.properties");
+    std::fs::write(&path, "process.roles=broker\ncontroller.quorum.voters=1@a:3,2@b:3\nlog.dirs=/file")
+        .expect("written");
+    let flags = Flags { config: Some(path), values: Vec::new() };
+    for (mode, expected) in [("all", "/file"), ("override", "/variable")] {
+        let all = [("MILLRACE_KAFKA_VARIABLES", mode), ("KAFKA_LOG_DIRS", "/variable")];
+        let config = Config::load(&flags, all.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let config = config.expect("valid");
+        assert_eq!((config.data_dir.to_str(), config.peering.seeds.len()), (Some(expected), 2));
+    }
+}
+
+#[test]
+fn the_topics_of_a_compose_file_are_initial_topics() {
+    sets("KAFKA_NODE_ID=1 KAFKA_CREATE_TOPICS=a:4:1,b:2:1:compact", "initial.topics=a:4:1,b:2:1:compact");
+}
+
+#[test]
+fn commands_prefer_a_listener_that_is_advertised_at_its_own_port() {
+    let config = load("KAFKA_LISTENERS=OUT://:9092,IN://:2 KAFKA_ADVERTISED_LISTENERS=OUT://localhost:1,IN://own:2");
+    assert_eq!(config.expect("valid").address_for_commands().as_deref(), Some("localhost:2"));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use millrace_metadata::{Assignment, Image, Topic, check_topic_name, is_internal}
 use millrace_types::{ErrorCode, TopicPartition};
 
 use super::{failed, topic_name};
+use crate::api::access::Resource;
 use crate::api::{Context, authorized, lookup};
 
 /// A response to which topics are added until it is full.
@@ -32,6 +33,10 @@ impl<'a> Page<'a> {
         if self.room == 0 {
             self.next(name, 0);
             return false;
+        }
+        if let Err(error) = self.cx.injected(Resource::Topic(name)) {
+            self.response.topics.push(failed(topic_name(name), error));
+            return true;
         }
         let Some(topic) = self.image.topic(name) else {
             let valid = check_topic_name(name).is_ok();

@@ -140,6 +140,9 @@ fn further(cx: &mut Context<'_>, request: &FetchRequest, named: Vec<Target>) -> 
         locked.take_over(cx.connection.id);
     }
     follow_acls(cx, &mut locked);
+    if cx.connection.injected.is_some() {
+        locked.set_all_pending();
+    }
     for partition in cx.connection.watches.take_fired() {
         locked.fired(&partition);
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::protocol::StrBytes;
 use millrace_metadata::{
-    Command, CommandResult, CreateTopics, ItemError, NewTopic, check_topic_name, is_internal, is_reserved,
+    Command, CommandResult, CreateTopics, ItemError, NewTopic, check_topic_name, initial_topics, is_internal,
+    is_reserved,
 };
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant};
@@ -48,7 +49,8 @@ impl PendingCreation {
         let mut refused = BTreeMap::new();
         missing.retain(|name| {
             let is_valid = check_topic_name(name).is_ok() && !is_reserved(name);
-            if !is_valid || !cx.allows(Operation::Describe, Resource::Topic(name)) {
+            let topic = Resource::Topic(name);
+            if !is_valid || !cx.allows(Operation::Describe, topic) || cx.injected(topic).is_err() {
                 return false;
             }
             let is_allowed = cx.may_administer(Operation::Create, name);
@@ -63,7 +65,13 @@ impl PendingCreation {
             calls.insert(cx.call(Call::Metadata(command)), Some(name.to_string()));
         }
         if !ordinary.is_empty() {
-            let topics = ordinary.iter().map(|name| NewTopic::with_defaults(name.as_str())).collect();
+            // A client may ask for an initial topic after its deletion, or while it waits for further brokers.
+            let declared = initial_topics(&image.local().config).unwrap_or_default();
+            let new = |name: &str| {
+                let declared = declared.iter().find(|topic| topic.name == name);
+                declared.cloned().unwrap_or_else(|| NewTopic::with_defaults(name))
+            };
+            let topics = ordinary.iter().map(|name| new(name.as_str())).collect();
             let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
             calls.insert(cx.call(Call::Metadata(command)), None);
         }

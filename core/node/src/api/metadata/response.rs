@@ -99,7 +99,7 @@ pub(super) fn answer(cx: &Context<'_>, items: Option<Vec<Item>>, options: Option
             move |cx| all(cx, options),
         );
     };
-    if items.len() >= LARGE_RESPONSE_ITEMS {
+    if items.len() >= LARGE_RESPONSE_ITEMS && cx.connection.injected.is_none() {
         return Ok(cx.answer_large_request(ApiKey::Metadata, move || {
             items.sort_unstable_by(|a, b| a.key().cmp(&b.key()));
             items.dedup_by(|a, b| a.key() == b.key());
@@ -175,9 +175,16 @@ fn of(cx: &Context<'_>, items: Vec<Item>, options: Options) -> MetadataResponse 
 fn response(
     cx: &Context<'_>,
     told: &ClusterSnapshot,
-    topics: Vec<MetadataResponseTopic>,
+    mut topics: Vec<MetadataResponseTopic>,
     options: Options,
 ) -> MetadataResponse {
+    if let Some(injected) = &cx.connection.injected {
+        for topic in &mut topics {
+            if let Err(error) = injected.check(topic.name.as_ref().map(|name| name.as_str())) {
+                (topic.error_code, topic.partitions) = (error.code(), Vec::new());
+            }
+        }
+    }
     let listener = &cx.connection.origin.listener;
     let broker = |broker: &millrace_metadata::Broker| {
         let endpoint = broker.endpoint(listener)?;

@@ -147,6 +147,12 @@ fn an_unknown_topic_is_created_if_it_may() {
 }
 
 #[test]
+fn an_initial_topic_is_created_as_it_is_declared() {
+    let mut admin = Admin::new(&[("initial.topics", "n:4")]);
+    assert_eq!(admin.request(4, &request(&["n"])).topics[0].partitions.len(), 4);
+}
+
+#[test]
 fn creation_that_fails_says_so() {
     let mut admin = Admin::new(&[("default.replication.factor", "3")]);
     assert_eq!(shown(&admin.request(12, &request(&["n"]))), [(Some("n"), ErrorCode::InvalidReplicationFactor.code())]);

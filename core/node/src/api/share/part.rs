@@ -13,6 +13,7 @@ use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
 
 use super::records;
+use crate::api::access::Resource;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, lookup};
 
@@ -94,8 +95,9 @@ impl Part {
     /// Whether the client may read the topic. If not, records the error for the rest of the request. The permission is
     /// checked before each read, so a waiting fetch gets no records that were written after it was revoked.
     pub(super) fn is_permitted(&mut self, cx: &mut Context<'_>, image: &Image) -> bool {
-        let refusal = ErrorCode::TopicAuthorizationFailed;
-        if !self.is_refused && cx.topic_by_id_for(Operation::Read, image, self.partition.topic.0).err() == Some(refusal)
+        if !self.is_refused
+            && let Ok(topic) = lookup::topic_by_id(image, self.partition.topic.0)
+            && let Err(refusal) = cx.require(Operation::Read, Resource::Topic(&topic.name))
         {
             (self.is_refused, self.error) = (true, refusal);
             self.fail_pending(refusal);

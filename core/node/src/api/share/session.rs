@@ -50,6 +50,7 @@ pub(super) struct Opened {
 
 /// Applies a request to its session. Only a `ShareFetch` may open a session or change its partitions.
 pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Result<Opened, Refusal> {
+    cx.injected(Resource::Cluster)?;
     check_supported(cx)?;
     let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
     let id =

@@ -5,6 +5,7 @@ mod adopted;
 mod conditional;
 mod delete_records;
 mod elections;
+mod faults;
 mod fetch;
 mod fetch_consumer;
 mod fetch_session;

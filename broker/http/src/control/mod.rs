@@ -1,0 +1,99 @@
+//! The control port of `millrace dev`: faults, and the stop and start of brokers.
+//!
+//! It belongs to no broker, so it answers while all of them are stopped, and `millrace serve` cannot reach its routes.
+
+mod fault;
+
+use actix_web::http::StatusCode;
+use actix_web::http::header::ORIGIN;
+use actix_web::middleware::DefaultHeaders;
+use actix_web::web::{self, Bytes, Data};
+use actix_web::{HttpRequest, HttpResponse};
+use millrace_node::fault::Faults;
+use millrace_server::error::{StartError, chain};
+use serde_json::json;
+
+use crate::error::ApiError;
+use crate::port::Port;
+use crate::server::Servers;
+use crate::site::{Hosts, SitePolicy};
+use crate::{gate, routes};
+
+const CONNECTIONS_MAX: usize = 64;
+
+/// Starts a broker (`true`) or stops it, and blocks until that is done.
+pub type Switch = Box<dyn Fn(bool) -> Result<(), StartError> + Send + Sync>;
+
+struct Control {
+    faults: Faults,
+    brokers: Vec<Switch>,
+}
+
+/// Serves the control routes on a free loopback port, and returns their URL. The `brokers` have the ids from 1 on.
+///
+/// # Errors
+/// When the port cannot be bound, or its thread cannot be started.
+pub fn start(faults: Faults, brokers: Vec<Switch>) -> Result<(String, Servers), StartError> {
+    let site = SitePolicy { hosts: Hosts::Loopback, ..SitePolicy::of_monitoring() };
+    let port = Port::bind(([127, 0, 0, 1], 0).into(), site, None)?;
+    let control = Data::new(Control { faults, brokers });
+    let server = port.serve(CONNECTIONS_MAX, None, move |config| {
+        let headers = routes::HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add);
+        config.app_data(control).service(web::scope("").wrap(headers).default_service(web::to(answer)));
+    })?;
+    Ok((format!("{}/dev", port.url), Servers(vec![server])))
+}
+
+async fn answer(
+    request: HttpRequest,
+    site: Data<SitePolicy>,
+    control: Data<Control>,
+    body: Result<Bytes, actix_web::Error>,
+) -> Result<HttpResponse, ApiError> {
+    gate::check_host(&site, &request)?;
+    // A browser adds this header to each POST and DELETE. This port serves no page, so every origin is foreign.
+    if request.headers().contains_key(ORIGIN) {
+        let message = "web pages cannot control brokers; send the request without an Origin header";
+        return Err(ApiError::new(StatusCode::FORBIDDEN, "FORBIDDEN_ORIGIN", message.to_owned()));
+    }
+    let missing = |message: String| ApiError::new(StatusCode::NOT_FOUND, "NOT_FOUND", message);
+    let (faults, count) = (&control.faults, control.brokers.len());
+    let index = |id: &str| {
+        let found = (0..count).find(|at| (at + 1).to_string() == id);
+        found.ok_or_else(|| missing(format!("there is no broker {id}; the ids are 1 to {count}")))
+    };
+    let path: Vec<&str> = request.path().split('/').filter(|part| !part.is_empty()).collect();
+    match (request.method().as_str(), path.as_slice()) {
+        ("GET", ["dev", "faults"]) => {}
+        ("DELETE", ["dev", "faults"]) => faults.clear(),
+        ("DELETE", ["dev", "faults", id]) => {
+            if !id.parse::<u64>().is_ok_and(|id| faults.remove(id)) {
+                return Err(missing(format!("there is no fault {id}; GET /dev/faults lists them")));
+            }
+        }
+        ("POST", ["dev", "faults"]) => {
+            let body = body.map_err(|error| ApiError::bad(&error))?;
+            let wanted = fault::parse(&body).map_err(|error| ApiError::bad(&error))?;
+            if let Some(id) = wanted.broker {
+                index(&id.to_string())?;
+            }
+            let added = faults.add(wanted).map_err(|error| ApiError::bad(&error))?;
+            return Ok(HttpResponse::Created().json(fault::show(&added)));
+        }
+        ("POST", ["dev", "brokers", id, verb @ ("start" | "stop")]) => {
+            let (at, runs, control) = (index(id)?, *verb == "start", control.clone());
+            let done = web::block(move || control.brokers[at](runs).map_err(|error| chain(&error))).await;
+            done.unwrap_or_else(|error| Err(error.to_string()))
+                .map_err(|message| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "BROKER_NOT_AVAILABLE", message))?;
+            return Ok(HttpResponse::Ok().json(json!({"id": at + 1, "running": runs})));
+        }
+        (method, _) => {
+            return Err(missing(format!(
+                "there is no {method} {}; use GET, POST or DELETE /dev/faults, DELETE /dev/faults/ID, or POST \
+                 /dev/brokers/ID/stop or /start",
+                request.path()
+            )));
+        }
+    }
+    Ok(HttpResponse::Ok().json(faults.list().iter().map(fault::show).collect::<Vec<_>>()))
+}

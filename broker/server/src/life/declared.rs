@@ -1,0 +1,169 @@
+//! Creates the topics of `initial.topics` and the users of Kafka's JAAS settings, at each start.
+//!
+//! All brokers of a cluster may do this at once: a topic is created only if it is missing, and each broker derives the
+//! same credential from a password.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use millrace_metadata::membership::Feature;
+use millrace_metadata::security::{
+    InitialUsers, Security, SecurityCommand, SecurityResult, UserChange, UserCredential,
+};
+use millrace_metadata::{Command, CommandResult, CreateTopics, ItemError, NewTopic, initial_topics};
+use millrace_node::login::derive_credential;
+use millrace_protocol::scram;
+use millrace_types::{ErrorCode, ScramMechanism, Secret, TopicPartition};
+
+use super::reminder::WarningTimer;
+use crate::config::Config;
+use crate::own_client::metadata::submit;
+use crate::random;
+use crate::state::ServerState;
+
+/// How often the leaders of the topics are checked, and the first delay after a failed attempt.
+const INTERVAL: Duration = Duration::from_millis(2);
+
+/// The longest delay between two attempts.
+const MAX_DELAY: Duration = Duration::from_secs(1);
+
+/// The longest delay of the start. It has a limit, since the missing brokers may be started only when this one is ready.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The part of `TIMEOUT` for which a new cluster may lack brokers, or not be finalized.
+const BROKERS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The users and topics that this start has not created or found yet.
+struct Pending {
+    users: BTreeMap<String, Secret>,
+    topics: Vec<NewTopic>,
+}
+
+/// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.
+pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
+    let topics = initial_topics(&config.broker).unwrap_or_default();
+    if topics.is_empty() && config.jaas_users.is_empty() {
+        return;
+    }
+    // The start has already waited for the leaders of existing topics.
+    let image = shared.node.directory.image();
+    let topics: Vec<NewTopic> = topics.into_iter().filter(|topic| image.topic(&topic.name).is_none()).collect();
+    let mut pending = Pending { users: config.jaas_users.clone(), topics: topics.clone() };
+    let wait = async {
+        if topics.iter().any(|topic| topic.replication_factor == -1) {
+            until_complete(shared, config).await;
+        }
+        // A broker that is alone does not wait for the further brokers that a topic's replicas need.
+        if shared.peers.has_other_brokers() || topics.iter().all(|topic| topic.replication_factor <= 1) {
+            pending.complete(shared).await;
+        } else if let Some(reason) = pending.attempt(shared).await {
+            tracing::warn!(reason, "cannot create all initial topics and users yet; the broker keeps trying");
+        }
+        while topics.iter().any(|topic| lacks_leader(shared, &topic.name)) {
+            tokio::time::sleep(INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(TIMEOUT, wait).await.is_err() {
+        tracing::warn!("some initial topics or users are not available yet; clients are served without them");
+    }
+    let shared = Arc::clone(shared);
+    actix_rt::spawn(async move { pending.complete(&shared).await });
+}
+
+/// Waits for the brokers that the configuration names, since the default number of replicas follows the cluster's size.
+async fn until_complete(shared: &ServerState, config: &Config) {
+    let named = config.members.as_ref().map_or(config.peering.seeds.len(), |members| members.brokers.len());
+    let end = shared.clock.instant().after(BROKERS_TIMEOUT);
+    while named > 1 && shared.clock.instant() < end {
+        let image = shared.node.directory.image();
+        if image.brokers().len() >= named && image.membership().supports(Feature::Security) {
+            return;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+fn lacks_leader(shared: &ServerState, name: &str) -> bool {
+    let directory = &shared.node.directory;
+    directory.image().topic(name).is_some_and(|topic| {
+        (0..topic.partition_count())
+            .any(|partition| directory.leader(&TopicPartition { topic: topic.id, partition }).is_none())
+    })
+}
+
+impl Pending {
+    async fn complete(&mut self, shared: &ServerState) {
+        let (mut reminder, mut delay) = (WarningTimer::new(shared.clock.instant()), INTERVAL);
+        while let Some(reason) = self.attempt(shared).await {
+            if reminder.is_due(shared.clock.instant()) {
+                tracing::warn!(reason, "waiting to create the initial topics and users");
+            }
+            tokio::time::sleep(delay).await;
+            delay = MAX_DELAY.min(delay * 2);
+        }
+    }
+
+    /// Returns the reason why something is still pending.
+    async fn attempt(&mut self, shared: &ServerState) -> Option<String> {
+        let mut reason = self.set_passwords(shared).await.err();
+        // One command for each topic keeps the commands below the limit of partitions.
+        for topic in self.topics.clone() {
+            let name = topic.name.clone();
+            let command = Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false });
+            match error_of(submit(shared, command).await) {
+                Some(error) if error.code != ErrorCode::TopicAlreadyExists => {
+                    reason = Some(format!("`{name}` of `initial.topics`: {}", error.message));
+                }
+                _ => self.topics.retain(|topic| topic.name != name),
+            }
+        }
+        reason
+    }
+
+    async fn set_passwords(&mut self, shared: &ServerState) -> Result<(), String> {
+        while let Some((name, password)) = self.users.first_key_value() {
+            let image = shared.node.directory.image();
+            let is_first = !image.security().has_had_users();
+            let users = credentials(image.security(), name, password);
+            // Of several first proposals only one takes effect. So the next turn sets the same user again.
+            let command = if is_first {
+                SecurityCommand::CreateInitialUsers(InitialUsers { users })
+            } else {
+                let credentials = users.into_iter().map(|user| (user.mechanism, Some(user.credential))).collect();
+                SecurityCommand::AlterUsers(vec![UserChange { name: name.clone(), credentials }])
+            };
+            if let Some(error) = error_of(submit(shared, Command::Security(command)).await) {
+                return Err(format!("user {name}: {}", error.message));
+            }
+            if !is_first {
+                self.users.pop_first();
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A changed credential ends the user's sessions. So an existing salt stays, and all brokers derive the same new one.
+/// A client cannot compute it, or it could tell a user from a decoy (security S7).
+fn credentials(security: &Security, name: &str, password: &Secret) -> Vec<UserCredential> {
+    let secret = if security.has_had_users() { security.decoy_secret().to_vec() } else { random::nonce().to_vec() };
+    let credential = |mechanism: ScramMechanism| {
+        let new = scram::hmac(ScramMechanism::Sha256, &secret, format!("salt {mechanism} {name}").as_bytes());
+        let stored = security.credential(name, mechanism).map(|stored| (stored.salt.clone(), stored.iterations));
+        let (salt, iterations) = stored.unwrap_or((new, ScramMechanism::MIN_ITERATIONS));
+        let salted = scram::salted_password(mechanism, password.expose().as_bytes(), &salt, iterations);
+        let credential = derive_credential(mechanism, salted.expose(), salt, iterations);
+        UserCredential { name: name.to_owned(), mechanism, credential }
+    };
+    ScramMechanism::EVERY.iter().copied().map(credential).collect()
+}
+
+fn error_of(result: CommandResult) -> Option<ItemError> {
+    match result {
+        CommandResult::CreatedTopics(all) => all.into_iter().find_map(|(_, outcome)| outcome.err()),
+        CommandResult::Security(SecurityResult::Altered(all)) => all.into_iter().find_map(Result::err),
+        CommandResult::Failed(error) => Some(error),
+        _ => None,
+    }
+}

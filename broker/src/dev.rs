@@ -1,0 +1,157 @@
+//! The brokers of `millrace dev`: embedded brokers with one list of faults, and a control port.
+
+use std::path::Path;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use actix_rt::System;
+use millrace_cli::dev::ClusterArgs;
+use millrace_http::control::{self, Switch};
+use millrace_metadata::config as keys;
+use millrace_metadata::{CONSUMER_OFFSETS, Command, CommandResult, CreateTopics, ItemError, NewTopic};
+use millrace_node::fault::Faults;
+use millrace_server::error::StartError;
+use millrace_server::own_client::metadata::submit;
+use millrace_server::state::ServerState;
+use millrace_server::{descriptors, logging};
+use millrace_types::TopicPartition;
+use serde_json::{Value, json};
+
+use crate::embedded::Broker;
+use crate::ports::{ANY_PORT, ReservedPorts};
+
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
+const READY_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Starts brokers below `directory`, and returns their addresses once their topics have leaders. They run until the
+/// process ends.
+///
+/// # Errors
+/// When a setting or a topic is invalid, or a broker cannot start.
+pub fn start(args: &ClusterArgs, directory: &Path) -> Result<Value, StartError> {
+    let (faults, mut ports) = (Faults::default(), ReservedPorts::default());
+    let peer = if args.brokers == 1 { "off" } else { ANY_PORT };
+    let peers = (0..args.brokers).map(|_| ports.fill(peer)).collect::<Result<Vec<_>, _>>()?;
+    let prepared = (0..peers.len()).map(|at| prepare(args, directory, at, &peers, &faults));
+    let brokers = prepared.collect::<Result<Vec<_>, _>>()?;
+    logging::start(&brokers[0].config.broker, &brokers[0].config.notices)?;
+    logging::abort_on_panic();
+    descriptors::raise_limit();
+    let brokers = start_together(brokers)?;
+    let states: Vec<_> = brokers.iter().filter_map(Broker::state).collect();
+    System::new().block_on(create_topics(&states, &args.topics))?;
+
+    let listed =
+        |(id, broker): (u8, &Broker)| json!({"id": id, "kafka": broker.bootstrap(), "admin": broker.admin_url()});
+    let mut addresses = json!({
+        "bootstrap": brokers.iter().map(Broker::bootstrap).collect::<Vec<_>>().join(","),
+        "admin": brokers[0].admin_url(),
+        "registry": brokers[0].registry_url(),
+        "brokers": (1..=args.brokers).zip(&brokers).map(listed).collect::<Vec<_>>(),
+    });
+    let (url, server) = control::start(faults, brokers.into_iter().map(switch).collect())?;
+    addresses["control"] = url.into();
+    std::mem::forget((server, ports));
+    Ok(addresses)
+}
+
+fn prepare(
+    args: &ClusterArgs,
+    directory: &Path,
+    at: usize,
+    peers: &[String],
+    faults: &Faults,
+) -> Result<Broker, StartError> {
+    let (id, count) = ((at + 1).to_string(), peers.len().to_string());
+    let (data, seeds) = (directory.join(&id).display().to_string(), peers.join(","));
+    let mut config = vec![
+        (keys::NODE_ID.name, id.as_str()),
+        (keys::LOG_DIR.name, data.as_str()),
+        (keys::PEER_LISTENER.name, peers[at].as_str()),
+        (keys::SCHEMA_REGISTRY_LISTENER.name, ANY_PORT),
+        (keys::LOG_LEVEL.name, "warn"),
+        // A group waits neither for further members nor for the creation of 50 logs.
+        (keys::GROUP_INITIAL_REBALANCE_DELAY_MS.name, "0"),
+        (keys::GROUP_CONSUMER_ASSIGNMENT_INTERVAL_MS.name, "0"),
+        (keys::OFFSETS_TOPIC_NUM_PARTITIONS.name, count.as_str()),
+        (keys::TRANSACTION_STATE_LOG_NUM_PARTITIONS.name, count.as_str()),
+        // Test runners start about one cluster for each CPU.
+        (keys::NUM_NETWORK_THREADS.name, "2"),
+        (keys::STORAGE_FLUSH_THREADS.name, "4"),
+    ];
+    config.extend((peers.len() > 1).then_some((keys::CLUSTER_JOIN.name, seeds.as_str())));
+    config.extend(args.set.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    Broker::prepare(&config, faults.clone())
+}
+
+/// Founders wait for each other. So each has a thread, and the first failure is returned without waiting for the rest.
+fn start_together(brokers: Vec<Broker>) -> Result<Vec<Broker>, StartError> {
+    let (report, reports) = sync_channel(brokers.len());
+    for (at, mut broker) in brokers.into_iter().enumerate() {
+        let report = report.clone();
+        let run = move || drop(report.send(broker.start_again().map(|()| (at, broker))));
+        std::thread::Builder::new().spawn(run).map_err(StartError::Thread)?;
+    }
+    drop(report);
+    let mut started = reports.iter().collect::<Result<Vec<(usize, Broker)>, StartError>>()?;
+    started.sort_by_key(|(at, _)| *at);
+    Ok(started.into_iter().map(|(_, broker)| broker).collect())
+}
+
+/// Also creates the topic of groups. A client that finds no leader or no coordinator pauses for up to a second.
+async fn create_topics(brokers: &[Arc<ServerState>], topics: &[NewTopic]) -> Result<(), StartError> {
+    let failed =
+        |name: &str, error: ItemError| StartError::Contradiction(format!("cannot create {name}: {}", error.message));
+    // The default number of replicas is that of the registered brokers.
+    until(brokers, "the other brokers", |one| one.node.directory.image().brokers().len() >= brokers.len()).await?;
+    let first = &brokers[0];
+    let missing = topics.iter().filter(|topic| first.node.directory.image().topic(&topic.name).is_none());
+    let create = Command::CreateTopics(CreateTopics { topics: missing.cloned().collect(), validate_only: false });
+    for command in [create, Command::EnsureInternalTopic { name: CONSUMER_OFFSETS.to_owned() }] {
+        match submit(first, command).await {
+            CommandResult::CreatedTopics(outcomes) => {
+                for (name, outcome) in outcomes {
+                    outcome.map_err(|error| failed(&name, error))?;
+                }
+            }
+            CommandResult::Failed(error) => return Err(failed("the topics", error)),
+            _ => {}
+        }
+    }
+    let image = first.node.directory.image();
+    let knows_leaders = |broker: &ServerState| {
+        let directory = &broker.node.directory;
+        image.topics().all(|topic| {
+            let is_led = |number| directory.leader(&TopicPartition::new(topic.id, number)).is_some();
+            directory.image().topic(&topic.name).is_some() && (0..topic.partition_count()).all(is_led)
+        })
+    };
+    until(brokers, "the leaders of the topics", knows_leaders).await
+}
+
+async fn until(
+    brokers: &[Arc<ServerState>],
+    what: &str,
+    holds: impl Fn(&ServerState) -> bool,
+) -> Result<(), StartError> {
+    let everywhere = async {
+        while !brokers.iter().map(Arc::as_ref).all(&holds) {
+            tokio::time::sleep(READY_INTERVAL).await;
+        }
+    };
+    let late = format!("a broker has waited {READY_TIMEOUT:?} for {what}; --set log.level=info shows its steps");
+    tokio::time::timeout(READY_TIMEOUT, everywhere).await.map_err(|_| StartError::Contradiction(late))
+}
+
+fn switch(broker: Broker) -> Switch {
+    let broker = Mutex::new(broker);
+    Box::new(move |runs| {
+        let mut broker = broker.lock().unwrap_or_else(PoisonError::into_inner);
+        if runs {
+            return broker.start_again();
+        }
+        broker.stop();
+        Ok(())
+    })
+}

@@ -1,0 +1,224 @@
+#!/bin/bash
+# Translates the programs of Kafka's images that healthchecks and init containers call. Each is a link to this file.
+# shellcheck source-path=SCRIPTDIR
+set -euo pipefail
+# shellcheck source=common.sh
+source /usr/local/lib/millrace/common.sh
+tool=${0##*/} tool=${tool%.sh}
+arguments=("$@") passed=() connection=() patience=60
+declare -A given=()
+
+# Reads the flags into `given`. $1 is the command of `millrace` that replaces the tool. $2 lists the switches, $3 the
+# flags with a value, and $4 those that go to `passed`, as FLAG or FLAG:OUR_NAME. Like Kafka, it skips other words.
+parse() {
+  local own=$1 switches=" $2 " values=" $3 " same=" ${4-} " flag
+  set -- "${arguments[@]}"
+  while (($#)); do
+    [[ $1 != -*=* ]] || set -- "${1%%=*}" "${1#*=}" "${@:2}"
+    [[ $1 == -* ]] || { shift && continue; }
+    flag=${1#-} flag=${flag#-}
+    shift
+    [[ $flag != version ]] || exec millrace --version
+    [[ $flag != help ]] || exec millrace "$own" --help
+    [[ $switches != *" $flag "* ]] || { given[$flag]=yes && continue; }
+    case $flag in
+      bootstrap-server | broker-list) connection+=(--bootstrap "$(echo "${1-}" | sed -E 's#\w+://##g; s/^:/localhost:/')") ;;
+      command-config | producer.config | consumer.config) connection+=(--client-config "${1-}") ;;
+      zookeeper) [[ $(variable zookeeper.connect) ]] || refuse "$tool: replace --zookeeper by --bootstrap-server HOST:PORT" ;;
+      *)
+        if [[ $same =~ \ "$flag"(:([a-z-]+))?\  ]]; then
+          passed+=("--${BASH_REMATCH[2]:-$flag}=${1-}")
+        elif [[ $values != *" $flag "* ]]; then
+          refuse "$tool: this image does not translate --$flag: use \`millrace $own\`"
+        fi
+        ;;
+    esac
+    (($#)) || refuse "$tool: --$flag needs a value"
+    if [[ $flag == property ]]; then given[property ${1%%=*}]=${1#*=}; else given[$flag]=$1; fi
+    shift
+  done
+}
+
+has() { [[ ${given[$1]-} ]]; }
+need() { has "$1" || refuse "$tool: --$1 is missing"; }
+# Kafka's tools wait for a broker that is still starting, and init containers rely on that.
+call() { millrace "$@" "${connection[@]}" --timeout "$patience"; }
+first_column() { sed '1d; s/ .*//'; }
+
+topic_names() { call topic list "$@" | first_column | { grep -xE -- "${given[topic]-.*}" || true; }; }
+
+topics() {
+  parse topic "list create describe alter delete if-not-exists if-exists exclude-internal" topic \
+    "partitions replication-factor config"
+  local names name internal=(--internal)
+  if has exclude-internal || has delete; then internal=(); fi
+  has list || has describe || need topic
+  if has create; then
+    # The other brokers of a new cluster may join a moment after the first one answers.
+    name=${given[replication-factor]-1}
+    [[ $name != [2-9] ]] || await_brokers "$name" 20 || true
+    call topic create "${given[topic]}" "${passed[@]}" ${given[if-not-exists]+--if-not-exists} |
+      sed -E 's/^created (.*)/Created topic \1./'
+    return
+  fi
+  has list || has describe || has alter || has delete || refuse "$tool: add --list, --create, --describe, --alter or --delete"
+  names=$(topic_names "${internal[@]}")
+  [[ $names ]] || has list || has if-exists || ! has topic || refuse "$tool: the topic ${given[topic]} does not exist"
+  for name in $names; do
+    if has list; then
+      echo "$name"
+    else
+      call topic ${given[describe]+describe} ${given[alter]+alter} ${given[delete]+delete} "$name" "${passed[@]}"
+    fi
+  done
+}
+
+# Waits at most $2 seconds for $1 brokers.
+await_brokers() {
+  local patience=$2
+  until (($(call broker list | first_column | wc -l) >= $1)); do
+    ((SECONDS < $2)) || return
+    sleep 0.5
+  done
+}
+
+cub() {
+  local numbers=()
+  [[ ${1-} == kafka-ready ]] || refuse "cub: this image has only \`cub kafka-ready\`"
+  while shift && (($#)); do
+    case $1 in
+      -b | --bootstrap[-_]*) connection+=(--bootstrap "${2#*://}") && shift ;;
+      -c | --config) connection+=(--client-config "${2-}") && shift ;;
+      *) numbers+=("$1") ;;
+    esac
+  done
+  [[ ${numbers[*]} =~ ^[0-9]+\ [0-9]+$ ]] || refuse "write: cub kafka-ready -b HOST:PORT [-c FILE] BROKERS SECONDS"
+  await_brokers "${numbers[@]}" || refuse "cub: fewer than ${numbers[0]} brokers are ready"
+}
+
+# Prints the field $1 of a credential such as SCRAM-SHA-256=[name=a,password=b].
+field() {
+  local pattern="[[,]$1=\"?([^],\"]+)"
+  [[ $2 =~ $pattern ]] || refuse "$tool: the credential has no \`$1=\`"
+  echo "${BASH_REMATCH[1]}"
+}
+
+add_credentials() {
+  local rest=${given[add-config]} password user
+  while [[ $rest ]]; do
+    password=$(field password "${rest%%]*}") user=("$1" --password-stdin --mechanism "${rest%%=*}")
+    echo "$password" | call user add "${user[@]}" 2>/dev/null || echo "$password" | call user password "${user[@]}"
+    rest=${rest#*]} rest=${rest#,}
+  done
+}
+
+configs() {
+  parse topic "alter describe all" "entity-type entity-name topic user add-config delete-config"
+  local name=${given[entity-name]-${given[topic]-${given[user]-}}} added=${given[add-config]-} key
+  case ${given[entity-type]-${given[topic]+topics}${given[user]+users}},${given[alter]-},$added in
+    topics,,) call topic describe "${name:---all}" ;;
+    topics,yes,*)
+      for key in $(echo "${given[delete-config]-}" | tr , ' '); do passed+=(--delete "$key"); done
+      call topic alter "$name" ${added:+--set "${added//[][]/}"} "${passed[@]}"
+      ;;
+    users,yes,SCRAM-*])
+      # With ZooKeeper, a script can add users before it starts the broker.
+      if has zookeeper && ! patience=1 call broker list &>/dev/null; then
+        add_credentials "$name" &
+      else
+        add_credentials "$name"
+      fi
+      ;;
+    *) refuse "$tool: only topics and SCRAM users are translated: use \`millrace cluster config\` or \`millrace quota\`" ;;
+  esac
+}
+
+# The broker formats its directory itself, so only the users are kept.
+storage() {
+  local word name password
+  [[ ${1-} != random-uuid ]] || { head -c 16 /dev/urandom | base64 | tr +/ AB | tr -d = && return; }
+  [[ ${1-} == format ]] || refuse "$tool: only format and random-uuid are translated: use \`millrace check\`"
+  umask 077
+  touch "$FORMATTED_USERS" 2>/dev/null || true
+  for word; do
+    [[ $word == *SCRAM-SHA-* ]] || continue
+    name=$(field name "$word")
+    password=$(field password "$word")
+    grep -qxF -- "$name=$password" "$FORMATTED_USERS" || echo "$name=$password" >>"$FORMATTED_USERS"
+  done
+}
+
+# Refuses each --property that $2 does not list. $1 is the command of `millrace`.
+allow_properties() {
+  local key
+  for key in "${!given[@]}"; do
+    [[ $key != "property "* || " $2 " == *" ${key#* } "* ]] || refuse "$tool: --$key is not translated: use \`millrace $1\`"
+  done
+}
+
+nc() {
+  local option words=() seconds=10 is_probe=
+  while (($#)); do
+    OPTIND=1
+    while getopts zvnN46w:q: option; do
+      case $option in
+        z) is_probe=yes ;;
+        v) given[verbose]=yes ;;
+        w) seconds=$OPTARG ;;
+        [nN46q]) ;;
+        *) refuse "write: nc [-z] [-v] [-w SECONDS] HOST PORT" ;;
+      esac
+    done
+    shift $((OPTIND - 1))
+    if (($#)); then words+=("$1") && shift; fi
+  done
+  ((${#words[@]} == 2)) || refuse "write: nc [-z] [-v] [-w SECONDS] HOST PORT"
+  is_open "${words[@]}" "$seconds" || refuse "nc: no connection to ${words[*]}"
+  if has verbose; then echo "Connection to ${words[*]} succeeded" >&2; fi
+  [[ $is_probe ]] || { cat >&3 && { timeout 1 cat <&3 || true; }; } 3<>"/dev/tcp/${words[0]}/${words[1]}"
+}
+
+case $tool in
+  nc | cub) "$tool" "$@" ;;
+  kafka-topics | kafka-configs | kafka-storage) "${tool#kafka-}" "$@" ;;
+  kafka-broker-api-versions)
+    parse broker "" ""
+    call broker list | sed -E '1d; s/^(\S+) +(\S+).*/\2 (id: \1)/'
+    ;;
+  kafka-cluster | kafka-metadata-quorum)
+    [[ " $* " =~ \ (cluster-id|describe)\  ]] || refuse "$tool: use \`millrace cluster\`"
+    parse cluster "status replication" "" "config:client-config b:bootstrap"
+    call broker list "${passed[@]}"
+    ;;
+  kafka-consumer-groups)
+    parse group "list describe" group
+    if has list; then call group list | first_column; else need group && call group describe "${given[group]}"; fi
+    ;;
+  kafka-console-producer)
+    parse produce sync "topic property"
+    need topic
+    allow_properties produce "parse.key key.separator"
+    [[ ${given[property parse.key]-} != true ]] || passed+=("--key-separator=${given[property key.separator]-\\t}")
+    call produce "${given[topic]}" "${passed[@]}"
+    ;;
+  kafka-console-consumer)
+    parse consume from-beginning "topic property" "group partition max-messages:max"
+    need topic
+    allow_properties consume "print.key key.separator"
+    [[ ${given[property print.key]-} != true ]] || passed+=("--format=%k${given[property key.separator]-\\t}%v\\n")
+    call consume "${given[topic]}" "${passed[@]}" ${given[from-beginning]+--from-beginning}
+    ;;
+  kafka-server-start)
+    parse serve "" "" override:set
+    # The image has none of Kafka's sample files, and needs none.
+    [[ ! -e ${1-} && " ${KAFKA_FILES[*]} " == *"${1-} "* ]] || export MILLRACE_CONFIG=$1
+    exec millrace-entrypoint serve "${passed[@]}"
+    ;;
+  run | start-kafka)
+    /etc/confluent/docker/configure
+    exec millrace-entrypoint serve "$@"
+    ;;
+  launch) exec millrace-entrypoint serve "$@" ;;
+  kafka-acls) refuse "$tool is not translated: use \`millrace acl\`" ;;
+  *) refuse "$tool: this image has no ZooKeeper, and its broker needs none" ;;
+esac

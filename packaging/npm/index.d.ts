@@ -1,0 +1,86 @@
+/// <reference lib="esnext.disposable" />
+
+/** The path of the program in this package. */
+export const BINARY: string;
+
+/** The brokers did not start, or a request to control them has failed. */
+export class MillraceError extends Error {}
+
+export interface Options {
+  /** The default is 1. */
+  brokers?: 1 | 3;
+  /** Each topic as `NAME` or `NAME:PARTITIONS`, or the numbers of partitions by name. */
+  topics?: string | readonly string[] | Record<string, number>;
+  /** Configuration keys of the brokers. */
+  settings?: Record<string, string | number | boolean>;
+  /** Another program than that of the package. */
+  binary?: string;
+  /** The limit for the start and for each call. The default is a minute. */
+  timeoutMs?: number;
+}
+
+/** A fault hits the requests that match all of `api`, `topic`, `client` and `broker` that are given. */
+export interface FaultOptions {
+  action: "error" | "delay" | "disconnect-before" | "disconnect-after";
+  /** Kafka's name of the request, such as `Produce`. */
+  api?: string;
+  topic?: string;
+  /** The client's id. */
+  client?: string;
+  broker?: number;
+  /** The number of requests to hit, or -1 for all. The default is 1. */
+  count?: number;
+  /** For `error`: Kafka's name or code. */
+  error?: string | number;
+  /** For `delay`. */
+  delayMs?: number;
+}
+
+/** The state of a fault at the time of the call. */
+export interface Fault {
+  id: number;
+  hits: number;
+  remaining: number;
+}
+
+export interface Broker {
+  id: number;
+  /** `HOST:PORT` for Kafka clients. */
+  kafka: string;
+  /** The URL of its HTTP interface. */
+  admin: string;
+}
+
+/** Brokers with temporary data on free loopback ports. They end with this process at the latest. */
+export class Millrace {
+  private constructor();
+  /** Resolves when the brokers are ready and the topics exist. */
+  static start(options?: Options): Promise<Millrace>;
+
+  /** The value for `bootstrap.servers`. */
+  readonly bootstrap: string;
+  /** The same addresses as a list, as KafkaJS takes them. */
+  readonly bootstrapServers: string[];
+  /** The URL of the console and the HTTP interface. */
+  readonly admin: string;
+  /** The URL of the schema registry. */
+  readonly registry: string;
+  /** The URL of the routes for faults. */
+  readonly control: string;
+  readonly dataDir: string;
+  readonly pid: number;
+  readonly brokers: readonly Broker[];
+
+  addFault(fault: FaultOptions): Promise<Fault>;
+  faults(): Promise<Fault[]>;
+  removeFault(id: number): Promise<void>;
+  clearFaults(): Promise<void>;
+  /** The broker keeps its ports and its data. */
+  stopBroker(id: number): Promise<void>;
+  startBroker(id: number): Promise<void>;
+  /** Returns the end of the brokers' log. */
+  log(): string;
+  /** Stops the brokers, and removes their data. A second call does nothing. */
+  stop(): Promise<void>;
+  [Symbol.asyncDispose](): Promise<void>;
+}

@@ -1,0 +1,128 @@
+// Runs `millrace dev` for a test. index.d.ts documents the interface. Both `import` and `require` can load CommonJS.
+
+"use strict";
+
+const { spawn } = require("node:child_process");
+const http = require("node:http");
+const path = require("node:path");
+const { createInterface } = require("node:readline");
+const { text } = require("node:stream/consumers");
+// Tests may replace the global timers by fake ones.
+const { setTimeout, clearTimeout } = require("node:timers");
+
+const BINARY = path.join(__dirname, "bin", "millrace");
+const LOG_CHARACTERS = 1 << 16;
+
+class MillraceError extends Error {
+  name = "MillraceError";
+}
+
+function flags({ brokers = 1, topics = [], settings = {}, ...unknown }) {
+  const [name] = Object.keys(unknown);
+  if (name) throw new TypeError(`unknown option ${name}: use brokers, topics, settings, binary or timeoutMs`);
+  const pairs = (values, sign) => Object.entries(values).map((pair) => pair.join(sign));
+  const names = typeof topics === "string" || Array.isArray(topics) ? [topics].flat() : pairs(topics, ":");
+  return [
+    `--brokers=${brokers}`,
+    ...names.map((topic) => `--topic=${topic}`),
+    ...pairs(settings, "=").map((setting) => `--set=${setting}`),
+  ];
+}
+
+class Millrace {
+  #child;
+  #ended;
+  #timeoutMs;
+  #log = "";
+
+  static async start({ binary = BINARY, timeoutMs = 60_000, ...options } = {}) {
+    // The input closes even if this process is killed, and the brokers then remove their data.
+    const cluster = new Millrace(spawn(binary, ["dev", "--exit-with-stdin", ...flags(options)]), timeoutMs);
+    try {
+      const { data_dir: dataDir, ...addresses } = JSON.parse(await cluster.#readyLine());
+      return Object.assign(cluster, addresses, { dataDir, bootstrapServers: addresses.bootstrap.split(",") });
+    } catch (cause) {
+      await cluster.stop();
+      throw new MillraceError(`millrace dev did not start: ${cause.message}\n${cluster.log()}`, { cause });
+    }
+  }
+
+  constructor(child, timeoutMs) {
+    if (!child?.stderr) throw new TypeError("use `await Millrace.start(options)` instead of `new Millrace`");
+    this.#child = child;
+    this.#timeoutMs = timeoutMs;
+    this.#ended = new Promise((resolve) => {
+      child.on("error", resolve).on("close", (code, signal) => resolve(new Error(`it ended with ${signal ?? code}`)));
+    });
+    child.stderr.setEncoding("utf8").on("data", (more) => (this.#log = (this.#log + more).slice(-LOG_CHARACTERS)));
+    // A test that forgets `stop` must still end. During a start or a stop, a timer keeps the event loop alive.
+    for (const handle of [child, ...child.stdio]) handle.unref();
+  }
+
+  #readyLine() {
+    let timer;
+    return new Promise((resolve, reject) => {
+      timer = setTimeout(reject, this.#timeoutMs, new Error(`not ready after ${this.#timeoutMs} ms; raise timeoutMs`));
+      createInterface({ input: this.#child.stdout }).once("line", resolve);
+      this.#ended.then(reject);
+    }).finally(() => clearTimeout(timer));
+  }
+
+  async stop() {
+    const timer = setTimeout(() => this.#child.kill("SIGKILL"), Math.max(this.#timeoutMs, 60_000));
+    this.#child.stdin.destroy();
+    await this.#ended;
+    clearTimeout(timer);
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.stop();
+  }
+
+  log() {
+    return this.#log;
+  }
+
+  addFault({ delayMs, ...fault }) {
+    return this.#call("POST", "/faults", { delay_ms: delayMs, ...fault });
+  }
+
+  faults() {
+    return this.#call("GET", "/faults");
+  }
+
+  async removeFault(id) {
+    await this.#call("DELETE", `/faults/${id}`);
+  }
+
+  async clearFaults() {
+    await this.#call("DELETE", "/faults");
+  }
+
+  async stopBroker(id) {
+    await this.#call("POST", `/brokers/${id}/stop`);
+  }
+
+  async startBroker(id) {
+    await this.#call("POST", `/brokers/${id}/start`);
+  }
+
+  // Unlike `fetch`, an agent of its own ignores the proxy of the environment.
+  async #call(method, route, body) {
+    const headers = { "content-type": "application/json" };
+    const response = await new Promise((resolve, reject) => {
+      const options = { method, headers, agent: false, timeout: this.#timeoutMs };
+      const request = http.request(this.control + route, options, resolve);
+      request.on("timeout", () => request.destroy(new Error("timed out")));
+      request.on("error", (cause) => {
+        reject(new MillraceError(`millrace dev does not answer: ${cause.message}\n${this.log()}`, { cause }));
+      });
+      request.end(JSON.stringify(body));
+    });
+    const answer = await text(response);
+    if (response.statusCode >= 400) throw new MillraceError(`${method} ${route}: ${response.statusCode} ${answer}`);
+    return answer ? JSON.parse(answer) : undefined;
+  }
+}
+
+module.exports = { BINARY, Millrace, MillraceError };

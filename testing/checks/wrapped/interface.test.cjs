@@ -1,0 +1,45 @@
+// Tests the installed npm package and its types from CommonJS. wrappers.py runs a copy outside the checkout.
+
+const assert = require("node:assert/strict");
+const { spawnSync } = require("node:child_process");
+const { existsSync } = require("node:fs");
+const { test } = require("node:test");
+const { Millrace, MillraceError } = require("millrace");
+
+test("a broker returns at its address", async () => {
+  const millrace = await Millrace.start({ brokers: 3, topics: { orders: 2 } });
+  const [program, { id }] = ["node_modules/.bin/millrace", millrace.brokers[2]];
+  const list = ["topic", "list", "--bootstrap", millrace.bootstrapServers[2]];
+  await millrace.stopBroker(id);
+  assert.notEqual(spawnSync(program, [...list, "--timeout=1"]).status, 0);
+  await millrace.startBroker(id);
+  assert.match(spawnSync(program, list).stdout.toString(), /orders/);
+  await millrace.stop();
+});
+
+test("faults are listed, removed and refused, and a test without a stop ends", async () => {
+  const millrace = await Millrace.start();
+  const first = await millrace.addFault({ action: "delay", client: "nobody", delayMs: 5 });
+  const second = await millrace.addFault({ action: "error", api: "Produce", client: "nobody", error: 6, count: 2 });
+  await millrace.removeFault(first.id);
+  assert.deepEqual((await millrace.faults()).map(({ id, remaining }) => [id, remaining]), [[second.id, 2]]);
+  await millrace.clearFaults();
+  assert.deepEqual(await millrace.faults(), []);
+  await assert.rejects(millrace.addFault({ action: "disconnect-after", api: "Prodcue" }), /Prodcue/);
+});
+
+test("a stop removes the data", async () => {
+  const millrace = await Millrace.start();
+  assert.equal(existsSync(millrace.dataDir), true);
+  await millrace[Symbol.asyncDispose]();
+  assert.equal(existsSync(millrace.dataDir), false);
+  await assert.rejects(millrace.faults(), MillraceError);
+  await millrace.stop();
+});
+
+test("a failed start names its cause", async () => {
+  await assert.rejects(Millrace.start({ settings: { "num.partitions": "x" } }), /num\.partitions/);
+  await assert.rejects(Millrace.start({ binary: "./missing" }), /missing/);
+  // @ts-expect-error The types refuse it too.
+  await assert.rejects(Millrace.start({ topic: "orders" }), /unknown option topic/);
+});
