@@ -50,7 +50,7 @@ pub fn start(args: &ClusterArgs, directory: &Path) -> Result<Value, StartError> 
         "registry": brokers[0].registry_url(),
         "brokers": (1..=args.brokers).zip(&brokers).map(listed).collect::<Vec<_>>(),
     });
-    let (url, server) = control::start(faults, brokers.into_iter().map(switch).collect())?;
+    let (url, server) = control::start(faults, switches(brokers))?;
     addresses["control"] = url.into();
     std::mem::forget((server, ports));
     Ok(addresses)
@@ -144,14 +144,32 @@ async fn until(
     tokio::time::timeout(READY_TIMEOUT, everywhere).await.map_err(|_| StartError::Contradiction(late))
 }
 
-fn switch(broker: Broker) -> Switch {
-    let broker = Mutex::new(broker);
-    Box::new(move |runs| {
-        let mut broker = broker.lock().unwrap_or_else(PoisonError::into_inner);
-        if runs {
-            return broker.start_again();
+fn switches(brokers: Vec<Broker>) -> Vec<Switch> {
+    let count = brokers.len();
+    let all = Arc::new(Mutex::new(brokers.into_iter().map(|broker| (broker, true)).collect::<Vec<_>>()));
+    let one = |at: usize| -> Switch {
+        let all = Arc::clone(&all);
+        Box::new(move |runs| switch(all.lock().unwrap_or_else(PoisonError::into_inner).as_mut_slice(), at, runs))
+    };
+    (0..count).map(one).collect()
+}
+
+/// Starts or stops one of the `brokers`, each of which comes with whether it should run.
+fn switch(brokers: &mut [(Broker, bool)], at: usize, runs: bool) -> Result<(), StartError> {
+    brokers[at].1 = runs;
+    if !runs {
+        brokers[at].0.stop();
+        return Ok(());
+    }
+    // A start waits for a majority, so its caller could never ask for the second broker.
+    if brokers.iter().filter(|(_, runs)| *runs).count() <= brokers.len() / 2 {
+        return Ok(());
+    }
+    std::thread::scope(|scope| {
+        let mut starts = Vec::new();
+        for (broker, _) in brokers.iter_mut().filter(|(_, runs)| *runs) {
+            starts.push(scope.spawn(move || broker.start_again()));
         }
-        broker.stop();
-        Ok(())
+        starts.into_iter().try_for_each(|start| start.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     })
 }

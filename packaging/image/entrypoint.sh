@@ -78,7 +78,16 @@ announce() {
   done
 }
 
-if [[ ${1-} == [!-]*/* || ${1-} == /* ]] || type -P -- "${1-}" >/dev/null; then
+# Other commands, and a broker that a shell starts, must find the volume too.
+if mountpoint -q /var/lib/kafka/data; then
+  default log.dir /var/lib/kafka/data
+elif mountpoint -q /bitnami/kafka || mountpoint -q /bitnami; then
+  default log.dir /bitnami/kafka/data
+fi
+
+if [[ ${1-} == millrace || ${1-} == /usr/local/bin/millrace ]]; then
+  shift
+elif [[ ${1-} == [!-]*/* || ${1-} == /* ]] || type -P -- "${1-}" >/dev/null; then
   exec "$@"
 fi
 arguments=$*

@@ -35,6 +35,7 @@ is_mounted() {
 choose_data_directory() {
   local folder named volumes=()
   data=${MILLRACE_LOG_DIR:-${MILLRACE_DATA_DIR-}}
+  [[ ! ${arguments-} =~ (--data-dir[=\ ]|log\.dirs?=)([^ ]+) ]] || data=${BASH_REMATCH[2]}
   if is_chosen 'data.dir|log.dir'; then return; fi
   for folder in /var/lib/kafka/data /bitnami/kafka/data /kafka/kafka-logs /tmp/{kafka,kraft-combined}-logs; do
     if is_mounted "$folder"; then volumes+=("$folder"); fi
@@ -48,14 +49,20 @@ choose_data_directory() {
     # Earlier releases did not read the file, and their data must stay in use.
     export MILLRACE_DATA_DIR=$data
   elif [[ $named ]]; then
-    data=$named
+    if ((${#volumes[@]})) && ! has_data "$named" && ! is_mounted "$named"; then
+      data=${data:-${volumes[0]}}
+      say "$named would be lost with the container, so the data are in $data. MILLRACE_DATA_DIR overrides that"
+      export MILLRACE_DATA_DIR=$data
+    else
+      data=$named
+    fi
   else
     # KAFKA_LOG_DIR may name the folder of log files, so it counts only as a last resort, and if it is a volume.
     folder=$(variable log.dir)
     if is_mounted "$folder"; then volumes+=("$folder"); fi
     data=${data:-${volumes[0]-/var/lib/millrace}}
     [[ $data != "$folder" ]] || unset KAFKA_LOG_DIR
-    [[ $data == /var/lib/millrace ]] || default log.dir "$data"
+    [[ $data == /var/lib/millrace && ! ${volumes[0]-} ]] || default log.dir "$data"
   fi
   for folder in /kafka/kafka-logs-*/meta.properties; do
     [[ ! -e $folder ]] || has_data "$data" || refuse "${folder%/*} holds Kafka's data, which cannot be read: use a new volume"

@@ -102,10 +102,12 @@ meet_at_zookeeper() {
   exec {answers}< <(stay_registered "$connect" "$host")
   if read -rt "$patience" -u "$answers" line; then
     while [[ $line == registered ]]; do
-      read -rt 40 -u "$answers" line || refuse "other brokers use $connect, but none opens port $PEER_PORT." \
-        "If they are secured, set MILLRACE_CLUSTER_KEY_FILE or MILLRACE_PEER_TLS=off on all. Otherwise $remedy"
+      read -rt 40 -u "$answers" line || has_data "${data-}" ||
+        refuse "other brokers use $connect, but none opens port $PEER_PORT." \
+          "If they are secured, set MILLRACE_CLUSTER_KEY_FILE or MILLRACE_PEER_TLS=off on all. Otherwise $remedy"
     done
-    export MILLRACE_JOIN=$line
+    # Seeds that are only a default let a broker keep the data of a separate cluster.
+    if [[ $line ]] && has_data "${data-}"; then default cluster.join "$line"; else export MILLRACE_JOIN=$line; fi
     unset KAFKA_{,CFG_}ZOOKEEPER_CONNECT
   elif ! has_data "${data-}" && ! seems_first "$host"; then
     refuse "$connect does not answer, and this broker seems to be one of several: $remedy"

@@ -37,7 +37,9 @@ class Millrace {
 
   static async start({ binary = BINARY, timeoutMs = 60_000, ...options } = {}) {
     // The input closes even if this process is killed, and the brokers then remove their data.
-    const cluster = new Millrace(spawn(binary, ["dev", "--exit-with-stdin", ...flags(options)]), timeoutMs);
+    // Ctrl-C must not reach them, since clients still close after it.
+    const child = spawn(binary, ["dev", "--exit-with-stdin", ...flags(options)], { detached: true });
+    const cluster = new Millrace(child, timeoutMs);
     try {
       const { data_dir: dataDir, ...addresses } = JSON.parse(await cluster.#readyLine());
       return Object.assign(cluster, addresses, { dataDir, bootstrapServers: addresses.bootstrap.split(",") });

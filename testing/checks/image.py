@@ -204,6 +204,11 @@ def check_data_folders(engine: Engine) -> None:
         started_with(engine, {}, {path: engine.volume(f"place-{number}")}, f"data in {path}").stop()
     upgraded = {"/var/lib/millrace": engine.volume("place-0"), "/kafka": engine.volume("unused")}
     started_with(engine, {}, upgraded, "data in /var/lib/millrace").stop()
+    kept = {"/var/lib/kafka/data": engine.volume("kept")}
+    started_with(engine, variables("LOG_DIRS=/tmp/logs"), kept, "data in /var/lib/kafka/data").stop()
+    by_shell = Container(engine, "kafka", ["sh", "-c", "exec millrace serve"], volumes=kept)
+    by_shell.wait_for("data in /var/lib/kafka/data")
+    by_shell.stop()
     (engine.volume("copied") / "data").mkdir()
     started_with(engine, variables("LOG_DIRS=/var/lib/kafka"), {"/var/lib/kafka": engine.volume("copied")}).stop()
     old, foreign = engine.volume("old"), engine.volume("foreign")

@@ -99,6 +99,12 @@ fn a_stopped_broker_returns_with_its_port_and_its_records() {
                 assert_eq!(dev.shell(r#""$0" consume t --exit-at-end"#), "kept\n");
             }
         }
+        if brokers == "3" {
+            for step in ["1/stop", "2/stop", "3/stop", "3/start", "2/start", "1/start"] {
+                assert_eq!(dev.http("control", "POST", &format!("/dev/brokers/{step}"), "").0, 200);
+            }
+            assert_eq!(dev.shell(r#""$0" consume t --exit-at-end"#), "kept\n");
+        }
         assert_eq!(dev.http("control", "POST", "/dev/brokers/4/stop", "").0, 404);
         drop(dev.child.stdin.take());
         assert!(wait(&mut dev.child).success() && !Path::new(dev.text("data_dir")).exists());

@@ -275,3 +275,18 @@ fn each_start_applies_the_users_of_a_jaas_line() {
         broker.kill();
     }
 }
+
+#[test]
+fn a_stale_jaas_line_leaves_existing_users_alone() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let logs_in = |broker: &Broker| bare(&mut shake_hands(broker.connect(), "PLAIN", 0), "\0alice\0hunter2");
+    let first = with_alice(folder.path(), &[]);
+    until("the user exists", || logs_in(&first));
+    first.kill();
+    for users in ["user_alice=stale", "user_other=stale", "malformed"] {
+        let jaas = format!("sasl.jaas.config=PlainLoginModule required {users};");
+        let broker = Broker::start(&folder.path().join("data"), &[SASL, &jaas]);
+        assert!(logs_in(&broker).is_some(), "{users}");
+        broker.kill();
+    }
+}

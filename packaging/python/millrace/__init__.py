@@ -68,7 +68,10 @@ class Millrace:
         # A pipe would block the brokers when it is full.
         self._log = tempfile.TemporaryFile()  # noqa: SIM115
         try:
-            self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log)
+            # Ctrl-C must not reach the brokers, since a debugger, a notebook or a teardown goes on after it.
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self._log, start_new_session=True
+            )
         except OSError as error:
             self._log.close()
             raise MillraceError(f"millrace dev did not start: {error}") from error

@@ -1,6 +1,8 @@
 //! A configuration with its errors, the settings without effect, and the source of each value.
 
-use millrace_metadata::config::{ADMIN_OPEN, GROUP_INITIAL_REBALANCE_DELAY_MS, Key, broker_keys, listener_key};
+use millrace_metadata::config::{
+    ADMIN_OPEN, CLUSTER_JOIN, GROUP_INITIAL_REBALANCE_DELAY_MS, Key, broker_keys, listener_key,
+};
 
 use super::kafka_security::KafkaSecurity;
 use super::layers::{Origin, Values};
@@ -57,6 +59,7 @@ impl Report {
         }
         kafka_variables::read(&environment, &mut values);
         let security = KafkaSecurity::take(&environment, &mut values);
+        let has_own_seeds = values.location(CLUSTER_JOIN.name).is_some();
         kafka_addresses::find_peers(&mut values);
         kafka::settle(&mut values);
         kafka_addresses::complete_listeners(&mut values);
@@ -66,10 +69,12 @@ impl Report {
         }
         environment::apply_defaults(&mut values);
         super::security_dir::imply(&mut values);
-        let jaas_users = security.apply(&mut values);
+        let jaas = security.apply(&mut values);
         let mut config = Config::new(&mut values);
         if let Some(config) = &mut config {
-            config.jaas_users = jaas_users;
+            config.jaas = jaas;
+            config.has_implied_seeds =
+                !has_own_seeds && values.location(CLUSTER_JOIN.name).and_then(kafka_variables::name_in).is_none();
             access::check(&mut values, config);
             values.noted(ADMIN_OPEN, config.check_open_interface());
         }

@@ -9,6 +9,7 @@ use millrace_metadata::config::{
     PEER_SSL_KEYSTORE_LOCATION, REMOTE_STORE_URL, SCHEMA_REGISTRY_LISTENER,
 };
 
+use super::kafka_security::Jaas;
 use super::keys::Keys;
 use super::layers::Values;
 use super::listeners::{self, Advertised};
@@ -71,8 +72,10 @@ pub struct Config {
     pub keys: Keys,
     /// The operator's certificate and CAs for TLS between brokers; `None` if they are derived from the keys.
     pub(crate) peer_certificates: Option<std::sync::Arc<PeerCertificates>>,
-    /// The password of each user of Kafka's JAAS settings.
-    pub(crate) jaas_users: std::collections::BTreeMap<String, millrace_types::Secret>,
+    /// The result of Kafka's JAAS settings.
+    pub(crate) jaas: Jaas,
+    /// Whether the seeds follow from a file for Kafka or from ZooKeeper, which release 0.1.3 did not ask.
+    pub(crate) has_implied_seeds: bool,
     /// Warnings about settings that have no effect. Each says where the setting was made and why it is ignored.
     pub notices: Vec<String>,
     /// The names of Kafka's environment variables that set a key.
@@ -125,7 +128,8 @@ impl Config {
             listener_security: security?,
             advertised: advertised?,
             broker,
-            jaas_users: std::collections::BTreeMap::new(),
+            jaas: Jaas::default(),
+            has_implied_seeds: false,
             notices: values.notices.clone(),
             kafka_variables: kafka_variables::in_force(values),
         })

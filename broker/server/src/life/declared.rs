@@ -7,17 +7,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_metadata::config::BrokerConfig;
 use millrace_metadata::membership::Feature;
 use millrace_metadata::security::{
     InitialUsers, Security, SecurityCommand, SecurityResult, UserChange, UserCredential,
 };
-use millrace_metadata::{Command, CommandResult, CreateTopics, ItemError, NewTopic, initial_topics};
+use millrace_metadata::{Command, CommandResult, CreateTopics, Image, ItemError, NewTopic, initial_topics};
 use millrace_node::login::derive_credential;
 use millrace_protocol::scram;
 use millrace_types::{ErrorCode, ScramMechanism, Secret, TopicPartition};
 
 use super::reminder::WarningTimer;
 use crate::config::Config;
+use crate::error::StartError;
 use crate::own_client::metadata::submit;
 use crate::random;
 use crate::state::ServerState;
@@ -34,22 +36,42 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The part of `TIMEOUT` for which a new cluster may lack brokers, or not be finalized.
 const BROKERS_TIMEOUT: Duration = Duration::from_secs(10);
 
+const OWN_USERS: &str = "the JAAS settings have no effect, since the cluster got its users in another way: remove them";
+
 /// The users and topics that this start has not created or found yet.
 struct Pending {
     users: BTreeMap<String, Secret>,
     topics: Vec<NewTopic>,
 }
 
+/// Drops JAAS settings that would stop a working broker or lock its users out. Release 0.1.3 ignored them.
+pub(super) fn settle_users(config: &mut Config, stored: Option<&Image>) -> Result<(), StartError> {
+    let security = stored.map(Image::security);
+    if let Some(fault) = config.jaas.fault.take() {
+        if security.is_none_or(|all| all.credentials().any(|user| is_declared(all, user))) {
+            return Err(StartError::Contradiction(fault));
+        }
+    } else if !config.jaas.users.is_empty() && security.is_some_and(|all| has_own_users(all, &config.jaas.users)) {
+        tracing::warn!("{OWN_USERS}");
+    } else {
+        return Ok(());
+    }
+    let implied = std::mem::take(&mut config.jaas).keys;
+    config.broker =
+        BrokerConfig::gather(config.broker.iter().filter(|(key, _)| !implied.iter().any(|one| one == key))).0;
+    Ok(())
+}
+
 /// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.
 pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
     let topics = initial_topics(&config.broker).unwrap_or_default();
-    if topics.is_empty() && config.jaas_users.is_empty() {
+    if topics.is_empty() && config.jaas.users.is_empty() {
         return;
     }
     // The start has already waited for the leaders of existing topics.
     let image = shared.node.directory.image();
     let topics: Vec<NewTopic> = topics.into_iter().filter(|topic| image.topic(&topic.name).is_none()).collect();
-    let mut pending = Pending { users: config.jaas_users.clone(), topics: topics.clone() };
+    let mut pending = Pending { users: config.jaas.users.clone(), topics: topics.clone() };
     let wait = async {
         if topics.iter().any(|topic| topic.replication_factor == -1) {
             until_complete(shared, config).await;
@@ -59,6 +81,9 @@ pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
             pending.complete(shared).await;
         } else if let Some(reason) = pending.attempt(shared).await {
             tracing::warn!(reason, "cannot create all initial topics and users yet; the broker keeps trying");
+        }
+        if !config.jaas.users.is_empty() {
+            remove_unlisted(shared, &config.jaas.users).await;
         }
         while topics.iter().any(|topic| lacks_leader(shared, &topic.name)) {
             tokio::time::sleep(INTERVAL).await;
@@ -124,6 +149,9 @@ impl Pending {
     async fn set_passwords(&mut self, shared: &ServerState) -> Result<(), String> {
         while let Some((name, password)) = self.users.first_key_value() {
             let image = shared.node.directory.image();
+            if has_own_users(image.security(), &self.users) {
+                return Err(OWN_USERS.to_owned());
+            }
             let is_first = !image.security().has_had_users();
             let users = credentials(image.security(), name, password);
             // Of several first proposals only one takes effect. So the next turn sets the same user again.
@@ -144,19 +172,51 @@ impl Pending {
     }
 }
 
-/// A changed credential ends the user's sessions. So an existing salt stays, and all brokers derive the same new one.
-/// A client cannot compute it, or it could tell a user from a decoy (security S7).
+/// A changed credential ends the user's sessions, so all brokers derive the same salt at each start. It also marks the
+/// users from JAAS. A client cannot compute it, or it could tell a user from a decoy (security S7).
+fn salt(secret: &[u8], name: &str, mechanism: ScramMechanism) -> Vec<u8> {
+    scram::hmac(ScramMechanism::Sha256, secret, format!("salt {mechanism} {name}").as_bytes())
+}
+
+fn is_declared(security: &Security, user: &UserCredential) -> bool {
+    user.credential.salt == salt(security.decoy_secret(), &user.name, user.mechanism)
+}
+
+/// Whether the cluster got its users in another way. The first user lacks the mark for a moment, but has its password.
+fn has_own_users(security: &Security, listed: &BTreeMap<String, Secret>) -> bool {
+    let is_listed = |user: &UserCredential| {
+        let (salt, iterations) = (user.credential.salt.clone(), user.credential.iterations);
+        listed
+            .get(&user.name)
+            .is_some_and(|password| derive(&user.name, password, user.mechanism, salt, iterations) == *user)
+    };
+    !(security.credentials().any(|user| is_declared(security, user)) || security.credentials().all(is_listed))
+}
+
+fn derive(name: &str, password: &Secret, mechanism: ScramMechanism, salt: Vec<u8>, iterations: u32) -> UserCredential {
+    let salted = scram::salted_password(mechanism, password.expose().as_bytes(), &salt, iterations);
+    let credential = derive_credential(mechanism, salted.expose(), salt, iterations);
+    UserCredential { name: name.to_owned(), mechanism, credential }
+}
+
 fn credentials(security: &Security, name: &str, password: &Secret) -> Vec<UserCredential> {
     let secret = if security.has_had_users() { security.decoy_secret().to_vec() } else { random::nonce().to_vec() };
-    let credential = |mechanism: ScramMechanism| {
-        let new = scram::hmac(ScramMechanism::Sha256, &secret, format!("salt {mechanism} {name}").as_bytes());
-        let stored = security.credential(name, mechanism).map(|stored| (stored.salt.clone(), stored.iterations));
-        let (salt, iterations) = stored.unwrap_or((new, ScramMechanism::MIN_ITERATIONS));
-        let salted = scram::salted_password(mechanism, password.expose().as_bytes(), &salt, iterations);
-        let credential = derive_credential(mechanism, salted.expose(), salt, iterations);
-        UserCredential { name: name.to_owned(), mechanism, credential }
-    };
+    let credential =
+        |mechanism| derive(name, password, mechanism, salt(&secret, name, mechanism), ScramMechanism::MIN_ITERATIONS);
     ScramMechanism::EVERY.iter().copied().map(credential).collect()
+}
+
+/// Deletes the users that the settings list no longer. In a cluster it only warns, since another broker may list them.
+async fn remove_unlisted(shared: &ServerState, listed: &BTreeMap<String, Secret>) {
+    let image = shared.node.directory.image();
+    let unlisted = image.security().credentials().filter(|user| !listed.contains_key(&user.name));
+    for user in unlisted.filter(|user| is_declared(image.security(), user)) {
+        let change = UserChange { name: user.name.clone(), credentials: vec![(user.mechanism, None)] };
+        let command = Command::Security(SecurityCommand::AlterUsers(vec![change]));
+        if shared.peers.has_other_brokers() || error_of(submit(shared, command).await).is_some() {
+            tracing::warn!(user = %user.name, "the JAAS settings lack this user, who can log in until you delete it");
+        }
+    }
 }
 
 fn error_of(result: CommandResult) -> Option<ItemError> {

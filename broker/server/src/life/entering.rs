@@ -88,6 +88,7 @@ pub(super) async fn enter(
     let disk = locked.disk();
     let stored = preview(disk);
     super::identity::heal(config, &**disk, stored.as_ref())?;
+    super::declared::settle_users(config, stored.as_ref())?;
     let affiliation = joining::affiliation(&**disk).map_err(|source| unusable(config, source))?;
     let is_removed = matches!(affiliation, Affiliation::Removed(_));
     let (identity, unformatted) = match affiliation {
@@ -166,6 +167,10 @@ async fn give_up_false_start(
         SoleBrokerDecision::Yield => {
             tracing::warn!(cluster_id, "giving up this broker's own empty cluster to join the cluster of its seeds");
             Ok(Some(joining::give_up_cluster(disk, *directory_id, DirectoryId(random::uuid()))?))
+        }
+        SoleBrokerDecision::Refuse(seed, _) if config.has_implied_seeds => {
+            tracing::warn!(%seed, "this broker has topics of a separate cluster, so it stays alone");
+            Ok(None)
         }
         SoleBrokerDecision::Refuse(seed, other) => {
             let (path, own) = (config.absolute_data_dir(), cluster_id.clone());

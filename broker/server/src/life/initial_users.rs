@@ -40,7 +40,7 @@ pub(super) async fn until_created(shared: &ServerState, config: &Config, is_fres
     }
     let sasl = config.listeners.iter().filter(|listener| config.protocol(&listener.name).has_sasl());
     let mut mechanisms = sasl.flat_map(|one| LoginSettings::new(&config.broker.of_listener(&one.name)).mechanisms);
-    let has_users = has_file || !config.jaas_users.is_empty() || shared.node.directory.image().security().has_users();
+    let has_users = has_file || !config.jaas.users.is_empty() || shared.node.directory.image().security().has_users();
     if !has_users && mechanisms.any(|mechanism| mechanism != SaslMechanism::OAuthBearer) {
         tracing::warn!(
             "a listener asks for passwords, but there is no user yet: list users in `sasl.jaas.config` or in the \

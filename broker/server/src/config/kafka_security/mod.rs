@@ -8,9 +8,10 @@ mod stores;
 mod users;
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use millrace_metadata::config::{
-    ADVERTISED_LISTENERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND, BrokerConfig, INITIAL_USERS_FILE, LISTENERS,
+    ADVERTISED_LISTENERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND, BrokerConfig, INITIAL_USERS_FILE, LISTENERS, LOG_DIR,
 };
 use millrace_metadata::security::Authorizer;
 use millrace_node::login::LoginSettings;
@@ -22,8 +23,19 @@ use self::peers::Peers;
 use super::environment::KAFKA_VARIABLES;
 use super::layers::Values;
 use super::listeners;
-use crate::error::StartError;
+use crate::error::{StartError, chain};
 use crate::net::address::is_loopback;
+
+/// The result of the JAAS settings. The start drops it if the cluster got its users in another way.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Jaas {
+    /// The password of each user.
+    pub(crate) users: BTreeMap<String, Secret>,
+    /// The configuration keys that follow from the users.
+    pub(crate) keys: Vec<String>,
+    /// An error that counts only if the existing data directory has users from these settings.
+    pub(crate) fault: Option<String>,
+}
 
 /// Settings that wait until the listeners are known.
 pub(super) struct KafkaSecurity {
@@ -47,8 +59,8 @@ impl KafkaSecurity {
         Self { inputs, peers: Peers::take(values, is_kafkas) }
     }
 
-    /// Sets the keys that the settings imply, and returns the password of each user.
-    pub(super) fn apply(self, values: &mut Values) -> BTreeMap<String, Secret> {
+    /// Sets the keys that the settings imply, and returns the users.
+    pub(super) fn apply(self, values: &mut Values) -> Jaas {
         let Self { mut inputs, peers } = self;
         // The check of the whole configuration reports the errors that are dropped here.
         let (broker, _) = BrokerConfig::gather(values.known.iter().map(|(key, setting)| (key, &setting.value)));
@@ -64,7 +76,8 @@ impl KafkaSecurity {
         {
             values.fault(fault);
         }
-        let mut users = BTreeMap::new();
+        let (mut users, mut deferred) = (BTreeMap::new(), None);
+        let before = values.known.clone();
         if broker.configured(INITIAL_USERS_FILE).is_none_or(str::is_empty) {
             let result = sasl.iter().try_for_each(|name| {
                 users::read(&mut inputs, values, &broker, name, *name == peers.listener, &mut users)
@@ -72,18 +85,25 @@ impl KafkaSecurity {
             let mut mechanisms = sasl.iter().flat_map(|name| LoginSettings::new(&broker.of_listener(name)).mechanisms);
             let lacks_users = users.is_empty() && mechanisms.any(|one| one != SaslMechanism::OAuthBearer);
             if let Err(fault) = result {
-                values.fault(fault);
+                let folder = broker.value(LOG_DIR.key).unwrap_or_default();
+                if Path::new(&folder).join("directory.json").exists() {
+                    values.notices.push(chain(&fault));
+                    deferred = Some(chain(&fault));
+                } else {
+                    values.fault(fault);
+                }
             } else if lacks_users && inputs.is_bitnami && peers.is_undecided {
                 let text = "a listener needs a login, and there is no default password as in Bitnami's image: add \
                             KAFKA_CLIENT_USERS=user and KAFKA_CLIENT_PASSWORDS=PASSWORD";
                 values.fault(StartError::Contradiction(text.to_owned()));
             }
         }
+        let keys = values.known.keys().filter(|key| !before.contains_key(*key)).cloned().collect();
         inputs.report_unused(values);
         let has_acls = Authorizer::of(&broker).is_enabled() && !broker.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND);
         let is_exposed = bound.first().is_some_and(|first| !is_loopback(&first.host));
         peers.decide(values, &broker, is_exposed && (has_acls || !tls.is_empty() || !sasl.is_empty()));
-        users
+        Jaas { users, keys, fault: deferred }
     }
 }
 

@@ -43,7 +43,7 @@ fn each_form_gives_the_same_user() {
         ("CLIENT_USERS=jo|CLIENT_PASSWORDS=hunter2".to_owned(), "unused", ""),
         ("CLIENT_USERS=jo|CLIENT_PASSWORDS_FILE=HERE/a".to_owned(), "a", "hunter2\n"),
     ] {
-        let users = load(&variables, &[(name, text)]).expect(&variables).jaas_users;
+        let users = load(&variables, &[(name, text)]).expect(&variables).jaas.users;
         let users: Vec<_> = users.iter().map(|(name, password)| format!("{name} {}", password.expose())).collect();
         assert_eq!(users, ["jo hunter2"], "{variables}");
     }
