@@ -28,7 +28,7 @@ async function start({ visit, cluster, source, audit }) {
   await visit.see("mirror", ".tag");
   await visit.click("invoices");
   await visit.see("one", ".record");
-  assert.equal(await visit.control("Produce").count(), 0);
+  for (const name of ["Produce", "Clear topic"]) assert.equal(await visit.control(name).count(), 0, name);
   await visit.click("mirror");
   await row(visit, "Partition 0", "following");
   await audit("partitions");

@@ -15,6 +15,7 @@ import { JOBS, LAST_JOB, doJobs } from "./jobs.js";
 import { KEYS } from "./keys.js";
 import { measure } from "./large.js";
 import { BROKEN_PAGES, PAGES, look, lookAtPages } from "./pages.js";
+import { RECORDS, firstStep } from "./records.js";
 import { Visit } from "./visit.js";
 
 const USAGE = "usage: node main.js BINARY [--only open|secured] [--screenshots FOLDER] [--large [--size N]] [--source]";
@@ -35,12 +36,13 @@ const healthy = (cluster) =>
 
 async function check(visit, cluster, mode) {
   const { screenshots } = options;
+  await visit.step("the empty overview has the address and a first step", () => firstStep(visit, cluster, options));
   await fill(cluster);
   await healthy(cluster);
   await lookAtPages(visit, PAGES, { prefix: mode, verdict: "healthy", screenshots });
   await doJobs(visit, cluster, JOBS);
-  for (const [name, work] of Object.entries({ ...DETAILS, ...KEYS })) {
-    await visit.step(name, () => work(visit, cluster));
+  for (const [name, work] of Object.entries({ ...DETAILS, ...KEYS, ...RECORDS })) {
+    await visit.step(name, () => work(visit, cluster, options));
   }
   if (cluster.login) await visit.step("permissions hide pages and actions", () => permissions(visit, cluster));
   await undo(visit, cluster, { prefix: mode, screenshots });

@@ -53,6 +53,14 @@ function schemaFields(topic, part, values) {
   ];
 }
 
+/** Sends the bytes of a request with one record, and shows the new record. */
+export async function sendRecord(topic, body) {
+  const { results: [{ partition, offset, error, message }] } =
+    await ask(at`topics/${topic}/records`, { method: "POST", body, headers: { "content-type": "application/json" } });
+  if (error) throw new Error(message ?? error);
+  go(linkTo("topics", topic, { partition, from: offset, to: offset + 1 }));
+}
+
 export function produce({ name, partitions }) {
   const fields = ({ key, tombstone, ...values }) => [
     field("key", "Key", { placeholder: "null" }),
@@ -64,12 +72,6 @@ export function produce({ name, partitions }) {
     field("headers", "Headers", { rows: 2, placeholder: "name=value, one on each line" }),
     field("partition", "Partition", { type: "number", min: 0, max: partitions - 1, placeholder: "by the key" }),
   ];
-  const submit = async (values) => {
-    const [body, headers] = [bodyOf(values), { "content-type": "application/json" }];
-    const { results: [{ partition, offset, error, message }] } =
-      await ask(at`topics/${name}/records`, { method: "POST", body, headers });
-    if (error) throw new Error(message ?? error);
-    go(linkTo("topics", name, { partition, from: offset, to: offset + 1 }));
-  };
+  const submit = (values) => sendRecord(name, bodyOf(values));
   openForm({ title: `Produce to ${name}`, fields, action: "Produce", submit, wide: true });
 }

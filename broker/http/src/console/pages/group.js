@@ -81,7 +81,11 @@ export function Group({ name: id }) {
       may("READ") && primary("Reset offsets", reset)),
     h(Loaded, { from: entry }, () => [
       group.group_type === "share" && h(Jobs, { id, mayRedrive: may("READ") }),
-      figures(group), h(History, { of: { group: id }, charts: ["lagSeconds", "lag"] }), partitionList(group),
+      figures(group),
+      h(History, {
+        of: { group: id }, charts: ["lagSeconds", "lag"], now: { lag_seconds: lagTime(group), lag: lagRecords(group) },
+      }),
+      partitionList(group),
       memberList(group),
     ]),
   ];

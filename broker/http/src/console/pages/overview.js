@@ -6,14 +6,18 @@ import { plural } from "../shared/format.js";
 import { History, RangeChoice } from "../shared/history.js";
 import { Operations } from "../shared/operations.js";
 import { Card, Head, Loaded } from "../shared/parts.js";
-import { mayOnCluster, read } from "../shared/store.js";
+import { mayOnCluster, read, session } from "../shared/store.js";
 import { Table } from "../shared/table.js";
 import { noGroups, unknownGroups } from "./groups.js";
 import { noTopics } from "./topics.js";
+import { Welcome, bootstrapOf } from "./welcome.js";
 
 const ROWS = 5;
 
 const all = (section, text) => h("a", { href: `#/${section}` }, text);
+
+/** A new topic has no size until its first sample. */
+const isUnused = (topic) => topic.health === "healthy" && !topic.bytes && !topic.remote_bytes && !topic.mirror;
 
 function groupCount({ total, unknown }) {
   if (unknown.length === 0) return plural(total, "group");
@@ -33,8 +37,12 @@ export function Overview() {
   const status = mayOnCluster("DESCRIBE") && read("cluster/status");
   const groups = read(`groups?sort=-lag_seconds&limit=${ROWS}`);
   const topics = read(`topics?sort=-bytes_in_per_second&limit=${ROWS}`);
+  const userTopics = topics.data?.filter(({ name }) => name !== "_schemas");
+  const isEmpty = topics.data?.total <= ROWS && userTopics.every(isUnused);
+  // ACLs may hide the topics of a busy cluster.
+  const hasCharts = status && (!isEmpty || session().acls_enabled);
   const facts = [
-    status.data && plural(status.data.brokers.length, "broker"),
+    status.data && [plural(status.data.brokers.length, "broker"), bootstrapOf(status.data)].join(" at "),
     topics.data && plural(topics.data.total, "topic"),
     groups.data && groupCount(groups.data),
     status.data && `cluster ${status.data.cluster_id}, as broker ${status.data.broker_id} sees it`,
@@ -47,9 +55,10 @@ export function Overview() {
     columns: [TOPIC.name, TOPIC.health, TOPIC.size, TOPIC.rate], rows, id: ({ name }) => name, empty: noTopics(),
   });
   return [
-    h(Head, { title: "Overview", facts: facts.filter(Boolean).join(" · ") || "…" }, status && h(RangeChoice)),
+    h(Head, { title: "Overview", facts: facts.filter(Boolean).join(" · ") || "…" }, hasCharts && h(RangeChoice)),
     status.data?.operations.length > 0 && h(Operations, { operations: status.data.operations }),
-    status && h(History, { charts: ["traffic", "records", "latency", "disk"] }),
+    isEmpty && status.data && h(Welcome, { status: status.data, topic: userTopics[0]?.name }),
+    hasCharts && h(History, { charts: ["traffic", "records", "latency", "disk"] }),
     h("div", { class: "pair" },
       h(Card, { title: "Groups furthest behind", tools: all("groups", "All groups") },
         h(Loaded, { from: groups }, groupTable)),

@@ -3,6 +3,7 @@
 import { h } from "../vendor/preact.mjs";
 import { RecordBrowser } from "../records/browser.js";
 import { produce } from "../dialogs/produce.js";
+import { clearTopic, produceAgain } from "../dialogs/records.js";
 import { Outlook } from "../dialogs/restore.js";
 import { go, linkTo } from "../shared/address.js";
 import { ask, at } from "../shared/api.js";
@@ -129,10 +130,11 @@ export function Topic({ name }) {
   const topic = entry.data;
   const isRefused = (operation) => topic?.mirror && ["WRITE", "ALTER"].includes(operation);
   const may = (operation) => rights.data?.topic_operations.includes(operation) && !isRefused(operation);
-  const mayChange = (operation) => topic && !topic.internal && may(operation);
+  const isRegistry = name === "_schemas" && read("/registry/subjects").error?.status !== 404;
+  const mayChange = (operation) => topic && !topic.internal && !isRegistry && may(operation);
   const ofStore = (kind) => topic?.store && may("READ") && (() => h(Keys, { topic, kind, mayWrite: may("WRITE") }));
   const tabs = {
-    Records: may("READ") && (() => h(RecordBrowser, { topic: name })),
+    Records: may("READ") && (() => h(RecordBrowser, { topic: name, onProduce: mayChange("WRITE") && produceAgain })),
     Keys: ofStore("keys"),
     Locks: ofStore("locks"),
     Partitions: () => [
@@ -151,6 +153,7 @@ export function Topic({ name }) {
   return [
     h(Head, { parent: "Topics", title: name, state, facts: topic && facts(topic, partitions.data) },
       mayChange("DELETE") && button("Delete", () => remove(name), { class: "danger" }),
+      mayChange("DELETE") && !topic.mirror && button("Clear topic", () => clearTopic(topic), { class: "danger" }),
       mayChange("ALTER") && button("Add partitions", () => addPartitions(topic)),
       mayChange("WRITE") && primary("Produce", () => produce(topic))),
     h(Loaded, { from: rights.data || entry.error ? entry : rights }, () => h(Tabs, { tabs })),

@@ -13,7 +13,7 @@ import { PagedList, listQuery } from "../shared/table.js";
 export const noTopics = () =>
   (session().acls_enabled ? `There is no topic that ${userName()} may see.` : "There is no topic yet.");
 
-function create() {
+export function createTopic() {
   const number = { type: "number", min: 1, placeholder: "the broker's default" };
   const fields = () => [
     field("name", "Name", { required: true }),
@@ -41,7 +41,7 @@ export function Topics() {
     h("input", { type: "checkbox", checked: Boolean(query.internal), onChange }), "Internal topics");
   return [
     h(Head, { title: "Topics" },
-      session().may_create_topics && [button("New store", createStore), primary("New topic", create)]),
+      session().may_create_topics && [button("New store", createStore), primary("New topic", createTopic)]),
     h(Loaded, { from: read(withQuery("topics", query), "topics") }, (rows) => h(PagedList, {
       noun: "topics", columns: Object.values(TOPIC), rows, total: rows.total, id: ({ name }) => name, sort: query.sort,
       tools, empty: noTopics(),

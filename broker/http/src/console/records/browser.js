@@ -16,7 +16,7 @@ const RARE_FILTERS = FILTERS.slice(4);
 /** Counts the searches, so that the same filters can be searched again. */
 let searches = 0;
 
-function searchAgain() {
+export function searchAgain() {
   searches += 1;
   draw();
 }
@@ -58,8 +58,8 @@ class Filters extends Component {
   }
 
   apply(tail) {
-    const values = valuesOf(this.form);
-    show({ ...values, from: withZone(values.from), to: withZone(values.to), tail });
+    const { text: contains, ...values } = valuesOf(this.form);
+    show({ ...values, contains, from: withZone(values.from), to: withZone(values.to), tail });
   }
 
   render({ isTail }, { showsAll }) {
@@ -74,7 +74,8 @@ class Filters extends Component {
     return h("form", { class: "filters", role: "search", onSubmit, ref: (element) => { this.form = element; } },
       h("div", { class: "fields" },
         input("key", "Key", "exactly"),
-        input("contains", "Contains", "any text"),
+        // An input with the name `contains` would hide that method of its form.
+        input("text", "Contains", "any text", { value: current.contains }),
         input("from", "From", "-15m, 14:30, offset"),
         input("to", "Before", "2026-01-31 15:00")),
       h("div", { class: "fields", hidden: !showsAll },
@@ -88,17 +89,17 @@ class Filters extends Component {
         button("Live tail", () => this.apply(isTail ? null : "on"), { "aria-pressed": isTail }),
         button("More filters", () => this.setState({ showsAll: !showsAll }),
           { class: "plain", "aria-expanded": showsAll }),
-        FILTERS.some((name) => current[name]) && h("a", { href: changed(none) }, "Clear")));
+        FILTERS.some((name) => current[name]) && h("a", { href: changed(none) }, "Clear filters")));
   }
 }
 
-export function RecordBrowser({ topic }) {
+export function RecordBrowser({ topic, onProduce }) {
   const isTail = Boolean(parameters().tail);
   const query = queryOf(parameters(), isTail);
   const identity = changed({});
   return [
     h(Timeline, { topic }),
     h(Card, null, h(Filters, { identity, isTail }),
-      h(Results, { key: `${identity} ${searches}`, topic, query, isTail })),
+      h(Results, { key: `${identity} ${searches}`, topic, query, isTail, onProduce })),
   ];
 }

@@ -4,7 +4,7 @@ import { Component, h } from "../vendor/preact.mjs";
 import { bytes, capitalized, count, plural } from "../shared/format.js";
 import { Empty, Note, button, download } from "../shared/parts.js";
 import { ROWS_MAX, Search, Tail } from "./readers.js";
-import { Row } from "./row.js";
+import { Row, keyWidth } from "./row.js";
 
 function searchStatus({ rows, dropped, read, remaining, isRunning, isDone }) {
   const end = isDone ? "Nothing is left to read." : remaining === null ? "" : `${count(remaining)} left to read.`;
@@ -58,14 +58,15 @@ export class Results extends Component {
     this.reader.stop();
   }
 
-  render({ topic, isTail }) {
+  render({ topic, isTail, onProduce }) {
     const { reader } = this;
     const { rows, isRunning, isDone } = reader;
     const [stop, resume] = isTail ? ["Pause", "Resume"] : ["Stop", "Continue"];
     const toggle = () => (isRunning ? reader.stop() : reader.start());
     const save = () => download(`${topic}.jsonl`, rows.map((record) => `${JSON.stringify(record)}\n`).join(""));
     const isAlone = isDone && rows.length === 1;
-    const row = (record) => h(Row, { key: `${record.partition} ${record.offset}`, record, isAlone });
+    const row = (record) => h(Row, { key: `${record.partition} ${record.offset}`, record, isAlone, onProduce });
+    const style = { "--key-characters": String(keyWidth(rows)) };
     const none = isTail ? "New records appear here." : isDone ? "There is no such record." : "No record so far.";
     return h("div", { class: "results", "aria-busy": isRunning && !isTail },
       h("div", { class: "bar" },
@@ -75,7 +76,7 @@ export class Results extends Component {
           !isDone && button(isRunning ? stop : resume, toggle),
           button("Download", save, { disabled: rows.length === 0 }))),
       problems(reader),
-      rows.length === 0 ? h(Empty, null, none) : h("div", { class: "records" },
+      rows.length === 0 ? h(Empty, null, none) : h("div", { class: "records", style },
         h("div", { class: "record-line titles", "aria-hidden": true },
           ["Time", "Partition", "Offset", "Key", "Value"].map((title, at) =>
             h("span", { class: at === 1 || at === 2 ? "number" : undefined }, title))),

@@ -2,6 +2,7 @@
 
 import { Component, h } from "../vendor/preact.mjs";
 import { linkTo } from "../shared/address.js";
+import { Copy } from "../shared/copy.js";
 import { bytes, count, localParts } from "../shared/format.js";
 import { coloured } from "../shared/json.js";
 import { button, download, quiet, tag } from "../shared/parts.js";
@@ -35,6 +36,12 @@ export function preview(holder, name, characters = PREVIEW_CHARACTERS) {
   return text === "" ? tag("empty") : text.slice(0, characters);
 }
 
+/** Returns the characters that the column of keys needs. A UUID with a short prefix fits. */
+export function keyWidth(records) {
+  const width = (record) => (record.key_decoded || record.key_base64 ? Infinity : record.key?.length ?? 0);
+  return Math.min(Math.max(...records.map(width), 12), 48);
+}
+
 function Part({ record, name, title }) {
   const [data, decoded] = [bytesOf(record, name), record[`${name}_decoded`]];
   if (!data?.length) return h("div", { class: "part" }, h("p", null, h("strong", null, title), preview(record, name)));
@@ -47,14 +54,17 @@ function Part({ record, name, title }) {
     h("p", null, h("strong", null, title), quiet(bytes(whole)),
       decoded && tag(`${decoded.type.toLowerCase()}, schema ${decoded.schema_id}`, "info"),
       isCut && tag("only the beginning is shown", "warn"),
-      whole <= data.length && button(`Download ${name}`, save, { class: "plain" })),
+      whole <= data.length && [
+        h(Copy, { noun: isText ? name : `${name} as Base64`, text: () => text ?? record[`${name}_base64`] }),
+        button(`Download ${name}`, save, { class: "plain" }),
+      ]),
     record[`${name}_decode_error`] && h("p", null, tag("not decoded", "warn"), record[`${name}_decode_error`]),
     h("pre", null, isText ? coloured(text.slice(0, SHOWN_CHARACTERS)) : hexDump(data.subarray(0, SHOWN_BYTES))));
 }
 
 const outcome = ({ transaction }) => transaction && [tag(transaction, "warn"), " "];
 
-function Body({ record }) {
+function Body({ record, onProduce }) {
   const { topic, partition, offset, headers, truncated } = record;
   const header = (one) =>
     ["key", "value"].map((name, at) => h(at ? "dd" : "dt", null, preview(one, name, SHOWN_BYTES)));
@@ -65,18 +75,24 @@ function Body({ record }) {
       h("p", null, h("strong", null, "Headers"),
         truncated?.headers > headers.length && tag(`${headers.length} of ${count(truncated.headers)}`, "warn")),
       h("dl", { class: "headers mono" }, headers.map(header))),
-    h("a", { href: linkTo("topics", topic, { partition, from: offset, to: offset + 1 }) }, "Link to this record"));
+    h("div", { class: "actions" },
+      h("a", { href: linkTo("topics", topic, { partition, from: offset, to: offset + 1 }) }, "Link to this record"),
+      truncated ? quiet("Too large to copy here; millrace consume --json reads all of it.") : [
+        // `millrace produce --json-input` would refuse the field `transaction`.
+        h(Copy, { noun: "record", text: () => JSON.stringify({ ...record, transaction: undefined }) }),
+        onProduce && button("Produce again", () => onProduce(record), { class: "plain" }),
+      ]));
 }
 
 export class Row extends Component {
   state = { isOpen: null };
 
-  shouldComponentUpdate({ isAlone }, { isOpen }) {
-    return isAlone !== this.props.isAlone || isOpen !== this.state.isOpen;
+  shouldComponentUpdate({ isAlone, onProduce }, { isOpen }) {
+    return isAlone !== this.props.isAlone || onProduce !== this.props.onProduce || isOpen !== this.state.isOpen;
   }
 
   /** The only hit of a search is open from the start. */
-  render({ record, isAlone }, { isOpen }) {
+  render({ record, isAlone, onProduce }, { isOpen }) {
     const [day, time, fraction] = localParts(record.timestamp);
     const open = isOpen ?? isAlone;
     return h("details", { class: "record", open, onToggle: (event) => this.setState({ isOpen: event.target.open }) },
@@ -86,6 +102,6 @@ export class Row extends Component {
         h("span", { class: "number", "data-title": "offset" }, record.offset),
         h("span", { class: "mono key" }, preview(record, "key")),
         h("span", { class: "mono value" }, outcome(record), preview(record, "value"))),
-      open && h(Body, { record }));
+      open && h(Body, { record, onProduce }));
   }
 }

@@ -58,7 +58,8 @@ export function Sparkline({ values, format }) {
 function timeLabels(times) {
   const span = times.at(-1) - times[0];
   const label = (ms) => {
-    const [day, time] = localParts(ms);
+    const [day, time, fraction] = localParts(ms);
+    if (span < 3000) return time + fraction;
     if (span > 30 * 86_400_000) return day;
     return span > 86_400_000 ? `${day.slice(5)} ${time.slice(0, 5)}` : time.slice(0, span < 240_000 ? 8 : 5);
   };
@@ -68,6 +69,7 @@ function timeLabels(times) {
 /**
  * A chart of `series` ([{ name, values }]) over `times`. The pointer or the arrow keys choose a time, and the legend
  * shows its values. With `onPick` it has bars, and a click or Enter passes on the index of one.
+ * Until a time is chosen, the legend shows the `now` of a series, or else its newest value.
  */
 export class Chart extends Component {
   /** The cursor is a time and not an index, so that it stays on its sample when a refresh moves the series. */
@@ -129,8 +131,8 @@ export class Chart extends Component {
     // The newest sample may not have arrived from every broker yet. An older one is not the present.
     const newest = series[0].values.findLastIndex(isKnown);
     const index = chosen >= 0 ? chosen : newest >= Math.max(times.length - 3, 0) ? newest : times.length - 1;
-    const reading = ({ name, values }, at) => h("span", { class: `reading series-${at}` },
-      h("strong", null, figure(format(values[index]))), " ", name);
+    const reading = ({ name, values, now }, at) => h("span", { class: `reading series-${at}` },
+      h("strong", null, figure(chosen < 0 && now ? now : format(values[index]))), " ", name);
     const toggle = { class: "plain", "aria-pressed": asTable, "aria-label": `Table of ${title}` };
     return h("section", { class: onPick ? "card chart bars" : "card chart" },
       h("div", { class: "chart-head" }, h("h2", null, title),

@@ -27,8 +27,11 @@ const RANGES = { "1h": "Last hour", "24h": "Last day" };
 
 export const RangeChoice = () => h(Choice, { label: "Time range", name: "range", options: RANGES, current: range() });
 
-/** Shows the `charts` with these names. `of` is the query that selects a broker, topic or group. */
-export function History({ of, charts }) {
+/**
+ * Shows the `charts` with these names. `of` is the query that selects a broker, topic or group. `now` has the page's
+ * own figures by series. They replace the last sample in the legend, which is older and would contradict them.
+ */
+export function History({ of, charts, now = {} }) {
   const entry = read(withQuery("history", { range: range(), ...of }), withQuery("history", { ...of }));
   return h(Loaded, { from: entry }, ({ start_ms: start, step_ms: step, series, missing }) => {
     const all = Object.values(series);
@@ -38,7 +41,8 @@ export function History({ of, charts }) {
     const times = Array.from({ length: length - first }, (_, at) => start + (first + at) * step);
     const chart = ({ names, ...rest }) => h(Chart, {
       ...rest, times,
-      series: Object.entries(names).map(([key, name]) => ({ name, values: series[key]?.slice(first) ?? [] })),
+      series: Object.entries(names).map(([key, name]) =>
+        ({ name, values: series[key]?.slice(first) ?? [], now: now[key] })),
     });
     return [h("div", { class: "charts" }, charts.map((name) => chart(CHARTS[name]))), missingNote(missing)];
   });
