@@ -29,8 +29,8 @@ def prepare() -> None:
     isolate()
 
 
-def unpack(binary: str, folder: Path) -> Path:
-    """Builds the image on a base from debootstrap, since no registry may be reachable. Returns its OCI bundle."""
+def build_image(binary: str, folder: Path) -> Path:
+    """Builds the image on a base from debootstrap, since no registry may be reachable. Returns its archive."""
     storage = folder / "storage.conf"
     storage.write_text(f'[storage]\ndriver = "vfs"\ngraphroot = "{folder}/store"\nrunroot = "{folder}/run"\n')
     os.environ["CONTAINERS_STORAGE_CONF"] = str(storage)
@@ -38,7 +38,12 @@ def unpack(binary: str, folder: Path) -> Path:
     run("buildah", "add", "base", f"{debian()}/", "/")
     run("buildah", "commit", "--rm", "base", "localhost/base")
     run(ROOT / "packaging/image/build.sh", binary, folder, "localhost/base")
-    image = run("buildah", "pull", "--quiet", f"docker-archive:{folder}/millrace-image.tar").split()[-1]
+    return folder / "millrace-image.tar"
+
+
+def unpack(binary: str, folder: Path) -> Path:
+    """Builds the image, and returns its OCI bundle."""
+    image = run("buildah", "pull", "--quiet", f"docker-archive:{build_image(binary, folder)}").split()[-1]
     run("buildah", "push", "--disable-compression", image, f"oci:{folder}/layout:image")
     run("umoci", "unpack", "--image", f"{folder}/layout:image", folder / "bundle")
     return folder / "bundle"
