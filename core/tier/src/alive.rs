@@ -67,7 +67,7 @@ impl Watch {
     /// Takes a reading, or `None` for a failure. `peers` are the writers with which this broker has a session.
     pub fn note(&mut self, now: Instant, content: Option<&Bytes>, peers: &[(BrokerId, u64)]) -> Verdict {
         // An outage of the store silences the original too.
-        self.since = content.and(self.since.or(Some(now)));
+        self.since = content.map(|_| self.since.unwrap_or(now));
         if let Some((content, since)) = content.zip(self.since) {
             self.has_changed |= *self.first.get_or_insert_with(|| content.clone()) != *content;
             let writer = field(content, 2).map(BrokerId).zip(field::<u64>(content, 3));
