@@ -143,14 +143,8 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
         .map(|(number, slice)| verify(host, PartitionPath::new(folder, number), slice, oldest));
     preview.expired = stream::iter(checks).buffer_unordered(CALLS).try_collect::<Vec<_>>().await?.into_iter().sum();
     check_retention(&new, &preview)?;
-    let epoch = slices.iter().filter_map(|slice| slice.manifest).map(|name| name.epoch).max();
-    let generation = generation_above(epoch.unwrap_or(0));
     let is_numbered = name == SCHEMAS || CONDITIONAL_APPEND_ENABLE.is_true_in(&new.overrides);
-    if generation.max(if is_numbered { image.tiering().generation } else { 0 }) >= MAX_GENERATION {
-        return Err(Error::Refused(format!(
-            "undos have used up their {MAX_GENERATION} generations; use `millrace restore --from`"
-        )));
-    }
+    let generation = first_generation(&image, &slices, is_numbered)?;
     // A restore after the loss of this cluster must begin above it.
     let generation = if is_numbered && !order.dry_run {
         register(host, cluster_folder(image.cluster_id()), generation).await?
@@ -165,6 +159,17 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
         _ if order.dry_run => Ok(preview),
         _ => host.commit(command).await.map(|()| preview),
     }
+}
+
+fn first_generation(image: &Image, slices: &[Slice], is_numbered: bool) -> Result<u32> {
+    let epoch = slices.iter().filter_map(|slice| slice.manifest).map(|name| name.epoch).max();
+    let generation = generation_above(epoch.unwrap_or(0));
+    if generation.max(if is_numbered { image.tiering().generation } else { 0 }) >= MAX_GENERATION {
+        return Err(Error::Refused(format!(
+            "undos have used up their {MAX_GENERATION} generations; use `millrace restore --from`"
+        )));
+    }
+    Ok(generation)
 }
 
 /// Checks that the store has the objects of `slice`. Returns the number of its first offsets that are before `oldest`.

@@ -164,14 +164,13 @@ impl JoinedBroker {
                 integrity,
             },
             store: remote,
-            directory_id: data_dir.identity().directory_id,
+            directory_id: me.directory,
             members: config.members.clone(),
             peer_tls: port.as_ref().map(|port| port.tls.clone()),
             internal_listener: listening.first().map_or("", |address| &address.name).into(),
         });
-        let journal =
-            JournalThread::start(journal, Arc::clone(shared.arbiters.inbox(shared.arbiters.placement.metadata())));
-        let journal = journal.map_err(StartError::Thread)?;
+        let inbox = Arc::clone(shared.arbiters.inbox(shared.arbiters.placement.metadata()));
+        let journal = JournalThread::start(journal, inbox).map_err(StartError::Thread)?;
         let sessions = peers::sessions(&shared, identity);
         let arbiters = Arbiters::start(&shared, recorder, (HostedMetadata::new(core, remembered), journal), sessions);
         let arbiters = arbiters.map_err(StartError::Thread)?;
