@@ -463,7 +463,7 @@ fn config_check_prints_the_values_or_every_fault_of_a_file() {
     let (code, text) = check(
         "listeners=SASL_PLAINTEXT://0.0.0.0:9092\nadmin.security.protocol=SASL_SSL\nsasl.enabled.mechanisms=OAUTHBEARER\n\
          sasl.oauthbearer.jwks.endpoint.url=missing.json\nsasl.oauthbearer.expected.issuer=i\n\
-         sasl.oauthbearer.expected.audience=a\n",
+         sasl.oauthbearer.expected.audience=a\npeer.listener=0.0.0.0:9792\n",
     );
     let has_all = ["peer port", "ssl.keystore.location", "missing.json"].iter().all(|fault| text.contains(fault));
     assert!(code == Some(1) && has_all, "{text}");
