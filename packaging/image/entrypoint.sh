@@ -31,7 +31,9 @@ run_commands() {
     for list in "${!KAFKA_@}"; do export "$list=${!list//"_{$name}"/$value}"; done
     unset "$name"
   done
+  set +u
   eval "${CUSTOM_INIT_SCRIPT-}"
+  set -u
   for name in /docker-entrypoint-initdb.d/*.sh; do
     [[ ! -f $name ]] || bash "$name" || refuse "$name has failed: correct it, or remove its mount"
   done
@@ -83,6 +85,10 @@ if mountpoint -q /var/lib/kafka/data; then
   default log.dir /var/lib/kafka/data
 elif mountpoint -q /bitnami/kafka || mountpoint -q /bitnami; then
   default log.dir /bitnami/kafka/data
+elif ! has_data /var/lib/millrace; then
+  for folder in "${KAFKA_FOLDERS[@]}"; do
+    if is_mounted "$folder"; then default log.dir "$folder" && break; fi
+  done
 fi
 
 if [[ ${1-} == millrace || ${1-} == /usr/local/bin/millrace ]]; then

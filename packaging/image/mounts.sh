@@ -1,6 +1,9 @@
 # Finds the file and the volume that were mounted for one of Kafka's images.
 # shellcheck shell=bash
 
+# The places where Kafka's images have their data.
+KAFKA_FOLDERS=(/var/lib/kafka/data /bitnami/kafka/data /kafka/kafka-logs /tmp/{kafka,kraft-combined}-logs)
+
 choose_file() {
   local file
   for file in "${KAFKA_FILES[@]}"; do
@@ -37,7 +40,7 @@ choose_data_directory() {
   data=${MILLRACE_LOG_DIR:-${MILLRACE_DATA_DIR-}}
   [[ ! ${arguments-} =~ (--data-dir[=\ ]|log\.dirs?=)([^ ]+) ]] || data=${BASH_REMATCH[2]}
   if is_chosen 'data.dir|log.dir'; then return; fi
-  for folder in /var/lib/kafka/data /bitnami/kafka/data /kafka/kafka-logs /tmp/{kafka,kraft-combined}-logs; do
+  for folder in "${KAFKA_FOLDERS[@]}"; do
     if is_mounted "$folder"; then volumes+=("$folder"); fi
   done
   for folder in "${volumes[@]}" /var/lib/millrace; do
@@ -55,6 +58,7 @@ choose_data_directory() {
       export MILLRACE_DATA_DIR=$data
     else
       data=$named
+      is_mounted "$data" || say "$data is in no volume, and ends with the container. To keep data, mount one there"
     fi
   else
     # KAFKA_LOG_DIR may name the folder of log files, so it counts only as a last resort, and if it is a volume.

@@ -4,7 +4,7 @@
 set -euo pipefail
 # shellcheck source=common.sh
 source /usr/local/lib/millrace/common.sh
-tool=${0##*/} tool=${tool%.sh}
+tool=${BASH_SOURCE[0]##*/} tool=${tool%.sh}
 arguments=("$@") passed=() connection=() patience=60
 declare -A given=()
 
@@ -144,6 +144,7 @@ storage() {
     [[ $word == *SCRAM-SHA-* ]] || continue
     name=$(field name "$word")
     password=$(field password "$word")
+    [[ $name$password != *[\;[:space:]]* ]] || refuse "$tool: remove the spaces and semicolons from --add-scram for $name"
     grep -qxF -- "$name=$password" "$FORMATTED_USERS" || echo "$name=$password" >>"$FORMATTED_USERS"
   done
 }
@@ -211,11 +212,13 @@ case $tool in
   kafka-server-start)
     parse serve "" "" override:set
     # The image has none of Kafka's sample files, and needs none.
-    [[ ! -e ${1-} && " ${KAFKA_FILES[*]} " == *"${1-} "* ]] || export MILLRACE_CONFIG=$1
+    file=${1-}
+    [[ ! -e $file && " ${KAFKA_FILES[*]} " == *"${file##*./} "* ]] || export MILLRACE_CONFIG=$1
     exec millrace-entrypoint serve "${passed[@]}"
     ;;
   run | start-kafka)
     /etc/confluent/docker/configure
+    bash -e /etc/confluent/docker/ensure
     exec millrace-entrypoint serve "$@"
     ;;
   launch) exec millrace-entrypoint serve "$@" ;;

@@ -158,6 +158,21 @@ def check_scripts(engine: Engine) -> None:
     passed("healthchecks and an init container")
 
 
+def check_start_scripts(engine: Engine) -> None:
+    ensure = engine.volume("steps") / "ensure"
+    ensure.write_text("echo ensured\n")
+    settings, mounts = {"CUSTOM_INIT_SCRIPT": "echo $UNSET"}, {f"{CONFLUENT}/ensure": ensure}
+    for script, text in (
+        (f"source {CONFLUENT}/run", "ensured"),
+        ("cd /opt/kafka; bin/kafka-server-start.sh ./config/server.properties", "data in"),
+        ("kafka-storage format --add-scram 'SCRAM-SHA-256=[name=a,password=b;]'", "semicolons"),
+    ):
+        container = Container(engine, "kafka", ["bash", "-c", script], settings, mounts)
+        container.wait_for(text)
+        container.stop(signal.SIGKILL)
+    passed("start scripts")
+
+
 def check_addresses(engine: Engine) -> None:
     for settings, expected in (
         ({}, "localhost:9092"),
@@ -206,9 +221,11 @@ def check_data_folders(engine: Engine) -> None:
     started_with(engine, {}, upgraded, "data in /var/lib/millrace").stop()
     kept = {"/var/lib/kafka/data": engine.volume("kept")}
     started_with(engine, variables("LOG_DIRS=/tmp/logs"), kept, "data in /var/lib/kafka/data").stop()
-    by_shell = Container(engine, "kafka", ["sh", "-c", "exec millrace serve"], volumes=kept)
-    by_shell.wait_for("data in /var/lib/kafka/data")
-    by_shell.stop()
+    for path in "/var/lib/kafka/data", "/bitnami/kafka/data":
+        by_shell = Container(engine, "kafka", ["sh", "-c", "exec millrace serve"], {}, {path: engine.volume("kept")})
+        by_shell.wait_for(f"data in {path}")
+        by_shell.stop()
+    started_with(engine, variables("LOG_DIRS=/tmp/logs"), text="/tmp/logs is in no volume").stop(signal.SIGKILL)
     (engine.volume("copied") / "data").mkdir()
     started_with(engine, variables("LOG_DIRS=/var/lib/kafka"), {"/var/lib/kafka": engine.volume("copied")}).stop()
     old, foreign = engine.volume("old"), engine.volume("foreign")
@@ -272,6 +289,7 @@ def check(engine: Engine) -> None:
     check_controller(engine)
     check_zookeeper(engine)
     check_scripts(engine)
+    check_start_scripts(engine)
     check_addresses(engine)
     check_topics_without_boot_id(engine)
     check_logins(engine)
