@@ -237,8 +237,9 @@ def restore_old(binary: Path, old: Path) -> str:
     with S3() as store:
         with brokers(old, store, 1, "remote.backup.interval.ms=1000") as lost:
             records, version = fill(lost), lost.run("--version").split()[1]
-            if version == "0.1.2":
-                # That release has no points.
+            if version == "0.1.0":
+                # Release 0.1.2 prints that version, and has no points.
+                version = "0.1.2"
                 until(
                     "the group", lambda: any(b'"readers"' in store.read(p) for p in store.paths() if "/backups/" in p)
                 )
