@@ -1,6 +1,7 @@
 //! The published points: which of them stay, and which manifests and folders they pin (rule B23).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use millrace_metadata::Image;
 use millrace_metadata::config::REMOTE_BACKUP_RETENTION_MS;
@@ -18,7 +19,7 @@ use crate::restore::{RESTORES, Restore};
 /// So many of the newest points are not thinned. Of the others, one stays in each of `SLOTS` parts of the retention.
 const RECENT: usize = 12;
 const SLOTS: i64 = 24;
-/// The most points that thinning spares, because a command has taken them or a topic was deleted after them.
+/// The most points that thinning spares, because a command has taken them, or for a deleted topic or a truncated log.
 const MAX_SPARED: usize = 300;
 
 /// `remote.backup.retention.ms`.
@@ -27,6 +28,9 @@ pub fn retention(image: &Image) -> i64 {
     image.layers().get(REMOTE_BACKUP_RETENTION_MS)
 }
 
+/// A partition's number, manifest and offsets.
+type SavedLog = (i32, Name, Range<Offset>);
+
 /// The part of a point that its cluster keeps in memory.
 #[derive(Debug, Default)]
 struct Summary {
@@ -34,8 +38,8 @@ struct Summary {
     size: u64,
     taken_at: Timestamp,
     is_complete: bool,
-    /// The manifests and their log start offsets, by folder and ascending partition.
-    manifests: BTreeMap<String, Vec<(i32, Name, Offset)>>,
+    /// The manifests and their offsets, by folder and ascending partition.
+    manifests: BTreeMap<String, Vec<SavedLog>>,
     /// Only of the newest points.
     purges: BTreeSet<String>,
     erased: Vec<String>,
@@ -46,7 +50,7 @@ struct Summary {
 impl Summary {
     fn of(path: &str, size: u64, point: Backup) -> Self {
         let manifests = point.ends.into_iter().map(|(folder, ends)| {
-            (folder, ends.iter().map(|(number, end)| (*number, end.name(), end.start)).collect())
+            (folder, ends.iter().map(|(number, end)| (*number, end.name(), end.start..end.end)).collect())
         });
         Self {
             size,
@@ -60,8 +64,19 @@ impl Summary {
     }
 
     fn manifest(&self, folder: &str, number: i32) -> Option<Name> {
+        self.log(folder, number).map(|(_, name, _)| *name)
+    }
+
+    fn log(&self, folder: &str, number: i32) -> Option<&SavedLog> {
         let all = self.manifests.get(folder)?;
-        all.binary_search_by_key(&number, |(own, ..)| *own).ok().map(|at| all[at].1)
+        all.binary_search_by_key(&number, |(own, ..)| *own).ok().map(|at| &all[at])
+    }
+
+    /// Whether a partition ends earlier in the `later` point, so that its log has lost records.
+    fn is_truncated_in(&self, later: &Self) -> bool {
+        self.manifests.iter().any(|(folder, all)| {
+            all.iter().any(|(number, _, own)| later.log(folder, *number).is_some_and(|(_, _, new)| new.end < own.end))
+        })
     }
 }
 
@@ -143,11 +158,14 @@ impl Catalog {
         let points: Vec<_> = self.own.iter().rev().filter(|(_, point)| point.expires).collect();
         let last_complete = points.iter().position(|(_, point)| point.is_complete);
         let slot = |at: usize| points.get(at).map(|(_, point)| point.taken_at / (retention / SLOTS).max(1));
+        let precedes_loss = |at: usize| points.get(at).is_some_and(|(_, one)| one.is_truncated_in(points[at - 1].1));
         let (mut expired, mut spared) = (Vec::new(), 0);
         for (at, (path, point)) in points.iter().enumerate().skip(OBJECTS_KEPT) {
             let is_last_of_topic =
                 point.manifests.keys().any(|folder| !points[at - 1].1.manifests.contains_key(folder));
-            let is_spared = (is_last_of_topic || PointKind::of(path) == PointKind::Manual) && spared < MAX_SPARED;
+            // The point after a loss stays too, since a later one may have the same offsets with other records.
+            let is_at_loss = is_last_of_topic || precedes_loss(at) || precedes_loss(at + 1);
+            let is_spared = (is_at_loss || PointKind::of(path) == PointKind::Manual) && spared < MAX_SPARED;
             spared += usize::from(is_spared);
             let is_wanted = at < RECENT || is_spared || slot(at) != slot(at + 1);
             if Some(at) != last_complete && !(is_wanted && now.saturating_sub(point.taken_at) <= retention) {
@@ -210,9 +228,9 @@ impl Catalog {
     /// Deletes the points without a name that have records of a purge, or below the `starts` of their partitions.
     pub(super) async fn give_up(&mut self, host: &dyn Host, starts: &BTreeMap<(&str, i32), Offset>) -> Result<()> {
         let image = host.directory().image();
-        let has_deleted = |(folder, all): (&String, &Vec<(i32, Name, Offset)>)| {
+        let has_deleted = |(folder, all): (&String, &Vec<SavedLog>)| {
             image.tiering().purges.contains_key(folder)
-                || all.iter().any(|(number, _, start)| starts.get(&(folder.as_str(), *number)) > Some(start))
+                || all.iter().any(|(number, _, range)| starts.get(&(folder.as_str(), *number)) > Some(&range.start))
         };
         self.refresh(host).await?;
         let holding = self.own.iter().filter(|(path, point)| {
@@ -305,6 +323,7 @@ async fn update(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::SavedEnd;
 
     const HOUR: i64 = 3_600_000;
 
@@ -328,5 +347,22 @@ mod tests {
         assert_eq!(kept, (312..588).step_by(12).chain(588..600).chain([5, 401, 403]).collect());
         assert!(catalog.has_name("a-b") && catalog.pins("deleted"));
         assert_eq!(catalog.expired(Timestamp::MAX, 24 * HOUR).len(), kept.len() - 1 - OBJECTS_KEPT);
+    }
+
+    #[test]
+    fn the_last_point_before_a_loss_stays_while_the_log_grows_again() {
+        let mut catalog = Catalog::default();
+        for number in 0..40_i64 {
+            let end = if number <= 5 { number } else { number - 3 };
+            let saved = SavedEnd { manifest: (1, 1), start: 0, end, undecided: None, needed: None };
+            let ends = BTreeMap::from([("folder".to_owned(), BTreeMap::from([(0, saved)]))]);
+            let point = Backup { taken_at: number, ends, ..Backup::default() };
+            catalog.add(format!("c/points/1-{number:03}-0.json"), 0, point);
+            for path in catalog.expired(number, 24 * HOUR) {
+                catalog.own.remove(&path);
+            }
+        }
+        let kept: BTreeSet<_> = catalog.own.keys().filter_map(|path| taken_at(path)).collect();
+        assert_eq!(kept, (28..40).chain([0, 5, 6]).collect());
     }
 }
