@@ -116,7 +116,7 @@ pub(super) async fn restore_topic(
         lines.extend(ranges.map(|(number, one)| format!("  partition {number}: offsets {} to {}", one.start, one.end)));
         lines.extend((!groups.is_empty()).then(|| format!("  with the offsets of: {}", groups.join(", "))));
         lines.extend((*expired > 0).then(|| {
-            format!("  retention deletes {expired} of these offsets at once; --config retention.ms=-1 keeps them")
+            format!("  retention may delete {expired} of these offsets at once; --config retention.ms=-1 keeps them")
         }));
         lines
     })
