@@ -5,12 +5,12 @@ here=/usr/local/lib/millrace
 groupadd --gid 9092 millrace
 useradd --uid 9092 --gid 9092 --home-dir /var/lib/millrace --shell /usr/sbin/nologin millrace
 
-# A new volume takes the owner of its folder. Docker and OpenShift give the group 0 to a user that the image lacks.
+# Docker and OpenShift give the group 0 to a user that the image lacks.
 own=(install -o millrace -g 0 -m 0775)
-"${own[@]}" -d /var/lib/{millrace,kafka,kafka/data,kraft-combined-logs} /bitnami{,/kafka,/kafka/data} /data \
-  /kafka{,/kafka-logs} /tmp/{kafka,kraft-combined}-logs /opt/{,bitnami/}kafka{,/bin,/config,/data} \
-  /etc/kafka{,/docker,/secrets} /etc/confluent/docker
-chmod o= /var/lib/millrace /var/lib/kafka/data /bitnami/kafka/data
+"${own[@]}" -d /opt/{,bitnami/}kafka{,/bin,/config} /etc/kafka{,/docker,/secrets} /etc/confluent/docker
+# A new volume takes the mode of its folder, and must suit any `user`.
+"${own[@]}" -m 0777 -d /var/lib/{millrace,kafka,kafka/data,kraft-combined-logs} /bitnami{,/kafka,/kafka/data} /data \
+  /kafka{,/kafka-logs} /tmp/{kafka,kraft-combined}-logs /opt/{,bitnami/}kafka/data
 mkdir -p /opt/bitnami/scripts/kafka
 
 # Testcontainers and start scripts append their own steps to these files.

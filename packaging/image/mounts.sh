@@ -34,6 +34,16 @@ is_mounted() {
   return 1
 }
 
+# Whether the user has mounted a volume for data at /var/lib/millrace. Otherwise the engine mounts one with a random name,
+# which would keep data that a recreated container is expected to lose.
+has_own_volume() {
+  local own=/var/lib/millrace file
+  is_mounted $own && [[ -w $own ]] && ! grep -qE "/[0-9a-f]{64}(/_data)? $own " /proc/self/mountinfo || return 1
+  for file in "$own"/*; do
+    [[ ! -e $file || $file == */lost+found || -e $own/LOCK ]] || has_data $own || return 1
+  done
+}
+
 # Sets `data`. Existing data come first, and then the first volume at a place where one of Kafka's images has its data.
 choose_data_directory() {
   local folder named volumes=()
@@ -52,8 +62,8 @@ choose_data_directory() {
     # Earlier releases did not read the file, and their data must stay in use.
     export MILLRACE_DATA_DIR=$data
   elif [[ $named ]]; then
-    if ((${#volumes[@]})) && ! has_data "$named" && ! is_mounted "$named"; then
-      data=${data:-${volumes[0]}}
+    if ! has_data "$named" && ! is_mounted "$named" && { ((${#volumes[@]})) || has_own_volume; }; then
+      data=${data:-${volumes[0]-/var/lib/millrace}}
       say "$named would be lost with the container, so the data are in $data. MILLRACE_DATA_DIR overrides that"
       export MILLRACE_DATA_DIR=$data
     else

@@ -11,7 +11,7 @@ declare -A given=()
 # Reads the flags into `given`. $1 is the command of `millrace` that replaces the tool. $2 lists the switches, $3 the
 # flags with a value, and $4 those that go to `passed`, as FLAG or FLAG:OUR_NAME. Like Kafka, it skips other words.
 parse() {
-  local own=$1 switches=" $2 " values=" $3 " same=" ${4-} " flag
+  local own=$1 switches=" $2 " values=" $3 " same=" ${4-} " flag address
   set -- "${arguments[@]}"
   while (($#)); do
     [[ $1 != -*=* ]] || set -- "${1%%=*}" "${1#*=}" "${@:2}"
@@ -23,18 +23,23 @@ parse() {
     [[ $switches != *" $flag "* ]] || { given[$flag]=yes && continue; }
     case $flag in
       bootstrap-server | broker-list) connection+=(--bootstrap "$(echo "${1-}" | sed -E 's#\w+://##g; s/^:/localhost:/')") ;;
+      bootstrap-controller)
+        address=$(client_address "${1-}") || refuse "$tool: replace --$flag by --bootstrap-server HOST:PORT"
+        connection+=(--bootstrap "$address")
+        ;;
       command-config | producer.config | consumer.config) connection+=(--client-config "${1-}") ;;
       zookeeper) [[ $(variable zookeeper.connect) ]] || refuse "$tool: replace --zookeeper by --bootstrap-server HOST:PORT" ;;
       *)
         if [[ $same =~ \ "$flag"(:([a-z-]+))?\  ]]; then
-          passed+=("--${BASH_REMATCH[2]:-$flag}=${1-}")
+          # -1 stands for the broker's default.
+          [[ $flag=${1-} == @(partitions|replication-factor|max-messages)=-1 ]] || passed+=("--${BASH_REMATCH[2]:-$flag}=${1-}")
         elif [[ $values != *" $flag "* ]]; then
           refuse "$tool: this image does not translate --$flag: use \`millrace $own\`"
         fi
         ;;
     esac
     (($#)) || refuse "$tool: --$flag needs a value"
-    if [[ $flag == property ]]; then given[property ${1%%=*}]=${1#*=}; else given[$flag]=$1; fi
+    if [[ $flag == *property ]]; then given[property ${1%%=*}]=${1#*=}; else given[$flag]=$1; fi
     shift
   done
 }
@@ -45,10 +50,50 @@ need() { has "$1" || refuse "$tool: --$1 is missing"; }
 call() { millrace "$@" "${connection[@]}" --timeout "$patience"; }
 first_column() { sed '1d; s/ .*//'; }
 
+# Prints a client address of this node, if $1 is the address of its controller.
+client_address() {
+  local file names listener address='' is_controller='' host=${1%:*}
+  for file in "${KAFKA_FILES[@]}"; do [[ ! -f $file ]] || : "${MILLRACE_CONFIG:=$file}"; done
+  [[ " localhost 127.0.0.1 0.0.0.0 $HOSTNAME " == *" $host "* ||
+    $(setting controller.quorum.voters) == +([0-9])@"$1" ]] || return 1
+  names=$(setting controller.listener.names)
+  for listener in $(setting listeners | tr , ' '); do
+    if [[ ,${names:-CONTROLLER}, != *,"${listener%%:*}",* ]]; then
+      address=${address:-${listener#*://}}
+    elif [[ ${listener##*:} == "${1##*:}" ]]; then
+      is_controller=yes
+    fi
+  done
+  [[ $is_controller && $address ]] && echo "${address/#:/localhost:}"
+}
+
+# Runs `millrace`, and ends it once it has printed nothing for --timeout-ms.
+call_until_idle() {
+  local child last=${EPOCHREALTIME/[.,]/} limit=${given[timeout-ms]}
+  [[ $limit == +([0-9]) ]] || refuse "$tool: --timeout-ms needs a number of milliseconds"
+  exec 3< <(exec millrace "$@" "${connection[@]}" --timeout "$patience")
+  child=$!
+  trap 'kill "$child" 2>/dev/null' INT TERM
+  while kill -0 "$child" 2>/dev/null; do
+    if read -rt 0 -u 3; then
+      dd bs=64K count=1 status=none <&3
+      last=${EPOCHREALTIME/[.,]/}
+    elif ((${EPOCHREALTIME/[.,]/} - last > 10#$limit * 1000)); then
+      say "$tool: no record within $limit ms"
+      kill "$child"
+      exec cat <&3
+    else
+      sleep 0.05
+    fi
+  done
+  cat <&3
+  wait "$child"
+}
+
 topic_names() { call topic list "$@" | first_column | { grep -xE -- "${given[topic]-.*}" || true; }; }
 
 topics() {
-  parse topic "list create describe alter delete if-not-exists if-exists exclude-internal" topic \
+  parse topic "list create describe alter delete if-not-exists if-exists exclude-internal under-replicated-partitions" topic \
     "partitions replication-factor config"
   local names name internal=(--internal)
   if has exclude-internal || has delete; then internal=(); fi
@@ -67,6 +112,9 @@ topics() {
   for name in $names; do
     if has list; then
       echo "$name"
+    elif has describe && has under-replicated-partitions; then
+      call topic describe "$name" | awk -v topic="$name" '$1 ~ /^[0-9]+$/ && (NF < 7 || $5 == "-" || length($5) < length($4)) {
+        print "\tTopic: " topic "\tPartition: " $1 "\tLeader: " $2 "\tReplicas: " $4 "\tIsr: " (NF < 7 ? "" : $5) }'
     else
       call topic ${given[describe]+describe} ${given[alter]+alter} ${given[delete]+delete} "$name" "${passed[@]}"
     fi
@@ -158,7 +206,7 @@ allow_properties() {
 }
 
 nc() {
-  local option words=() seconds=10 is_probe=
+  local option address words=() seconds=10 is_probe=
   while (($#)); do
     OPTIND=1
     while getopts zvnN46w:q: option; do
@@ -174,7 +222,10 @@ nc() {
     if (($#)); then words+=("$1") && shift; fi
   done
   ((${#words[@]} == 2)) || refuse "write: nc [-z] [-v] [-w SECONDS] HOST PORT"
-  is_open "${words[@]}" "$seconds" || refuse "nc: no connection to ${words[*]}"
+  # A single voter keeps its controller's port closed, so its client port answers a probe.
+  is_open "${words[@]}" "$seconds" ||
+    { [[ $is_probe ]] && address=$(client_address "${words[0]}:${words[1]}") && is_open "${address%:*}" "${address##*:}"; } ||
+    refuse "nc: no connection to ${words[*]}"
   if has verbose; then echo "Connection to ${words[*]} succeeded" >&2; fi
   [[ $is_probe ]] || { cat >&3 && { timeout 1 cat <&3 || true; }; } 3<>"/dev/tcp/${words[0]}/${words[1]}"
 }
@@ -196,24 +247,28 @@ case $tool in
     if has list; then call group list | first_column; else need group && call group describe "${given[group]}"; fi
     ;;
   kafka-console-producer)
-    parse produce sync "topic property"
+    parse produce sync "topic property producer-property"
     need topic
-    allow_properties produce "parse.key key.separator"
+    allow_properties produce "parse.key key.separator acks compression.type"
+    if has "property acks"; then passed+=("--acks=${given[property acks]/-1/all}"); fi
+    if has "property compression.type"; then passed+=("--codec=${given[property compression.type]}"); fi
     [[ ${given[property parse.key]-} != true ]] || passed+=("--key-separator=${given[property key.separator]-\\t}")
     call produce "${given[topic]}" "${passed[@]}"
     ;;
   kafka-console-consumer)
-    parse consume from-beginning "topic property" "group partition max-messages:max"
+    parse consume from-beginning "topic property timeout-ms" "group partition max-messages:max"
     need topic
     allow_properties consume "print.key key.separator"
     [[ ${given[property print.key]-} != true ]] || passed+=("--format=%k${given[property key.separator]-\\t}%v\\n")
-    call consume "${given[topic]}" "${passed[@]}" ${given[from-beginning]+--from-beginning}
+    "call${given[timeout-ms]+_until_idle}" consume "${given[topic]}" "${passed[@]}" ${given[from-beginning]+--from-beginning}
     ;;
   kafka-server-start)
-    parse serve "" "" override:set
+    parse serve daemon "" override:set
+    [[ ${1-} != -daemon ]] || shift
     # The image has none of Kafka's sample files, and needs none.
     file=${1-}
     [[ ! -e $file && " ${KAFKA_FILES[*]} " == *"${file##*./} "* ]] || export MILLRACE_CONFIG=$1
+    if has daemon; then exec setsid --fork millrace-entrypoint serve "${passed[@]}" </dev/null &>>/tmp/millrace.log; fi
     exec millrace-entrypoint serve "${passed[@]}"
     ;;
   run | start-kafka)

@@ -103,7 +103,8 @@ class Container:
         self.log = engine.folder / f"{self.id}.log"
         self.tmp = engine.volume(f"{self.id}-tmp")
         self._connect()
-        mounts = {"/tmp": self.tmp, "/var/lib/millrace": engine.volume(self.id), "/etc/hosts": engine.hosts}
+        anonymous = engine.volume(os.urandom(32).hex())
+        mounts = {"/tmp": self.tmp, "/var/lib/millrace": anonymous, "/etc/hosts": engine.hosts}
         mounts |= {device: Path(device) for device in ("/dev/null", "/dev/urandom")}
         root = engine.root
         steps: list[list[str | Path]] = [["hostname", name.split(".")[0]], ["mount", "--bind", "-o", "ro", root, root]]

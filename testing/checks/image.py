@@ -41,6 +41,20 @@ INIT = """
     kafka-topics $at --describe --topic made 2>&1 | grep 'does not exist'
     kafka-topics $at --create --topic made --replica-assignment 1 2>&1 | grep 'millrace topic'
 """
+DAEMON = """
+    at='--bootstrap-server localhost:9092'
+    nc -z localhost 9093 && exit 1
+    kafka-server-start -daemon /etc/kafka/server.properties
+    kafka-topics $at --create --topic made --partitions -1 --replication-factor -1
+    behind=$(kafka-topics $at --describe --under-replicated-partitions)
+    test -z "$behind"
+    nc -z localhost 9093
+    nc -z localhost 9094 && exit 1
+    kafka-metadata-quorum --bootstrap-controller localhost:9093 describe --status
+    echo v | kafka-console-producer $at --topic made --producer-property acks=-1
+    kafka-console-consumer $at --topic made --from-beginning --timeout-ms 60000 --max-messages 1 | grep -x v
+    kafka-console-consumer $at --topic made --timeout-ms 100
+"""
 
 
 def variables(text: str, prefix: str = "KAFKA_") -> dict[str, str]:
@@ -173,6 +187,22 @@ def check_start_scripts(engine: Engine) -> None:
     passed("start scripts")
 
 
+def check_daemon_of_another_user(engine: Engine) -> None:
+    volume, usual = engine.volume("any-user"), engine.process["user"]
+    volume.chmod((engine.root / "var/lib/millrace").stat().st_mode)
+    (volume / ".gitkeep").touch()
+    mounts = {"/var/lib/millrace": volume, "/tmp": engine.volume("any-tmp")}
+    mounts["/tmp"].chmod(0o1777)
+    settings = variables("""
+        NODE_ID=1 PROCESS_ROLES=broker,controller LISTENERS=CONTROLLER://:9093,PLAINTEXT://:9092 LOG_DIRS=/tmp/logs
+    """)
+    engine.process["user"] = {"uid": 1000, "gid": 1000}
+    container = Container(engine, "kafka", ["sh", "-exc", DAEMON], settings, mounts)
+    engine.process["user"] = usual
+    assert container.process.wait(180) == 0 and (volume / "directory.json").exists()
+    passed("a daemon of another user, its volume and its controller's port")
+
+
 def check_addresses(engine: Engine) -> None:
     for settings, expected in (
         ({}, "localhost:9092"),
@@ -202,15 +232,17 @@ def check_logins(engine: Engine) -> None:
     folder = engine.volume("config")
     (folder / "server.properties").write_text("listeners=SASL_PLAINTEXT://:9092\nsasl.enabled.mechanisms=PLAIN\n")
     (folder / "jaas").write_text(f"KafkaServer {{ {users} }};")
+    data = {"/var/lib/millrace": engine.volume("users")}
     login = variables("security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=shop", "")
     for path, settings in (
         ("/mnt/shared/config", {"KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG": users}),
         ("/bitnami/kafka/config", {"KAFKA_OPTS": "-Djava.security.auth.login.config=/bitnami/kafka/config/jaas"}),
     ):
-        broker = started_with(engine, settings, {path: folder})
+        broker = started_with(engine, settings, {path: folder} | data)
         assert brokers_at("kafka:9092", login | {"sasl.password": "right"})
         assert not any(brokers_at("kafka:9092", one, 1) for one in ({}, login | {"sasl.password": "wrong"}))
         broker.stop()
+    started_with(engine, {}, {"/mnt/shared/config": folder} | data, "can log in until you delete it").stop()
     passed("mounted files and JAAS users")
 
 
@@ -290,6 +322,7 @@ def check(engine: Engine) -> None:
     check_zookeeper(engine)
     check_scripts(engine)
     check_start_scripts(engine)
+    check_daemon_of_another_user(engine)
     check_addresses(engine)
     check_topics_without_boot_id(engine)
     check_logins(engine)

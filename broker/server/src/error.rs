@@ -95,7 +95,8 @@ pub enum StartError {
     /// cluster.
     #[error(
         "data directory {}: it holds the topics of cluster {own}, but the seed {seed} belongs to cluster {other}. Two \
-         clusters cannot be merged: start without --join, or join on an empty directory", path.display()
+         clusters cannot be merged: to join, start this broker on an empty directory or a new volume. To keep its \
+         topics, take the other brokers out of `controller.quorum.voters`, --join or whichever setting lists them", path.display()
     )]
     SeedOfOtherCluster {
         /// The directory.

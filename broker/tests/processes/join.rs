@@ -268,7 +268,7 @@ fn an_empty_cluster_is_given_up_and_one_with_topics_is_not() {
     (1..).zip(starting).for_each(|(place, starting)| joined.ready(place, starting));
     assert_one_cluster(&joined);
 
-    refused(joined.command(4, &[1], &[]), "Two clusters cannot be merged");
+    refused(joined.command(4, &[1], &[]), "Two clusters cannot be merged: to join, start this broker on an empty");
     joined.run(4, &[], &[]);
     assert!(has_topic(joined.broker(4), "own"));
 }

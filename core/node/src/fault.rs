@@ -100,6 +100,9 @@ pub enum FaultError {
     /// The fault has a topic, and would never hit.
     #[error("{0:?} cannot be selected by topic: leave the topic out, or use one of {all:?}", all = TOPIC_APIS)]
     NoTopics(ApiKey),
+    /// The API belongs to a login, and would never be hit.
+    #[error("faults never hit a SASL login: use a wrong password, or a fault for Metadata")]
+    Login,
     /// The error code is 0.
     #[error("NONE is no error: name one such as NOT_LEADER_OR_FOLLOWER")]
     NoError,
@@ -130,6 +133,7 @@ impl Faults {
         match (fault.action, fault.api) {
             (Action::Error(ErrorCode::None), _) => return Err(FaultError::NoError),
             (Action::Delay(delay), _) if delay > DELAY_MAX => return Err(FaultError::LongDelay),
+            (_, Some(ApiKey::SaslHandshake | ApiKey::SaslAuthenticate)) => return Err(FaultError::Login),
             (_, Some(api)) if fault.topic.is_some() && !TOPIC_APIS.contains(&api) => {
                 return Err(FaultError::NoTopics(api));
             }
@@ -184,5 +188,17 @@ impl InjectedError {
     #[cold]
     pub(crate) fn check(&self, topic: Option<&str>) -> Result<(), ErrorCode> {
         if self.topic.is_none() || self.topic.as_deref() == topic { Err(self.code) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fault_for_a_login_is_refused() {
+        for api in [ApiKey::SaslHandshake, ApiKey::SaslAuthenticate] {
+            assert_eq!(Faults::default().add(Fault::once(api, Action::DisconnectBefore)), Err(FaultError::Login));
+        }
     }
 }

@@ -335,7 +335,7 @@ impl DataDir {
 }
 
 /// Returns the name of an unrelated file in `root`, if `root` is not a data directory yet. Files left by an interrupted
-/// startup or by a new filesystem do not count.
+/// startup, by a new filesystem, for Git or by the Finder do not count.
 fn foreign(root: &Path) -> io::Result<Option<String>> {
     let own = [identity::IDENTITY, JOINING, names::WAL_DIR, names::METADATA_DIR, names::TOPICS_DIR];
     if !root.exists() || own.iter().any(|name| root.join(name).exists()) {
@@ -345,7 +345,8 @@ fn foreign(root: &Path) -> io::Result<Option<String>> {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let is_temporary =
             [identity::IDENTITY, JOINING, restored::ORIGIN, SET_ASIDE_DIR].iter().any(|file| name.starts_with(file));
-        if ![LOCK, RESERVE_DIR, "lost+found"].contains(&name.as_str()) && !is_temporary {
+        let harmless = [LOCK, RESERVE_DIR, "lost+found", ".gitkeep", ".keep", ".gitignore", ".DS_Store"];
+        if !harmless.contains(&name.as_str()) && !is_temporary {
             return Ok(Some(name));
         }
     }

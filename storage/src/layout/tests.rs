@@ -158,6 +158,9 @@ fn a_directory_with_foreign_files_is_refused() {
     assert!(refused.to_string().contains("thesis.txt"), "{refused}");
     assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 2, "nothing was created there");
     std::fs::remove_file(root.path().join("thesis.txt")).unwrap();
+    for name in [".gitkeep", ".keep", ".gitignore", ".DS_Store"] {
+        std::fs::write(root.path().join(name), "").unwrap();
+    }
     DataDir::open(root.path(), new(1)).expect("a new filesystem");
     DataDir::open(root.path(), new(2)).expect("it is a data directory");
 }

@@ -65,6 +65,9 @@ pub(super) fn settle_users(config: &mut Config, stored: Option<&Image>) -> Resul
 /// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.
 pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
     let topics = initial_topics(&config.broker).unwrap_or_default();
+    if config.jaas.users.is_empty() {
+        remove_unlisted(shared, &config.jaas.users).await;
+    }
     if topics.is_empty() && config.jaas.users.is_empty() {
         return;
     }
@@ -207,13 +210,14 @@ fn credentials(security: &Security, name: &str, password: &Secret) -> Vec<UserCr
 }
 
 /// Deletes the users that the settings list no longer. In a cluster it only warns, since another broker may list them.
+/// It also only warns if the list is empty, since a forgotten mount must not delete all users.
 async fn remove_unlisted(shared: &ServerState, listed: &BTreeMap<String, Secret>) {
     let image = shared.node.directory.image();
     let unlisted = image.security().credentials().filter(|user| !listed.contains_key(&user.name));
     for user in unlisted.filter(|user| is_declared(image.security(), user)) {
         let change = UserChange { name: user.name.clone(), credentials: vec![(user.mechanism, None)] };
         let command = Command::Security(SecurityCommand::AlterUsers(vec![change]));
-        if shared.peers.has_other_brokers() || error_of(submit(shared, command).await).is_some() {
+        if listed.is_empty() || shared.peers.has_other_brokers() || error_of(submit(shared, command).await).is_some() {
             tracing::warn!(user = %user.name, "the JAAS settings lack this user, who can log in until you delete it");
         }
     }

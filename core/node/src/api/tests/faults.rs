@@ -93,8 +93,8 @@ fn every_version_of_every_api_responds_with_the_injected_error() {
     let ((mut world, faults, id), mut wrong) = (fixture(), Vec::new());
     for (key, version) in APIS.iter().flat_map(|api| (api.min..=api.max).map(move |version| (api.key, version))) {
         let code = match (key, version) {
-            // These versions always get UNSUPPORTED_VERSION.
-            (ApiKey::Produce, ..=2) => continue,
+            // These versions of Produce always get UNSUPPORTED_VERSION, and a fault for a login is refused.
+            (ApiKey::Produce, ..=2) | (ApiKey::SaslHandshake | ApiKey::SaslAuthenticate, _) => continue,
             // These versions have no error code, and refuse with an empty list.
             (ApiKey::DescribeLogDirs, ..=2) => 0,
             _ => CODE.code(),
