@@ -6,12 +6,13 @@ use super::startup_values::BrokerConfig;
 use super::{AUTHORIZER_CLASS_NAME, SUPER_USERS};
 
 /// The values of `authorizer.class.name` that switch ACLs on.
-const STANDARD_CLASSES: [&str; 5] = [
+const STANDARD_CLASSES: [&str; 6] = [
     "standard",
     "StandardAuthorizer",
     "AclAuthorizer",
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "kafka.security.authorizer.AclAuthorizer",
+    "kafka.security.auth.SimpleAclAuthorizer",
 ];
 
 /// The meaning of a broker's `authorizer.class.name`.
