@@ -207,10 +207,24 @@ impl CorruptRangeJob {
         let CorruptRange { next, known, .. } = &self.corrupt_range;
         intact_batch(records, *next, known).filter(|header| {
             let is_original = header.records > 0 || header.size() == HEADER_LEN;
-            is_original
-                && header.last_offset() < self.corrupt_range.flushed()
-                && self.corrupt_range.epoch_at(*next) == Some(header.leader_epoch)
+            // The known epochs can begin inside the batch with the log start offset.
+            let epoch =
+                self.corrupt_range.epoch_at(*next).or_else(|| self.corrupt_range.epoch_at(header.last_offset()));
+            is_original && header.last_offset() < self.corrupt_range.flushed() && epoch == Some(header.leader_epoch)
         })
+    }
+
+    /// A log without its first file ends at its start offset. That can lie inside the first of `records`.
+    fn begin_at_batch(&mut self, records: &[u8], files: &BTreeMap<Offset, u64>) {
+        let start = self.corrupt_range.next;
+        let has_start = |header: &BatchHeader| header.base_offset < start && start <= header.last_offset();
+        if let Some(header) = BatchHeader::parse(records).ok().filter(has_start)
+            && files.range(..=start).next().is_none()
+        {
+            self.corrupt_range.next = header.base_offset;
+            let next = if self.missing(records).is_some() { header.base_offset } else { start };
+            (self.corrupt_range.next, self.corrupt_range.place) = (next, (next, 0));
+        }
     }
 
     fn fill(
@@ -221,6 +235,7 @@ impl CorruptRangeJob {
     ) -> Result<Option<CorruptRangeStep>, DiskError> {
         let (mut rest, mut step, mut has_passed) = (&records[..], CorruptRangeStep::Refused, false);
         let mut written: Option<FileRef> = None;
+        self.begin_at_batch(records, files);
         while let Some(header) = self.missing(rest) {
             let Some((batch, later)) = rest.split_at_checked(header.size()) else { break };
             let file = self.file_for(batch.len() as u64, files, &mut written)?;

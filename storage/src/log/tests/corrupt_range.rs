@@ -71,3 +71,17 @@ fn a_broken_rule_of_corrupt_ranges_is_noticed() {
         ],
     );
 }
+
+#[test]
+fn a_lost_first_file_is_filled_although_the_log_starts_inside_a_batch() {
+    let builder = millrace_protocol::BatchBuilder::new(WALL, millrace_protocol::Codec::None);
+    let mut batch = builder.push(None, None).push(None, None).build().unwrap().to_vec();
+    let known = RecoveryInput { flushed: Some(2), log_start: Some(1), epochs: vec![(1, 1)], ..known() };
+    let mut log = open_known(&SimDisk::new(1, FaultPlan::default()), config(), &known).0;
+    for (epoch, left) in [(2_i32, Some(1..2)), (1, None)] {
+        batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+        fill(&mut log, batch.clone());
+        assert_eq!(log.corrupt_range(), left);
+    }
+    assert_eq!((log.log_start(), log.log_end()), (1, 2));
+}
