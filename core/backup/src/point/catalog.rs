@@ -99,7 +99,7 @@ impl Catalog {
         let (me, mut listed) =
             (cluster_folder(image.cluster_id()), list_surely(host, &BackupFolder::Points.folder(&image)).await?);
         listed.retain(|path, _| path.ends_with(&owner(&image)));
-        update(host, &mut self.own, listed, false).await?;
+        update(host, &mut self.own, listed).await?;
         let restores = list_surely(host, RESTORES).await?.into_keys().filter_map(|path| Restore::of(&path));
         let takeovers: Vec<_> = restores.filter(|one| !one.is_copy).collect();
         let last_own = takeovers.iter().filter(|one| one.into == me).map(|one| one.generation).max();
@@ -109,7 +109,7 @@ impl Catalog {
         for cluster in relatives(&takeovers, &me) {
             listed.extend(list_surely(host, &BackupFolder::Points.of(cluster)).await?);
         }
-        update(host, &mut self.inherited, listed, true).await
+        update(host, &mut self.inherited, listed).await
     }
 
     pub(super) fn newest(&self) -> Option<&String> {
@@ -282,12 +282,7 @@ fn relatives<'a>(takeovers: &'a [Restore], me: &'a str) -> BTreeSet<&'a str> {
     all
 }
 
-async fn update(
-    host: &dyn Host,
-    known: &mut BTreeMap<String, Summary>,
-    listed: BTreeMap<String, u64>,
-    is_inherited: bool,
-) -> Result<()> {
+async fn update(host: &dyn Host, known: &mut BTreeMap<String, Summary>, listed: BTreeMap<String, u64>) -> Result<()> {
     // Only a get proves that a point is deleted.
     for path in known.keys().filter(|path| !listed.contains_key(*path)).cloned().collect::<Vec<_>>() {
         if host.get(path.clone(), Some(0..1)).await?.is_none() {
@@ -299,8 +294,7 @@ async fn update(
             continue;
         };
         let point = match backup_folder::read(host, &path).await? {
-            Some(point) if point.is_pinned || !is_inherited => Summary::of(&path, size, point),
-            Some(_) => Summary { size, ..Summary::default() },
+            Some(point) => Summary::of(&path, size, point),
             None if known.contains_key(&path) => continue,
             // It is read again each time, and must fail twice before it pins nothing.
             None => {
