@@ -4,6 +4,8 @@
 //! second run goes on with the same point, and another cluster takes a higher generation. That of a copy ends
 //! with `.copy`, is empty, and lies in the store of the new cluster.
 
+use std::collections::BTreeSet;
+
 use millrace_metadata::tiering::cluster_folder;
 use millrace_mutation::mutation;
 use millrace_tier::restore::{Archive, RestoreError};
@@ -93,9 +95,10 @@ impl Source {
         let list =
             |folder: &str| archive.list_probed(folder, nonce).map(|all| all.into_iter().map(|object| object.path));
         let (folder, witness) = (BackupFolder::Points.of(from), format!("{}witness", BackupFolder::Points.of(from)));
-        let mut points: Vec<_> = list(&folder)?.collect();
+        let mut points: BTreeSet<_> = list(&folder)?.collect();
         if !points.contains(&witness) && !matches!(archive.get(&witness, None), Err(RestoreError::Missing(_))) {
-            points = archive.list_with(&folder, &witness)?.into_iter().map(|object| object.path).collect();
+            // This listing is whole, but it may lag behind the first.
+            points.extend(archive.list_with(&folder, &witness)?.into_iter().map(|object| object.path));
         }
         let (points, backups) = (newest_first(points.into_iter()), list(&BackupFolder::Backups.of(from))?);
         let mut restores: Vec<_> = list(RESTORES)?.filter_map(|path| Restore::of(&path)).collect();
