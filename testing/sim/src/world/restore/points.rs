@@ -56,7 +56,14 @@ impl World {
 
     /// Checks that only a cluster that has taken folders over changes those of another (rule B25).
     pub(in crate::world) fn check_writer(&mut self, request: &Request) {
-        if self.options.restore.is_some() && !self.restore.takes_over && is_foreign_write(request, self.cluster.id) {
+        // A cluster inherits the takeovers of an earlier one with its id, and proves its listings by an empty object.
+        let is_witness =
+            self.restore.reuses_id && matches!(request, Request::Put(path, _) if path.ends_with("/points/witness"));
+        if self.options.restore.is_some()
+            && !self.restore.takes_over
+            && !is_witness
+            && is_foreign_write(request, self.cluster.id)
+        {
             self.history.violated("pinned", format!("{} has taken nothing over: {request}", self.cluster.id));
         }
     }
