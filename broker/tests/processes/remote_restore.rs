@@ -115,6 +115,8 @@ fn users_return_only_with_the_key_and_only_an_administrator_restores() {
 fn refusals_and_findings_name_their_cause() {
     let (site, line) = (Site::new(), "restore --from ./store --without-users");
     lose_secured_cluster(&site);
+    // The cluster may have ended before its first sign of life, and then counts as one of an earlier release.
+    site.shorten_watch("old");
     site.ends(
         &Broker::start(&site.path("elsewhere"), &[]),
         &format!("{line} --take-over"),
