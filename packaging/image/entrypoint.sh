@@ -58,9 +58,8 @@ choose_addresses() {
     [[ ! $host$outer ]] || default advertised.listeners "${host:-$HOSTNAME}:${outer:-0}"
     unset KAFKA_{,CFG_}{ADVERTISED_,}{HOST_NAME,PORT}
   elif [[ ! $listeners${!KAFKA_CFG_*}$(setting zookeeper.connect) ]] && ! is_chosen 'join|cluster.(join|file)|config'; then
-    # Kafka's quickstart publishes this port, and sets no variable.
-    default advertised.listeners localhost:9092
-    is_chosen peer || default advertised.peer.listener "$HOSTNAME"
+    # Kafka's quickstart publishes the port, and sets no variable. In Kubernetes, other subnets hold pods instead.
+    [[ ${KUBERNETES_SERVICE_HOST-} ]] || default advertised.localhost true
   fi
 }
 

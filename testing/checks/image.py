@@ -211,6 +211,10 @@ def check_addresses(engine: Engine) -> None:
     ):
         broker = started_with(engine, settings)
         assert brokers_at("kafka:9092") == [expected]
+        if not settings:
+            script = "millrace topic create near; echo near | millrace produce near"
+            neighbour = Container(engine, "client", ["sh", "-ec", script], {"MILLRACE_BOOTSTRAP": "kafka:9092"})
+            assert neighbour.process.wait(60) == 0
         broker.stop()
     passed("advertised addresses")
 

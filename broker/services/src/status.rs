@@ -182,6 +182,9 @@ fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> Broke
     let (directory, membership) = (&caller.node.directory, image.membership());
     let (registered, admission) = (image.broker(id), membership.admitted.get(&id));
     let endpoint = registered.and_then(|one| one.endpoint(&caller.options.internal_listener));
+    // The console shows this address in a browser on the container's host.
+    let is_published = caller.node.settings.advertises_localhost() && image.brokers().len() == 1;
+    let host = |name: &str| String::from(if is_published { "localhost" } else { name });
     let peer = admission.map(|one| &one.peer).or_else(|| registered?.peer.as_ref());
     let gossip = directory.observed().gossip(id);
     let verdict = degraded::verdicts(directory).into_iter().find(|one| one.broker == id);
@@ -208,7 +211,7 @@ fn broker(caller: &Caller, image: &Image, id: BrokerId, counts: Counts) -> Broke
     };
     BrokerStatus {
         id: id.0,
-        address: endpoint.map(|one| PeerAddress { host: one.host.clone(), port: one.port }.to_string()),
+        address: endpoint.map(|one| PeerAddress { host: host(&one.host), port: one.port }.to_string()),
         peer_address: peer.map(ToString::to_string),
         rack: registered.and_then(|one| one.rack.clone()),
         role: registered.map(|one| if one.holds_data() { "data" } else { "witness" }.to_owned()),

@@ -9,12 +9,20 @@ use std::time::{Duration, Instant};
 use tempfile::tempdir;
 
 /// Returns the error output of a broker that does not start.
-fn refused(mut command: Command) -> String {
+pub(crate) fn refused(mut command: Command) -> String {
     let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
     assert!(!wait(&mut child).success());
     let mut error = String::new();
     child.stderr.take().expect("piped").read_to_string(&mut error).expect("text");
     error
+}
+
+#[test]
+fn a_client_on_loopback_can_be_told_localhost() {
+    let directory = tempdir().expect("a directory");
+    let broker = Broker::start(directory.path(), &["advertised.localhost=true"]);
+    let metadata = broker.connect().call(&kafka_protocol::messages::MetadataRequest::default(), 12);
+    assert_eq!(metadata.brokers[0].host.as_str(), "localhost");
 }
 
 #[test]

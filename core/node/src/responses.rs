@@ -38,6 +38,8 @@ pub(crate) struct CacheKey {
     pub(crate) version: i16,
     /// The listener, whose advertised addresses are in the response.
     pub(crate) listener: Arc<str>,
+    /// Whether the response names this broker `localhost`.
+    pub(crate) uses_localhost: bool,
     /// The client whose permissions determine the contents of the response; `None` if it may do everything.
     pub(crate) viewer: Option<Viewer>,
     /// The request, in a canonical form: requests with the same meaning are equal.
@@ -159,7 +161,8 @@ mod tests {
     use super::*;
 
     fn question(request: usize) -> CacheKey {
-        CacheKey { api: 3, version: 12, listener: "L".into(), viewer: None, request: request.to_string().into() }
+        let request = request.to_string().into();
+        CacheKey { api: 3, version: 12, listener: "L".into(), uses_localhost: false, viewer: None, request }
     }
 
     fn body(len: usize) -> Frame {

@@ -25,7 +25,7 @@ pub struct Settings {
     pub socket_request_max_bytes: usize,
     /// The memory for the requests of all connections (`queued.max.request.bytes`).
     pub queued_max_request_bytes: usize,
-    /// The start-up configuration, for the shares of the memory budget.
+    /// The start-up configuration, mainly for the shares of the memory budget.
     budget: BrokerConfig,
     /// The maximum number of requests of one connection without a response (`connection.max.in.flight.requests`).
     pub max_in_flight_requests: usize,
@@ -172,6 +172,12 @@ fn cache_share(total: usize) -> usize {
 }
 
 impl Settings {
+    /// Whether the clients of a published port know this broker as `localhost` (`advertised.localhost`).
+    #[must_use]
+    pub fn advertises_localhost(&self) -> bool {
+        self.budget.get(ADVERTISED_LOCALHOST)
+    }
+
     /// The settings of a broker whose process started with `config`.
     #[must_use]
     pub fn new(config: &BrokerConfig, incarnation: Incarnation, log_dir: String) -> Self {

@@ -15,6 +15,7 @@ use super::connection;
 use super::slot::ConnectionSlot;
 use crate::inbox::message::AcceptedSocket;
 use crate::metrics::tls::{TLS_HANDSHAKES, TLS_HANDSHAKES_FAILED, UNAUTHENTICATED_CLOSED};
+use crate::net::neighbours::is_neighbour;
 use crate::net::socket::Socket;
 use crate::net::unauthenticated_clients::{Eviction, Limit, UnauthenticatedGuard};
 use crate::tls::{Failure, ListenerSecurity, handshake};
@@ -39,10 +40,12 @@ pub(super) fn serve(local: &Rc<ArbiterState>, accepted: AcceptedSocket) {
         Err(error) => return tracing::warn!(%client, %error, "cannot set up a client connection"),
     };
     let shared = &local.shared;
+    let uses_localhost = shared.node.settings.advertises_localhost()
+        && stream.local_addr().is_ok_and(|own| !is_neighbour(client.ip(), own.ip()));
     let max_frame = shared.node.settings.socket_request_max_bytes;
     let socket = Socket::new(stream, max_frame, Arc::clone(&shared.clients.memory), &hang_up, shared.clock);
     let origin = Origin::plaintext(listener, client.ip().to_canonical().to_string().into());
-    let origin = Origin { protocol: security.protocol, ..origin };
+    let origin = Origin { protocol: security.protocol, uses_localhost, ..origin };
     let slot = ConnectionSlot::take(local, permit, hang_up);
     match unauthenticated_client {
         None => drop(connection::start(local, socket, client, origin, slot, None)),

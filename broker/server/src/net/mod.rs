@@ -8,6 +8,7 @@ pub(crate) mod hang_up;
 pub(crate) mod in_flight;
 pub(crate) mod limits;
 pub mod memory;
+pub(crate) mod neighbours;
 mod pool;
 pub(crate) mod presence;
 pub(crate) mod records;

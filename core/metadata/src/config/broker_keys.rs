@@ -36,6 +36,8 @@ keys! {
     ADVERTISED_LISTENERS: Vec<String> = key("advertised.listeners", Kind::List("", Valid::Any),
         "The addresses to which clients connect, as NAME://host:port; empty for those of 'listeners'.")
         .decided_at_start();
+    ADVERTISED_LOCALHOST: bool = key("advertised.localhost", Kind::Boolean(false),
+        "Whether this broker names itself localhost to all clients but its neighbours in an IPv4 subnet. This serves the published port of a container.");
     ADVERTISED_PEER_LISTENER: Option<String> = key("advertised.peer.listener", Kind::Text(None, Valid::NotEmpty),
         "The address to which other brokers connect, as host or host:port. By default it is that of 'peer.listener', with the host of 'advertised.listeners' if it listens on every interface.")
         .decided_at_start();

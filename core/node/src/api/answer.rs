@@ -116,7 +116,8 @@ impl Context<'_> {
 
     fn question(&self, api: ApiKey, request: Bytes) -> CacheKey {
         let listener = self.connection.origin.listener.clone();
-        CacheKey { api: api as i16, version: self.version, listener, viewer: self.viewer(), request }
+        let uses_localhost = self.connection.origin.uses_localhost;
+        CacheKey { api: api as i16, version: self.version, listener, uses_localhost, viewer: self.viewer(), request }
     }
 
     fn build<R: Response, M: FnOnce(&Context<'_>) -> R>(

@@ -4,8 +4,10 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::ApiKey;
+use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::Directory;
 use millrace_cluster::leaders::LeaderQuery;
+use millrace_metadata::{Broker, Endpoint};
 use millrace_protocol::BatchHeader;
 use millrace_protocol::CheckJob;
 use millrace_replica::{Caller, PartitionOp, PartitionView, ReplyTo};
@@ -55,6 +57,15 @@ impl Context<'_> {
     /// When a field is set that the request's version does not have.
     pub fn reply<R: Response>(&self, response: &R) -> Result<Step, WireError> {
         Ok(Step::Reply(wire::encode_body(response, self.version)?))
+    }
+
+    /// Returns the host at which this client reaches the `endpoint` of `broker`.
+    pub(crate) fn host_of(&self, broker: &Broker, endpoint: &Endpoint) -> StrBytes {
+        if self.connection.origin.uses_localhost && broker.id == self.settings.broker_id {
+            StrBytes::from_static_str("localhost")
+        } else {
+            StrBytes::from_string(endpoint.host.clone())
+        }
     }
 
     /// Counts the `batches` of a response, which cover this number of `offsets`, as traffic of `partition`.

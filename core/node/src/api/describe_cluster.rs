@@ -52,7 +52,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         Some(
             DescribeClusterBroker::default()
                 .with_broker_id(BrokerId(broker.id.0))
-                .with_host(StrBytes::from_string(endpoint.host.clone()))
+                .with_host(cx.host_of(broker, endpoint))
                 .with_port(i32::from(endpoint.port))
                 .with_rack(broker.rack.clone().map(StrBytes::from_string))
                 .with_is_fenced(is_fenced),

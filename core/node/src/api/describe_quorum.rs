@@ -52,7 +52,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         let listener = &cx.connection.origin.listener;
         response = response
             .with_error_message(None)
-            .with_nodes(image.brokers().values().map(|broker| node(broker, listener)).collect());
+            .with_nodes(image.brokers().values().map(|broker| node(cx, broker, listener)).collect());
     }
     cx.reply(&response)
 }
@@ -117,11 +117,11 @@ fn partition(cx: &Context<'_>, image: &Image) -> PartitionData {
     if cx.version >= NODES_FROM { data.with_error_message(None) } else { data }
 }
 
-fn node(broker: &Broker, listener: &str) -> Node {
+fn node(cx: &Context<'_>, broker: &Broker, listener: &str) -> Node {
     let endpoint = broker.endpoint(listener).map(|endpoint| {
         Listener::default()
             .with_name(StrBytes::from_string(endpoint.listener.clone()))
-            .with_host(StrBytes::from_string(endpoint.host.clone()))
+            .with_host(cx.host_of(broker, endpoint))
             .with_port(endpoint.port)
     });
     Node::default().with_node_id(BrokerId(broker.id.0)).with_listeners(endpoint.into_iter().collect())

@@ -159,7 +159,7 @@ fn find(cx: &Context<'_>, image: &Image, key_type: i8, key: &str) -> Coordinator
     let endpoint = broker
         .endpoint(&cx.connection.origin.listener)
         .ok_or_else(|| unavailable("the coordinator has no such listener"))?;
-    Ok((leader.0, string(&endpoint.host), i32::from(endpoint.port)))
+    Ok((leader.0, cx.host_of(broker, endpoint), i32::from(endpoint.port)))
 }
 
 fn answer_all(version: i16, keys: Vec<Key>, find: impl Fn(&str) -> CoordinatorResult) -> Result<Frame, WireError> {

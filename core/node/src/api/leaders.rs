@@ -49,7 +49,7 @@ impl Leaders {
             let endpoint = broker.endpoint(listener)?;
             Some(LeaderEndpoint {
                 id: *id,
-                host: StrBytes::from_string(endpoint.host.clone()),
+                host: cx.host_of(broker, endpoint),
                 port: i32::from(endpoint.port),
                 rack: broker.rack.clone().map(StrBytes::from_string),
             })

@@ -37,6 +37,8 @@ pub struct Origin {
     pub nonce: [u8; 24],
     /// Whether the client is a service of a broker, such as the HTTP interface.
     pub is_local: bool,
+    /// Whether the client reaches this broker at `localhost` instead of its advertised host.
+    pub uses_localhost: bool,
 }
 
 impl Origin {
@@ -44,7 +46,7 @@ impl Origin {
     #[must_use]
     pub fn plaintext(listener: Arc<str>, client_host: Arc<str>) -> Self {
         let (protocol, principal) = (SecurityProtocol::Plaintext, Principal::anonymous());
-        Self { listener, client_host, protocol, principal, nonce: [0; 24], is_local: false }
+        Self { listener, client_host, protocol, principal, nonce: [0; 24], is_local: false, uses_localhost: false }
     }
 }
 

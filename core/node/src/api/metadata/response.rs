@@ -191,7 +191,7 @@ fn response(
         Some(
             MetadataResponseBroker::default()
                 .with_node_id(BrokerId(broker.id.0))
-                .with_host(StrBytes::from_string(endpoint.host.clone()))
+                .with_host(cx.host_of(broker, endpoint))
                 .with_port(i32::from(endpoint.port))
                 .with_rack(broker.rack.clone().map(StrBytes::from_string)),
         )
