@@ -274,6 +274,10 @@ fn each_start_applies_the_users_of_a_jaas_line() {
         assert_eq!(["\0a\0old", "\0a\0new", "\0b\0old"].map(code), expected);
         broker.kill();
     }
+    for settings in [&[SASL, "sasl.jaas.config=PlainLoginModule required;"][..], &[SASL]] {
+        let error = crate::serve::refused(command(data.path(), settings));
+        assert!(error.contains("`millrace user delete a`"), "{error}");
+    }
 }
 
 #[test]

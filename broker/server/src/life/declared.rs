@@ -54,12 +54,28 @@ pub(super) fn settle_users(config: &mut Config, stored: Option<&Image>) -> Resul
     } else if !config.jaas.users.is_empty() && security.is_some_and(|all| has_own_users(all, &config.jaas.users)) {
         tracing::warn!("{OWN_USERS}");
     } else {
-        return Ok(());
+        return stored.map_or(Ok(()), |image| check_empty_list(config, image));
     }
     let implied = std::mem::take(&mut config.jaas).keys;
     config.broker =
         BrokerConfig::gather(config.broker.iter().filter(|(key, _)| !implied.iter().any(|one| one == key))).0;
     Ok(())
+}
+
+/// Refuses settings that have lost their last user, who could still log in. A forgotten mount looks the same, and must
+/// not delete all users.
+fn check_empty_list(config: &Config, image: &Image) -> Result<(), StartError> {
+    // A broker without a list of its own for PLAIN may serve the users that another broker lists.
+    let is_emptied = config.jaas.lacks_users && (image.brokers().len() <= 1 || !config.jaas.keys.is_empty());
+    let security = image.security();
+    let Some(user) = security.credentials().find(|user| is_emptied && is_declared(security, user)) else {
+        return Ok(());
+    };
+    let name = &user.name;
+    Err(StartError::Contradiction(format!(
+        "the JAAS settings list no user any more, but {name} could still log in: list at least one user, or start \
+         with the former settings and run `millrace user delete {name}` first"
+    )))
 }
 
 /// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.

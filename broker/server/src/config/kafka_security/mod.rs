@@ -33,6 +33,8 @@ pub(crate) struct Jaas {
     pub(crate) users: BTreeMap<String, Secret>,
     /// The configuration keys that follow from the users.
     pub(crate) keys: Vec<String>,
+    /// Whether a listener asks for passwords, but neither these settings nor `initial.users.file` give a user.
+    pub(crate) lacks_users: bool,
     /// An error that counts only if the existing data directory has users from these settings.
     pub(crate) fault: Option<String>,
 }
@@ -76,14 +78,14 @@ impl KafkaSecurity {
         {
             values.fault(fault);
         }
-        let (mut users, mut deferred) = (BTreeMap::new(), None);
+        let (mut users, mut deferred, mut lacks_users) = (BTreeMap::new(), None, false);
         let before = values.known.clone();
         if broker.configured(INITIAL_USERS_FILE).is_none_or(str::is_empty) {
             let result = sasl.iter().try_for_each(|name| {
                 users::read(&mut inputs, values, &broker, name, *name == peers.listener, &mut users)
             });
             let mut mechanisms = sasl.iter().flat_map(|name| LoginSettings::new(&broker.of_listener(name)).mechanisms);
-            let lacks_users = users.is_empty() && mechanisms.any(|one| one != SaslMechanism::OAuthBearer);
+            lacks_users = users.is_empty() && mechanisms.any(|one| one != SaslMechanism::OAuthBearer);
             if let Err(fault) = result {
                 let folder = broker.value(LOG_DIR.key).unwrap_or_default();
                 if Path::new(&folder).join("directory.json").exists() {
@@ -103,7 +105,7 @@ impl KafkaSecurity {
         let has_acls = Authorizer::of(&broker).is_enabled() && !broker.get(ALLOW_EVERYONE_IF_NO_ACL_FOUND);
         let is_exposed = bound.first().is_some_and(|first| !is_loopback(&first.host));
         peers.decide(values, &broker, is_exposed && (has_acls || !tls.is_empty() || !sasl.is_empty()));
-        Jaas { users, keys, fault: deferred }
+        Jaas { users, keys, lacks_users, fault: deferred }
     }
 }
 
