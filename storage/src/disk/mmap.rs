@@ -137,7 +137,9 @@ impl Mapping {
     /// Whether every page of `range` is in memory.
     pub(crate) fn is_resident(&self, range: Range<usize>) -> io::Result<bool> {
         const CHUNK_PAGES: usize = 256;
-        let page = rustix::param::page_size();
+        // rustix reads the size from the auxiliary vector itself, and gives 0 under an emulator or an explicit loader.
+        // SAFETY: the call takes no pointer and changes nothing.
+        let page = usize::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).map_err(io::Error::other)?;
         let mut at = range.start / page * page;
         let end = range.end.min(self.raw.len());
         let mut pages = [0_u8; CHUNK_PAGES];
