@@ -110,7 +110,14 @@ fn the_offsets_of_an_undone_history_are_refused() {
     let broker = with_point(&site, &["t"], &[]);
     site.ok(&broker, "backup create --name second");
     site.ok(&broker, "topic restore t --point first --replace");
-    site.ends(&broker, "group restore g --point second", 5, "restored from an earlier point");
+    site.ends(&broker, "group restore g --point second", 5, "does not continue");
+    for line in ["backup create --name third", "topic restore t --point third --replace"] {
+        site.ok(&broker, line);
+    }
+    site.ends(&broker, "group restore g --point second", 5, "does not continue");
+    site.ok(&broker, "topic restore t --point second --replace");
+    site.ok(&broker, "group restore g --point second");
+    site.ends(&broker, "group restore g --point third", 5, "does not continue");
 }
 
 #[test]
@@ -123,4 +130,19 @@ fn a_compacted_topic_keeps_the_limits_that_it_has_inherited() {
     site.ok(&new, "restore --from ./store");
     let described = site.ends(&new, "topic describe t", 0, "min.compaction.lag.ms");
     assert!(!described.contains("delete.retention.ms"), "{described}");
+}
+
+#[test]
+fn a_restore_warns_if_retention_deletes_a_part_of_a_partition() {
+    let site = Site::new();
+    let old = site.start("old", &["remote.backup.interval.ms=1h"]);
+    create(&old, "t", 1, &[TIERED, ("retention.ms", "-1")]);
+    // Each point uploads an object.
+    for produce in ["produce t --timestamp 1600000000000", "produce t"] {
+        assert_eq!(site.run(&old, produce, "a\n").0, 0);
+        site.ok(&old, "backup create");
+    }
+    let (new, line) = (Broker::start(&site.path("elsewhere"), &[]), "restore --from ./store --dry-run");
+    assert!(!site.ok(&new, line).contains("retention will delete"));
+    site.ends(&new, &format!("{line} --config retention.ms=86400000"), 0, "retention will delete");
 }

@@ -121,15 +121,8 @@ impl BackupFolder {
 
 /// Returns the size of each object in `folder`.
 pub(crate) async fn list(host: &dyn Host, folder: &str) -> Result<BTreeMap<String, u64>> {
-    let mut all = BTreeMap::<String, u64>::new();
-    loop {
-        let request = Request::List { folder: folder.to_owned(), after: all.keys().next_back().cloned() };
-        let Response::Page { objects, has_more } = host.store(request).await? else { return Ok(all) };
-        all.extend(objects.into_iter().map(|object| (object.path, object.size)));
-        if !has_more {
-            return Ok(all);
-        }
-    }
+    let store = |request| host.store(request);
+    Ok(millrace_tier::restore::list(&store, folder).await?)
 }
 
 /// Like [`list`], but a short listing must prove that it is no lie: the folder ends with an empty object for that.

@@ -10,6 +10,7 @@ use millrace_metadata::config::{
     CLEANUP_POLICY, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS, RETENTION_BYTES, RETENTION_MS, TopicSettings,
 };
 use millrace_metadata::security::{Quota, UserCredential};
+use millrace_metadata::tiering::CopySource;
 use millrace_metadata::{ConfigResource, Image, Topic, is_internal};
 use millrace_protocol::crc32c;
 use millrace_tier::{FormatError, Name};
@@ -19,6 +20,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 const VERSION: u16 = 1;
+/// The offsets of a point before so many further undos of a topic are refused.
+const MAX_ANCESTORS: usize = 16;
 
 /// All that a restore needs besides the records.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,9 +129,17 @@ pub struct SavedTopic {
     /// The first folder from which it descends by one or more copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<String>,
+    /// See [`CopySource::history`].
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<(String, String)>,
 }
 
 impl SavedTopic {
+    /// The source for a copy of the topic in `folder` as of `point`.
+    pub(crate) fn source(&self, folder: String, point: String) -> CopySource {
+        CopySource { point, folder, copy_of: self.copy_of.clone(), ancestors: self.ancestors.clone() }
+    }
+
     /// The age at which the topic deletes its records, if it does.
     #[must_use]
     pub fn retention_ms(&self) -> Option<i64> {
@@ -189,6 +200,14 @@ impl Backup {
             folder: topic.tiering.folder.as_ref().map(|folder| folder.path.clone()),
             mirror: topic.is_mirror(),
             copy_of: topic.tiering.folder.as_ref().and_then(|folder| folder.copy_of().map(str::to_owned)),
+            ancestors: topic
+                .tiering
+                .folder
+                .iter()
+                .filter_map(|folder| folder.source.as_ref())
+                .flat_map(CopySource::history)
+                .take(MAX_ANCESTORS)
+                .collect(),
         };
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use millrace_ask::RetryBudget;
 use millrace_metadata::config::CONDITIONAL_APPEND_ENABLE;
-use millrace_metadata::tiering::{CopySource, StoreReport, TopicCopy, Undo, cluster_folder};
+use millrace_metadata::tiering::{StoreReport, TopicCopy, Undo, cluster_folder};
 use millrace_metadata::{Command, CommandResult, Image, RestoreTopic, SCHEMAS, TopicIds};
 use millrace_tier::restore::{PartitionCopy, RestoreError, Slice, SliceObjects, pinned};
 use millrace_tier::{Failure, PartitionPath, StoreError};
@@ -117,7 +117,7 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     let groups = offsets(&point, saved, name).map(|(id, _)| id.clone()).collect();
     let partitions = slices.iter().map(|slice| slice.offsets.clone()).collect();
     let mut preview = Preview { point: path.clone(), taken_at: point.taken_at, partitions, groups, expired: 0 };
-    let source = CopySource { point: path, folder: folder.to_owned(), copy_of: saved.copy_of.clone() };
+    let source = saved.source(folder.to_owned(), path);
     let old = image.topic(name);
     let is_running =
         image.tiering().copies.get(name).is_some_and(|copy| copy.running_undo().is_some() && copy.source == source);
@@ -137,10 +137,9 @@ pub async fn order(host: &dyn Host, order: &Order) -> Result<Preview> {
     new.replication_factor = order.replication_factor.unwrap_or(new.replication_factor);
     new.overrides.extend(order.configs.clone());
     let oldest = new.retention_ms().map_or(0, |limit| host.now().wall - limit);
-    let checks = (0..)
-        .zip(&slices)
-        .filter(|(number, _)| !point.leaves_out(topic, *number))
-        .map(|(number, slice)| verify(host, PartitionPath::new(folder, number), slice, oldest));
+    let checks = (0..).zip(&slices).map(|(number, slice)| {
+        verify(host, PartitionPath::new(folder, number), slice, oldest, point.leaves_out(topic, number))
+    });
     preview.expired = stream::iter(checks).buffer_unordered(CALLS).try_collect::<Vec<_>>().await?.into_iter().sum();
     check_retention(&new, &preview)?;
     let is_numbered = name == SCHEMAS || CONDITIONAL_APPEND_ENABLE.is_true_in(&new.overrides);
@@ -173,12 +172,19 @@ fn first_generation(image: &Image, slices: &[Slice], is_numbered: bool) -> Resul
 }
 
 /// Checks that the store has the objects of `slice`. Returns the number of its first offsets that are before `oldest`.
-async fn verify(host: &dyn Host, place: PartitionPath, slice: &Slice, oldest: Timestamp) -> Result<Offset> {
+async fn verify(
+    host: &dyn Host,
+    place: PartitionPath,
+    slice: &Slice,
+    oldest: Timestamp,
+    skips_lost: bool,
+) -> Result<Offset> {
     let lacks = |path| Error::Refused(format!("{path} is missing in the store. Choose another point with --point"));
     let store = |request| host.store(request);
     match slice.objects(&store, &place).await {
+        Err(RestoreError::Missing(_) | RestoreError::Corrupt(..)) if skips_lost => Ok(0),
         Err(RestoreError::Missing(path)) => Err(lacks(path)),
-        Ok(SliceObjects { lost: Some(name), .. }) => Err(lacks(place.data(name))),
+        Ok(SliceObjects { lost: Some(name), .. }) if !skips_lost => Err(lacks(place.data(name))),
         objects => {
             let expired = objects?.entries.into_iter().take_while(|entry| (0..oldest).contains(&entry.max_timestamp));
             Ok(expired.last().map_or(0, |last| last.end - slice.offsets.start))

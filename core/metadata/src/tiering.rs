@@ -26,7 +26,7 @@ pub struct Folder {
 }
 
 /// The records from which a topic is copied.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopySource {
     /// The path of the restore point, or nothing for all uploaded records.
     pub point: String,
@@ -35,6 +35,16 @@ pub struct CopySource {
     /// If that topic was a copy too: the folder with which the series of copies began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy_of: Option<String>,
+    /// The folders and points of the last copies in that series, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<(String, String)>,
+}
+
+impl CopySource {
+    /// The folders whose records the copy continues, each with the point at which it leaves them. The newest is first.
+    pub fn history(&self) -> impl Iterator<Item = (String, String)> {
+        std::iter::once((self.folder.clone(), self.point.clone())).chain(self.ancestors.iter().cloned())
+    }
 }
 
 impl Folder {

@@ -148,11 +148,11 @@ impl Report {
             topic
                 .origins
                 .iter()
-                .filter_map(|origin| origin.ends_at.zip(topic.saved.retention_ms()))
+                .filter_map(|origin| origin.begins_at.zip(topic.saved.retention_ms()))
                 .any(|(at, limit)| now - at > limit)
         };
         self.note(
-            "retention will empty partitions of these at once, unless you add --config retention.ms=-1",
+            "retention will delete records of these at once, unless you add --config retention.ms=-1",
             &names(plan, &is_expired),
         );
         let untiered = names(plan, &|topic| topic.saved.folder.is_none());

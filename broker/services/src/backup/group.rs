@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use millrace_backup::{Error, SavedTopic, taken_at};
 use millrace_metadata::Image;
+use millrace_metadata::tiering::topic_of_folder;
 use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -42,11 +43,16 @@ pub struct GroupRestore {
     reset: ResetResult,
 }
 
-/// Whether the topic has gone back to a time before `point`, so that later offsets have other records now.
+/// Whether an undo has left the history of `point`, so that its offsets may have other records now.
 fn is_undone(image: &Image, saved: &SavedTopic, point: &str) -> bool {
     let folder = image.topic(&saved.name).and_then(|topic| topic.tiering.folder.as_ref());
     let source = folder.filter(|own| Some(&own.path) != saved.folder.as_ref()).and_then(|own| own.source.as_ref());
-    source.is_some_and(|source| taken_at(&source.point) < taken_at(point))
+    let Some(source) = source else { return false };
+    let left = match saved.folder.as_deref().map(topic_of_folder) {
+        Some(id) => source.history().find(|(folder, _)| topic_of_folder(folder) == id),
+        None => source.history().last(),
+    };
+    left.is_none_or(|(_, at)| taken_at(&at) < taken_at(point))
 }
 
 /// Resets the offsets of a group without members to those of a point, or shows them.
@@ -76,7 +82,7 @@ pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'
         {
             let name = &saved.name;
             return Err(refusal(Error::Refused(format!(
-                "the topic {name} was restored from an earlier point, so these offsets may skip its new records. Choose another point"
+                "the topic {name} was restored from a point that does not continue this one, so these offsets may skip its new records. Choose another point"
             ))));
         }
         drop(kept);

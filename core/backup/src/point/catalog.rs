@@ -19,7 +19,7 @@ use crate::restore::{RESTORES, Restore};
 /// So many of the newest points are not thinned. Of the others, one stays in each of `SLOTS` parts of the retention.
 const RECENT: usize = 12;
 const SLOTS: i64 = 24;
-/// The most points that thinning spares, because a command has taken them, or for a deleted topic or a truncated log.
+/// The most points that thinning spares, because a command has taken them, or because they may precede a loss.
 const MAX_SPARED: usize = 300;
 
 /// `remote.backup.retention.ms`.
@@ -72,11 +72,21 @@ impl Summary {
         all.binary_search_by_key(&number, |(own, ..)| *own).ok().map(|at| &all[at])
     }
 
+    /// Whether `differs` holds for a partition here and in the `later` point.
+    fn any_log(&self, later: &Self, differs: impl Fn(&SavedLog, &SavedLog) -> bool) -> bool {
+        self.manifests
+            .iter()
+            .any(|(folder, all)| all.iter().any(|own| later.log(folder, own.0).is_some_and(|new| differs(own, new))))
+    }
+
     /// Whether a partition ends earlier in the `later` point, so that its log has lost records.
     fn is_truncated_in(&self, later: &Self) -> bool {
-        self.manifests.iter().any(|(folder, all)| {
-            all.iter().any(|(number, _, own)| later.log(folder, *number).is_some_and(|(_, _, new)| new.end < own.end))
-        })
+        self.any_log(later, |(_, _, own), (_, _, new)| new.end < own.end)
+    }
+
+    /// Whether a partition has had an election since. A log that has lost records in it may have grown again.
+    fn precedes_election(&self, later: &Self) -> bool {
+        self.any_log(later, |(_, own, _), (_, new, _)| own.epoch != new.epoch)
     }
 }
 
@@ -159,15 +169,17 @@ impl Catalog {
         let last_complete = points.iter().position(|(_, point)| point.is_complete);
         let slot = |at: usize| points.get(at).map(|(_, point)| point.taken_at / (retention / SLOTS).max(1));
         let precedes_loss = |at: usize| points.get(at).is_some_and(|(_, one)| one.is_truncated_in(points[at - 1].1));
-        let (mut expired, mut spared) = (Vec::new(), 0);
+        let is_last_of_topic =
+            |at: usize| points[at].1.manifests.keys().any(|folder| !points[at - 1].1.manifests.contains_key(folder));
+        // The point after a loss stays too, since a later one may have the same offsets with other records.
+        let is_at_loss = |at: usize| is_last_of_topic(at) || precedes_loss(at) || precedes_loss(at + 1);
+        let (needed, mut others): (Vec<_>, Vec<_>) = (OBJECTS_KEPT..points.len())
+            .partition(|at| is_at_loss(*at) || PointKind::of(points[*at].0) == PointKind::Manual);
+        others.retain(|at| points[*at].1.precedes_election(points[at - 1].1));
+        let spared: BTreeSet<_> = needed.into_iter().chain(others).take(MAX_SPARED).collect();
+        let mut expired = Vec::new();
         for (at, (path, point)) in points.iter().enumerate().skip(OBJECTS_KEPT) {
-            let is_last_of_topic =
-                point.manifests.keys().any(|folder| !points[at - 1].1.manifests.contains_key(folder));
-            // The point after a loss stays too, since a later one may have the same offsets with other records.
-            let is_at_loss = is_last_of_topic || precedes_loss(at) || precedes_loss(at + 1);
-            let is_spared = (is_at_loss || PointKind::of(path) == PointKind::Manual) && spared < MAX_SPARED;
-            spared += usize::from(is_spared);
-            let is_wanted = at < RECENT || is_spared || slot(at) != slot(at + 1);
+            let is_wanted = at < RECENT || spared.contains(&at) || slot(at) != slot(at + 1);
             if Some(at) != last_complete && !(is_wanted && now.saturating_sub(point.taken_at) <= retention) {
                 expired.push((*path).clone());
             }
@@ -348,7 +360,8 @@ mod tests {
         let mut catalog = Catalog::default();
         for number in 0..40_i64 {
             let end = if number <= 5 { number } else { number - 3 };
-            let saved = SavedEnd { manifest: (1, 1), start: 0, end, undecided: None, needed: None };
+            let saved =
+                SavedEnd { manifest: (1 + i32::from(number > 15), 1), start: 0, end, undecided: None, needed: None };
             let ends = BTreeMap::from([("folder".to_owned(), BTreeMap::from([(0, saved)]))]);
             let point = Backup { taken_at: number, ends, ..Backup::default() };
             catalog.add(format!("c/points/1-{number:03}-0.json"), 0, point);
@@ -357,6 +370,6 @@ mod tests {
             }
         }
         let kept: BTreeSet<_> = catalog.own.keys().filter_map(|path| taken_at(path)).collect();
-        assert_eq!(kept, (28..40).chain([0, 5, 6]).collect());
+        assert_eq!(kept, (28..40).chain([0, 5, 6, 15]).collect());
     }
 }

@@ -217,8 +217,7 @@ async fn create(
             into a new cluster with another id";
         return Err(refuse(advice));
     }
-    let copy_of = saved.copy_of.clone();
-    let source = copied_from.zip(saved.folder.clone()).map(|(point, folder)| CopySource { point, folder, copy_of });
+    let source = copied_from.zip(saved.folder.clone()).map(|(point, folder)| saved.source(folder, point));
     if let Some(topic) = image.topic(&saved.name) {
         let is_same = |own: &Folder| {
             if source.is_some() { own.source == source } else { Some(&own.path) == saved.folder.as_ref() }

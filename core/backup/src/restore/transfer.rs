@@ -3,7 +3,6 @@
 use std::future::ready;
 
 use futures_util::FutureExt;
-use millrace_metadata::tiering::CopySource;
 use millrace_tier::PartitionPath;
 use millrace_tier::restore::{Archive, Origin, PartitionCopy, RestoreError, pinned};
 use millrace_types::restore_epoch;
@@ -24,8 +23,7 @@ impl Plan {
     #[must_use]
     pub fn copy_step(&self, index: usize) -> Option<Step> {
         let topic = Some(&self.topics[index]).filter(|topic| !topic.checked.exists)?;
-        let copy_of = topic.saved.copy_of.clone();
-        let source = CopySource { point: self.choice().to_owned(), folder: topic.saved.folder.clone()?, copy_of };
+        let source = topic.saved.source(topic.saved.folder.clone()?, self.choice().to_owned());
         Some(Step::Copy { name: topic.saved.name.clone(), source, generation: self.generation })
     }
 

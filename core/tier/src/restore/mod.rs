@@ -25,4 +25,4 @@ pub use audit::{Audit, Discrepancy};
 pub use copy::PartitionCopy;
 pub use origin::{Origin, RestoreRange};
 pub use seed::{Next, Seed};
-pub use slice::{AsyncStore, Slice, SliceObjects};
+pub use slice::{AsyncStore, Slice, SliceObjects, list};

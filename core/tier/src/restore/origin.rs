@@ -44,6 +44,8 @@ pub struct Origin {
     pub offsets: std::ops::Range<Offset>,
     /// The size of the objects.
     pub bytes: u64,
+    /// The greatest timestamp in the first of them, by which retention deletes it.
+    pub begins_at: Option<Timestamp>,
     /// The greatest timestamp in the last of them.
     pub ends_at: Option<Timestamp>,
     /// The number of later offsets that the store has.
@@ -225,8 +227,15 @@ impl Archive<'_> {
 }
 
 fn describe(offsets: std::ops::Range<Offset>, entries: &[Entry]) -> Origin {
-    let ends_at = entries.iter().map(|entry| entry.max_timestamp).rfind(|time| *time >= 0);
-    Origin { offsets, ends_at, bytes: entries.iter().map(|entry| u64::from(entry.bytes)).sum(), ..Origin::default() }
+    let times = || entries.iter().map(|entry| entry.max_timestamp).filter(|time| *time >= 0);
+    let (begins_at, ends_at) = (times().next(), times().next_back());
+    Origin {
+        offsets,
+        begins_at,
+        ends_at,
+        bytes: entries.iter().map(|entry| u64::from(entry.bytes)).sum(),
+        ..Origin::default()
+    }
 }
 
 #[cfg(test)]

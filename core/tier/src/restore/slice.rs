@@ -12,7 +12,7 @@ use super::archive::{Archive, RestoreError};
 use crate::edit;
 use crate::manifest::{Entry, Manifest};
 use crate::name::{Name, PartitionPath};
-use crate::store::{Outcome, Request, Response};
+use crate::store::{Outcome, Request, Response, StoreError};
 use crate::wire::FormatError;
 
 /// Calls a store.
@@ -47,7 +47,7 @@ impl Slice {
     pub async fn objects(&self, store: AsyncStore<'_>, place: &PartitionPath) -> Result<SliceObjects, RestoreError> {
         let Some(own) = self.manifest else { return Ok(SliceObjects::default()) };
         let (manifest, mut entries) = self.listed_in(own, store, place).await?;
-        let sizes = list(store, place.folder()).await?;
+        let sizes = list(store, place.folder()).await.map_err(RestoreError::Store)?;
         let mut lost = first_lost(store, place, &entries, &sizes).await?;
         let names = sizes.keys().filter_map(|path| Name::of(path).filter(|name| *path == place.manifest(*name)));
         for name in names.filter(|name| *name > own && !name.is_claim()) {
@@ -127,11 +127,15 @@ async fn first_lost(
     Ok(None)
 }
 
-async fn list(store: AsyncStore<'_>, folder: &str) -> Result<BTreeMap<String, u64>, RestoreError> {
+/// Returns the size of each object in `folder`.
+///
+/// # Errors
+/// The store fails.
+pub async fn list(store: AsyncStore<'_>, folder: &str) -> Result<BTreeMap<String, u64>, StoreError> {
     let mut sizes = BTreeMap::<String, u64>::new();
     loop {
         let request = Request::List { folder: folder.to_owned(), after: sizes.keys().next_back().cloned() };
-        let Response::Page { objects, has_more } = store(request).await.map_err(RestoreError::Store)? else {
+        let Response::Page { objects, has_more } = store(request).await? else {
             return Ok(sizes);
         };
         sizes.extend(objects.into_iter().map(|object| (object.path, object.size)));

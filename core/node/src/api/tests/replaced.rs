@@ -25,7 +25,7 @@ fn fetches_wait_only_between_the_replacement_and_the_end_of_the_undo() {
         (own.as_str(), old, Some(String::new()), false),
     ] {
         let undo = Some(Undo { topic: NewTopic::with_defaults("t"), replaces, is_numbered: false, failure });
-        let source = CopySource { point: String::new(), folder: String::new(), copy_of: None };
+        let source = CopySource::default();
         let copy = Box::new(TopicCopy { source, folder: folder.to_owned(), generation: 1, undo });
         let entry = Entry::new(vec![Change::Tiering(TieringChange::SetCopy("t".to_owned(), Some(copy)))]);
         let mut image = Image::clone(&world.shared.directory.image());
