@@ -22,6 +22,8 @@ sys.path.append(str(HERE.parent / "testing/checks"))
 from brokers import Cluster  # noqa: E402
 
 OURS = "millrace-client"
+ONLY_OURS = ("receive", "run")
+VERBS = ("produce", "consume", *ONLY_OURS)
 
 
 def build_peers(folder: Path) -> dict[str, Path]:
@@ -46,21 +48,21 @@ def seconds_of(command: list[str], paused: int | None) -> float:
 
 
 def measure(options: argparse.Namespace, programs: dict[str, Path], partitions: int, is_slow: bool) -> None:
-    """Prints the rows of one shape. `receive` takes single records with receipts, which the peers do not have."""
+    """Prints the rows of one shape. `receive` and `run` stand beside the peers' plain consumers."""
     costs: dict[tuple[str, str], list[float]] = {}
     with Cluster(options.broker, 1, settings=["log.level=error"]) as cluster:
         process = cluster.brokers[0].process
         paused = process.pid if is_slow and process else None
         for name in programs:
             cluster.run("topic", "create", name, "--partitions", str(partitions))
-        for verb in ("produce", "consume", "receive"):
+        for verb in VERBS:
             for rep in range(options.reps):
-                for name in sorted([OURS] if verb == "receive" else programs, reverse=rep % 2 == 1):
+                for name in sorted([OURS] if verb in ONLY_OURS else programs, reverse=rep % 2 == 1):
                     topic = name if verb == "produce" else OURS
                     command = [programs[name], verb, cluster.bootstrap, topic, partitions, options.records]
                     seconds = seconds_of([str(word) for word in command], paused)
                     costs.setdefault((verb, name), []).append(1e9 * seconds / options.records)
-    for verb in ("produce", "consume", "receive"):
+    for verb in VERBS:
         row = [statistics.median(costs.get((verb, name)) or costs["consume", name]) for name in programs]
         cells = [verb, partitions, "slow" if is_slow else "fast", *map(round, row), f"{row[0] / min(row[1:]):.2f}"]
         print("|", " | ".join(map(str, cells)), "|", flush=True)

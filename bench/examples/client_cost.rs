@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_client::{ProducerRecord, Properties, TopicPartition};
+use millrace_client::{ProducerRecord, Properties, RunConfig, TopicPartition};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,6 +20,20 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let consumer = settings.with("auto.offset.reset", "earliest").consumer()?.connect().await?;
     consumer
         .assign(&(0..partitions.parse()?).map(|at| TopicPartition::new(Arc::clone(&topic), at)).collect::<Vec<_>>())?;
+    if verb == "run" {
+        let (all_read, mut read) = (tokio::sync::Notify::new(), 0);
+        let running = consumer.run_with(RunConfig::default(), all_read.notified(), |record| {
+            read += 1;
+            if read == records {
+                all_read.notify_one();
+            }
+            async move {
+                std::hint::black_box(&record);
+                Ok(())
+            }
+        });
+        return Ok(running.await?);
+    }
     if verb == "receive" {
         for _ in 0..records {
             consumer.recv().await?.done();

@@ -11,6 +11,7 @@ use crate::failover::Failover;
 use crate::growth::Growth;
 use crate::membership::Membership;
 use crate::neighbour::Neighbour;
+use crate::openmessaging::{Check, OpenMessaging};
 use crate::relay::Relay;
 use crate::run::{Invocation, Single};
 use crate::scenario::{Commits, Compaction, Rebalance, Scenario, Transactions};
@@ -49,6 +50,8 @@ pub(crate) enum Command {
     Neighbour(Box<Neighbour>),
     /// A distance between brokers.
     Relay(Relay),
+    /// The validity of workload files.
+    Check(Check),
     /// The speed of AES-GCM.
     Cipher,
     /// A scenario during which brokers are killed.
@@ -65,6 +68,12 @@ enum Subcommands {
     Consume(Invocation<Consume>),
     /// Produce at a rate, and measure the time until each record is consumed.
     EndToEnd(Invocation<EndToEnd>),
+    /// Run a workload file of the OpenMessaging Benchmark, and verify that each group gets each record.
+    #[command(name = "openmessaging")]
+    OpenMessaging(Box<Invocation<OpenMessaging>>),
+    /// Load and check workload files of the OpenMessaging Benchmark, without a cluster.
+    #[command(name = "openmessaging-check")]
+    Check(Check),
     /// Commit offsets as fast as the cluster accepts them.
     Commits(Invocation<Commits>),
     /// Commit transactions as fast as the cluster accepts them.
@@ -109,6 +118,10 @@ impl clap::FromArgMatches for Command {
             Subcommands::Produce(invocation) => Self::Run(Box::new(invocation.single(Workload::Produce))),
             Subcommands::Consume(invocation) => Self::Run(Box::new(invocation.single(Workload::Consume))),
             Subcommands::EndToEnd(invocation) => Self::Run(Box::new(invocation.single(Workload::EndToEnd))),
+            Subcommands::OpenMessaging(invocation) => {
+                Self::Run(Box::new(invocation.single(|options| Workload::OpenMessaging(Box::new(options)))))
+            }
+            Subcommands::Check(check) => Self::Check(check),
             Subcommands::Commits(invocation) => scenario(invocation, Scenario::Commits),
             Subcommands::Transactions(invocation) => scenario(invocation, Scenario::Transactions),
             Subcommands::Rebalance(invocation) => scenario(invocation, Scenario::Rebalance),
@@ -228,7 +241,8 @@ mod tests {
             "produce --rate nan",
             "produce --duration 0",
             "end-to-end --acks 0",
-            "end-to-end --codec lz4",
+            "produce --idempotence --acks 1",
+            "produce --idempotence --in-flight 6",
             "end-to-end --record-size 15",
             "transactions --duration 0",
             "rebalance --members 21",

@@ -59,6 +59,8 @@ const fn b_first(round: u32) -> bool {
 /// A, B, ..., even for rounds in which B ran first.
 pub(crate) fn run(compare: &Compare) -> Result<Vec<RunResult>, BenchError> {
     let targets = compare.rounds.targets(&compare.a, Some(&compare.b));
+    // A wrong file of the second cluster must not cost a run of the first.
+    targets.iter().try_for_each(run::Target::select)?;
     alternate(&targets, &compare.rounds, |target| run::run(target, &compare.workload, compare.output.quiet))
 }
 
@@ -99,7 +101,7 @@ pub(crate) fn summarize(runs: &[RunResult], compare: &Compare) -> Comparison {
     for kind in kinds {
         for (percentile, read) in [("p50", 50.0), ("p99", 99.0), ("p99.9", 99.9)] {
             let read = |run: &RunResult| {
-                let curve = &run.latencies.get(kind)?.curve;
+                let curve = &run.latencies.get(kind).filter(|latency| latency.supports(read))?.curve;
                 curve.iter().find(|(percent, _)| *percent == read).map(|(_, micros)| *micros as f64 / 1e3)
             };
             figures.extend(figure(&format!("{kind} {percentile}, ms"), true, &a, &b, &read));
@@ -144,6 +146,20 @@ mod tests {
     }
 
     #[test]
+    fn each_cluster_has_its_own_client_file() {
+        for (options, expected) in [
+            ("--client-config-a x", [Some("x"), None]),
+            ("--client-config x --client-config-b y", [Some("x"), Some("y")]),
+        ] {
+            let line = format!("millrace-bench compare a:1 b:1 {options} commits");
+            let Command::Compare(compare) = Cli::parse_from(line.split(' ')).command else { panic!("no comparison") };
+            let targets = compare.rounds.targets("a:1", Some("b:1"));
+            let files: Vec<_> = targets.iter().map(|target| target.client_config.as_ref()?.to_str()).collect();
+            assert_eq!(files, expected);
+        }
+    }
+
+    #[test]
     fn figures_are_ratios_of_medians() {
         let cli = Cli::parse_from(["millrace-bench", "compare", "a:1", "b:1", "--reps", "3", "produce"]);
         let Command::Compare(compare) = cli.command else { panic!("no comparison") };
@@ -152,7 +168,8 @@ mod tests {
         let throughput = comparison.figures.iter().find(|figure| figure.name == "throughput, MB/s").unwrap();
         assert_eq!(throughput.ratio.a.median, 20.0);
         assert_eq!(throughput.ratio.b_by_a, Some(1.0));
-        assert!(comparison.figures.iter().any(|figure| figure.name == "ack p99, ms"));
+        let has = |name: &str| comparison.figures.iter().any(|figure| figure.name == name);
+        assert!(has("ack p50, ms") && !has("ack p99, ms"), "four samples have no p99");
         assert!(!comparison.figures.iter().any(|figure| figure.name.starts_with("broker CPU")), "no process was seen");
     }
 }

@@ -101,6 +101,7 @@ pub(crate) fn run(options: &Crash) -> Result<RunResult, BenchError> {
     launches.iter_mut().for_each(|launch| launch.log.clone_from(&options.log));
     let mut started = Started { bootstrap: bootstrap.clone(), brokers: Brokers::start(launches)? };
     started.await_answers()?;
-    let target = Target { label: "crash".to_owned(), bootstrap, pids: Vec::new(), data_dirs: Vec::new() };
+    let target =
+        Target { label: "crash".to_owned(), bootstrap, pids: Vec::new(), data_dirs: Vec::new(), client_config: None };
     run::run_killing(&target, &Workload::Scenario(options.scenario.clone()), options.output.quiet, Some(&mut started))
 }

@@ -26,11 +26,17 @@ pub(crate) struct Load {
     /// Replicas that must have a batch before the broker acknowledges it.
     #[arg(long, value_enum, default_value_t = Acks::All)]
     pub(crate) acks: Acks,
+    /// Give each record one of this many keys, at random. By default, records have no key.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    pub(crate) keys: Option<u64>,
+    /// Send producer ids and sequences. By default, only the client library does, with `--acks all`.
+    #[arg(long, num_args = 0..=1, default_missing_value = "true")]
+    pub(crate) idempotence: Option<bool>,
     /// Connections to each broker.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) connections: u32,
     /// Maximum requests in flight per connection. The default is 5. With a fixed `--rate`, the default is 1000, so that
-    /// slow responses do not delay sending.
+    /// slow responses do not delay sending. An idempotent producer has at most 5.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub(crate) in_flight: Option<u32>,
     /// Measured seconds of load.
@@ -39,7 +45,7 @@ pub(crate) struct Load {
     /// Seconds of load before the measurement.
     #[arg(long, default_value = "3", value_parser = seconds)]
     pub(crate) warm_up: Duration,
-    /// Milliseconds that the client library waits to fill a batch. Has no effect on the raw client.
+    /// Milliseconds whose records share a batch. The raw client uses it only for `produce --rate`.
     #[arg(long, default_value = "5", value_parser = millis)]
     pub(crate) linger: Duration,
     /// The client that generates the load.
@@ -47,11 +53,21 @@ pub(crate) struct Load {
     pub(crate) client: Client,
 }
 
+/// A broker remembers this many batches of an idempotent producer.
+pub(crate) const IDEMPOTENT_IN_FLIGHT: u32 = 5;
+
 impl Load {
+    /// Whether batches have a producer id and a sequence.
+    pub(crate) fn is_idempotent(&self) -> bool {
+        let by_default = self.client == Client::Library && self.acks == Acks::All;
+        self.idempotence.unwrap_or(by_default)
+    }
+
     /// Returns the maximum number of requests in flight per connection. The default is higher if the load has a fixed
     /// rate (`is_paced`).
     pub(crate) fn in_flight(&self, is_paced: bool) -> usize {
         let requests = self.in_flight.unwrap_or(if is_paced { 1_000 } else { 5 });
+        let requests = if self.is_idempotent() { requests.min(IDEMPOTENT_IN_FLIGHT) } else { requests };
         usize::try_from(requests).unwrap_or(usize::MAX)
     }
 }

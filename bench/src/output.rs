@@ -13,7 +13,7 @@ pub(crate) struct Output {
     /// Write a self-contained HTML report.
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
-    /// Commit of the broker under test. By default, that of the current directory.
+    /// Commit of the broker under test. The Kafka protocol does not tell it.
     #[arg(long)]
     pub(crate) commit: Option<String>,
     /// Show no progress bar.

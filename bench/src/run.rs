@@ -2,20 +2,23 @@
 
 mod options;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use millrace_driver::clock::{Window, now_ns, unix_ms};
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::{Generator, SEND_LAG};
 use millrace_driver::machine;
 use millrace_driver::process::{self, BrokerUse, Meter};
 use millrace_driver::raw::Cluster;
 use millrace_driver::stage::{Killable, Stage};
 use millrace_driver::stats::{LatencySummary, ratio};
+use millrace_driver::stored::{SURPLUS, Stored};
 use millrace_driver::tally::{Outcome, OwnFigure, Tally};
 use serde::Serialize;
 
 use crate::disk::{DiskMeter, DiskUse};
+use crate::openmessaging::{self, OpenMessaging, Site};
 use crate::progress;
 use crate::scenario::{self, Scenario};
 use crate::workload::{self, BenchTopic, Workload};
@@ -56,6 +59,8 @@ pub(crate) struct RunResult {
     pub(crate) figures: BTreeMap<&'static str, OwnFigure>,
     /// Error counts by name. The measurements of a run with errors are invalid.
     pub(crate) errors: BTreeMap<String, u64>,
+    /// Reasons to doubt the figures, such as a generator that was the limit.
+    pub(crate) warnings: BTreeSet<String>,
     /// Resource usage of the brokers in the measurement window, if their processes are on this machine.
     pub(crate) broker: Option<BrokerUse>,
     /// CPU seconds of the brokers per 10^9 bytes.
@@ -111,11 +116,16 @@ pub(crate) fn run_killing(
     quiet: bool,
     brokers: Option<&mut dyn Killable>,
 ) -> Result<RunResult, BenchError> {
-    let options = workload.topic();
-    let mut cluster = Cluster::open(&target.bootstrap)?;
+    target.select()?;
     let started_unix_ms = unix_ms();
-    let topic =
-        options.topic.clone().unwrap_or_else(|| format!("millrace-bench-{started_unix_ms}-{}", std::process::id()));
+    let name = format!("millrace-bench-{started_unix_ms}-{}", std::process::id());
+    if let Workload::OpenMessaging(options) = workload {
+        let (tally, outcome, resources) = play_file(target, options, &name, quiet)?;
+        return Ok(result(target, workload, started_unix_ms, &tally, outcome, resources));
+    }
+    let options = workload.topic().ok_or_else(|| BenchError::Options(format!("{} has no topic", workload.name())))?;
+    let mut cluster = Cluster::open(&target.bootstrap)?;
+    let topic = options.topic.clone().unwrap_or(name);
     let is_new = !cluster.has_topic(&topic)?;
     if is_new {
         cluster.create_topic(&topic, options)?;
@@ -155,6 +165,20 @@ fn play(
     Ok((Arc::new(measured.tally), measured.outcome, Resources::since(measured.broker, client, stolen)))
 }
 
+/// Runs a workload file. As for a scenario, the CPU time of the load generator covers the whole run.
+fn play_file(
+    target: &Target,
+    options: &OpenMessaging,
+    prefix: &str,
+    quiet: bool,
+) -> Result<(Tally, Outcome, Resources), BenchError> {
+    let (pids, title) = (pids(target), (!quiet).then_some(target.label.as_str()));
+    let site = Site { bootstrap: &target.bootstrap, prefix, pids: &pids, data_dirs: &target.data_dirs, title };
+    let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
+    let (measured, disk) = openmessaging::run(options, &site)?;
+    Ok((measured.tally, measured.outcome, Resources { disk, ..Resources::since(measured.broker, client, stolen) }))
+}
+
 fn measure(
     target: &Target,
     workload: &Workload,
@@ -164,22 +188,41 @@ fn measure(
 ) -> Result<(Arc<Tally>, Outcome, Resources), BenchError> {
     let (warm_up, duration) = workload.load().map(|load| (load.warm_up, load.duration)).unwrap_or_default();
     workload::prepare(workload, bench_topic, is_new)?;
+    let writes = !matches!(workload, Workload::Consume(_));
+    let stored = writes.then(|| Stored::from_now(&target.bootstrap, &bench_topic.topic)).transpose()?;
     let pids = pids(target);
     let disks = DiskMeter::start(&target.data_dirs)?;
     let window = Window::new(now_ns() + LEAD_NS, warm_up, duration);
     let tally = Arc::new(Tally::new(window));
     let title = format!("{} {}", target.label, workload.name());
     std::thread::scope(|scope| {
+        let generator = Generator::watch(window.from..window.until);
         let driving = scope.spawn(|| workload::drive(workload, bench_topic, &tally));
         let is_done = || driving.is_finished();
         progress::watch(&tally, window.from, &title, quiet, &is_done);
         let (meter, client, stolen) = (Meter::start(&pids), process::own_cpu_seconds(), machine::stolen_seconds());
         progress::watch(&tally, window.until, &title, quiet, &is_done);
         let resources = Resources::since(meter.stop(), client, stolen);
-        let outcome = driving.join().map_err(|_| BenchError::Worker)??;
+        let mut outcome = driving.join().map_err(|_| BenchError::Worker)??;
         let disk = disks.stop(tally.total(), now_ns().saturating_sub(window.start) as f64 / 1e9)?;
+        verify(stored.as_ref(), is_new, &tally, &mut outcome);
+        generator.judge(&mut outcome);
         Ok((Arc::clone(&tally), outcome, Resources { disk, ..resources }))
     })
+}
+
+/// Checks that the topic has gained the records of `tally`, and withdraws those that it lacks.
+fn verify(stored: Option<&Stored>, is_new: bool, tally: &Tally, outcome: &mut Outcome) {
+    let ((records, bytes), is_clean) = (tally.total(), outcome.errors.is_empty());
+    outcome.fault("no record was written or read", u64::from(records == 0 && is_clean));
+    let Some(stored) = stored else { return };
+    // A failed request may have been stored nevertheless.
+    let most = if is_clean { records } else { u64::MAX };
+    let missing = stored.check(records..=most, outcome);
+    tally.withdraw(missing, missing * (bytes / records.max(1)));
+    if !is_new && let Some(count) = outcome.errors.remove(SURPLUS) {
+        outcome.warnings.insert(format!("{count} {SURPLUS}: they are duplicates, or those of another producer"));
+    }
 }
 
 fn result(
@@ -187,12 +230,15 @@ fn result(
     workload: &Workload,
     started_unix_ms: i64,
     tally: &Tally,
-    outcome: Outcome,
+    mut outcome: Outcome,
     resources: Resources,
 ) -> RunResult {
     let seconds = tally.window.seconds();
     let (records, bytes) = (tally.records(), tally.bytes());
     let per = |divisor: f64| resources.broker.as_ref().and_then(|used| ratio(used.cpu_s, divisor));
+    let latencies: BTreeMap<_, _> = outcome.latencies.iter().map(|(what, all)| (*what, all.summary())).collect();
+    let sparse = latencies.iter().filter(|(what, latency)| **what != SEND_LAG && !latency.supports(99.0));
+    outcome.warnings.extend(sparse.map(|(what, _)| format!("`{what}` has too few samples for a p99: run longer")));
     RunResult {
         label: target.label.clone(),
         bootstrap: target.bootstrap.clone(),
@@ -204,9 +250,10 @@ fn result(
         bytes,
         records_per_s: records as f64 / seconds,
         mb_per_s: bytes as f64 / seconds / 1e6,
-        latencies: outcome.latencies.iter().map(|(what, latencies)| (*what, latencies.summary())).collect(),
+        latencies,
         figures: outcome.figures,
         errors: outcome.errors,
+        warnings: outcome.warnings,
         broker_cpu_s_per_gb: per(bytes as f64 / 1e9),
         broker_cpu_us_per_record: per(records as f64 / 1e6),
         broker: resources.broker,

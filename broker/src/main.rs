@@ -14,5 +14,11 @@ fn main() -> ExitCode {
     // `build.rs` adds the commit to the version.
     let matches = Cli::command().version(env!("BUILD_VERSION")).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    millrace_cli::run(cli, millrace_broker::process::run, millrace_broker::dev::start, millrace_http::routes_table)
+    millrace_cli::run(
+        cli,
+        millrace_broker::process::run,
+        millrace_broker::dev::start,
+        millrace_http::routes_table,
+        millrace_http::openapi_document,
+    )
 }

@@ -27,7 +27,7 @@ async fn main() -> Result<()> {
 }
 
 /// Appends an event with `amount`, if the balance after all earlier events allows it.
-async fn book(bootstrap: &str, amount: i64) -> Result<()> {
+pub(crate) async fn book(bootstrap: &str, amount: i64) -> Result<()> {
     let producer = Producer::connect(ProducerConfig::new(bootstrap)).await?;
     let consumer = Consumer::connect(ConsumerConfig::new(bootstrap)).await?;
     let partition = TopicPartition::new(TOPIC, 0);

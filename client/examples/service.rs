@@ -7,12 +7,11 @@ use std::sync::Mutex;
 
 use actix_web::error::ErrorServiceUnavailable;
 use actix_web::{App, HttpServer, get, post, web};
-use futures_util::TryStreamExt;
-use millrace_client::{Consumer, Producer, ProducerRecord, Properties, Received};
+use millrace_client::{ConsumerRecord, Failure, Producer, ProducerRecord, Properties, RunConfig};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 /// The cents of each order that is billed. A real service would use its database.
 type Bills = web::Data<Mutex<BTreeMap<String, u64>>>;
 
@@ -36,25 +35,19 @@ async fn list_bills(bills: Bills) -> actix_web::Result<String> {
 }
 
 /// An order can arrive twice, for example after a crash, so billing it again must change nothing.
-async fn bill(record: Received, bills: &Bills) -> Result<()> {
-    match serde_json::from_slice::<Order>(record.value.as_deref().unwrap_or_default()) {
-        Ok(order) => _ = bills.lock().map_err(|_| "a handler has panicked")?.insert(order.id, order.cents),
-        Err(error) => eprintln!("skipping {}-{} at offset {}: {error}", record.topic, record.partition, record.offset),
-    }
-    record.done();
+pub(crate) async fn bill(record: ConsumerRecord, bills: Bills) -> Result<(), Failure> {
+    let value = record.value.unwrap_or_default();
+    let order: Order = serde_json::from_slice(&value).map_err(Failure::permanent)?;
+    bills.lock().map_err(|_| "a handler has panicked")?.insert(order.id, order.cents);
     Ok(())
 }
 
-/// Runs up to 16 handlers at a time, until the consumer is closed or a handler fails.
-async fn bill_all(consumer: &Consumer, bills: &Bills) -> Result<()> {
-    consumer.records().err_into().try_for_each_concurrent(16, |record| bill(record, bills)).await
-}
-
 /// Serves until `stop`, and then finishes the requests and the records that are in progress.
-pub(crate) async fn serve(
+pub(crate) async fn serve<F: Future<Output = Result<(), Failure>>>(
     brokers: &str,
     http: TcpListener,
-    stop: impl Future<Output = ()> + Send + 'static,
+    stop: impl Future,
+    handler: impl Fn(ConsumerRecord, Bills) -> F,
 ) -> Result<()> {
     let settings = Properties::default()
         .with("bootstrap.servers", brokers)
@@ -68,18 +61,15 @@ pub(crate) async fn serve(
     let app = move || {
         App::new().app_data(shared.0.clone()).app_data(shared.1.clone()).service(take_order).service(list_bills)
     };
-    let server = HttpServer::new(app).listen(http)?.shutdown_signal(stop).run();
+    let server = HttpServer::new(app).listen(http)?.disable_signals().run();
+    let (control, serving) = (server.handle(), tokio::spawn(server));
 
-    let serving = async {
-        server.await?;
-        producer.close().await?;
-        // This waits for the running handlers, commits, and leaves the group. The stream of records then ends.
-        Ok(consumer.clone().close().await?)
-    };
-    let outcome = tokio::try_join!(serving, bill_all(&consumer, &bills));
-    // After a failure, the records that are done are still committed.
-    let closed = consumer.close().await;
-    outcome.and_then(|_| Ok(closed?))
+    let config = RunConfig::default().order(millrace_client::Order::Key);
+    let billed = consumer.run_with(config, stop, |record| handler(record, bills.clone())).await;
+    control.stop(true).await;
+    let closed = producer.close().await;
+    billed.and(closed)?;
+    Ok(serving.await??)
 }
 
 #[actix_web::main]
@@ -89,5 +79,5 @@ async fn main() -> Result<()> {
     let stop = async move {
         tokio::select! { _ = terminate.recv() => {}, _ = interrupt.recv() => {} }
     };
-    serve(&argument(1, "127.0.0.1:9092"), TcpListener::bind(argument(2, "127.0.0.1:8080"))?, stop).await
+    serve(&argument(1, "127.0.0.1:9092"), TcpListener::bind(argument(2, "127.0.0.1:8080"))?, stop, bill).await
 }

@@ -1,39 +1,36 @@
-//! Works on a topic as a queue, as a member of a share group. Start it several times, then produce records:
-//! `cargo run --example share -- 127.0.0.1:9092 topic group [number of records]`.
+//! Works on a topic as a queue until Ctrl-C, as a member of a share group. Start it several times, then produce records:
+//! `cargo run --example share -- 127.0.0.1:9092 topic group`.
 //!
 //! A record with the value `retry` is released at its first delivery, and one without a value is rejected.
 
-use std::time::Duration;
-
-use millrace_client::{Acknowledgement, AcknowledgementMode, Result, ShareConfig, ShareConsumer};
+use millrace_client::{ClientError, Failure, RunConfig, ShareConfig, ShareConsumer, ShareRecord};
 
 #[tokio::main]
-async fn main() -> Result<()> {
+async fn main() -> Result<(), ClientError> {
     let mut args = std::env::args().skip(1);
     let bootstrap = args.next().unwrap_or_else(|| "127.0.0.1:9092".to_owned());
     let topic = args.next().unwrap_or_else(|| "example".to_owned());
     let group = args.next().unwrap_or_else(|| "example-workers".to_owned());
-    let mut left: usize = args.next().and_then(|count| count.parse().ok()).unwrap_or(usize::MAX);
-    let mut config = ShareConfig::new(&bootstrap, group);
-    config.acknowledgement_mode = AcknowledgementMode::Explicit;
-    let mut consumer = ShareConsumer::connect(config).await?;
-    consumer.subscribe(&[&topic])?;
-    while left > 0 {
-        for job in consumer.poll(Duration::from_secs(1)).await? {
-            let decision = match &*job.value_text() {
-                "" => Acknowledgement::Reject,
-                "retry" if job.delivery_count == 1 => Acknowledgement::Release,
-                _ => Acknowledgement::Accept,
-            };
-            println!("{}-{} @{}, delivery {}: {decision:?}", job.topic, job.partition, job.offset, job.delivery_count);
-            consumer.acknowledge(&job, decision)?;
-            left = left.saturating_sub(1);
-        }
-        for (partition, result) in consumer.commit().await? {
-            if let Err(error) = result {
-                eprintln!("records of {partition} may be delivered again: {error}");
-            }
-        }
+    read(&bootstrap, &topic, &group, tokio::signal::ctrl_c(), handle).await
+}
+
+async fn handle(job: ShareRecord) -> Result<(), Failure> {
+    println!("{}-{} @{}, delivery {}", job.topic, job.partition, job.offset, job.delivery_count);
+    match &*job.value_text() {
+        "" => Err(Failure::permanent("the job has no value")),
+        "retry" if job.delivery_count == 1 => Err("the job asks for another delivery".into()),
+        _ => Ok(()),
     }
-    consumer.close().await
+}
+
+pub(crate) async fn read<F: Future<Output = Result<(), Failure>>>(
+    bootstrap: &str,
+    topic: &str,
+    group: &str,
+    stop: impl Future,
+    handler: impl FnMut(ShareRecord) -> F,
+) -> Result<(), ClientError> {
+    let consumer = ShareConsumer::connect(ShareConfig::new(bootstrap, group)).await?;
+    consumer.subscribe(&[topic])?;
+    consumer.run_with(RunConfig::default(), stop, handler).await
 }

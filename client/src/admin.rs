@@ -92,7 +92,9 @@ impl Secured<ClientConfig> {
     /// # Errors
     /// The errors of that function, or a certificate or the login is refused.
     pub async fn connect_within(self, connect_timeout: Duration) -> Result<Admin> {
-        let admin = Admin::start(self)?;
+        let mut admin = Admin::start(self)?;
+        // The first call that needs an advertised address connects again.
+        admin.connect_timeout = admin.connect_timeout.max(connect_timeout);
         admin.host.find(BootstrapGoal::Cluster, connect_timeout).await?;
         Ok(admin)
     }

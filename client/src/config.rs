@@ -3,6 +3,7 @@
 
 mod group_protocol;
 mod partitioner;
+mod run;
 mod share;
 mod transaction;
 
@@ -10,6 +11,7 @@ use std::time::Duration;
 
 pub use self::group_protocol::GroupProtocol;
 pub use self::partitioner::Partitioner;
+pub use self::run::{Order, RunConfig};
 pub use self::share::{AcknowledgementMode, ShareConfig};
 pub use self::transaction::TransactionConfig;
 use crate::error::{ClientError, Result};
@@ -255,7 +257,8 @@ impl ProducerConfig {
 pub enum OffsetReset {
     /// At the log start offset.
     Earliest,
-    /// At the end of the partition, so that only new records are read.
+    /// At the end of the partition, so that only new records are read. A consumer whose next record was deleted
+    /// continues at the log start offset.
     Latest,
     /// No automatic reset: `poll` returns [`ClientError::NoPosition`].
     None,
@@ -322,7 +325,8 @@ pub struct ConsumerConfig {
     /// `max.partition.fetch.bytes`: maximum bytes per partition in one response.
     pub max_partition_fetch_bytes: i32,
     /// Limit on the bytes that have been fetched but not yet returned by `poll`. Above the limit, the consumer stops
-    /// fetching. Paused partitions do not count; each of them buffers at most two responses.
+    /// fetching. A batch that is being read counts with its size after decompression. At the limit, paused partitions
+    /// drop their records, and fetch them again later.
     pub prefetch_max_bytes: usize,
     /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,

@@ -8,6 +8,7 @@ mod listener;
 mod partitions;
 mod protocol;
 mod received;
+mod running;
 mod secured;
 mod taking;
 mod transactions;
@@ -28,6 +29,7 @@ pub use self::received::{Receipt, Received};
 use crate::config::ConsumerConfig;
 use crate::core::Machine;
 use crate::core::consumer::ConsumerCore;
+pub use crate::core::consumer::PositionReset;
 use crate::error::{ClientError, Result};
 use crate::finding::MAX_WAIT;
 use crate::model::{FoundOffset, OffsetAndMetadata, OffsetSpec, PartitionDescription, TopicPartition};
@@ -40,6 +42,7 @@ type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 ///
 /// | method | a record counts as processed |
 /// | --- | --- |
+/// | [`run`](Self::run), which suits most programs | when its handler has returned `Ok` |
 /// | [`recv`](Self::recv), [`records`](Self::records), [`partitions`](Self::partitions) | when it is marked as [done](Received::done), in any order |
 /// | [`poll`](Self::poll), [`stream`](Self::stream) | when the application asks for further records |
 ///
@@ -223,7 +226,8 @@ impl Consumer {
         self.host.with(|front, _| front.core.seek_to(partition, spec))
     }
 
-    /// Stops fetching these partitions until [`Consumer::resume`].
+    /// Stops fetching these partitions until [`Consumer::resume`]. A partition that a rebalance takes away is still
+    /// paused when it returns, unless it was resumed meanwhile.
     ///
     /// # Errors
     /// A partition is not assigned to this consumer.
@@ -268,6 +272,13 @@ impl Consumer {
     #[must_use]
     pub fn positions(&self) -> BTreeMap<TopicPartition, Offset> {
         self.host.peek(|front, _| front.core.next_offsets())
+    }
+
+    /// Returns the positions that the consumer had to move since the last call, as when retention has deleted unread
+    /// records. It keeps 1,024 of them, and logs each as a warning.
+    #[must_use]
+    pub fn take_resets(&self) -> Vec<PositionReset> {
+        self.host.peek(|front, _| front.core.take_resets())
     }
 
     /// Looks up one offset per partition. `specs` says which offset, for example the first at or after a timestamp. The

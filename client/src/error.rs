@@ -280,6 +280,21 @@ pub enum ClientError {
         /// The offset at which to seek in order to read the record again.
         offset: Offset,
     },
+    /// The handler of [`Consumer::run`](crate::Consumer::run) has failed at its last attempt. No commit has passed the
+    /// record.
+    #[error("{topic}-{partition}: the handler has failed at offset {offset} in attempt {attempts}: {reason}")]
+    HandlerFailed {
+        /// Name of the topic.
+        topic: Arc<str>,
+        /// The partition index.
+        partition: i32,
+        /// Offset of the record.
+        offset: Offset,
+        /// The number of calls of the handler for this record.
+        attempts: u32,
+        /// The last failure in words.
+        reason: Arc<str>,
+    },
 }
 
 impl ClientError {
@@ -310,6 +325,7 @@ impl ClientError {
             | Self::ConditionFailed { .. }
             | Self::RevisionGone { .. }
             | Self::Unfinished { .. }
+            | Self::HandlerFailed { .. }
             | Self::Closed => false,
         }
     }

@@ -12,8 +12,6 @@
 //! This program writes a record to the topic `greetings` and reads it. It needs a broker on port 9092 of this machine.
 //!
 //! ```
-//! use std::time::Duration;
-//!
 //! use millrace_client::{Consumer, ConsumerConfig, OffsetReset, Producer, ProducerConfig, ProducerRecord};
 //!
 //! #[tokio::main]
@@ -33,13 +31,14 @@
 //!     config.offset_reset = OffsetReset::Earliest;
 //!     let consumer = Consumer::connect(config).await?;
 //!     consumer.subscribe(&["greetings"])?;
-//!     # let mut read = 0;
-//!     for record in consumer.poll(Duration::from_secs(10)).await? {
+//!     # let closer = &consumer.clone();
+//!     // A record is committed after its handler returns `Ok`. After an error, the handler is called again.
+//!     let running = consumer.run(|record| async move {
 //!         println!("read at offset {}: {}", record.offset, record.value_text());
-//!         # read += 1;
-//!     }
-//!     # assert_eq!(read, 1);
-//!     consumer.close().await
+//!         # tokio::spawn(closer.clone().close());
+//!         Ok(())
+//!     });
+//!     running.await
 //! }
 //! ```
 //!
@@ -47,8 +46,7 @@
 //!
 //! - [`Producer`] sends records in batches. [`Producer::send`] returns a [`Delivery`]: await it to get the offset, or
 //!   drop it. The producer is idempotent by default, so a retry does not write a record twice.
-//! - [`Consumer`] reads records with [`Consumer::recv`], [`Consumer::records`] or [`Consumer::partitions`], and
-//!   commits those that are marked as [done](Received::done). [`Consumer::poll`] suits a plain loop. After
+//! - [`Consumer`] calls a handler for each record: [`Consumer::run`] keeps the order, retries and commits. After
 //!   [`Consumer::subscribe`], the members of a group share the partitions of the topics. With [`Consumer::assign`], the
 //!   application chooses the partitions.
 //! - [`Admin`] manages topics, configuration, groups and their offsets, and also users, ACLs and quotas.
@@ -118,6 +116,7 @@ pub mod raw;
 mod recognise;
 pub mod record;
 mod resolve;
+mod run;
 mod secret_file;
 pub mod security;
 mod settings;
@@ -130,9 +129,11 @@ pub use futures_util::future::BoxFuture;
 pub use millrace_types::{ErrorCode, LeaderEpoch, Offset, Timestamp, TopicId};
 pub use millrace_types::{SaslMechanism, ScramMechanism, Secret, SecurityProtocol, acl, quota};
 
-pub use config::{AcknowledgementMode, GroupProtocol, Partitioner, ShareConfig, TransactionConfig};
+pub use config::{AcknowledgementMode, GroupProtocol, Order, Partitioner, RunConfig, ShareConfig, TransactionConfig};
 pub use config::{Acks, Assignor, ClientConfig, ConsumerConfig, Isolation, OffsetReset, ProducerConfig};
-pub use consumer::{Consumer, KeyUpdate, LatestValues, PartitionRecords, RebalanceListener, Receipt, Received};
+pub use consumer::{
+    Consumer, KeyUpdate, LatestValues, PartitionRecords, PositionReset, RebalanceListener, Receipt, Received,
+};
 pub use error::{ClientError, OtherProtocol, Result, SecurityProblem};
 pub use model::share::{Acknowledgement, AcknowledgementResults, ShareRecord};
 pub use model::{Broker, ConsumerRecord, FoundOffset, Header, OffsetAndMetadata, OffsetSpec, PartitionDescription};
@@ -142,6 +143,7 @@ pub use net::explain_tls_error;
 pub use producer::{Delivery, Producer, TransactionalProducer};
 pub use properties::Properties;
 pub use record::Codec;
+pub use run::Failure;
 pub use security::{Sasl, Secured, Security, Tls};
 pub use share::{Job, ShareConsumer};
 pub use wire::FrameReader;

@@ -12,7 +12,7 @@ pub use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use crate::secret_file::read_at_most;
 
 /// The size limit of a file. A bundle of all public certificate authorities has about 250 KB.
-const FILE_BYTES_MAX: u64 = 4 << 20;
+pub(crate) const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// The reason why a file or text has no usable certificate or key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

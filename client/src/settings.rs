@@ -1,14 +1,17 @@
 //! Reads the configurations of the clients under the names that Kafka's Java client and librdkafka give them.
 
+mod foreign;
 mod values;
+#[cfg(test)]
+mod vendor_tests;
 
 use std::time::Duration;
 
 use self::values::{Value, choice};
 use crate::config::{ClientConfig, ConsumerConfig, GroupProtocol, ProducerConfig, ShareConfig, TransactionConfig};
 use crate::error::{ClientError, Result};
-use crate::properties::Properties;
-use crate::security::{Secured, Security};
+use crate::properties::{Properties, joined};
+use crate::security::{PROTOCOL, Secured, Security};
 
 /// The names of a setting, and the function that sets it. That function returns the form that a value must have.
 type Setting<C> = (&'static [&'static str], fn(&mut C, &str) -> std::result::Result<(), String>);
@@ -93,23 +96,16 @@ const PREFETCH_KIB: &str = "queued.max.messages.kbytes";
 const REMOTE_ASSIGNOR: &str = "group.remote.assignor";
 const ACQUIRE_MODE: &str = "share.acquire.mode";
 
-/// Keys of other clients, the one value that describes this client, and the advice for any other value.
-const FOREIGN: &[(&[&str], Option<&str>, &str)] = &[
-    (
-        &["enable.auto.offset.store"],
-        Some("false"),
-        "`Consumer::stream` stores each offset, and `recv` waits for `done`",
-    ),
-    (&["enable.partition.eof"], Some("false"), "compare `Consumer::positions` with `high_watermarks`"),
-    (&["ssl.endpoint.identification.algorithm"], Some("https"), "the client always checks the host name"),
-    (&["enable.ssl.certificate.verification"], Some("true"), "the client always checks certificates"),
-    (&["api.version.request"], Some("true"), "the client always asks for the versions"),
-    (&["statistics.interval.ms"], Some("0"), "install a recorder of the crate `metrics`"),
-    (&["retries", "message.send.max.retries"], Some("2147483647"), "delivery.timeout.ms ends the retries"),
-    (&["queue.buffering.max.messages", "batch.num.messages"], None, "buffer.memory and batch.size count bytes"),
-    (&["debug", "log_level"], None, "the client logs through the crate `tracing`"),
-    (&["key.serializer", "value.serializer", "key.deserializer", "value.deserializer"], None, "records are bytes"),
-];
+/// Returns the keys that any kind of client reads, or the command line.
+fn known_keys() -> Vec<&'static str> {
+    fn names<C>(settings: &[Setting<C>]) -> Vec<&'static str> {
+        settings.iter().flat_map(|(names, _)| names.iter().copied()).collect()
+    }
+    let mut keys = [names(CLIENT), names(PRODUCER), names(TRANSACTIONS), names(CONSUMER), names(SHARE)].concat();
+    keys.extend([BUFFER_KIB, PREFETCH_KIB, REMOTE_ASSIGNOR, ACQUIRE_MODE, "admin.url"]);
+    keys.extend(BOOTSTRAP.into_iter().chain(crate::security::KEYS));
+    keys
+}
 
 impl Properties {
     /// The configuration of an [`Admin`](crate::Admin).
@@ -118,15 +114,52 @@ impl Properties {
     /// names for them. It ignores the keys of the other kinds of clients. A time is in milliseconds and a size in bytes,
     /// unless it has a unit such as `s` or `MiB`.
     ///
+    /// Any other key is logged as a warning, unless it is misspelt, concerns security, or asks for behaviour that this
+    /// client lacks. [`Properties::remove`] drops such a key.
+    ///
     /// # Errors
-    /// [`ClientError::Config`], with the key that is missing, unknown or invalid.
+    /// [`ClientError::Config`], with a line for each key that is missing, refused or invalid.
     pub fn admin(&self) -> Result<Secured<ClientConfig>> {
-        self.keys().try_for_each(|key| self.check_key(key))?;
-        let (_, bootstrap) = self.find(&BOOTSTRAP)?.ok_or_else(|| self.invalid(BOOTSTRAP[0], "is missing"))?;
-        let mut client = self.apply(ClientConfig::new(bootstrap), CLIENT)?;
+        self.client(Vec::new())
+    }
+
+    /// Returns a sentence about each key that no client reads, for programs that show them without `tracing`.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        foreign::remarks(self).into_iter().map(|remark| remark.text).collect()
+    }
+
+    /// Returns the addresses of the brokers, without a prefix such as `SASL_SSL://` that repeats `security.protocol`.
+    #[must_use]
+    pub fn bootstrap_servers(&self) -> Option<String> {
+        let protocol = self.get(PROTOCOL).unwrap_or("PLAINTEXT");
+        let list = BOOTSTRAP.iter().find_map(|key| self.get(key))?;
+        let addresses = list.split(',').map(|address| match address.trim().split_once("://") {
+            Some((prefix, rest)) if prefix.eq_ignore_ascii_case(protocol) => rest,
+            _ => address,
+        });
+        Some(addresses.collect::<Vec<_>>().join(","))
+    }
+
+    /// Reads the settings that all kinds of clients have. An error includes the `faults` in the caller's own settings.
+    fn client(&self, mut faults: Vec<ClientError>) -> Result<Secured<ClientConfig>> {
+        for remark in foreign::remarks(self) {
+            if remark.is_harmless {
+                tracing::warn!("{}", remark.text);
+            } else {
+                faults.push(ClientError::config(remark.text));
+            }
+        }
+        faults.extend(self.find(&BOOTSTRAP).err());
+        let bootstrap = self.bootstrap_servers();
+        let mut client = self.apply(ClientConfig::new(bootstrap.as_deref().unwrap_or_default()), CLIENT, &mut faults);
         zero_is_unlimited(&mut client.connections_max_idle);
-        client.validate()?;
-        Ok(Security::try_from(self)?.secure(client))
+        faults.extend(match bootstrap {
+            Some(_) => client.validate().err(),
+            None => Some(self.invalid(BOOTSTRAP[0], "is missing")),
+        });
+        let security = or_note(Security::try_from(self), &mut faults);
+        if faults.is_empty() { Ok(security.secure(client)) } else { Err(joined(&faults)) }
     }
 
     /// The configuration of a [`Producer`](crate::Producer).
@@ -134,10 +167,8 @@ impl Properties {
     /// # Errors
     /// The errors of [`Properties::admin`], or `transactional.id` is set.
     pub fn producer(&self) -> Result<Secured<ProducerConfig>> {
-        if self.get("transactional.id").is_some() {
-            return Err(self.invalid("transactional.id", "needs `Properties::transactional_producer`"));
-        }
-        self.any_producer()
+        let misplaced = |_| self.invalid("transactional.id", "needs `Properties::transactional_producer`");
+        self.any_producer(self.get("transactional.id").map(misplaced).into_iter().collect())
     }
 
     /// The two configurations for [`Secured::connect_transactional`].
@@ -145,16 +176,19 @@ impl Properties {
     /// # Errors
     /// The errors of [`Properties::admin`], or `transactional.id` is missing.
     pub fn transactional_producer(&self) -> Result<(Secured<ProducerConfig>, TransactionConfig)> {
-        let (producer, transactions) = (self.any_producer()?, self.apply(TransactionConfig::new(""), TRANSACTIONS)?);
+        let mut faults = Vec::new();
+        let transactions = self.apply(TransactionConfig::new(""), TRANSACTIONS, &mut faults);
+        let producer = self.any_producer(faults)?;
         transactions.validate(&producer.config).map(|()| (producer, transactions))
     }
 
-    fn any_producer(&self) -> Result<Secured<ProducerConfig>> {
-        let Secured { config: client, security, .. } = self.admin()?;
-        let mut producer =
-            self.apply(security.secure(ProducerConfig { client, ..ProducerConfig::new("") }), PRODUCER)?;
+    fn any_producer(&self, mut faults: Vec<ClientError>) -> Result<Secured<ProducerConfig>> {
+        let mut producer = self.apply(Secured::plain(ProducerConfig::new("")), PRODUCER, &mut faults);
+        let buffer = or_note(self.kibibytes(BUFFER_KIB), &mut faults);
+        let common = self.client(faults)?;
+        (producer.config.client, producer.security) = (common.config, common.security);
         let config = &mut producer.config;
-        config.buffer_memory = self.kibibytes(BUFFER_KIB)?.unwrap_or(config.buffer_memory);
+        config.buffer_memory = buffer.unwrap_or(config.buffer_memory);
         zero_is_unlimited(&mut config.delivery_timeout);
         // A default gives way to a setting that contradicts it.
         if self.get("enable.idempotence").is_none() {
@@ -163,6 +197,9 @@ impl Properties {
         if self.find(&["request.timeout.ms", "socket.timeout.ms"])?.is_none() {
             let left = config.delivery_timeout.saturating_sub(config.linger);
             config.client.request_timeout = config.client.request_timeout.min(left.max(Duration::from_millis(1)));
+        } else if self.find(&["delivery.timeout.ms", "message.timeout.ms"])?.is_none() {
+            let needed = config.linger.saturating_add(config.client.request_timeout);
+            config.delivery_timeout = config.delivery_timeout.max(needed);
         }
         config.validate().map(|()| producer)
     }
@@ -172,16 +209,16 @@ impl Properties {
     /// # Errors
     /// The errors of [`Properties::admin`].
     pub fn consumer(&self) -> Result<Secured<ConsumerConfig>> {
-        let Secured { config: client, security, .. } = self.admin()?;
-        let mut consumer =
-            self.apply(security.secure(ConsumerConfig { client, ..ConsumerConfig::new("") }), CONSUMER)?;
+        let mut faults = Vec::new();
+        let mut consumer = self.apply(Secured::plain(ConsumerConfig::new("")), CONSUMER, &mut faults);
+        let prefetch = or_note(self.kibibytes(PREFETCH_KIB), &mut faults);
         match (&mut consumer.protocol, self.get(REMOTE_ASSIGNOR)) {
             (GroupProtocol::Consumer { assignor }, name) => *assignor = name.map(str::to_ascii_lowercase),
-            (_, Some(_)) => return Err(self.invalid(REMOTE_ASSIGNOR, "needs group.protocol=consumer")),
+            (_, Some(_)) => faults.push(self.invalid(REMOTE_ASSIGNOR, "needs group.protocol=consumer")),
             _ => {}
         }
         let config = &mut consumer.config;
-        config.prefetch_max_bytes = self.kibibytes(PREFETCH_KIB)?.unwrap_or(config.prefetch_max_bytes);
+        config.prefetch_max_bytes = prefetch.unwrap_or(config.prefetch_max_bytes);
         if self.get("heartbeat.interval.ms").is_none() {
             config.heartbeat_interval = config.heartbeat_interval.min(config.session_timeout / 3);
         }
@@ -189,9 +226,11 @@ impl Properties {
             [("heartbeat.interval.ms", config.heartbeat_interval), ("max.poll.interval.ms", config.max_poll_interval)]
         {
             if time.is_zero() {
-                return Err(self.must_be(name, "greater than zero"));
+                faults.push(self.must_be(name, "greater than zero"));
             }
         }
+        let common = self.client(faults)?;
+        (config.client, consumer.security) = (common.config, common.security);
         config.validate().map(|()| consumer)
     }
 
@@ -200,22 +239,24 @@ impl Properties {
     /// # Errors
     /// The errors of [`Properties::admin`].
     pub fn share_consumer(&self) -> Result<Secured<ShareConfig>> {
-        let Secured { config: client, security, .. } = self.admin()?;
-        let mut config = self.apply(ShareConfig { client, ..ShareConfig::new("", "") }, SHARE)?;
+        let mut faults = Vec::new();
+        let mut config = self.apply(ShareConfig::new("", ""), SHARE, &mut faults);
         if let Some(mode) = self.get(ACQUIRE_MODE) {
             let strict = choice(mode, &[("record_limit", true), ("batch_optimized", false)]);
-            config.strict_limit = strict.map_err(|form| self.must_be(ACQUIRE_MODE, &form))?;
+            config.strict_limit = or_note(strict.map_err(|form| self.must_be(ACQUIRE_MODE, &form)), &mut faults);
         }
+        let Secured { config: client, security, .. } = self.client(faults)?;
+        config.client = client;
         config.validate().map(|()| security.secure(config))
     }
 
-    fn apply<C>(&self, mut config: C, settings: &[Setting<C>]) -> Result<C> {
+    fn apply<C>(&self, mut config: C, settings: &[Setting<C>], faults: &mut Vec<ClientError>) -> C {
         for (names, set) in settings {
-            if let Some((name, text)) = self.find(names)? {
-                set(&mut config, text).map_err(|form| self.must_be(name, &form))?;
+            if let Some((name, text)) = or_note(self.find(names), faults) {
+                faults.extend(set(&mut config, text).err().map(|form| self.must_be(name, &form)));
             }
         }
-        Ok(config)
+        config
     }
 
     /// The name under which a setting is given, and its value.
@@ -236,25 +277,11 @@ impl Properties {
     fn must_be(&self, name: &str, form: &str) -> ClientError {
         self.invalid(name, &format!("must be {form}"))
     }
+}
 
-    fn check_key(&self, key: &str) -> Result<()> {
-        fn has<C>(settings: &[Setting<C>], key: &str) -> bool {
-            settings.iter().any(|(names, _)| names.contains(&key))
-        }
-        let is_of_security = crate::security::KEYS.contains(&key);
-        let is_single =
-            BOOTSTRAP.contains(&key) || [BUFFER_KIB, PREFETCH_KIB, REMOTE_ASSIGNOR, ACQUIRE_MODE].contains(&key);
-        let is_listed =
-            [has(CLIENT, key), has(PRODUCER, key), has(TRANSACTIONS, key), has(CONSUMER, key), has(SHARE, key)];
-        if is_of_security || is_single || is_listed.contains(&true) {
-            return Ok(());
-        }
-        match FOREIGN.iter().find(|(names, ..)| names.contains(&key)) {
-            Some((_, Some(own), _)) if self.get(key).is_some_and(|text| text.eq_ignore_ascii_case(own)) => Ok(()),
-            Some((.., advice)) => Err(self.invalid(key, &format!("is not needed: {advice}"))),
-            None => Err(self.invalid(key, "is no setting of this client")),
-        }
-    }
+/// Adds an error to `faults`, and returns a default so that the remaining keys are checked too.
+fn or_note<T: Default>(result: Result<T>, faults: &mut Vec<ClientError>) -> T {
+    result.map_err(|fault| faults.push(fault)).unwrap_or_default()
 }
 
 /// librdkafka reads these limits so.
@@ -312,7 +339,6 @@ mod tests {
             ("batch.size=99999999999999999999", "batch.size must be a whole number"),
             ("acks=2", "acks must be one of all, -1, 1, 0"),
             ("linger.ms=1 queue.buffering.max.ms=2", "are one setting"),
-            ("retries=3", "delivery.timeout.ms"),
             ("acks=1 enable.idempotence=true", "idempotence needs acks=all"),
         ] {
             let error = of(text).producer().expect_err(text).to_string();

@@ -1,6 +1,7 @@
 //! The share consumer on tokio.
 
 mod job;
+mod running;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -78,20 +79,13 @@ impl Front for ShareFront {
 /// partition, unless its configuration at the broker has another `share.auto.offset.reset`.
 ///
 /// ```no_run
-/// use futures_util::TryStreamExt;
 /// use millrace_client::{ShareConfig, ShareConsumer};
 ///
-/// # async fn example(process: fn(&str) -> bool) -> millrace_client::Result<()> {
-/// let mut config = ShareConfig::new("127.0.0.1:9092", "workers");
-/// config.max_poll_records = 8;
-/// let consumer = ShareConsumer::connect(config).await?;
-/// consumer.subscribe(&["jobs"])?;
-/// let work = consumer.jobs().try_for_each_concurrent(8, async |job| {
-///     if process(&job.value_text()) { job.accept() } else { job.release() }
-///     Ok(())
-/// });
-/// work.await?;
-/// consumer.close().await
+/// # async fn send_email(_: &str) -> std::io::Result<()> { Ok(()) }
+/// # async fn example() -> millrace_client::Result<()> {
+/// let consumer = ShareConsumer::connect(ShareConfig::new("127.0.0.1:9092", "emails")).await?;
+/// consumer.subscribe(&["emails"])?;
+/// consumer.run(|job| async move { Ok(send_email(&job.value_text()).await?) }).await
 /// # }
 /// ```
 ///

@@ -25,6 +25,8 @@ from email.message import Message
 from pathlib import Path
 from typing import Any, Self, TypeVar
 
+import answers
+
 T = TypeVar("T")
 
 DEADLINE_SECONDS = 120.0
@@ -85,6 +87,8 @@ class Broker:
         self.flags = ["--listen", self.bootstrap, "--admin", f"127.0.0.1:{admin}", "--peer", self.peer]
         self.flags += ["--data-dir", str(folder / "data")]
         self.process: subprocess.Popen[bytes] | None = None
+        # The OpenAPI document of the running binary, against which its responses are validated.
+        self.document: Any = None
 
     def command(self) -> list[str]:
         """Returns the command line that runs the broker."""
@@ -92,6 +96,7 @@ class Broker:
 
     def start(self) -> None:
         """Starts the process, and does not wait for it."""
+        self.document = answers.document_of(self.binary)
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment()
@@ -174,7 +179,8 @@ class Cluster:
         headers = {"content-type": "application/json", **own} if data else dict(own)
         if self.login:
             headers["authorization"] = "Basic " + base64.b64encode(":".join(self.login).encode()).decode()
-        request = urllib.request.Request((broker or self.brokers[0]).url + path, data, headers, method=method)
+        broker = broker or self.brokers[0]
+        request = urllib.request.Request(broker.url + path, data, headers, method=method)
         tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.ca) if self.ca else None)
         try:
             response = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=60)
@@ -182,6 +188,9 @@ class Cluster:
             response = refusal
         with response:
             text = response.read().decode()
+            if broker.document:
+                received = {name.lower(): value for name, value in response.headers.items()}
+                answers.check(broker.document, method, path, answers.Answer(response.status, received, text))
             is_json = text and "json" in response.headers.get("content-type", "")
             return response.status, json.loads(text) if is_json else text, response.headers
 

@@ -20,7 +20,9 @@ fi
 [[ ! $check =~ ^(queues|conditional|adoption|tiered)$ ]] || need mvn "apt-get install maven default-jdk-headless"
 [[ ! $check =~ ^(queues|conditional|adoption)$ ]] || need go "see https://go.dev/doc/install"
 [[ ! $check =~ ^(tiered|soak)$ ]] || need micromamba "see https://mamba.readthedocs.io"
+[[ $check != openapi ]] || need java "apt-get install default-jre-headless"
 python_environment
+[[ $check != openapi ]] || node_environment generated
 if [[ $check == schemas ]]; then
   node_environment serializers
 fi

@@ -90,18 +90,26 @@ impl Driver {
 pub(super) struct Outcomes {
     /// The highest sequence number among the acknowledged records.
     highest: Option<u64>,
+    /// Number of acknowledged records.
+    pub(super) acknowledged: u64,
     /// Time of the last acknowledgement.
     last_ns: u64,
     /// The longest time between two acknowledgements.
     longest_ns: u64,
     /// Number of records that the client has failed to deliver.
-    pub(super) given_up: u64,
+    given_up: u64,
     /// The client's error message for the first failed record.
     pub(super) first_error: Option<String>,
     has_ended: bool,
 }
 
 impl Outcomes {
+    /// Number of records that have failed, or that the client has passed over without any result.
+    pub(super) fn undelivered(&self) -> u64 {
+        let sent = self.highest.map_or(0, |highest| highest.saturating_add(1));
+        self.given_up.max(sent.saturating_sub(self.acknowledged))
+    }
+
     /// Records an `ack` or `error` line that the client printed at time `now`. Other lines are ignored.
     fn note(&mut self, line: &str, now: u64) {
         let mut words = line.splitn(3, ' ');
@@ -111,6 +119,7 @@ impl Outcomes {
                 let before = if self.highest.is_none() { now } else { self.last_ns };
                 self.longest_ns = self.longest_ns.max(now.saturating_sub(before));
                 self.last_ns = now;
+                self.acknowledged += 1;
                 self.highest = self.highest.max(Some(number));
             }
             (Some("error"), Some(_)) => {
@@ -212,6 +221,8 @@ mod tests {
         }
         assert_eq!((outcomes.highest, outcomes.longest_ns, outcomes.given_up), (Some(3), 85, 1));
         assert_eq!(outcomes.first_error.as_deref(), Some("gone away"));
+        outcomes.note("ack 5", 200);
+        assert_eq!(outcomes.undelivered(), 2, "record 4 has no result");
     }
 
     #[test]

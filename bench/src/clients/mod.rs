@@ -16,6 +16,7 @@ use millrace_driver::child::failed;
 use millrace_driver::clock::pause;
 use millrace_driver::error::BenchError;
 use millrace_driver::owned::Folder;
+use millrace_driver::stored::Stored;
 use millrace_driver::watched::{TIMEOUT, Watched};
 use millrace_kit::{Launcher, Place};
 
@@ -107,6 +108,7 @@ impl<'a> TestCluster<'a> {
     fn trial(&mut self, driver: &Driver, rate: u64, action: Action) -> Result<(Trial, Outcomes), BenchError> {
         let options = self.options;
         let log = self.logs.join(format!("{}.log", driver.name));
+        let stored = Stored::from_now(&self.bootstrap, TOPIC)?;
         let client = driver.run(&self.bootstrap, TOPIC, rate, &log)?;
         if !client.await_more(rate, TIMEOUT)? {
             let what = format!("client {} has no acknowledgements", driver.name);
@@ -123,6 +125,9 @@ impl<'a> TestCluster<'a> {
         self.watched().in_order(usize::from(BROKERS))?;
         pause(BACK);
         let trial = Trial { leader, longest_ms, recovered, return_ms: client.longest_ms() };
-        Ok((trial, client.stop()?))
+        let outcomes = client.stop()?;
+        // A client without idempotence may write a record twice.
+        stored.require(outcomes.acknowledged..=u64::MAX)?;
+        Ok((trial, outcomes))
     }
 }

@@ -48,7 +48,7 @@ pub(crate) struct Clients {
     /// Write the result as JSON; `-` for standard output instead of the table.
     #[arg(long, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Commit of the broker's program. By default, that of the current directory.
+    /// Commit of the broker's program. By default, the one that its `--version` prints.
     #[arg(long)]
     #[serde(skip)]
     pub(crate) commit: Option<String>,

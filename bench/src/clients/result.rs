@@ -58,7 +58,7 @@ impl Measured {
     /// Adds a trial and the outcomes of its records.
     pub(super) fn add(&mut self, trial: Trial, outcomes: Outcomes) {
         self.trials.push(trial);
-        self.given_up += outcomes.given_up;
+        self.given_up += outcomes.undelivered();
         self.first_error = self.first_error.take().or(outcomes.first_error);
         let spread = |of: fn(&Trial) -> f64| Spread::of(&self.trials.iter().map(of).collect::<Vec<_>>());
         (self.longest_ms, self.return_ms) = (spread(|trial| trial.longest_ms), spread(|trial| trial.return_ms));
@@ -77,7 +77,13 @@ pub(super) struct Report<'a> {
 
 impl<'a> Report<'a> {
     pub(super) fn new(options: &'a Clients, measured: Vec<Measured>, skipped: Vec<String>) -> Self {
-        Self { options, machine: Machine::read(), commit: options.commit.clone().or_else(commit), skipped, measured }
+        Self {
+            options,
+            machine: Machine::read(),
+            commit: options.commit.clone().or_else(|| commit(&options.millrace)),
+            skipped,
+            measured,
+        }
     }
 
     /// Writes the report as JSON if `json` gives a path, and prints the table. If the path is `-`, prints only the
@@ -103,7 +109,12 @@ impl Display for Report<'_> {
             let (Some(longest), Some(back)) = (it.longest_ms, it.return_ms) else { continue };
             let (median, worst, back) = (longest.median, longest.max, back.max);
             let Measured { client, rate, given_up, .. } = it;
-            writeln!(out, "| {client} | {rate} | {action} | {median:.0} | {worst:.0} | {back:.0} | {given_up} |")?;
+            let worst = if it.trials.iter().all(|trial| trial.recovered) {
+                format!("{worst:.0}")
+            } else {
+                "no recovery".to_owned()
+            };
+            writeln!(out, "| {client} | {rate} | {action} | {median:.0} | {worst} | {back:.0} | {given_up} |")?;
         }
         for name in &self.skipped {
             writeln!(out, "| {name} | its toolchain is missing | | | | | |")?;

@@ -53,18 +53,31 @@ pub(crate) struct Rounds {
     /// Data directories of the second cluster.
     #[arg(long, value_name = "DIR", value_delimiter = ',')]
     data_dir_b: Vec<PathBuf>,
+    /// A properties file with the settings of TLS and SASL, for each cluster that has no file of its own.
+    #[arg(long, value_name = "FILE")]
+    client_config: Option<PathBuf>,
+    /// The properties file of the first cluster.
+    #[arg(long, value_name = "FILE")]
+    client_config_a: Option<PathBuf>,
+    /// The properties file of the second cluster.
+    #[arg(long, value_name = "FILE")]
+    client_config_b: Option<PathBuf>,
 }
 
 impl Rounds {
     /// Returns the clusters at the bootstrap addresses `a` and `b`.
     pub(crate) fn targets(&self, a: &str, b: Option<&str>) -> Vec<Target> {
-        let target = |bootstrap: &str, label: &str, pids: &[u32], data_dirs: &[PathBuf]| Target {
-            label: label.to_owned(),
-            bootstrap: bootstrap.to_owned(),
-            pids: pids.to_vec(),
-            data_dirs: data_dirs.to_vec(),
-        };
-        let b = b.map(|b| target(b, &self.label_b, &self.pid_b, &self.data_dir_b));
-        std::iter::once(target(a, &self.label_a, &self.pid_a, &self.data_dir_a)).chain(b).collect()
+        let target =
+            |bootstrap: &str, label: &str, pids: &[u32], data_dirs: &[PathBuf], file: &Option<PathBuf>| Target {
+                label: label.to_owned(),
+                bootstrap: bootstrap.to_owned(),
+                pids: pids.to_vec(),
+                data_dirs: data_dirs.to_vec(),
+                client_config: file.clone().or_else(|| self.client_config.clone()),
+            };
+        let b = b.map(|b| target(b, &self.label_b, &self.pid_b, &self.data_dir_b, &self.client_config_b));
+        std::iter::once(target(a, &self.label_a, &self.pid_a, &self.data_dir_a, &self.client_config_a))
+            .chain(b)
+            .collect()
     }
 }

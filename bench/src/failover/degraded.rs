@@ -9,6 +9,7 @@ use millrace_driver::child::failed;
 use millrace_driver::clock::{self, pause};
 use millrace_driver::error::BenchError;
 use millrace_driver::stats::{Latencies, LatencySummary};
+use millrace_driver::stored::Stored;
 use millrace_driver::watched::{TIMEOUT, Watched};
 use rustix::process::Signal;
 use serde::Serialize;
@@ -46,6 +47,7 @@ pub(super) fn run(options: &Failover, length: Duration, brokers: &mut Brokers) -
     let partitions = brokers.ids().len() as i32;
     let watched = |partition| Watched { bootstrap: &options.bootstrap, topic: &options.topic, partition };
     watched(partitions - 1).create(options.replication_factor, &options.topic_config)?;
+    let stored = Stored::from_now(&options.bootstrap, &options.topic)?;
     let rate = options.rate.div_ceil(partitions as u64);
     // A load awaits its records in order, so a shared one would charge a slow partition's time to the others.
     let mut loads = Vec::new();
@@ -79,9 +81,13 @@ pub(super) fn run(options: &Failover, length: Duration, brokers: &mut Brokers) -
     await_sent()?;
 
     let mut summary = Summary { options, broker, failed: 0, phases: phases(&loads) };
+    let mut sent = 0;
     for load in loads {
-        summary.failed += load.finish()?.failed;
+        let totals = load.finish()?;
+        sent += totals.sent;
+        summary.failed += totals.failed;
     }
+    stored.require(sent - summary.failed..=sent)?;
     report::show(&summary, options.json.as_deref(), || summary.print())?;
     if summary.failed > 0 { Err(BenchError::Faults(1)) } else { Ok(()) }
 }

@@ -10,6 +10,8 @@ use millrace_client::{Delivery, Producer, ProducerConfig, ProducerRecord};
 use millrace_driver::clock;
 use millrace_driver::error::BenchError;
 use millrace_driver::stats::Latencies;
+use millrace_driver::stored::Stored;
+use millrace_driver::values::Values;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -23,9 +25,9 @@ const UNACKNOWLEDGED: usize = 1 << 20;
 struct Acknowledged {
     /// Number of records that were acknowledged or have failed.
     count: u64,
-    /// Time when a record was last acknowledged or failed.
+    /// Time when a record was last acknowledged.
     last_ns: u64,
-    /// The longest time in which no record was acknowledged or failed.
+    /// The longest time in which no record was acknowledged.
     longest_ns: u64,
     /// Number of records that the client has failed to deliver.
     failed: u64,
@@ -67,8 +69,8 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Starts to send copies of `record`, `rate` per second. Returns once the first `rate` records have been
-    /// acknowledged.
+    /// Starts to send copies of `record` with new values of its size, `rate` per second. Returns once the first
+    /// `rate` records have been acknowledged.
     pub(crate) fn start(config: ProducerConfig, record: ProducerRecord, rate: u64) -> Result<Self, BenchError> {
         let progress = Arc::<Progress>::default();
         let written = Arc::clone(&progress);
@@ -127,6 +129,12 @@ impl Load {
         Ok(Totals { sent: acknowledged.count, failed: acknowledged.failed })
     }
 
+    /// Stops the only producer of a new topic, and fails unless the topic has each record.
+    pub(crate) fn finish_stored(self, bootstrap: &str, topic: &str) -> Result<(), BenchError> {
+        let sent = self.finish()?.sent;
+        Stored::from_start(bootstrap, topic).require(sent..=sent)
+    }
+
     fn lock(&self) -> std::sync::MutexGuard<'_, Acknowledged> {
         self.progress.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -167,11 +175,11 @@ async fn send(
 ) -> Result<(), BenchError> {
     let mut tick = interval(Duration::from_nanos(1_000_000_000 / rate.max(1)).max(Duration::from_nanos(1)));
     tick.set_missed_tick_behavior(MissedTickBehavior::Burst);
+    let (mut values, size) = (Values::new(1), record.value.as_ref().map_or(0, bytes::Bytes::len));
     while !progress.stop.load(Ordering::Acquire) {
-        tick.tick().await;
+        let sent_ns = clock::next_due(&mut tick).await;
         let phase = *progress.phase.lock().unwrap_or_else(PoisonError::into_inner);
-        let sent_ns = clock::now_ns();
-        let delivery = producer.send(record.clone()).await?;
+        let delivery = producer.send(record.clone().value(values.value(size))).await?;
         progress.sent.fetch_add(1, Ordering::AcqRel);
         if deliveries.send(Pending { delivery, sent_ns, phase }).await.is_err() {
             break;
@@ -194,7 +202,7 @@ async fn collect(mut outcomes: Receiver<Pending>, progress: &Progress) {
         }
         let before = if acknowledged.count == 0 { now } else { acknowledged.last_ns };
         acknowledged.longest_ns = acknowledged.longest_ns.max(now.saturating_sub(before));
-        acknowledged.last_ns = now;
+        acknowledged.last_ns = if outcome.is_ok() { now } else { before };
         acknowledged.count += 1;
         drop(acknowledged);
         progress.changed.notify_all();

@@ -17,6 +17,7 @@ use millrace_client::ProducerRecord;
 use millrace_driver::brokers::Brokers;
 use millrace_driver::clock::{self, pause};
 use millrace_driver::error::BenchError;
+use millrace_driver::stored::Stored;
 use millrace_driver::watched::{TIMEOUT, Watched};
 
 pub(crate) use load::Load;
@@ -44,6 +45,7 @@ pub(crate) fn run(options: &Failover) -> Result<(), BenchError> {
         eprintln!("warning: the topic `{topic}` has {partitions} partitions, and their elections lengthen the trials");
     }
     let record = ProducerRecord::to(options.topic.as_str()).partition(options.partition).value(options.value());
+    let stored = Stored::from_now(&options.bootstrap, &options.topic)?;
     let load = Load::start(load::producer_config(options)?, record, options.rate)?;
     let mut trials = Vec::new();
     for number in 1..=options.trials {
@@ -57,7 +59,8 @@ pub(crate) fn run(options: &Failover) -> Result<(), BenchError> {
         trials.push(trial);
         cluster.in_order(options.replicas())?;
     }
-    let failed = load.finish()?.failed;
+    let load::Totals { sent, failed } = load.finish()?;
+    stored.require(sent - failed..=sent)?;
     Summary::new(options, trials, failed).publish(options.json.as_deref())
 }
 

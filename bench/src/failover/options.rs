@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use millrace_driver::brokers::{Brokers, Launch};
 use millrace_driver::error::BenchError;
+use millrace_driver::values::Values;
 use rustix::process::Signal;
 use serde::Serialize;
 
@@ -114,8 +115,8 @@ impl Failover {
     }
 
     /// Returns a filler value of `--record-size` bytes for the produced records.
-    pub(super) fn value(&self) -> String {
-        "x".repeat(usize::try_from(self.record_size).unwrap_or(1))
+    pub(super) fn value(&self) -> Vec<u8> {
+        Values::new(1).value(usize::try_from(self.record_size).unwrap_or(1))
     }
 
     /// Number of replicas that must be in sync before a trial.

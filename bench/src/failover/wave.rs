@@ -6,6 +6,7 @@ use millrace_client::{Producer, ProducerConfig, ProducerRecord};
 use millrace_driver::brokers::Brokers;
 use millrace_driver::clock::{self, pause};
 use millrace_driver::error::BenchError;
+use millrace_driver::stored::Stored;
 use millrace_driver::watched::{TIMEOUT, Watched};
 use tokio::runtime::Runtime;
 
@@ -82,6 +83,7 @@ pub(super) fn run(options: &Failover, partitions: i32, brokers: &mut Brokers) ->
         let cause = format!("--leaders is {partitions}, but the partition count of the topic `{topic}` is {found}");
         return Err(BenchError::Options(format!("{cause}: name a new topic with --topic")));
     }
+    let stored = Stored::from_now(&options.bootstrap, topic)?;
     let waves = Waves::start(options, partitions, producer_config(options)?)?;
     let (mut trials, mut failed) = (Vec::new(), 0);
     for number in 1..=options.trials {
@@ -93,6 +95,9 @@ pub(super) fn run(options: &Failover, partitions: i32, brokers: &mut Brokers) ->
         }
         trials.push(trial);
     }
+    // Each trial has two waves.
+    let sent = (2 * trials.len() * found) as u64;
+    stored.require(sent - failed..=sent)?;
     Summary::new(options, trials, failed).publish(options.json.as_deref())
 }
 

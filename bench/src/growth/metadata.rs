@@ -43,7 +43,7 @@ pub(super) fn request_all(options: &Growth, size: u32) -> Result<Vec<Figure>, Be
     });
     let took = begun.elapsed();
     let longest = load.longest();
-    load.finish()?;
+    load.finish_stored(&broker.address(), "written")?;
     Ok(vec![
         Figure::time("longest time without an acknowledgement", longest),
         Figure::time("until all have a response", took),

@@ -44,7 +44,7 @@ pub(super) fn remove(options: &Growth, size: u32) -> Result<Vec<Figure>, BenchEr
     let left = all.saturating_sub(usize::try_from(size).unwrap_or(0)) + 2;
     let removed = await_segments(&broker, left).map(|()| begun.elapsed());
     let longest = load.longest();
-    load.finish()?;
+    load.finish_stored(&broker.address(), "written")?;
     let left = segments(&broker)?;
     expire(&broker, "second")?;
     await_segments(&broker, left - 1)?;

@@ -175,7 +175,12 @@ pub(super) struct Report<'a> {
 impl<'a> Report<'a> {
     /// Creates the report of a run.
     pub(super) fn new(options: &'a Growth, rows: Vec<Row>) -> Self {
-        Self { options, machine: Machine::read(), commit: options.commit.clone().or_else(commit), rows }
+        Self {
+            options,
+            machine: Machine::read(),
+            commit: options.commit.clone().or_else(|| commit(&options.millrace)),
+            rows,
+        }
     }
 
     /// Writes the report as JSON if `json` gives a path, and prints the table. If the path is `-`, prints only the

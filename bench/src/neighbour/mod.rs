@@ -6,6 +6,7 @@
 mod phase;
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
@@ -88,11 +89,11 @@ pub(crate) fn run(options: &Neighbour) -> Result<(), BenchError> {
     }
     options.client_config.iter().try_for_each(|file| security::configure(file, &options.bootstrap))?;
     let own = options.greedy_config.as_ref().map(|file| Settings::read(file, &options.bootstrap)).transpose()?;
-    let greedy = own.as_ref().unwrap_or_else(|| security::settings());
+    let greedy = own.map_or_else(security::settings, Arc::new);
     let mut figures = Vec::new();
     for round in 0..options.rounds {
         for (beside, _) in PHASES.into_iter().cycle().skip(round.into()).take(PHASES.len()) {
-            figures.push(phase::run(options, greedy, round, beside)?);
+            figures.push(phase::run(options, &greedy, round, beside)?);
         }
     }
     report::show(&figures, options.json.as_deref(), || {

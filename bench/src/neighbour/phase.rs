@@ -12,6 +12,8 @@ use millrace_driver::error::BenchError;
 use millrace_driver::raw::{Cluster, Connection, Led};
 use millrace_driver::security::Settings;
 use millrace_driver::stats::Latencies;
+use millrace_driver::stored::Stored;
+use millrace_driver::tally::Tally;
 use millrace_kit::text;
 use millrace_types::ErrorCode;
 
@@ -72,15 +74,17 @@ fn measure(
     let connection = Connection::open(&led.address)?;
     let head = Head::new(name, own, Acks::All, &small)?;
     let (window, large) = (Window::new(now_ns(), warm_up, options.duration), &large);
+    let tally = &Tally::new(window);
     thread::scope(|scope| {
         let threads: Vec<_> = greedy
             .into_iter()
-            .map(|(connection, head)| scope.spawn(move || flood(connection, head, large, window)))
+            .map(|(connection, head)| scope.spawn(move || flood(connection, head, large, tally)))
             .collect();
-        let latencies = trickle(connection, head, &small, options.rate, window);
-        let bytes = threads.into_iter().map(|thread| thread.join().map_err(|_| BenchError::Worker)?);
-        let bytes: Vec<Result<u64, BenchError>> = bytes.collect();
-        Ok((latencies?, bytes.into_iter().sum::<Result<u64, _>>()?))
+        let latencies = trickle(connection, head, &small, options.rate, tally);
+        threads.into_iter().try_for_each(|thread| thread.join().map_err(|_| BenchError::Worker)?)?;
+        let (latencies, records) = (latencies?, tally.total().0);
+        Stored::from_start(&options.bootstrap, name).require(records..=records)?;
+        Ok((latencies, tally.bytes()))
     })
 }
 
@@ -91,8 +95,9 @@ fn trickle(
     mut head: Head,
     batch: &[u8],
     rate: u64,
-    window: Window,
+    tally: &Tally,
 ) -> Result<Latencies, BenchError> {
+    let window = tally.window;
     let Connection { mut sender, mut receiver, .. } = connection;
     let due = (0..).map(move |id: i32| (id, window.start + u64::from(id.unsigned_abs()) * 1_000_000_000 / rate));
     let due = due.take_while(move |(_, moment)| *moment < window.until);
@@ -108,6 +113,7 @@ fn trickle(
         let mut latencies = Latencies::default();
         for (id, moment) in due {
             acknowledged(receiver.receive(id)?)?;
+            tally.add(moment, 1, 0);
             if window.contains(moment) {
                 latencies.record_ns(now_ns().saturating_sub(moment));
             }
@@ -116,21 +122,20 @@ fn trickle(
     })
 }
 
-/// Sends as fast as the broker answers, and ignores the waits in its responses. Returns the bytes that were acknowledged
-/// during the measurement.
-fn flood(mut connection: Connection, mut head: Head, batch: &[u8], window: Window) -> Result<u64, BenchError> {
-    let (mut sent, mut answered, mut bytes) = (0, 0, 0);
+/// Sends as fast as the broker answers, and ignores the waits in its responses. Only its bytes count in `tally`.
+fn flood(mut connection: Connection, mut head: Head, batch: &[u8], tally: &Tally) -> Result<(), BenchError> {
+    let (mut sent, mut answered) = (0, 0);
     loop {
-        while sent - answered < IN_FLIGHT && now_ns() < window.until {
+        while sent - answered < IN_FLIGHT && now_ns() < tally.window.until {
             head.send(&mut connection.sender, sent, batch)?;
             sent += 1;
         }
         if answered == sent {
-            return Ok(bytes);
+            return Ok(());
         }
         acknowledged(connection.receiver.receive(answered)?)?;
         answered += 1;
-        bytes += if window.contains(now_ns()) { batch.len() as u64 } else { 0 };
+        tally.add(now_ns(), 1, batch.len() as u64);
     }
 }
 

@@ -1,16 +1,15 @@
-//! Builds record batches ahead of time. The values are JSON-like text, so that they compress like typical event data.
+//! Builds record batches ahead of time.
 
 use bytes::Bytes;
 use millrace_client::record::{BatchBuilder, ProducerStamp, RecordFields};
 use millrace_driver::clock;
 use millrace_driver::error::BenchError;
+pub(crate) use millrace_driver::values::Values;
 
 use crate::load::{Codec, Load};
 
 /// The approximate encoded size of a record without its value, in bytes.
 const RECORD_OVERHEAD: u32 = 8;
-const WORDS: &[&str] =
-    &["\"user\":", "\"session\":", "\"event\":\"view\",", "\"price\":", "\"region\":\"eu-west\",", "\"quantity\":"];
 
 /// A batch that is sent repeatedly.
 #[derive(Debug, Clone)]
@@ -21,40 +20,6 @@ pub(crate) struct Prepared {
     pub(crate) records: u64,
     /// Bytes of the record values, before compression.
     pub(crate) value_bytes: u64,
-}
-
-/// Generates values that depend on the seed alone.
-#[derive(Debug)]
-pub(crate) struct Values {
-    state: u64,
-}
-
-impl Values {
-    /// Creates a generator with this seed.
-    pub(crate) fn new(seed: u64) -> Self {
-        Self { state: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1 }
-    }
-
-    /// The next number of a xorshift generator.
-    fn next(&mut self) -> u64 {
-        self.state ^= self.state << 13;
-        self.state ^= self.state >> 7;
-        self.state ^= self.state << 17;
-        self.state
-    }
-
-    /// Returns a value of exactly `size` bytes, made of entries from `WORDS` alternating with random hex numbers.
-    pub(crate) fn value(&mut self, size: usize) -> Vec<u8> {
-        let mut value = Vec::with_capacity(size + 48);
-        while value.len() < size {
-            let number = self.next();
-            let word = usize::try_from(number % WORDS.len() as u64).ok().and_then(|at| WORDS.get(at));
-            value.extend_from_slice(word.map_or(&[][..], |word| word.as_bytes()));
-            value.extend_from_slice(format!("{number:016x},").as_bytes());
-        }
-        value.truncate(size);
-        value
-    }
 }
 
 /// Returns the number of records in a batch with the settings of `load`.
@@ -79,9 +44,14 @@ pub(crate) fn prepare(load: &Load, records: u32, seed: u64) -> Result<Prepared, 
 
 /// Returns the encoded batch.
 pub(crate) fn seal(batch: BatchBuilder, codec: Codec) -> Result<Bytes, BenchError> {
+    seal_as(ProducerStamp::NONE, batch, codec)
+}
+
+/// Returns the encoded batch with a producer's id and sequence.
+pub(crate) fn seal_as(stamp: ProducerStamp, batch: BatchBuilder, codec: Codec) -> Result<Bytes, BenchError> {
     let mut sealed =
         batch.seal(codec.into()).map_err(|error| BenchError::Options(format!("cannot encode a batch: {error}")))?;
-    Ok(sealed.stamp(ProducerStamp::NONE))
+    Ok(sealed.stamp(stamp))
 }
 
 impl From<Codec> for millrace_client::Codec {
@@ -93,21 +63,5 @@ impl From<Codec> for millrace_client::Codec {
             Codec::Lz4 => Self::Lz4,
             Codec::Zstd => Self::Zstd,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn values_have_their_size_and_depend_on_the_seed() {
-        for size in [1, 16, 1000] {
-            assert_eq!(Values::new(7).value(size).len(), size);
-        }
-        assert_eq!(Values::new(7).value(100), Values::new(7).value(100));
-        assert_ne!(Values::new(7).value(100), Values::new(8).value(100));
-        let mut values = Values::new(7);
-        assert_ne!(values.value(100), values.value(100));
     }
 }

@@ -25,6 +25,20 @@ impl Acks {
     }
 }
 
+/// Encodes a request of the client `id`, with a batch for each partition.
+pub(crate) fn request(
+    id: &str,
+    topic: &str,
+    acks: Acks,
+    batches: impl IntoIterator<Item = (i32, Bytes)>,
+) -> Result<BytesMut, BenchError> {
+    let data = |(index, batch)| PartitionProduceData::default().with_index(index).with_records(Some(batch));
+    let data = batches.into_iter().map(data).collect();
+    let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(data);
+    let request = ProduceRequest::default().with_acks(acks.number()).with_timeout_ms(RESPONSE_TIMEOUT_MS);
+    encode_as(id, &request.with_topic_data(vec![data]), PRODUCE)
+}
+
 /// An encoded Produce request without the bytes of its last batch. That batch is the last field in this API version,
 /// so it can be sent right after these bytes.
 #[derive(Debug)]
@@ -44,14 +58,7 @@ impl Head {
         acks: Acks,
         batch: &Bytes,
     ) -> Result<Self, BenchError> {
-        let data = |index: &i32| PartitionProduceData::default().with_index(*index).with_records(Some(batch.clone()));
-        let data = partitions.iter().map(data).collect();
-        let data = TopicProduceData::default().with_name(TopicName(text(topic))).with_partition_data(data);
-        let request = ProduceRequest::default()
-            .with_acks(acks.number())
-            .with_timeout_ms(RESPONSE_TIMEOUT_MS)
-            .with_topic_data(vec![data]);
-        let mut frame = encode_as(id, &request, PRODUCE)?;
+        let mut frame = request(id, topic, acks, partitions.iter().map(|index| (*index, batch.clone())))?;
         frame.truncate(frame.len().saturating_sub(batch.len()));
         Ok(Self(frame))
     }

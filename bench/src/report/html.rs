@@ -99,8 +99,8 @@ pub(crate) fn latencies(runs: &[RunResult], kind: &str) -> String {
 /// Returns the percentile curve of the latency `kind`, or `None` if the run did not measure it. The 100th percentile is
 /// left out, because it lies at infinity on the x axis. The table of runs shows it as the maximum.
 fn percentiles(run: &RunResult, kind: &str) -> Option<Series> {
-    let curve = &run.latencies.get(kind)?.curve;
-    let points = curve.iter().filter(|(percent, _)| *percent < 100.0);
+    let latency = run.latencies.get(kind)?;
+    let points = latency.curve.iter().filter(|(percent, _)| latency.supports(*percent));
     let points = points.map(|(percent, micros)| (nines(*percent), *micros as f64 / 1e3)).collect();
     Some(Series { name: run.label.clone(), points })
 }
@@ -125,15 +125,15 @@ fn runs(out: &mut String, runs: &[RunResult]) {
         put(out, format_args!("<td>{:.2}<td>{}", run.client_cpu_s, maybe(run.stolen_s)));
         for (index, (kind, latency)) in run.latencies.iter().enumerate() {
             let before = if index == 0 { String::new() } else { format!("<tr>{}", "<td>".repeat(9)) };
-            let ms = [latency.p50_us, latency.p99_us, latency.p999_us, latency.max_us].map(|us| us as f64 / 1e3);
-            put(out, format_args!("{before}<td>{kind}"));
-            for value in ms {
-                put(out, format_args!("<td>{value:.3}"));
-            }
+            let ([p50, _, p99, p999], max) = (latency.percentiles_ms(), latency.max_us as f64 / 1e3);
+            put(out, format_args!("{before}<td>{kind}<td>{p50}<td>{p99}<td>{p999}<td>{max:.3}"));
         }
         out.push('\n');
         for (name, figure) in &run.figures {
             put(out, format_args!("<tr><td colspan=\"14\">{}: {}\n", escape(name), number(figure.value)));
+        }
+        for warning in &run.warnings {
+            put(out, format_args!("<tr><td class=\"fault\" colspan=\"14\">Warning: {}\n", escape(warning)));
         }
         for (name, count) in &run.errors {
             put(out, format_args!("<tr><td class=\"fault\" colspan=\"14\">{}: {count}\n", escape(name)));

@@ -9,7 +9,7 @@ use std::path::Path;
 
 use millrace_driver::clock::unix_ms;
 use millrace_driver::error::BenchError;
-use millrace_driver::machine::{self, Machine};
+use millrace_driver::machine::Machine;
 use serde::Serialize;
 
 use crate::compare::Comparison;
@@ -40,7 +40,7 @@ impl Report {
     pub(crate) fn new(runs: Vec<RunResult>, comparison: Option<Comparison>, commit: Option<String>) -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION"),
-            commit: commit.or_else(machine::commit),
+            commit,
             machine: Machine::read(),
             command: std::iter::once("millrace-bench".to_owned())
                 .chain(std::env::args().skip(1))
@@ -93,7 +93,7 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), BenchError> {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
 
     use clap::Parser;
 
@@ -122,6 +122,7 @@ pub(crate) mod tests {
             latencies: BTreeMap::from([("ack", latencies.summary())]),
             figures: BTreeMap::new(),
             errors: BTreeMap::new(),
+            warnings: BTreeSet::from(["a doubt".to_owned()]),
             broker: None,
             broker_cpu_s_per_gb: None,
             broker_cpu_us_per_record: None,
@@ -142,6 +143,8 @@ pub(crate) mod tests {
         let page = html::render(&report);
         assert!(page.contains("<svg") && page.contains("a &lt;b&gt;") && !page.contains("a <b>"));
         assert!(!page.contains("src=") && !page.contains("href="), "the page needs no other file");
-        assert!(text::render(&report).contains("1.0 MB/s"));
+        let text = text::render(&report);
+        assert!(text.contains("1.0 MB/s") && text.contains("p99.9 - max"), "{text}");
+        assert!([text, page, value.to_string()].iter().all(|form| form.contains("a doubt")));
     }
 }

@@ -28,18 +28,11 @@ fn describe(out: &mut String, run: &RunResult) {
         line(out, format_args!("  {name}: {}", (figure.value * 100.0).round() / 100.0));
     }
     for (what, latency) in &run.latencies {
-        let ms = |micros: u64| micros as f64 / 1e3;
+        let ([p50, p90, p99, p999], max, count) =
+            (latency.percentiles_ms(), latency.max_us as f64 / 1e3, latency.count);
         line(
             out,
-            format_args!(
-                "  {what}: p50 {:.3} p90 {:.3} p99 {:.3} p99.9 {:.3} max {:.3} ms, {} samples",
-                ms(latency.p50_us),
-                ms(latency.p90_us),
-                ms(latency.p99_us),
-                ms(latency.p999_us),
-                ms(latency.max_us),
-                latency.count
-            ),
+            format_args!("  {what}: p50 {p50} p90 {p90} p99 {p99} p99.9 {p999} max {max:.3} ms, {count} samples"),
         );
     }
     if let Some(used) = &run.broker {
@@ -52,6 +45,9 @@ fn describe(out: &mut String, run: &RunResult) {
     }
     let stolen = run.stolen_s.unwrap_or(0.0);
     line(out, format_args!("  client: {:.2} CPU s; stolen by the hypervisor: {stolen:.2} s", run.client_cpu_s));
+    for warning in &run.warnings {
+        line(out, format_args!("  WARNING {warning}"));
+    }
     for (name, count) in &run.errors {
         line(out, format_args!("  FAULT {name}: {count}"));
     }

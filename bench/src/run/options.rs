@@ -19,17 +19,6 @@ pub(crate) struct Single {
 }
 
 impl Single {
-    /// Applies `--client-config` to all later connections.
-    pub(crate) fn configure_security(&self) -> Result<(), BenchError> {
-        let Some(file) = &self.cluster.client_config else { return Ok(()) };
-        if self.workload.load().is_none() {
-            return Err(BenchError::Options(
-                "--client-config works only with produce, consume and end-to-end".to_owned(),
-            ));
-        }
-        millrace_driver::security::configure(file, &self.cluster.bootstrap)
-    }
-
     /// The cluster under load.
     pub(crate) fn target(&self) -> Target {
         let label = self.cluster.label.clone().unwrap_or_else(|| self.cluster.bootstrap.clone());
@@ -38,6 +27,7 @@ impl Single {
             bootstrap: self.cluster.bootstrap.clone(),
             pids: self.cluster.pid.clone(),
             data_dirs: Vec::new(),
+            client_config: self.cluster.client_config.clone(),
         }
     }
 }
@@ -71,6 +61,16 @@ pub(crate) struct Target {
     pub(crate) pids: Vec<u32>,
     /// Directories on the disks whose writes are counted.
     pub(crate) data_dirs: Vec<PathBuf>,
+    /// The file with the settings of TLS and the login.
+    pub(crate) client_config: Option<PathBuf>,
+}
+
+impl Target {
+    /// Makes all later connections use this cluster's security settings.
+    pub(crate) fn select(&self) -> Result<(), BenchError> {
+        let selected = millrace_driver::security::select(self.client_config.as_deref(), &self.bootstrap);
+        selected.map_err(|error| BenchError::Options(format!("cluster {}: {error}", self.label)))
+    }
 }
 
 #[derive(Debug, Args)]

@@ -1,6 +1,13 @@
 //! Complete runs against an in-memory broker.
 
+use std::time::Duration;
+
 use clap::Parser;
+use kafka_protocol::messages::RequestKind;
+use millrace_client::record::{Batch, Batches};
+use millrace_driver::stored::MISSING;
+use millrace_driver::tally::UNANSWERED;
+use millrace_fake::Kafka;
 
 use super::*;
 use crate::cli::{Cli, Command};
@@ -26,6 +33,116 @@ fn fresh(line: &str) -> RunResult {
     assert_eq!(broker.with(|kafka| kafka.topic_changes), (1, 1), "the topic is created and deleted");
     assert_eq!(result.errors, BTreeMap::new());
     result
+}
+
+/// Checks each command line with both clients. The runs mostly wait, so they share their time.
+fn with_both_clients(lines: &[&str], check: fn(&str)) {
+    std::thread::scope(|scope| {
+        for line in lines.iter().flat_map(|line| ["raw", "library"].map(|client| format!("{line} --client {client}"))) {
+            scope.spawn(move || check(&line));
+        }
+    });
+}
+
+/// Runs against a broker that calls `meanwhile` before each request.
+fn disturbed(line: &str, meanwhile: fn(&mut Kafka, &RequestKind)) -> RunResult {
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| (kafka.meanwhile, kafka.has_sessions) = (Some(meanwhile), false));
+    run_against(&address, line).unwrap()
+}
+
+/// Returns the batches that a run stores, with their partitions.
+fn batches(line: &str) -> Vec<(usize, Batch)> {
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| kafka.has_sessions = false);
+    let result = run_against(&address, &format!("{line} --keep-topic")).unwrap();
+    assert_eq!(result.errors, BTreeMap::new(), "{line}");
+    assert_eq!(result.latencies.contains_key(SEND_LAG), line.contains("--rate"), "{line}");
+    let mut all = Vec::new();
+    broker.with(|kafka| {
+        for (partition, log) in kafka.topics[0].logs.iter().enumerate() {
+            all.extend(log.batches.values().cloned().flat_map(Batches::new).map(|batch| (partition, batch.unwrap())));
+        }
+    });
+    all
+}
+
+#[test]
+fn every_load_can_have_keys_and_idempotence() {
+    let lines = ["produce --rate 200 --partitions-per-request 2", "end-to-end --rate 200", "consume --fill-mib 1"];
+    with_both_clients(&lines, |line| {
+        let mut partitions = BTreeMap::new();
+        for (partition, batch) in batches(&format!("{line} --keys 7 --idempotence")) {
+            assert!(batch.header.producer_id >= 0, "{line}");
+            for record in batch.records(1 << 20).unwrap() {
+                assert_eq!(*partitions.entry(record.unwrap().key.unwrap()).or_insert(partition), partition, "{line}");
+            }
+        }
+        assert!((3..=7).contains(&partitions.len()), "{line}: {partitions:?}");
+    });
+}
+
+#[test]
+fn every_load_compresses_like_events() {
+    with_both_clients(&["produce --rate 400", "end-to-end --rate 400"], |line| {
+        for (_, batch) in batches(&format!("{line} --codec zstd --linger 200")) {
+            assert!(batch.header.total_bytes() * 4 > batch.header.count as usize * 1024, "{line}");
+        }
+    });
+}
+
+#[test]
+fn a_low_rate_sends_single_records() {
+    let counts: Vec<_> = batches("produce --rate 10").iter().map(|(_, batch)| batch.header.count).collect();
+    assert_eq!(counts, [1; 5]);
+}
+
+#[test]
+fn a_stall_past_the_end_has_a_latency_at_full_speed() {
+    with_both_clients(&["produce --record-size 100000", "consume --fill-mib 1"], |line| {
+        let result = disturbed(&format!("{line} --topic {}", &line[..7]), |kafka, request| {
+            let is_load = match request {
+                RequestKind::Produce(_) => kafka.topics[0].name == "produce",
+                other => matches!(other, RequestKind::Fetch(_)),
+            };
+            if is_load {
+                kafka.meanwhile = None;
+                std::thread::sleep(Duration::from_secs(1));
+            }
+        });
+        assert!(result.latencies.values().any(|latency| latency.max_us > 500_000), "{line}");
+    });
+}
+
+#[test]
+fn records_that_the_topic_lacks_are_a_fault_and_no_throughput() {
+    with_both_clients(&["produce --rate 100 --acks 0", "produce --rate 100 --acks 1"], |line| {
+        let result = disturbed(line, |kafka, _| {
+            kafka.topics.iter_mut().flat_map(|topic| &mut topic.logs).for_each(|log| log.end = 0);
+        });
+        assert!(result.errors.contains_key(MISSING) && result.records == 0, "{line}: {:?}", result.errors);
+    });
+}
+
+#[test]
+fn a_duplicate_is_a_fault() {
+    with_both_clients(&["produce --rate 100", "end-to-end --rate 100"], |line| {
+        let result = disturbed(&format!("{line} --idempotence false"), |kafka, request| {
+            if matches!(request, RequestKind::Produce(_)) {
+                kafka.late = Some(request.clone());
+            }
+        });
+        let fault = if line.starts_with("produce") { SURPLUS } else { "out of order or duplicated" };
+        assert!(result.errors.contains_key(fault), "{line}: {:?}", result.errors);
+    });
+}
+
+#[test]
+fn the_requests_of_a_lost_connection_are_counted() {
+    for line in ["produce --batch-size 1", "produce --rate 100", "end-to-end --rate 100"] {
+        let result = disturbed(line, |kafka, _| kafka.loses_next_produce = true);
+        assert!(result.errors.contains_key(UNANSWERED), "{line}: {:?}", result.errors);
+    }
 }
 
 #[test]
@@ -74,7 +191,7 @@ fn a_paced_run_reports_the_latency_of_a_broker_that_stalls_past_its_end() {
         let result = std::thread::scope(|scope| {
             scope.spawn(|| {
                 // The stall is twice as long as the run.
-                std::thread::sleep(std::time::Duration::from_secs(1));
+                std::thread::sleep(Duration::from_secs(1));
                 broker.with(|kafka| kafka.holds_produce = false);
             });
             run_against(&address, &format!("produce --rate 200 --batch-size 1 --client {client}")).unwrap()

@@ -9,6 +9,7 @@ use std::time::Duration;
 use millrace_client::{ClientError, Consumer, ConsumerConfig, RebalanceListener, TopicPartition};
 use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_driver::stage::Stage;
 use tokio::task::JoinHandle;
 
@@ -100,7 +101,7 @@ impl Group {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
         (config.group_id, config.auto_commit) = (Some(self.id.clone()), false);
         (config.session_timeout, config.heartbeat_interval) = (options.session_timeout, options.heartbeat);
-        let consumer = Consumer::connect_lazy_with(config, options.protocol.into())?;
+        let consumer = secure(config).connect_lazy_with(options.protocol.into())?;
         let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(&*stage.topic, at)).collect();
         consumer.hold(&partitions);
         let member = self.members.back().map_or(0, |(last, ..)| last + 1);

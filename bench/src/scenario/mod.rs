@@ -10,6 +10,7 @@ mod rebalance;
 use millrace_client::{Admin, ClientConfig};
 use millrace_driver::clock::Window;
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_driver::stage::{Killable, Measured, Stage, runtime, with_topic};
 use millrace_driver::tally::Tally;
 use millrace_driver::topic::TopicOptions;
@@ -37,7 +38,7 @@ pub(crate) fn run(
 }
 
 async fn admin(stage: &Stage) -> Result<Admin, BenchError> {
-    Ok(Admin::connect(ClientConfig::new(&stage.bootstrap)).await?)
+    Ok(secure(ClientConfig::new(&stage.bootstrap)).connect().await?)
 }
 
 /// Counts `records` and `bytes` for a measurement from `from` to `until`.

@@ -4,18 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use millrace_client::{Consumer, ConsumerConfig, ProducerConfig, ProducerRecord, TopicPartition};
-use millrace_client::{TransactionConfig, TransactionalProducer};
+use millrace_client::{Isolation, OffsetSpec, TransactionConfig, TransactionalProducer};
 use millrace_driver::clock::{Window, now_ns};
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::Generator;
 use millrace_driver::process::Meter;
+use millrace_driver::security::secure;
 use millrace_driver::stage::{Measured, Stage};
+use millrace_driver::stored::{MISSING, SURPLUS};
 use millrace_driver::tally::{Outcome, Tally};
 use tokio::task::JoinSet;
 
 use super::{Commits, Transactions, admin};
 use crate::raw::payload::Values;
+
+/// Time without a record after which the remaining committed records count as missing.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 type Workers = JoinSet<Result<Outcome, BenchError>>;
 
@@ -27,7 +32,7 @@ pub(super) async fn commits(options: &Commits, stage: &Stage) -> Result<Measured
     for group in &groups {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
         (config.group_id, config.auto_commit) = (Some(group.clone()), false);
-        let consumer = Consumer::connect(config).await?;
+        let consumer = secure(config).connect().await?;
         // The lookup waits until the group's coordinator is ready, which must not count as load.
         consumer.committed(&partitions).await?;
         consumers.push(consumer);
@@ -62,32 +67,54 @@ pub(super) async fn transactions(options: &Transactions, stage: &Stage) -> Resul
     for number in 0..options.producers {
         let mut transactions = TransactionConfig::new(format!("{}-{number}", stage.topic));
         transactions.force_v1 = options.force_v1;
-        producers.push(TransactionalProducer::connect(ProducerConfig::new(&stage.bootstrap), transactions).await?);
+        producers.push(secure(ProducerConfig::new(&stage.bootstrap)).connect_transactional(transactions).await?);
     }
-    let value = Bytes::from(Values::new(1).value(options.record_size as usize));
-    let record = |partition| ProducerRecord::to(stage.topic.as_str()).partition(partition).value(value.clone());
+    let mut config = ConsumerConfig::new(&stage.bootstrap);
+    config.isolation = Isolation::ReadCommitted;
+    let reader = secure(config).connect().await?;
+    let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(stage.topic.as_str(), at)).collect();
+    let latest = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
+    let starts = reader.offsets(&latest).await?;
+    let size = options.record_size as usize;
+    let record = |partition| ProducerRecord::to(stage.topic.as_str()).partition(partition);
     let records: Vec<_> = (0..stage.partitions).cycle().take(options.records as usize).map(record).collect();
     let tally = Arc::new(Tally::new(Window::new(now_ns(), options.warm_up, options.duration)));
-    let workers = producers.into_iter().map(|producer| transact(producer, records.clone(), Arc::clone(&tally)));
+    let workers = producers.into_iter().map(|producer| transact(producer, records.clone(), size, Arc::clone(&tally)));
     let workers = workers.collect();
     let mut measured = measure(stage, tally, workers).await?;
     let count = measured.tally.records() as f64 / f64::from(options.records);
     measured.outcome.higher_is_better("transactions/s", count / measured.tally.window.seconds());
+    // The end offsets would count markers and aborted records too, so the records are read back.
+    reader.assign(&partitions)?;
+    for (partition, start) in &starts {
+        reader.seek(partition, start.offset)?;
+    }
+    let (committed, mut read) = (measured.tally.total().0, 0u64);
+    while read < committed {
+        match reader.poll(TIMEOUT).await?.len() {
+            0 => break,
+            count => read += count as u64,
+        }
+    }
+    measured.outcome.fault(MISSING, committed.saturating_sub(read));
+    measured.outcome.fault(SURPLUS, read.saturating_sub(committed));
+    reader.close().await?;
     Ok(measured)
 }
 
 async fn transact(
     mut producer: TransactionalProducer,
     records: Vec<ProducerRecord>,
+    size: usize,
     tally: Arc<Tally>,
 ) -> Result<Outcome, BenchError> {
     let mut outcome = Outcome::default();
-    let bytes = records.iter().filter_map(|record| record.value.as_ref()).map(|value| value.len() as u64).sum();
+    let (mut values, bytes) = (Values::new(now_ns()), (records.len() * size) as u64);
     while now_ns() < tally.window.until {
         let begun = now_ns();
         producer.begin()?;
         for record in &records {
-            producer.send(record.clone()).await?;
+            producer.send(record.clone().value(values.value(size))).await?;
         }
         producer.commit().await?;
         completed(&tally, &mut outcome, "transaction", begun, records.len() as u64, bytes);
@@ -100,7 +127,7 @@ async fn transact(
 fn completed(tally: &Tally, outcome: &mut Outcome, what: &'static str, begun: u64, records: u64, bytes: u64) {
     let now = now_ns();
     tally.add(now, records, bytes);
-    if tally.window.contains(now) {
+    if tally.window.overlaps(begun, now) {
         outcome.latency(what, now - begun);
     }
 }
@@ -108,6 +135,7 @@ fn completed(tally: &Tally, outcome: &mut Outcome, what: &'static str, begun: u6
 /// Measures the brokers during the window of `tally`, and collects the results of the workers.
 async fn measure(stage: &Stage, tally: Arc<Tally>, mut workers: Workers) -> Result<Measured, BenchError> {
     let sleep_until = |moment: u64| tokio::time::sleep(Duration::from_nanos(moment.saturating_sub(now_ns())));
+    let generator = Generator::watch(tally.window.from..tally.window.until);
     sleep_until(tally.window.from).await;
     let meter = Meter::start(&stage.pids);
     sleep_until(tally.window.until).await;
@@ -115,5 +143,6 @@ async fn measure(stage: &Stage, tally: Arc<Tally>, mut workers: Workers) -> Resu
     while let Some(worker) = workers.join_next().await {
         outcome.merge(worker.map_err(|_| BenchError::Worker)??);
     }
+    generator.judge(&mut outcome);
     Ok(Measured { tally: Arc::into_inner(tally).ok_or(BenchError::Worker)?, outcome, broker })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use millrace_driver::clock::{now_ns, since};
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::Generator;
 use millrace_driver::process::Meter;
 use millrace_driver::stage::{Killable, Measured, Stage};
 use millrace_driver::tally::Outcome;
@@ -34,6 +35,7 @@ pub(super) fn run(
     let mut groups: Vec<Group> = (0..options.groups).map(|at| Group::new(format!("{}-{at}", stage.topic))).collect();
     let settle = |groups: &[Group], begun| await_settled(groups, stage, begun, options.session_timeout + TIMEOUT);
     let (meter, start) = (Meter::start(&stage.pids), now_ns());
+    let generator = Generator::watch(start..u64::MAX);
     for group in &mut groups {
         (0..options.members).try_for_each(|_| group.add_member(options, stage))?;
     }
@@ -47,6 +49,7 @@ pub(super) fn run(
         settle(&groups, begun)?.into_iter().for_each(|took| outcome.latency("settled after a join", took));
     }
     let (broker, tally) = (meter.stop(), tally_of(start, now_ns(), 0, 0));
+    generator.judge(&mut outcome);
     if let Some(brokers) = brokers {
         fail_over(options, &groups, brokers, &mut outcome)?;
         settle(&groups, now_ns())?;

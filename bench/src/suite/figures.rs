@@ -68,7 +68,7 @@ fn written(run: &RunResult) -> Option<f64> {
         // The counter is zero if it belongs to another user, or if the file system has no disk.
         None => ratio(run.broker.as_ref()?.written_mb * 1e6, run.bytes as f64).filter(|ratio| *ratio > 0.0)?,
     };
-    ratio(per_byte, run.workload.topic().replication_factor.max(1).into())
+    ratio(per_byte, run.workload.topic()?.replication_factor.max(1).into())
 }
 
 /// How the second cluster does beside the first.

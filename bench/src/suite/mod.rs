@@ -48,7 +48,6 @@ pub(crate) fn run(suite: &Suite) -> Result<(), BenchError> {
 
 /// Runs the selected shapes, and passes the text of each to `show` as soon as it has ended.
 fn measure(suite: &Suite, show: &dyn Fn(&str)) -> Result<Results, BenchError> {
-    // Read the commit first, because the work tree may change during the runs.
     let setup = Report::new(Vec::new(), None, suite.output.commit.clone());
     let mut targets = suite.rounds.targets(&suite.a, suite.b.as_deref());
     let clusters = targets.iter_mut().map(inspect).collect::<Result<Vec<_>, _>>()?;
@@ -67,6 +66,7 @@ fn measure(suite: &Suite, show: &dyn Fn(&str)) -> Result<Results, BenchError> {
 /// Fails before the first run if a cluster or its disks cannot be reached. Without process ids, it looks for those
 /// of all brokers, because the bootstrap addresses may name only one.
 fn inspect(target: &mut Target) -> Result<Measured, BenchError> {
+    target.select()?;
     DiskMeter::start(&target.data_dirs)?;
     let addresses = Cluster::open(&target.bootstrap)?.addresses()?;
     if target.pids.is_empty() {

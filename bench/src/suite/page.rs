@@ -39,10 +39,13 @@ pub(super) fn render(results: &Results) -> String {
     out
 }
 
-/// Says why a shape has no figures.
+/// Says why a shape has no figures, or doubtful ones.
 fn missing(out: &mut String, shape: &ShapeResult) {
     if let Some(reason) = &shape.skipped {
         put(out, format_args!("<p>{}: {}</p>\n", shape.name, escape(reason)));
+    }
+    for warning in &shape.warnings {
+        put(out, format_args!("<p>Warning for {}, {}.</p>\n", shape.name, escape(warning)));
     }
     for fault in &shape.faults {
         put(out, format_args!("<p class=\"fault\">{} has no result. {}</p>\n", shape.name, escape(fault)));

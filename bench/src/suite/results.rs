@@ -1,5 +1,7 @@
 //! The results of a suite, and their summaries as text and JSON.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::figures::{self, Figure, range};
@@ -53,6 +55,8 @@ pub(super) struct ShapeResult {
     pub(super) skipped: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) faults: Vec<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) warnings: BTreeSet<String>,
     #[serde(skip)]
     pub(super) runs: Vec<RunResult>,
     #[serde(skip)]
@@ -63,6 +67,7 @@ impl ShapeResult {
     /// Takes the runs, which go round the `clusters` in turn. A shape with a fault gets no figures.
     pub(super) fn record(&mut self, runs: Vec<RunResult>, clusters: usize) {
         for run in &runs {
+            self.warnings.extend(run.warnings.iter().map(|warning| format!("{}: {warning}", run.label)));
             self.faults.extend(run.errors.iter().map(|(name, count)| format!("{}: {name}: {count}", run.label)));
         }
         if self.faults.is_empty() {
@@ -78,6 +83,9 @@ impl ShapeResult {
             let b = figure.b.map(|b| range(Some(b))).unwrap_or_default();
             let line = format!("  {:38} {:32} {b:32} {}", figure.measure.title, range(figure.a), figure.comparison());
             put(&mut out, format_args!("{}\n", line.trim_end()));
+        }
+        for warning in &self.warnings {
+            put(&mut out, format_args!("  WARNING {warning}\n"));
         }
         for fault in &self.faults {
             put(&mut out, format_args!("  FAULT {fault}\n"));

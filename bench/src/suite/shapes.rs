@@ -53,6 +53,12 @@ const JAVA: Traffic = Traffic {
     replicas: 1,
     line: "produce --partitions 100 --batch-size 16384 --partitions-per-request 10 --connections 4",
 };
+const KEYED: Traffic = Traffic {
+    about: "Idempotent batches of 16 KiB with keys into 100 partitions, 10 partitions a request, at full speed",
+    replicas: 1,
+    line: "produce --partitions 100 --batch-size 16384 --partitions-per-request 10 --connections 4 --keys 100000 \
+           --idempotence",
+};
 /// Each record is alone on its way, even at a distance. The latencies of other shapes compare with it.
 const LONE: Traffic = Traffic {
     about: "7 records/s into one partition with three replicas, end to end",
@@ -86,7 +92,7 @@ const FETCH: Traffic = Traffic {
 };
 
 /// All shapes, in the order in which they run.
-pub(super) const SHAPES: [Shape; 22] = [
+pub(super) const SHAPES: [Shape; 23] = [
     Shape::flushed("spread-flush", SPREAD),
     Shape::cached("spread-cache", SPREAD),
     Shape::flushed("spread-library-flush", SPREAD).through_library(),
@@ -96,6 +102,7 @@ pub(super) const SHAPES: [Shape; 22] = [
     Shape::flushed("16k-flush", JAVA),
     Shape::cached("16k-cache", JAVA),
     Shape::by_default("16k-default", JAVA),
+    Shape::by_default("16k-keyed-default", KEYED),
     Shape { least: Duration::from_mins(1), ..Shape::by_default("16k-minute-default", JAVA) },
     Shape::flushed("replicated-flush", REPLICATED),
     Shape::by_default("lone-default", LONE),

@@ -46,7 +46,7 @@ fn worker(consume: &Consume, topic: &str, led: &Led, tally: &Tally) -> Result<Ou
         })?;
         let now = now_ns();
         tally.add(now, records, bytes);
-        if tally.window.contains(now) {
+        if tally.window.overlaps(sent, now) {
             outcome.latency("fetch", now - sent);
         }
     }

@@ -1,43 +1,41 @@
 //! Runs the workloads through `millrace-client` instead of the raw client, to measure what an application would see.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
 use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetSpec, Producer, ProducerConfig};
 use millrace_client::{ProducerRecord, TopicPartition};
 use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::SEND_LAG;
 use millrace_driver::security::secure;
 use millrace_driver::stage::runtime;
-use millrace_driver::tally::{Outcome, Since, Tally};
+use millrace_driver::tally::{Outcome, Since, Tally, UNANSWERED};
+use millrace_driver::values::{Values, key};
 use millrace_types::Offset;
 use tokio::sync::mpsc;
 
+use super::arrivals::{Account, Arrivals, DRAIN_NS};
 use super::{BenchTopic, Workload};
 use crate::load::{Acks, Load};
-use crate::raw::payload::Values;
 
 /// The maximum number of records awaiting their delivery result. The producer's buffer separately limits unsent
 /// records.
 const DELIVERIES_MAX: usize = 100_000;
 const POLL: Duration = Duration::from_millis(100);
-/// Time that the consumer waits for the last records, in nanoseconds.
-const DRAIN_NS: u64 = 30_000_000_000;
-const STAMP_BYTES: usize = 16;
 
 /// Runs a workload.
 pub(crate) fn run(workload: &Workload, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
     match workload {
         Workload::Produce(it) => runtime(2)?.block_on(async {
             let producer = secure(producer_config(&it.load, &bench_topic.bootstrap)).connect().await?;
-            produce(producer, &it.load, it.rate, bench_topic, Arc::clone(tally), Arc::new(Account::default())).await
+            produce(producer, &it.load, it.rate, bench_topic, Arc::clone(tally), None).await
         }),
         Workload::Consume(_) => runtime(2)?.block_on(consume(bench_topic, tally)),
         Workload::EndToEnd(it) => runtime(2)?.block_on(end_to_end(&it.load, it.rate, bench_topic, tally)),
-        Workload::Scenario(it) => Err(BenchError::Options(format!("{} has no measurement window", it.name()))),
+        _ => Err(BenchError::Options(format!("{} has no fixed measurement window", workload.name()))),
     }
 }
 
@@ -49,37 +47,31 @@ fn producer_config(load: &Load, bootstrap: &str) -> ProducerConfig {
         Acks::Leader => millrace_client::Acks::Leader,
         Acks::All => millrace_client::Acks::All,
     };
-    config.idempotence = load.acks == Acks::All;
+    config.idempotence = load.is_idempotent();
     config.codec = load.codec.into();
     config.linger = load.linger;
     config.batch_size = batch_size;
-    config.max_in_flight = load.in_flight(false).min(if config.idempotence { 5 } else { 1_000 });
+    config.max_in_flight = load.in_flight(false);
     config.max_request_size = config.max_request_size.max(batch_size.saturating_add(1 << 16));
     config.buffer_memory = config.buffer_memory.max(batch_size.saturating_mul(4));
     config
 }
 
-/// Counters that producer and consumer share.
-#[derive(Debug, Default)]
-struct Account {
-    acknowledged: AtomicU64,
-    is_over: AtomicBool,
-}
-
-/// Sends records until the end of the run, at `rate` records per second or as fast as possible.
+/// Sends records until the end of the run, at `rate` records per second or as fast as possible. With a consumer's
+/// `account`, the values are stamped.
 async fn produce(
     producer: Producer,
     load: &Load,
     rate: Option<f64>,
     bench_topic: &BenchTopic,
     tally: Arc<Tally>,
-    account: Arc<Account>,
+    account: Option<Arc<Account>>,
 ) -> Result<Outcome, BenchError> {
-    let size = usize::try_from(load.record_size).unwrap_or(STAMP_BYTES);
-    let filler = Values::new(1).value(size);
-    let topic = &bench_topic.topic;
+    let (size, is_stamped) = (load.record_size as usize, account.is_some());
+    let (mut values, mut outcome) = (Values::new(1), Outcome::default());
+    let empty = ProducerRecord::to(bench_topic.topic.as_str());
     let (sent, deliveries) = mpsc::channel(DELIVERIES_MAX);
-    let awaiting = tokio::spawn(acknowledge(deliveries, size as u64, Arc::clone(&tally), Arc::clone(&account)));
+    let awaiting = tokio::spawn(acknowledge(deliveries, size as u64, Arc::clone(&tally), account.unwrap_or_default()));
     let partitions: Vec<i32> = bench_topic.leaders.iter().flat_map(|led| &led.partitions).copied().collect();
     let (start, until) = (tally.window.start, tally.window.until);
     let mut number = 0u64;
@@ -93,10 +85,16 @@ async fn produce(
             tokio::time::sleep(Duration::from_nanos(due - now)).await;
         }
         let at = usize::try_from(number).unwrap_or(0) % partitions.len().max(1);
-        let record = ProducerRecord::to(topic.as_str())
-            .partition(partitions.get(at).copied().unwrap_or(0))
-            .value(stamped(due, number, &filler));
-        let delivery = producer.send(record).await?;
+        let record = match load.keys {
+            Some(keys) => empty.clone().key(key(values.below(keys))),
+            None => empty.clone().partition(partitions.get(at).copied().unwrap_or(0)),
+        };
+        let value = if is_stamped { values.stamped(due, number, size) } else { values.value(size) };
+        let delivery = producer.send(record.value(value)).await;
+        let Ok(delivery) = delivery.inspect_err(|error| outcome.fault(&error.to_string(), 1)) else { break };
+        if rate.is_some() && tally.window.contains(due) {
+            outcome.latency(SEND_LAG, now_ns().saturating_sub(due));
+        }
         let since = if rate.is_some() { Since::Due(due) } else { Since::Sent(due) };
         if sent.send((since, delivery)).await.is_err() {
             break;
@@ -105,25 +103,13 @@ async fn produce(
     }
     drop(sent);
     producer.flush().await?;
-    let mut outcome = awaiting.await.map_err(|_| BenchError::Worker)?;
+    outcome.merge(awaiting.await.map_err(|_| BenchError::Worker)?);
     if load.acks == Acks::None {
         // The deliveries have only timed the writes to the socket.
-        outcome.latencies.clear();
+        outcome.latencies.remove("ack");
     }
     producer.close().await?;
-    account.is_over.store(true, Ordering::SeqCst);
     Ok(outcome)
-}
-
-/// Returns a copy of `filler` with its first 16 bytes replaced by the scheduled send time `due` and the sequence
-/// `number`. A shorter `filler` is copied unchanged.
-fn stamped(due: u64, number: u64, filler: &[u8]) -> Bytes {
-    let Some(rest) = filler.get(STAMP_BYTES..) else { return Bytes::copy_from_slice(filler) };
-    let mut value = BytesMut::with_capacity(filler.len());
-    value.put_u64(due);
-    value.put_u64(number);
-    value.put_slice(rest);
-    value.freeze()
 }
 
 /// Awaits the delivery of each record, in send order.
@@ -140,7 +126,10 @@ async fn acknowledge(
                 tally.acknowledged(since, now_ns(), 1, bytes, &mut outcome);
                 account.acknowledged.fetch_add(1, Ordering::SeqCst);
             }
-            Err(error) => outcome.fault(&error.to_string(), 1),
+            Err(error) => {
+                tally.waited(since, now_ns(), &mut outcome);
+                outcome.fault(&error.to_string(), 1);
+            }
         }
     }
     outcome
@@ -182,22 +171,36 @@ async fn offsets(consumer: &Consumer, partitions: &[TopicPartition], spec: Offse
 /// Reads the topic repeatedly.
 async fn consume(bench_topic: &BenchTopic, tally: &Tally) -> Result<Outcome, BenchError> {
     let (consumer, starts, ends) = consumer(bench_topic, OffsetSpec::Earliest).await?;
-    let mut outcome = Outcome::default();
-    while now_ns() < tally.window.until {
-        let begun = now_ns();
+    let (mut outcome, mut next) = (Outcome::default(), starts.clone());
+    // A wait for records continues across empty polls and the end of the run. Otherwise no stall would exceed `POLL`.
+    let mut begun = now_ns();
+    while begun < tally.window.until && starts != ends {
         let records = consumer.poll(POLL).await?;
         let now = now_ns();
+        if records.is_empty() && now < tally.window.until + DRAIN_NS {
+            continue;
+        }
+        outcome.fault(UNANSWERED, u64::from(records.is_empty()));
         let bytes = records.iter().map(|record| record.value.as_ref().map_or(0, |value| value.len() as u64)).sum();
         tally.add(now, records.len() as u64, bytes);
-        if tally.window.contains(now) {
+        if tally.window.overlaps(begun, now) {
             outcome.latency("poll", now - begun);
         }
+        let mut finished = BTreeSet::new();
         for record in records {
             let partition = TopicPartition::new(record.topic, record.partition);
             if ends.get(&partition).is_some_and(|end| record.offset + 1 >= *end) {
-                consumer.seek(&partition, starts.get(&partition).copied().unwrap_or(0))?;
+                finished.insert(partition.clone());
             }
+            let expected = next.insert(partition, record.offset + 1);
+            outcome.fault("skipped or repeated offsets", u64::from(expected != Some(record.offset)));
         }
+        for partition in finished {
+            let start = starts.get(&partition).copied().unwrap_or(0);
+            consumer.seek(&partition, start)?;
+            next.insert(partition, start);
+        }
+        begun = now_ns();
     }
     consumer.close().await?;
     Ok(outcome)
@@ -216,7 +219,7 @@ async fn end_to_end(
     // Give the producer its own throughput counters, which are never read. The run's throughput then counts only the
     // records that were consumed.
     let sent = Arc::new(Tally::new(tally.window));
-    let producing = produce(producer, load, Some(rate), bench_topic, sent, Arc::clone(&account));
+    let producing = produce(producer, load, Some(rate), bench_topic, sent, Some(Arc::clone(&account)));
     let (produced, consumed) = tokio::join!(
         async {
             let produced = producing.await;
@@ -225,47 +228,18 @@ async fn end_to_end(
         },
         read(consumer, tally, &account)
     );
-    let mut outcome = produced?;
-    outcome.merge(consumed?);
-    Ok(outcome)
+    Ok(account.close(produced?, consumed?))
 }
 
 async fn read(consumer: Consumer, tally: &Tally, account: &Account) -> Result<Outcome, BenchError> {
-    let mut outcome = Outcome::default();
-    let mut received = 0u64;
-    loop {
-        let is_over = account.is_over.load(Ordering::SeqCst);
-        let acknowledged = account.acknowledged.load(Ordering::SeqCst);
-        if is_over && (received >= acknowledged || now_ns() >= tally.window.until + DRAIN_NS) {
-            outcome.fault("acknowledged but not read", acknowledged.saturating_sub(received));
-            consumer.close().await?;
-            return Ok(outcome);
-        }
+    let mut arrivals = Arrivals::new(tally, account);
+    while arrivals.are_due() {
         let records = consumer.poll(POLL).await?;
         let now = now_ns();
         for record in records {
-            let mut value = record.value.unwrap_or_default();
-            received += 1;
-            tally.add(now, 1, value.len() as u64);
-            if value.len() >= STAMP_BYTES {
-                let due = value.get_u64();
-                if tally.window.contains(due) {
-                    outcome.latency("end to end", now.saturating_sub(due));
-                }
-            }
+            arrivals.add(record.partition, record.value.as_deref().unwrap_or_default(), now);
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn values_keep_their_size_with_and_without_a_stamp() {
-        assert_eq!(stamped(1, 2, b"short"), Bytes::from_static(b"short"));
-        let mut value = stamped(7, 8, b"0123456789abcdefrest");
-        assert_eq!((value.len(), value.get_u64(), value.get_u64()), (20, 7, 8));
-        assert_eq!(value, Bytes::from_static(b"rest"));
-    }
+    consumer.close().await?;
+    Ok(arrivals.outcome)
 }

@@ -1,10 +1,13 @@
 //! The workloads.
 
+mod answers;
+mod arrivals;
 mod consume;
 mod end_to_end;
 mod library;
 mod options;
 mod produce;
+mod writer;
 
 use std::sync::Arc;
 

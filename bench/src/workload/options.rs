@@ -5,7 +5,8 @@ use millrace_driver::error::BenchError;
 use millrace_driver::topic::TopicOptions;
 use serde::Serialize;
 
-use crate::load::{Acks, Client, Codec, Load};
+use crate::load::{Acks, IDEMPOTENT_IN_FLIGHT, Load};
+use crate::openmessaging::OpenMessaging;
 use crate::scenario::Scenario;
 
 /// The load of a run.
@@ -18,6 +19,10 @@ pub(crate) enum Workload {
     Consume(Consume),
     /// Produce at a rate, and measure the time until each record is consumed.
     EndToEnd(EndToEnd),
+    /// Run a workload file of the OpenMessaging Benchmark, and verify that each group gets each record.
+    #[command(name = "openmessaging")]
+    #[serde(rename = "openmessaging")]
+    OpenMessaging(Box<OpenMessaging>),
     /// A workload for consumer groups, transactions or compaction.
     #[command(flatten)]
     #[serde(untagged)]
@@ -31,27 +36,29 @@ impl Workload {
             Self::Produce(_) => "produce",
             Self::Consume(_) => "consume",
             Self::EndToEnd(_) => "end-to-end",
+            Self::OpenMessaging(_) => "openmessaging",
             Self::Scenario(scenario) => scenario.name(),
         }
     }
 
-    /// The settings of the records and connections, or `None` for a scenario.
+    /// The settings of the records and connections, or `None` for a file or a scenario.
     pub(crate) const fn load(&self) -> Option<&Load> {
         match self {
             Self::Produce(produce) => Some(&produce.load),
             Self::Consume(consume) => Some(&consume.load),
             Self::EndToEnd(end_to_end) => Some(&end_to_end.load),
-            Self::Scenario(_) => None,
+            Self::OpenMessaging(_) | Self::Scenario(_) => None,
         }
     }
 
-    /// The settings of the topic.
-    pub(crate) const fn topic(&self) -> &TopicOptions {
+    /// The settings of the topic, or `None` for a file, which describes its own topics.
+    pub(crate) const fn topic(&self) -> Option<&TopicOptions> {
         match self {
             Self::Produce(Produce { load, .. })
             | Self::Consume(Consume { load, .. })
-            | Self::EndToEnd(EndToEnd { load, .. }) => &load.topic,
-            Self::Scenario(scenario) => scenario.topic(),
+            | Self::EndToEnd(EndToEnd { load, .. }) => Some(&load.topic),
+            Self::OpenMessaging(_) => None,
+            Self::Scenario(scenario) => Some(scenario.topic()),
         }
     }
 
@@ -61,6 +68,11 @@ impl Workload {
         if self.load().is_some_and(|load| load.duration.is_zero()) {
             return refuse("--duration must be greater than zero");
         }
+        if let Some(load) = self.load().filter(|load| load.idempotence == Some(true))
+            && (load.acks != Acks::All || load.in_flight > Some(IDEMPOTENT_IN_FLIGHT))
+        {
+            return refuse("--idempotence needs --acks all, and an --in-flight of at most 5");
+        }
         match self {
             Self::Produce(produce) if produce.rate.is_some_and(|rate| !(rate > 0.0 && rate.is_finite())) => {
                 refuse("--rate must be greater than zero")
@@ -69,12 +81,10 @@ impl Workload {
             Self::EndToEnd(it) if it.load.acks == Acks::None => {
                 refuse("end-to-end needs acknowledgements: use --acks 1 or all")
             }
-            Self::EndToEnd(it) if it.load.client == Client::Raw && it.load.codec != Codec::None => {
-                refuse("the raw end-to-end workload sends records uncompressed: use --client library with --codec")
-            }
             Self::EndToEnd(it) if it.load.record_size < 16 => {
                 refuse("end-to-end records need 16 bytes for a number and a time: use --record-size 16 or more")
             }
+            Self::OpenMessaging(it) => it.validate(),
             Self::Scenario(scenario) => scenario.validate(),
             _ => Ok(()),
         }

@@ -4,12 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{self, SyncSender};
 
-use millrace_driver::clock::{now_ns, sleep_precisely, sleep_until};
+use millrace_driver::clock::{Window, now_ns, sleep_precisely, sleep_until};
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::SEND_LAG;
 use millrace_driver::raw::connection::CLIENT_ID;
-use millrace_driver::raw::{Connection, Receiver, Sender};
+use millrace_driver::raw::{Connection, Sender};
 use millrace_driver::tally::{Outcome, Since, Tally};
 
+use super::answers::Answers;
+use super::writer::Writer;
 use super::{BenchTopic, Produce, on_threads};
 use crate::load::{Acks, Load};
 use crate::raw::payload::{Prepared, prepare, records_per_batch};
@@ -22,21 +25,24 @@ const BATCHES: u64 = 4;
 pub(crate) fn run(produce: &Produce, bench_topic: &BenchTopic, tally: &Arc<Tally>) -> Result<Outcome, BenchError> {
     let load = &produce.load;
     let connections = bench_topic.connections(load.connections, false);
-    let records = records_per_batch(load);
+    let (count, width) = (connections.len() as u64, usize::from(produce.partitions_per_request));
+    // At a rate, a request carries only the records that an application would produce during the linger time.
+    let widest = connections.iter().map(|led| led.partitions.len().min(width)).max().unwrap_or(1);
+    let lingering = |rate: f64| (rate * load.linger.as_secs_f64() / count as f64 / widest as f64) as u32;
+    let records = produce.rate.map_or(u32::MAX, lingering).clamp(1, records_per_batch(load));
     let batches = (0..BATCHES).map(|seed| prepare(load, records, seed)).collect::<Result<Vec<_>, _>>()?;
-    let count = connections.len() as u64;
     let workers: Vec<_> = connections.into_iter().zip(0u64..).collect();
     on_threads(workers, |(led, number)| {
-        let width = usize::from(produce.partitions_per_request);
-        let requests = Requests::new(&bench_topic.topic, &led.partitions, width, load.acks, &batches)?;
+        let mut requests = Requests::new(&bench_topic.topic, &led.partitions, width, load.acks, &batches)?;
         let gap = produce.rate.map(|rate| (requests.size().0 as f64 / (rate / count as f64) * 1e9) as u64);
-        let Connection { sender, receiver, .. } = Connection::open(&led.address)?;
+        let Connection { sender, receiver, .. } = requests.connect(load, bench_topic, &led.address)?;
         let in_flight = load.in_flight(gap.is_some());
-        let worker = Worker { sender, receiver, requests, acks: load.acks, in_flight, tally };
+        let worker =
+            Worker { sender, answers: Answers::new(receiver, tally), requests, acks: load.acks, in_flight, tally };
         match gap {
             // Stagger the connections' start times over one send interval, so that they do not all send at once.
             Some(gap) => worker.paced(gap, tally.window.start + gap * number / count),
-            None => worker.unpaced(),
+            None => Ok(worker.unpaced()),
         }
     })
 }
@@ -44,7 +50,7 @@ pub(crate) fn run(produce: &Produce, bench_topic: &BenchTopic, tally: &Arc<Tally
 /// Sends requests over one connection.
 struct Worker<'a> {
     sender: Sender,
-    receiver: Receiver,
+    answers: Answers<'a>,
     requests: Requests<'a>,
     acks: Acks,
     in_flight: usize,
@@ -60,6 +66,8 @@ struct Requests<'a> {
     /// Partitions in one request.
     width: usize,
     sent: usize,
+    /// If set, it builds batches of the same size instead of `batches`.
+    writer: Option<Writer<'a>>,
 }
 
 impl<'a> Requests<'a> {
@@ -72,7 +80,23 @@ impl<'a> Requests<'a> {
     ) -> Result<Self, BenchError> {
         let first = partitions.get(..width).unwrap_or(partitions);
         let heads = batches.iter().map(|batch| Head::of_client(CLIENT_ID, topic, first, acks, &batch.bytes));
-        Ok(Self { heads: heads.collect::<Result<_, _>>()?, batches, partitions, width: first.len(), sent: 0 })
+        Ok(Self {
+            heads: heads.collect::<Result<_, _>>()?,
+            batches,
+            partitions,
+            width: first.len(),
+            sent: 0,
+            writer: None,
+        })
+    }
+
+    /// Opens the connection, and adds a writer if prepared batches cannot carry the load.
+    fn connect(&mut self, load: &'a Load, to: &'a BenchTopic, address: &str) -> Result<Connection, BenchError> {
+        let mut connection = Connection::open(address)?;
+        if load.keys.is_some() || load.is_idempotent() {
+            self.writer = Some(Writer::new(load, to, &mut connection)?);
+        }
+        Ok(connection)
     }
 
     /// Returns the record count and the value bytes of one request. Both are the same for all prepared batches.
@@ -91,6 +115,9 @@ impl<'a> Requests<'a> {
             return Err(BenchError::Options("a connection has no partitions".to_owned()));
         };
         let partitions = (first..first + self.width).filter_map(|at| self.partitions.get(at % count).copied());
+        if let Some(writer) = &mut self.writer {
+            return writer.send(to, correlation, partitions, batch.records, None);
+        }
         head.redirect(partitions, batch.bytes.len());
         head.send(to, correlation, &batch.bytes)
     }
@@ -106,98 +133,81 @@ struct Pending {
 
 impl Worker<'_> {
     /// Keeps the allowed number of requests in flight until the end of the run.
-    fn unpaced(mut self) -> Result<Outcome, BenchError> {
-        let mut outcome = Outcome::default();
-        let mut pending = VecDeque::new();
-        let until = self.tally.window.until;
-        let size = self.requests.size();
-        while now_ns() < until {
-            while pending.len() < self.in_flight {
-                let correlation = correlation(self.requests.sent);
-                pending.push_back(Pending { correlation, since: Since::Sent(now_ns()) });
-                self.requests.send(&mut self.sender)?;
-                if self.acks == Acks::None {
-                    pending.clear();
-                    self.tally.add(now_ns(), size.0, size.1);
-                    break;
-                }
+    fn unpaced(self) -> Outcome {
+        let Self { mut sender, mut answers, mut requests, acks, in_flight, tally } = self;
+        let (mut pending, size) = (VecDeque::new(), requests.size());
+        while now_ns() < tally.window.until && !answers.is_broken {
+            pending.push_back(Pending { correlation: correlation(requests.sent), since: Since::Sent(now_ns()) });
+            if let Err(error) = requests.send(&mut sender) {
+                answers.outcome.fault(&error.to_string(), 1);
+                break;
             }
-            if let Some(next) = pending.pop_front() {
-                receive(&mut self.receiver, next, size, self.tally, &mut outcome)?;
+            if (acks == Acks::None || pending.len() >= in_flight)
+                && let Some(next) = pending.pop_front()
+            {
+                complete(&mut answers, next, acks, size, tally);
             }
         }
         for next in pending {
-            receive(&mut self.receiver, next, size, self.tally, &mut outcome)?;
+            complete(&mut answers, next, acks, size, tally);
         }
-        Ok(outcome)
+        answers.outcome
     }
 
     /// Sends a request every `gap` nanoseconds, starting at time `first`. Sending blocks only when the in-flight limit
     /// is reached. Latency is measured from each request's scheduled send time.
     fn paced(self, gap: u64, first: u64) -> Result<Outcome, BenchError> {
-        let Self { mut sender, mut receiver, mut requests, acks, in_flight, tally } = self;
+        let Self { mut sender, mut answers, mut requests, acks, in_flight, tally } = self;
         let size = requests.size();
         // The channel's capacity limits the requests in flight. It is `in_flight - 1`, because the receiving thread
         // holds one more request while it waits for that response.
         let (waiting, due) = mpsc::sync_channel::<Pending>(in_flight.saturating_sub(1));
         std::thread::scope(|scope| {
             let reading = scope.spawn(move || {
-                let mut outcome = Outcome::default();
                 for next in due {
-                    if acks == Acks::None {
-                        tally.add(now_ns(), size.0, size.1);
-                    } else {
-                        receive(&mut receiver, next, size, tally, &mut outcome)?;
-                    }
+                    complete(&mut answers, next, acks, size, tally);
                 }
-                Ok(outcome)
+                answers.outcome
             });
-            let sent = send_paced(&mut requests, &mut sender, &waiting, gap, first, tally.window.until);
+            let mut outcome = send_paced(&mut requests, &mut sender, &waiting, gap, first, tally.window);
             drop(waiting);
-            let outcome = reading.join().map_err(|_| BenchError::Worker)?;
-            sent.and(outcome)
+            outcome.merge(reading.join().map_err(|_| BenchError::Worker)?);
+            Ok(outcome)
         })
     }
 }
 
-/// Sends a request every `gap` nanoseconds from `first` to `until`. Returns `Ok` early if the receiving thread has
-/// failed, because that thread reports the error.
+/// Sends a request every `gap` nanoseconds from `first`, until the window ends or the connection fails.
 fn send_paced(
     requests: &mut Requests<'_>,
     sender: &mut Sender,
     waiting: &SyncSender<Pending>,
     gap: u64,
     first: u64,
-    until: u64,
-) -> Result<(), BenchError> {
-    let mut next = first;
+    window: Window,
+) -> Outcome {
+    let (mut next, mut outcome) = (first, Outcome::default());
     sleep_precisely();
-    while next < until {
+    while next < window.until {
         sleep_until(next);
         let pending = Pending { correlation: correlation(requests.sent), since: Since::Due(next) };
-        if waiting.send(pending).is_err() {
-            return Ok(());
+        if let Err(error) = waiting.send(pending).map_err(|_| BenchError::Worker).and_then(|()| requests.send(sender)) {
+            outcome.fault(&error.to_string(), 1);
+            break;
         }
-        requests.send(sender)?;
+        if window.contains(next) {
+            outcome.latency(SEND_LAG, now_ns().saturating_sub(next));
+        }
         next = next.saturating_add(gap.max(1));
     }
-    Ok(())
+    outcome
 }
 
-/// Reads the response to a request and counts it.
-fn receive(
-    receiver: &mut Receiver,
-    pending: Pending,
-    size: (u64, u64),
-    tally: &Tally,
-    outcome: &mut Outcome,
-) -> Result<(), BenchError> {
-    let code = error_code(receiver.receive(pending.correlation)?);
-    match code.map_err(|_| receiver.malformed("Produce"))? {
-        0 => tally.acknowledged(pending.since, now_ns(), size.0, size.1, outcome),
-        code => outcome.refused(code),
+/// Counts the records of a request when it is acknowledged, or at once if it needs no acknowledgement.
+fn complete(answers: &mut Answers<'_>, pending: Pending, acks: Acks, size: (u64, u64), tally: &Tally) {
+    if acks == Acks::None || answers.receive(pending.correlation, pending.since) {
+        tally.add(now_ns(), size.0, size.1);
     }
-    Ok(())
 }
 
 /// Returns the correlation id of the next request, after `sent` requests have been sent.
@@ -207,14 +217,15 @@ fn correlation(sent: usize) -> i32 {
 
 /// Fills the topic with at least `bytes` bytes of record values, and waits until all records are acknowledged.
 pub(crate) fn fill(load: &Load, bench_topic: &BenchTopic, bytes: u64) -> Result<(), BenchError> {
+    let load = &Load { acks: Acks::All, idempotence: Some(load.idempotence == Some(true)), ..load.clone() };
     let batch = [prepare(load, records_per_batch(load), 0)?];
     let total: usize = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum();
     let per_batch = batch[0].value_bytes.max(1) * total.max(1) as u64;
     let rounds = usize::try_from(bytes.div_ceil(per_batch)).unwrap_or(usize::MAX);
     on_threads(bench_topic.connections(1, false), |led| {
-        let Connection { mut sender, mut receiver, .. } = Connection::open(&led.address)?;
         let requests = rounds.saturating_mul(led.partitions.len());
         let mut queue = Requests::new(&bench_topic.topic, &led.partitions, 1, Acks::All, &batch)?;
+        let Connection { mut sender, mut receiver, .. } = queue.connect(load, bench_topic, &led.address)?;
         for answered in 0..requests {
             while queue.sent < requests && queue.sent - answered < 5 {
                 queue.send(&mut sender)?;

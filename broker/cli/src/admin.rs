@@ -32,10 +32,13 @@ pub(super) struct AdminFlags {
     /// Print JSON, one document per line.
     #[arg(long, global = true)]
     pub(super) json: bool,
-    /// Seconds without an answer until the command gives up. An operation itself may take any time.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, global = true)]
+    /// Seconds without an answer until the command gives up. An operation itself may take any time [default: 60].
+    #[arg(long, value_name = "SECONDS", global = true)]
     #[arg(value_parser = crate::values::seconds)]
-    timeout: u64,
+    timeout: Option<u64>,
+    /// The seconds that the command itself has chosen in place of `timeout`.
+    #[arg(skip)]
+    limit: Option<u64>,
     /// The time for which a broker works on the request, which does not count towards the timeout.
     #[arg(skip)]
     work: Duration,
@@ -51,20 +54,21 @@ impl AdminFlags {
             bootstrap,
             admin: Vec::new(),
             json: connect.json,
-            timeout,
+            timeout: connect.explicit_timeout().map(|_| timeout),
+            limit: Some(timeout),
             work: Duration::ZERO,
             security: connect.security.clone(),
         }
     }
 
     /// How long the command waits for an answer.
-    pub(super) const fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout)
+    pub(super) fn timeout(&self) -> Duration {
+        Duration::from_secs(self.limit.or(self.timeout).unwrap_or(60))
     }
 
     /// The same flags with a timeout of at most `seconds`.
     pub(super) fn within(&self, seconds: u64) -> Self {
-        Self { timeout: self.timeout.min(seconds), ..self.clone() }
+        Self { timeout: None, limit: Some(self.timeout().as_secs().min(seconds)), ..self.clone() }
     }
 
     /// The same flags for a request on which a broker may `work` for so long.
@@ -104,7 +108,8 @@ impl AdminFlags {
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/api/v1/{path}") };
         if let Some(bootstrap) = self.bootstrap(settings) {
             let command = Command { method: method.to_owned(), path, body: body.cloned() };
-            let (status, body) = kafka_route::request(bootstrap, settings, self.timeout(), self.work, &command)?;
+            let (status, body) =
+                kafka_route::request(bootstrap, settings, self.timeout(), self.work, self.timeout.is_some(), &command)?;
             return read(bootstrap, status, body);
         }
         for url in http::addresses(&self.admin, settings) {

@@ -61,6 +61,8 @@ impl ConnectFlags {
         let mut config = ClientConfig::new(bootstrap);
         config.client_id = "millrace-cli".to_owned();
         config.api_timeout = self.timeout();
+        // A slow login gets more time, and some is left for other addresses.
+        config.connect_timeout = config.connect_timeout.max(config.api_timeout / 3);
         config.request_timeout = config.request_timeout.min(config.api_timeout);
         config
     }

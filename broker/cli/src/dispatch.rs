@@ -11,9 +11,15 @@ use super::{
 };
 
 /// Runs the command and returns the exit code. `broker` runs a broker until it ends, `dev` starts temporary ones,
-/// and `routes` returns the table of the HTTP routes.
+/// `routes` returns the table of the HTTP routes, and `openapi` their document.
 #[must_use]
-pub fn run(cli: Cli, broker: serve::RunBroker, dev: crate::dev::StartCluster, routes: fn() -> String) -> ExitCode {
+pub fn run(
+    cli: Cli,
+    broker: serve::RunBroker,
+    dev: crate::dev::StartCluster,
+    routes: fn() -> String,
+    openapi: fn() -> String,
+) -> ExitCode {
     let result = match cli.command {
         None => serve::run(&cli.serve, broker),
         Some(Command::Serve(args)) => serve::run(&args, broker),
@@ -45,7 +51,7 @@ pub fn run(cli: Cli, broker: serve::RunBroker, dev: crate::dev::StartCluster, ro
         Some(Command::Config(args)) => config::run(&args),
         Some(Command::Monitoring(args)) => monitoring::run(&args),
         Some(Command::Completion(args)) => completion::run(&args),
-        Some(Command::Docs(args)) => docs::run(&args, routes),
+        Some(Command::Docs(args)) => docs::run(&args, routes, openapi),
         Some(Command::Manual(args)) => manual::run(&args, Cli::command()).map_err(Into::into),
     };
     match result {

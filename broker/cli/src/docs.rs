@@ -1,4 +1,4 @@
-//! `millrace docs`: prints a reference table as Markdown.
+//! `millrace docs`: prints a reference table as Markdown, or the OpenAPI document.
 
 use std::io::Write;
 
@@ -26,19 +26,22 @@ enum Table {
     Alerts,
     /// Every HTTP route.
     Routes,
+    /// The OpenAPI document of the HTTP interface, as JSON.
+    Openapi,
 }
 
 /// Prints the table as markdown.
 ///
 /// # Errors
 /// The output is closed.
-pub(super) fn run(args: &DocsArgs, routes: fn() -> String) -> CliResult {
+pub(super) fn run(args: &DocsArgs, routes: fn() -> String, openapi: fn() -> String) -> CliResult {
     let text = match args.table {
         Table::Config => millrace_metadata::config::markdown(),
         Table::Metrics => metrics(),
         Table::Apis => apis(),
         Table::Alerts => crate::monitoring::alerts::markdown()?,
         Table::Routes => routes(),
+        Table::Openapi => openapi(),
     };
     Ok(writeln!(std::io::stdout(), "{text}")?)
 }

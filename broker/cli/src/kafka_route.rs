@@ -16,6 +16,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Sends `command` to any live broker of the cluster at `bootstrap`. Returns the status and the body of the response.
 /// `work` extends the time limits for a slow handler.
+/// With `is_patient`, `timeout` also applies to an unreachable cluster.
 ///
 /// The client repeats a request whose connection ends, which is safe since all these requests are idempotent.
 ///
@@ -26,6 +27,7 @@ pub(super) fn request(
     settings: &Settings,
     timeout: Duration,
     work: Duration,
+    is_patient: bool,
     command: &Command,
 ) -> Result<(u16, Value), CliError> {
     let mut config = ClientConfig::new(bootstrap);
@@ -33,7 +35,8 @@ pub(super) fn request(
     (config.api_timeout, config.request_timeout) = (timeout + work, timeout.min(ATTEMPT_TIMEOUT) + work);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let answer = runtime.block_on(async {
-        let admin = settings.security.secure(config).connect().await?;
+        let config = settings.security.secure(config);
+        let admin = if is_patient { config.connect_within(timeout).await? } else { config.connect().await? };
         exchange(&admin, command).await
     });
     runtime.shutdown_background();

@@ -8,6 +8,9 @@ use serde_json::Value;
 /// The types that both formats have.
 const COMMON_TYPES: [&str; 4] = ["string", "boolean", "null", "array"];
 const JSON_TYPES: [&str; 3] = ["object", "number", "integer"];
+const AVRO_TYPES: [&str; 10] = ["record", "error", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
+/// These keys show a JSON Schema even if its `type` is wrong.
+const JSON_MARKS: [&str; 4] = ["$schema", "$id", "$defs", "properties"];
 const AVRO_KEYS: [&str; 3] = ["logicalType", "avro.java.string", "connect.version"];
 const JSON_KEYS: [&str; 23] = [
     "$schema",
@@ -50,7 +53,8 @@ pub(super) fn guess(file: &Path, text: &str) -> Result<Format, &'static str> {
         Ok(json) => of_json(&json),
         // Either parser of JSON then names the fault.
         Err(_) if plain.trim_start().starts_with(['{', '[', '"']) => {
-            by_name.filter(|it| *it != Format::Protobuf).or(Some(Format::Avro))
+            let likely = if plain.contains("\"$schema\"") { Format::Json } else { Format::Avro };
+            by_name.filter(|it| *it != Format::Protobuf).or(Some(likely))
         }
         Err(_) => Some(Format::Protobuf),
     };
@@ -64,12 +68,16 @@ pub(super) fn guess(file: &Path, text: &str) -> Result<Format, &'static str> {
 
 fn of_json(json: &Value) -> Option<Format> {
     let has = |keys: &[&str]| keys.iter().any(|key| json.get(key).is_some());
+    let fits_avro = has(&["fields", "symbols", "protocol"]) || has(&AVRO_KEYS);
+    let names_draft = json["$schema"].as_str().is_some_and(|url| url.contains("json-schema.org"));
+    let has_avro_type = json["type"].as_str().is_some_and(|kind| AVRO_TYPES.contains(&kind));
     match json["type"].as_str() {
+        _ if !fits_avro && (names_draft || (has(&JSON_MARKS) && !has_avro_type)) => Some(Format::Json),
         _ if json.is_string() || json.is_array() => Some(Format::Avro),
         None if json["type"].is_object() || has(&["fields", "symbols", "protocol"]) => Some(Format::Avro),
         None => (has(&JSON_KEYS) || has(&["type"]) || json.as_object().is_none_or(|all| all.is_empty()))
             .then_some(Format::Json),
-        Some(kind) if JSON_TYPES.contains(&kind) => Some(Format::Json),
+        Some(kind) if JSON_TYPES.iter().any(|name| name.eq_ignore_ascii_case(kind)) => Some(Format::Json),
         Some(kind) if !COMMON_TYPES.contains(&kind) || has(&AVRO_KEYS) => Some(Format::Avro),
         Some(_) if has(&JSON_KEYS) => Some(Format::Json),
         Some("array") => json.get("items").filter(|items| !items.is_array()).and_then(of_json),
@@ -95,6 +103,12 @@ mod tests {
             ("a.json", r#"{"type": "string"}"#, None),
             ("A.AVSC", r#"{"type": "string"}"#, Some(Avro)),
             ("a.schema.json", r#"{"type": "string"}"#, Some(Json)),
+            ("-", r#"{"$schema": "x", "type": "OBJECT"}"#, Some(Json)),
+            ("-", r#"{"$schema": "x", "type": "object",}"#, Some(Json)),
+            ("-", r#"{"$schema": "http://json-schema.org/schema", "type": "int"}"#, Some(Json)),
+            ("-", r#"{"type": "objet", "properties": {}}"#, Some(Json)),
+            ("-", r#"{"type": "Integer"}"#, Some(Json)),
+            ("-", r#"{"$schema": "x", "type": "record", "fields": []}"#, Some(Avro)),
             ("-", "true", Some(Json)),
             ("a.json", r#"{"name": "A", "fields": []}"#, Some(Avro)),
             ("a.json", r#"{"schema": "\"string\""}"#, None),

@@ -11,6 +11,7 @@ use millrace_types::{SaslMechanism, Secret, SecurityProtocol};
 
 use super::error::CliError;
 use super::password;
+use super::printer::complain;
 
 const PROTOCOL: &str = "security.protocol";
 
@@ -61,6 +62,11 @@ impl SecurityFlags {
         // Treat an empty value as not given, since Docker Compose passes unset variables as empty ones.
         let file = self.client_config.as_deref().filter(|file| !file.is_empty());
         let mut properties = file.map(|file| Properties::read(Path::new(file))).transpose()?.unwrap_or_default();
+        // Commands read only the addresses, TLS and the login, so no other key stops them.
+        for warning in properties.warnings() {
+            complain(&format!("warning: {warning}"));
+        }
+        let bootstrap = properties.bootstrap_servers();
         let of_file = properties.get(PROTOCOL).and_then(|name| name.parse::<SecurityProtocol>().ok());
         if of_file.is_none() && properties.keys().any(|key| is_about_security(key) && properties.get(key).is_some()) {
             // The flags must not turn a file with a missing or misspelled protocol into one without TLS.
@@ -91,10 +97,7 @@ impl SecurityFlags {
         }
         Ok(Settings {
             security: Security::try_from(&properties)?,
-            bootstrap: ["bootstrap.servers", "metadata.broker.list"]
-                .iter()
-                .find_map(|key| properties.get(key))
-                .map(str::to_owned),
+            bootstrap,
             admin: properties.get("admin.url").map(str::to_owned),
             trusts_network: of_file == Some(SecurityProtocol::SaslPlaintext),
         })

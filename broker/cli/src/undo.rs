@@ -90,7 +90,7 @@ pub(super) async fn restore_topic(
     let order = TopicRestoreOrder {
         new_name: args.new_name.clone(),
         point: args.point.clone(),
-        before: args.before,
+        before: args.before.map(millrace_services::time::Time::Milliseconds),
         replace: args.replace,
         accept_loss: args.accept_loss,
         configs: configs.into_iter().collect(),

@@ -12,6 +12,7 @@ use millrace_types::acl::Operation;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module. Even a plan makes the broker connect to an address that the user chooses.
@@ -38,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[utoipa::path(tag = "adoption", request_body = NewLink,
     responses((status = 200, body = AdoptionPlan), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/adoption/plan")]
-async fn plan_link(caller: Caller, wanted: Json<NewLink>) -> Result<Json<AdoptionPlan>, ApiError> {
+async fn plan_link(caller: Caller, wanted: Body<NewLink>) -> Result<Json<AdoptionPlan>, ApiError> {
     Ok(Json(adoption::plan_link(caller.user, wanted.into_inner()).await?))
 }
 
@@ -46,7 +47,7 @@ async fn plan_link(caller: Caller, wanted: Json<NewLink>) -> Result<Json<Adoptio
 #[utoipa::path(tag = "adoption", request_body = NewLink,
     responses((status = 200, body = AdoptionPlan), (status = "default", body = ErrorBody)))]
 #[put("/api/v1/adoption")]
-async fn start(caller: Caller, wanted: Json<NewLink>) -> Result<Json<AdoptionPlan>, ApiError> {
+async fn start(caller: Caller, wanted: Body<NewLink>) -> Result<Json<AdoptionPlan>, ApiError> {
     Ok(Json(adoption::start(caller.user, wanted.into_inner()).await?))
 }
 
@@ -55,7 +56,7 @@ async fn start(caller: Caller, wanted: Json<NewLink>) -> Result<Json<AdoptionPla
 #[utoipa::path(tag = "adoption", request_body = CheckRequest,
     responses((status = 200, body = AdoptionReadiness), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/adoption/catch-up")]
-async fn catch_up(caller: Caller, wanted: Json<CheckRequest>) -> Result<Json<AdoptionReadiness>, ApiError> {
+async fn catch_up(caller: Caller, wanted: Body<CheckRequest>) -> Result<Json<AdoptionReadiness>, ApiError> {
     Ok(Json(adoption::catch_up(caller.user, wanted.into_inner()).await?))
 }
 
@@ -72,7 +73,7 @@ async fn end(caller: Caller, options: Query<EndOptions>) -> Result<HttpResponse,
 #[utoipa::path(tag = "adoption", request_body = PromotionRequest,
     responses((status = 200, body = Promoted), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/adoption/promote")]
-async fn promote(caller: Caller, wanted: Json<PromotionRequest>) -> Result<Json<Promoted>, ApiError> {
+async fn promote(caller: Caller, wanted: Body<PromotionRequest>) -> Result<Json<Promoted>, ApiError> {
     Ok(Json(adoption::promote(caller.user, wanted.into_inner()).await?))
 }
 
@@ -80,7 +81,7 @@ async fn promote(caller: Caller, wanted: Json<PromotionRequest>) -> Result<Json<
 #[utoipa::path(tag = "adoption", request_body = RecopyRequest,
     responses((status = 200, body = Recopied), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/adoption/recopy")]
-async fn recopy(caller: Caller, wanted: Json<RecopyRequest>) -> Result<Json<Recopied>, ApiError> {
+async fn recopy(caller: Caller, wanted: Body<RecopyRequest>) -> Result<Json<Recopied>, ApiError> {
     Ok(Json(adoption::recopy(caller.user, wanted.into_inner()).await?))
 }
 
@@ -88,7 +89,7 @@ async fn recopy(caller: Caller, wanted: Json<RecopyRequest>) -> Result<Json<Reco
 #[utoipa::path(tag = "adoption", request_body = JobRequest,
     responses((status = 200, body = AdoptionJob), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/adoption/verify")]
-async fn verify_adoption(caller: Caller, wanted: Json<JobRequest>) -> Result<Json<AdoptionJob>, ApiError> {
+async fn verify_adoption(caller: Caller, wanted: Body<JobRequest>) -> Result<Json<AdoptionJob>, ApiError> {
     Ok(Json(adoption::verify_adoption(caller.user, wanted.into_inner()).await?))
 }
 
@@ -97,7 +98,7 @@ async fn verify_adoption(caller: Caller, wanted: Json<JobRequest>) -> Result<Jso
 #[utoipa::path(tag = "adoption", request_body = JobRequest,
     responses((status = 200, body = AdoptionJob), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/adoption/return")]
-async fn return_adoption(caller: Caller, wanted: Json<JobRequest>) -> Result<Json<AdoptionJob>, ApiError> {
+async fn return_adoption(caller: Caller, wanted: Body<JobRequest>) -> Result<Json<AdoptionJob>, ApiError> {
     Ok(Json(adoption::return_adoption(caller.user, wanted.into_inner()).await?))
 }
 

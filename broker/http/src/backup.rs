@@ -1,6 +1,5 @@
 //! The routes for restore points, for undos, and for the steps of a restore.
 
-use actix_web::dev::JsonBody;
 use actix_web::web::{Json, Path, Payload, Query};
 use actix_web::{HttpRequest, delete, get, post};
 use millrace_services::backup::{
@@ -15,6 +14,7 @@ use utoipa::IntoParams;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::{Body, body};
 use crate::route::{Route, RouteAccess};
 
 /// The largest step of a restore, in bytes. It can carry a part of an object.
@@ -65,7 +65,8 @@ async fn list_restore_points(caller: Caller) -> Result<Json<RestorePoints>, ApiE
 #[utoipa::path(tag = "cluster", request_body = PointOrder,
     responses((status = 200, body = RestorePoints), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/restore-points")]
-async fn take_restore_point(caller: Caller, order: Json<PointOrder>) -> Result<Json<RestorePoints>, ApiError> {
+async fn take_restore_point(caller: Caller, order: Body<PointOrder>) -> Result<Json<RestorePoints>, ApiError> {
+    order.since.map(|since| millrace_services::time::milliseconds("since", since)).transpose()?;
     Ok(Json(backup::restore_points(caller.user, Some(order.into_inner())).await?))
 }
 
@@ -73,9 +74,9 @@ async fn take_restore_point(caller: Caller, order: Json<PointOrder>) -> Result<J
 #[utoipa::path(tag = "cluster", request_body = Object,
     responses((status = 200, body = Object), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/restore")]
-async fn restore_step(caller: Caller, request: HttpRequest, body: Payload) -> Result<Json<StepResult>, ApiError> {
-    let step = JsonBody::<Step>::new(&request, &mut body.into_inner(), None, true).limit(STEP_MAX);
-    let step = step.await.map_err(|error| ApiError::bad(&error))?;
+async fn restore_step(caller: Caller, request: HttpRequest, payload: Payload) -> Result<Json<StepResult>, ApiError> {
+    let text = body::json(&request, payload.into_inner(), STEP_MAX).await?;
+    let step: Step = serde_json::from_slice(&text).map_err(|error| ApiError::bad(&error))?;
     Ok(Json(backup::restore_step(caller.user, step).await?))
 }
 
@@ -110,7 +111,7 @@ async fn erase_topic(caller: Caller, name: Path<String>) -> Result<Json<Erasure>
 async fn restore_topic(
     caller: Caller,
     name: Path<String>,
-    order: Json<TopicRestoreOrder>,
+    order: Body<TopicRestoreOrder>,
 ) -> Result<Json<TopicRestore>, ApiError> {
     Ok(Json(backup::restore_topic(caller.user, name.into_inner(), order.into_inner()).await?))
 }
@@ -143,7 +144,7 @@ async fn undo_outlook(caller: Caller, name: Path<String>, of: Query<OfFolder>) -
 async fn restore_group(
     caller: Caller,
     id: Path<String>,
-    body: Json<Box<RawValue>>,
+    body: Body<Box<RawValue>>,
 ) -> Result<Json<GroupRestore>, ApiError> {
     Ok(Json(backup::restore_group(caller.user, id.into_inner(), body.into_inner()).await?))
 }

@@ -67,6 +67,7 @@ pub(crate) struct BrokerDescription {
 
 /// The state of the session between two brokers.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = PeerSession)]
 pub(crate) struct Session {
     /// Whether the broker is reachable.
     up: bool,

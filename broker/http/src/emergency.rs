@@ -14,6 +14,7 @@ use utoipa::IntoParams;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
@@ -48,7 +49,7 @@ async fn cluster_configs(caller: Caller, of: Query<OfBroker>) -> Result<Json<Vec
 #[utoipa::path(tag = "cluster", request_body = ClusterChange,
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[patch("/api/v1/cluster/configs")]
-async fn alter_cluster_configs(caller: Caller, change: Json<ClusterChange>) -> Result<HttpResponse, ApiError> {
+async fn alter_cluster_configs(caller: Caller, change: Body<ClusterChange>) -> Result<HttpResponse, ApiError> {
     configs::alter_cluster(&caller, change.into_inner()).await?;
     Ok(HttpResponse::NoContent().finish())
 }
@@ -80,7 +81,7 @@ async fn delete_records(
 async fn move_partition(
     caller: Caller,
     path: Path<(String, i32)>,
-    wanted: Json<PartitionMove>,
+    wanted: Body<PartitionMove>,
 ) -> Result<HttpResponse, ApiError> {
     let (name, number) = path.into_inner();
     moving::move_partition(caller.user, name, number, wanted.into_inner()).await?;

@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// How long the HTTP request waits for the replica to write the forced configuration to the write-ahead log.
@@ -71,7 +72,7 @@ pub(crate) fn routes() -> Vec<Route> {
 async fn force(
     caller: Caller,
     path: Path<(String, i32)>,
-    wanted: Json<ForcedVoters>,
+    wanted: Body<ForcedVoters>,
 ) -> Result<Json<ForcedConfiguration>, ApiError> {
     let (topic, partition) = path.into_inner();
     if !wanted.accept_loss {

@@ -13,6 +13,7 @@ use super::caller::Caller;
 use super::error::ApiError;
 use crate::force::conflict;
 use crate::membership::unexpected;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// The metadata log of one broker.
@@ -97,7 +98,7 @@ async fn metadata_logs(caller: Caller) -> Result<Json<Vec<MetadataLog>>, ApiErro
     responses((status = 200, body = ForcedMetadataLog), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/api/v1/cluster/force")]
-async fn force_metadata_log(caller: Caller, wanted: Json<Survivors>) -> Result<Json<ForcedMetadataLog>, ApiError> {
+async fn force_metadata_log(caller: Caller, wanted: Body<Survivors>) -> Result<Json<ForcedMetadataLog>, ApiError> {
     let Survivors { survivors, history_of, accept_loss, keep_deleting } = wanted.into_inner();
     if !accept_loss {
         let message = "changes that the continued history lacks are given up for good; confirm this with accept_loss";

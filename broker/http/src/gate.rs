@@ -6,7 +6,8 @@ use std::time::Duration;
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
 use actix_web::http::header::{
-    ACCEPT, CONTENT_LENGTH, HOST, HeaderValue, ORIGIN, TRANSFER_ENCODING, USER_AGENT, WWW_AUTHENTICATE,
+    ACCEPT, CONTENT_ENCODING, CONTENT_LENGTH, HOST, HeaderValue, ORIGIN, TRANSFER_ENCODING, USER_AGENT,
+    WWW_AUTHENTICATE,
 };
 use actix_web::http::{Method, StatusCode, Version};
 use actix_web::middleware::Next;
@@ -60,8 +61,8 @@ pub(super) async fn admit(
 /// Waits until the memory budget has room for a large body, as it is received, parsed and written.
 async fn reserve_body(request: &HttpRequest) -> Option<impl Sized + use<>> {
     const SMALL: usize = 16 << 10;
-    let chunked = || request.headers().contains_key(TRANSFER_ENCODING).then_some(usize::MAX);
-    let length = header(request, CONTENT_LENGTH).and_then(|text| text.parse().ok()).or_else(chunked);
+    let is_unknown = [TRANSFER_ENCODING, CONTENT_ENCODING].iter().any(|name| request.headers().contains_key(name));
+    let length = if is_unknown { Some(usize::MAX) } else { header(request, CONTENT_LENGTH)?.parse().ok() };
     let bytes = 4 * length.filter(|length| *length > SMALL)?.min(route::BODY_MAX);
     Some(request.app_data::<Data<State>>()?.shared.clients.memory.reserve_body(bytes).await)
 }

@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
@@ -62,7 +63,7 @@ async fn delete_group(caller: Caller, id: Path<String>) -> Result<HttpResponse, 
 async fn reset_offsets(
     caller: Caller,
     id: Path<String>,
-    body: Json<Box<RawValue>>,
+    body: Body<Box<RawValue>>,
 ) -> Result<Json<ResetResult>, ApiError> {
     Ok(Json(groups::reset_offsets(caller.user, id.into_inner(), body.into_inner()).await?))
 }

@@ -10,6 +10,7 @@ use crate::route::{Route, RouteAccess};
 
 /// The state of the broker.
 #[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Probe)]
 pub(super) struct Health {
     /// `alive`, `ready` or `not ready`.
     status: &'static str,

@@ -32,6 +32,7 @@ mod membership;
 mod metrics;
 mod monitoring_port;
 mod openapi;
+mod parameters;
 mod partitions;
 mod pools;
 mod port;
@@ -61,7 +62,7 @@ use millrace_server::state::ServerState;
 
 use login::Logins;
 pub use port::Ports;
-pub use routes::table as routes_table;
+pub use routes::{document as openapi_document, table as routes_table};
 pub use server::Servers;
 pub use start::start;
 

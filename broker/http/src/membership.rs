@@ -14,6 +14,7 @@ use utoipa::IntoParams;
 
 use super::caller::Caller;
 use super::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
@@ -34,7 +35,7 @@ pub(crate) fn routes() -> Vec<Route> {
     responses((status = 202, body = Operation), (status = 409, body = ErrorBody),
         (status = "default", body = ErrorBody)))]
 #[post("/api/v1/cluster/operations")]
-async fn begin(caller: Caller, wanted: Json<NewOperation>) -> Result<HttpResponse, ApiError> {
+async fn begin(caller: Caller, wanted: Body<NewOperation>) -> Result<HttpResponse, ApiError> {
     let kind = wanted.aim().map_err(|fault| ApiError::bad(&fault))?;
     if let (OperationKind::Drain { broker }, false) = (kind, wanted.force) {
         millrace_services::verdict::admit_drain(&caller, broker).await?;

@@ -7,6 +7,7 @@ use millrace_services::queues::{self, NewQueue, Queue, Redrive, Redriven};
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// Returns the routes of this module.
@@ -39,7 +40,7 @@ async fn describe_queue(caller: Caller, id: Path<String>) -> Result<Json<Queue>,
 #[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = NewQueue,
     responses((status = 200, body = Queue), (status = "default", body = ErrorBody)))]
 #[put("/api/v1/queues/{id}")]
-async fn set_up_queue(caller: Caller, id: Path<String>, body: Json<NewQueue>) -> Result<Json<Queue>, ApiError> {
+async fn set_up_queue(caller: Caller, id: Path<String>, body: Body<NewQueue>) -> Result<Json<Queue>, ApiError> {
     Ok(Json(queues::set_up(caller.user, id.into_inner(), body.into_inner()).await?))
 }
 
@@ -56,6 +57,6 @@ async fn delete_queue(caller: Caller, id: Path<String>) -> Result<HttpResponse, 
 #[utoipa::path(tag = "groups", params(("id", description = "The group's id")), request_body = Redrive,
     responses((status = 200, body = Redriven), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/queues/{id}/redrive")]
-async fn redrive_queue(caller: Caller, id: Path<String>, body: Json<Redrive>) -> Result<Json<Redriven>, ApiError> {
+async fn redrive_queue(caller: Caller, id: Path<String>, body: Body<Redrive>) -> Result<Json<Redriven>, ApiError> {
     Ok(Json(queues::redrive(caller.user, id.into_inner(), body.into_inner()).await?))
 }

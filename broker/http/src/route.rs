@@ -50,7 +50,6 @@ pub(crate) struct Rule {
 
 /// The part of the OpenAPI document that belongs to one route.
 pub(crate) struct Description {
-    pub(crate) methods: Vec<HttpMethod>,
     pub(crate) operation: openapi::path::Operation,
     pub(crate) schemas: Vec<(String, RefOr<Schema>)>,
 }
@@ -72,7 +71,7 @@ impl Route {
             let (mut operation, mut schemas) = (H::operation(), Vec::new());
             operation.tags = Some(H::tags().into_iter().map(str::to_owned).collect());
             H::schemas(&mut schemas);
-            Description { methods: H::methods(), operation, schemas }
+            Description { operation, schemas }
         });
         let register = Box::new(|config: &mut ServiceConfig| {
             config.service(handler);
@@ -105,7 +104,7 @@ impl Rules {
 }
 
 /// Whether a path matches a template such as `/api/v1/topics/{name}`. `{key}` matches the whole rest.
-fn matches(template: &str, path: &str) -> bool {
+pub(crate) fn matches(template: &str, path: &str) -> bool {
     let (mut template, mut path) = (template.split('/'), path.split('/'));
     loop {
         match (template.next(), path.next()) {

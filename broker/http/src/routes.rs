@@ -1,11 +1,12 @@
 //! The table of routes.
 
 use actix_web::middleware::{DefaultHeaders, from_fn};
-use actix_web::web::{self, Data, JsonConfig, PathConfig, PayloadConfig, QueryConfig, ServiceConfig};
+use actix_web::web::{self, Data, PathConfig, PayloadConfig, QueryConfig, ServiceConfig};
 
 use super::error::ApiError;
 use super::openapi::{self, Describe};
-use super::route::{BODY_MAX, Route, RouteAccess, Rules};
+use super::parameters::{self, Declarations};
+use super::route::{Route, RouteAccess, Rules};
 use super::{fallback, gate, head, session};
 
 /// The headers of every response that does not set them itself. They keep a browser from storing a response, from
@@ -75,22 +76,34 @@ pub fn table() -> String {
     text
 }
 
+/// Returns the OpenAPI document as JSON.
+#[must_use]
+pub fn document() -> String {
+    format!("{:#}", openapi::describe(all()))
+}
+
 /// Configures all routes.
 pub(super) fn configure(config: &mut ServiceConfig) {
     behind_gate(config, all());
 }
 
-/// Configures `routes`, behind the checks of [`gate`].
+/// Configures `routes`, behind the checks of [`gate`] and [`parameters`].
 pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
-    let (rules, handlers): (Vec<_>, Vec<_>) = routes.into_iter().map(|route| (route.rule, route.register)).unzip();
+    let (mut rules, mut handlers, mut declarations) = (Vec::new(), Vec::new(), Declarations::default());
+    for route in routes {
+        declarations.add(&route.rule, route.describe);
+        rules.push(route.rule);
+        handlers.push(route.register);
+    }
+    config.app_data(declarations);
     config.app_data(Data::new(Rules(rules))).app_data(Data::new(Describe(|| openapi::describe(all()))));
     let all = web::scope("")
+        .wrap(from_fn(parameters::admit))
         .wrap(from_fn(gate::admit))
         .wrap(from_fn(crate::registry::translate))
         .wrap(from_fn(head::as_get))
         .wrap(HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add))
         .app_data(PayloadConfig::new(session::LOGIN_MAX))
-        .app_data(JsonConfig::default().limit(BODY_MAX).error_handler(|error, _| ApiError::bad(&error).into()))
         .app_data(PathConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
         .app_data(QueryConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
         .configure(|config| handlers.into_iter().for_each(|register| register(config)))

@@ -78,7 +78,8 @@ async fn describe(caller: Caller, request: HttpRequest, options: Query<SessionOp
 
 /// Logs in, and sets the cookie of a new session. Programs send their password with each request instead.
 #[utoipa::path(tag = "security", request_body = Login,
-    responses((status = 200, body = Session), (status = "default", body = ErrorBody)))]
+    responses((status = 200, body = Session, headers(("Set-Cookie" = String, description = "The session"))),
+        (status = "default", body = ErrorBody)))]
 #[post("/api/v1/session")]
 async fn begin(
     mut caller: Caller,
@@ -105,7 +106,8 @@ async fn begin(
 
 /// Logs out: ends the session of the request's cookie.
 #[utoipa::path(tag = "security",
-    responses((status = 204), (status = "default", body = ErrorBody)))]
+    responses((status = 204, headers(("Set-Cookie" = String, description = "Removes the cookie"))),
+        (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/session")]
 async fn end(caller: Caller, request: HttpRequest) -> HttpResponse {
     cookie::token(&caller.state, &request).into_iter().for_each(|token| caller.state.logins.end_session(token));

@@ -16,7 +16,7 @@ use super::*;
 
 /// Returns the operations of the OpenAPI document: method and path.
 fn documented() -> BTreeSet<(String, String)> {
-    let document = serde_json::to_value(openapi::describe(routes::all())).expect("the document is JSON");
+    let document = openapi::describe(routes::all());
     let paths = document["paths"].as_object().expect("paths").clone();
     let operations = |(path, operations): (String, Value)| {
         let methods: Vec<String> = operations.as_object().expect("operations").keys().cloned().collect();
@@ -32,7 +32,7 @@ fn site() -> Data<site::SitePolicy> {
 fn request(method: &str, path: &str) -> TestRequest {
     let method = Method::from_bytes(method.as_bytes()).expect("a method");
     let path = path.replace("{name}", "x").replace("{id}", "x").replace("{subject}", "x").replace("{version}", "1");
-    let path = path.replace("{folder}/{file}", "shared/api.js").replace("{key}", "a/b");
+    let path = path.replace("{folder}/{file}", "shared/api.js");
     TestRequest::with_uri(&path).method(method).insert_header(("Host", "localhost"))
 }
 
@@ -40,7 +40,7 @@ fn request(method: &str, path: &str) -> TestRequest {
 async fn routes_document_and_table_agree() {
     let row = |line: &str| {
         let (method, path) = line.strip_prefix("| `")?.split('`').next()?.split_once(' ')?;
-        Some((method.to_owned(), path.to_owned()))
+        Some((method.to_owned(), path.replace("{key}", "")))
     };
     assert_eq!(documented(), routes::table().lines().filter_map(row).collect());
     let app = init_service(App::new().app_data(site()).configure(configure)).await;

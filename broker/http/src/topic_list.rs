@@ -1,7 +1,5 @@
 //! The route for the list of topics.
 
-use std::collections::BTreeMap;
-
 use actix_web::web::Query;
 use actix_web::{HttpResponse, get};
 use millrace_services::error::ErrorBody;
@@ -12,8 +10,6 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::route::{Route, RouteAccess};
 
-const PARAMETERS: [&str; 5] = ["internal", "q", "sort", "offset", "limit"];
-
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![Route::new(list_topics, RouteAccess::Login).for_commands()]
@@ -21,17 +17,14 @@ pub(crate) fn routes() -> Vec<Route> {
 
 /// The topics that the user may describe. The header `X-Total-Count` has the number of rows on all pages.
 #[utoipa::path(tag = "topics", params(ListOptions, Paging),
-    responses((status = 200, body = [TopicRow]), (status = "default", body = ErrorBody)))]
+    responses((status = 200, body = [TopicRow], headers(("X-Total-Count" = u64, description = "The number of rows"))),
+        (status = "default", body = ErrorBody)))]
 #[get("/api/v1/topics")]
 async fn list_topics(
     caller: Caller,
     options: Query<ListOptions>,
     paging: Query<Paging>,
-    all: Query<BTreeMap<String, String>>,
 ) -> Result<HttpResponse, ApiError> {
-    if let Some(unknown) = all.keys().find(|key| !PARAMETERS.contains(&key.as_str())) {
-        return Err(ApiError::bad(&format!("unknown field `{unknown}`; the fields are {}", PARAMETERS.join(", "))));
-    }
     let (total, rows) = topic_list::list_topics(caller.user, options.into_inner(), paging.into_inner()).await?;
     Ok(HttpResponse::Ok().insert_header(("X-Total-Count", total)).json(rows))
 }

@@ -14,6 +14,7 @@ use millrace_services::backup::{Loss, UndoOutlook, ends_tiering, undo_outlook};
 use millrace_services::codec::topic_name;
 use millrace_services::configs::{self, ConfigValue};
 use millrace_services::error::ErrorBody;
+use millrace_services::input;
 use millrace_services::partitions::metadata;
 use millrace_services::topic_list::TopicSummary;
 use millrace_types::acl::{Operation, ResourceType};
@@ -22,6 +23,7 @@ use utoipa::ToSchema;
 
 use super::caller::Caller;
 use super::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// The timeout of requests that change topics, in milliseconds.
@@ -63,7 +65,8 @@ pub(crate) struct NewTopic {
     /// Number of replicas; by default the broker's `default.replication.factor`.
     replication_factor: Option<i16>,
     /// Settings that differ from the broker's.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "input::settings")]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     configs: BTreeMap<String, String>,
     /// Only validate the topic, without creating it.
     #[serde(default)]
@@ -75,7 +78,9 @@ pub(crate) struct NewTopic {
 #[serde(deny_unknown_fields)]
 pub(crate) struct TopicChange {
     /// The settings by key: a value sets the key, `null` removes the topic's own value. Needs ALTER_CONFIGS.
-    configs: Option<BTreeMap<String, Option<String>>>,
+    #[serde(default, deserialize_with = "input::optional_changes")]
+    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
+    configs: Option<input::Changes>,
     /// The new number of partitions, which can only grow. Needs ALTER.
     partitions: Option<i32>,
 }
@@ -95,7 +100,7 @@ pub(crate) fn routes() -> Vec<Route> {
     responses((status = 201, description = "The topic is created", body = TopicSummary),
         (status = 200, description = "The topic is valid, and was not created", body = CheckedTopic), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/topics")]
-async fn create(caller: Caller, topic: Json<NewTopic>) -> Result<HttpResponse, ApiError> {
+async fn create(caller: Caller, topic: Body<NewTopic>) -> Result<HttpResponse, ApiError> {
     let topic = topic.into_inner();
     let config = |(key, value): (String, String)| {
         CreatableTopicConfig::default()
@@ -145,13 +150,14 @@ async fn describe(caller: Caller, name: Path<String>) -> Result<Json<TopicDescri
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
     request_body = TopicChange,
     responses((status = 200, body = [ConfigValue],
+        headers(("Millrace-Undo" = String, description = "Whether and how to undo it")),
         description = "If the end of tiering deletes records, the header `Millrace-Undo` says so, as for a deletion"),
         (status = "default", body = ErrorBody)))]
 #[patch("/api/v1/topics/{name}")]
 async fn alter(
     caller: Caller,
     name: Path<String>,
-    change: Result<Json<TopicChange>, actix_web::Error>,
+    change: Result<Body<TopicChange>, actix_web::Error>,
 ) -> Result<HttpResponse, actix_web::Error> {
     // As on every route, a missing permission is reported before a fault of the body.
     if !change.as_ref().is_ok_and(|change| change.configs.is_none() && change.partitions.is_some()) {
@@ -197,7 +203,8 @@ async fn grow(caller: &Caller, name: &str, count: i32, validate_only: bool) -> R
 
 /// Deletes a topic with its data. The header `Millrace-Undo` says whether and how that can be undone.
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name")),
-    responses((status = 204), (status = "default", body = ErrorBody)))]
+    responses((status = 204, headers(("Millrace-Undo" = String, description = "Whether and how to undo it"))),
+        (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/topics/{name}")]
 async fn delete(caller: Caller, name: Path<String>) -> Result<HttpResponse, ApiError> {
     let undo = undo_outlook(caller.user.clone(), name.to_string(), Loss::Topic, None).await;

@@ -60,10 +60,11 @@ pub struct ClusterChange {
     /// The broker; by default all.
     pub broker: Option<i32>,
     /// The settings by key: a value sets the key, and `null` returns it to the value of the configuration.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::input::changes")]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     pub configs: BTreeMap<String, Option<String>>,
     /// Log levels by logger, until `broker` stops. `root` stands for all loggers.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "crate::input::map")]
     pub log_levels: BTreeMap<String, String>,
 }
 

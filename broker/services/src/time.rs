@@ -5,6 +5,9 @@ use std::fmt::Display;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::error::ServiceError;
 
 /// The accepted time formats, for error messages.
 const FORMS: &str = "a date such as 2026-01-31 or 2026-01-31T14:00:00+01:00 (UTC without a zone), a time \
@@ -16,6 +19,50 @@ const MIN_TIMESTAMP: i64 = 100_000_000;
 
 /// How far in the future a time may be, in milliseconds. It matches the brokers' default limit for record timestamps.
 const AHEAD_MAX: i64 = 60 * 60 * 1000;
+
+/// Numbers in this range are probably seconds since 1970. As milliseconds, they would be before March 1973.
+pub(crate) const SECONDS: std::ops::Range<i64> = MIN_TIMESTAMP..1_000 * MIN_TIMESTAMP;
+
+/// A time in the body of a request.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(untagged, expecting = "expected milliseconds since 1970, or a string with a time")]
+pub enum Time {
+    /// Since 1970.
+    Milliseconds(i64),
+    /// In a form of [`parse`].
+    Text(String),
+}
+
+impl Time {
+    /// Returns the milliseconds since 1970. An error names `field`.
+    pub(crate) fn resolve(&self, field: &str, now: i64) -> Result<i64, ServiceError> {
+        match self {
+            Self::Milliseconds(number) => milliseconds(field, *number),
+            Self::Text(text) => parse(text, now).map_err(|reason| ServiceError::bad(&format!("{field}: {reason}"))),
+        }
+    }
+}
+
+/// Returns the number of a `field` that counts milliseconds since 1970.
+///
+/// # Errors
+/// The number is negative, or its size suggests another unit.
+pub fn milliseconds(field: &str, number: i64) -> Result<i64, ServiceError> {
+    let fault = match number {
+        ..0 => "is negative".to_owned(),
+        _ if SECONDS.contains(&number) => format!("looks like seconds; write {number}000"),
+        _ if number >= 1_000 * SECONDS.end => "looks like microseconds or nanoseconds".to_owned(),
+        _ => return Ok(number),
+    };
+    Err(ServiceError::bad(&format!("`{field}` counts milliseconds since 1970, but {number} {fault}")))
+}
+
+/// Whether a number could be meant as a time from September 2001 to 2099, in any unit or as a date without separators.
+pub(crate) fn is_plausible(value: i64) -> bool {
+    let text = value.to_string();
+    let is_near = |at: Timestamp| (1_000_000_000..4_102_444_800).contains(&at.as_second());
+    compact_date(&text).is_some() || number(&text).is_some_and(|found| found.is_ok_and(is_near))
+}
 
 /// Parses a time into milliseconds since 1970, which is also the unit of `now`.
 ///
@@ -161,6 +208,18 @@ mod tests {
         assert_eq!(read("2026-01-31"), Ok(NOW - 12 * HOUR));
         assert_eq!(read("20260131"), Ok(NOW - 12 * HOUR));
         assert_eq!(read("1970-01-01T00:00:05Z"), Ok(5000), "a date may be an early time");
+    }
+
+    #[test]
+    fn a_number_in_a_body_has_one_unit() {
+        let resolve = |time: Time| time.resolve("before", NOW).ok();
+        assert_eq!(
+            [NOW, NOW / 1_000, NOW * 1_000, -1].map(Time::Milliseconds).map(resolve),
+            [Some(NOW), None, None, None]
+        );
+        assert_eq!(resolve(Time::Text("-1h".to_owned())), Some(NOW - HOUR));
+        assert_eq!([NOW, NOW / 1_000, 20_260_131, 202_601_311_200].map(is_plausible), [true; 4]);
+        assert_eq!([0, 5_000, 999_999_999, i64::MAX].map(is_plausible), [false; 4]);
     }
 
     #[test]

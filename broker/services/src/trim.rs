@@ -12,8 +12,8 @@ use utoipa::{IntoParams, ToSchema};
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::error::{Reply, ServiceError, StatusCode};
-use crate::groups::Target;
 use crate::offsets::{Partitions, offsets};
+use crate::position::Target;
 
 /// How long a leader waits for its followers to delete.
 const TIMEOUT_MS: i32 = 10_000;
@@ -86,7 +86,8 @@ async fn plan(
     let target = match Target::parse(&trim.before, caller.host.now().wall) {
         Ok(Target::Offset(_)) if numbers.len() > 1 => Err("each partition has its own offsets, so name the partition"),
         Ok(target @ (Target::Offset(_) | Target::Time(_) | Target::Latest)) => Ok(target),
-        _ => Err("`before` takes end, an offset such as 1000, or a past time such as -2h or 2026-01-31"),
+        Ok(_) => Err("`before` takes end, an offset such as 1000, or a past time such as -2h or 2026-01-31"),
+        Err(reason) => return Err(ServiceError::bad(&format!("`before` takes end, an offset, or a time: {reason}"))),
     };
     let (target, wanted) =
         (target.map_err(|why| ServiceError::bad(&why))?, Partitions::from([(name.to_owned(), numbers.clone())]));

@@ -56,7 +56,7 @@ fn errors_are_json_with_a_name_and_a_message() {
         ("POST", "/api/v1/topics", r#"{"name": "a b"}"#, 400, "INVALID_TOPIC_EXCEPTION"),
         ("POST", "/api/v1/topics", r#"{"name": "a", "partitions": 0}"#, 400, "INVALID_PARTITIONS"),
         ("POST", "/api/v1/topics", r#"{"name": "a", "configs": {"x": "1"}}"#, 400, "INVALID_CONFIG"),
-        ("POST", "/api/v1/topics", huge.as_str(), 400, "INVALID_REQUEST"),
+        ("POST", "/api/v1/topics", huge.as_str(), 413, "MESSAGE_TOO_LARGE"),
     ] {
         let (found, error) = broker.json(method, path, body);
         assert_eq!((found, error["error"].as_str()), (status, Some(name)), "{method} {path}: {error}");

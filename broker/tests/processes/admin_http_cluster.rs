@@ -222,6 +222,7 @@ fn a_broker_alone_answers_every_command_of_membership() {
     stream.write_all(request.as_bytes()).expect("sent");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");
+    millrace_kit::openapi::check("POST", "/api/v1/cluster/finalize", &response);
     assert!(response.starts_with("HTTP/1.0 400") && response.contains("from a web page"), "{response}");
 }
 

@@ -69,6 +69,7 @@ impl Http {
                 exchange(StreamOwned::new(client, socket), &request)
             }
         };
+        millrace_kit::openapi::check(method, &format!("{base}{path}"), &response);
         let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
         let status = head.split(' ').nth(1).map_or(0, |status| status.parse().expect("a status"));
         Answer { status, head: head.to_owned(), body: serde_json::from_str(body).unwrap_or_else(|_| body.into()) }
@@ -161,8 +162,9 @@ fn every_route_refuses_unauthenticated_clients_and_users_without_rights() {
             let path = template.replace("{name}", name).replace("{id}", name).replace("{partition}", "0");
             let path =
                 path.replace("{folder}/{file}", "shared/api.js").replace("{subject}", name).replace("{version}", "1");
-            let body = if template.contains("/queues") { json!({}) } else { json!({"name": name}) };
-            client.send(&method, &path.replace("{number}", "1").replace("{key}", "a/b"), &body)
+            let takes_body = document["paths"][template][method.to_lowercase()].get("requestBody").is_some();
+            let body = if template.contains("/queues") || !takes_body { json!({}) } else { json!({"name": name}) };
+            client.send(&method, &path.replace("{number}", "1").replace("/keys/", "/keys/a/b"), &body)
         };
         let expected = match (&*method, template.trim_start_matches("/api/v1")) {
             (_, path) if open.contains(&path) => (200, 200),

@@ -4,9 +4,12 @@
 #![allow(clippy::unwrap_used)]
 
 mod closing;
+mod command;
+mod examples;
 mod jobs;
 mod producing;
 mod reading;
+mod running;
 mod seeded;
 
 use std::collections::BTreeSet;

@@ -18,6 +18,7 @@ fn get(address: &str, host: &str, path: &str) -> String {
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").expect("sent");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");
+    millrace_kit::openapi::check("GET", path, &response);
     response
 }
 

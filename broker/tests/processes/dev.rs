@@ -42,7 +42,9 @@ impl Dev {
     }
 
     fn http(&self, field: &str, method: &str, path: &str, body: &str) -> (u16, String) {
-        http::request(self.connect(field), DEADLINE, method, path, body).expect("a response")
+        // The control port belongs to no broker, so the OpenAPI document lacks its routes.
+        let request = if field == "control" { http::request } else { http::checked_request };
+        request(self.connect(field), DEADLINE, method, path, body).expect("a response")
     }
 
     /// Runs a script in which `$0` is the binary, and returns its output.

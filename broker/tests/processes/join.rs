@@ -280,7 +280,7 @@ fn a_broker_answers_its_supervisor_while_it_waits_for_a_seed() {
     let waiting = joined.begin(2, &[1], &["--set", &format!("admin.listener={admin}")]);
     let get = |path: &str| {
         let stream = until("the port is bound", || TcpStream::connect(&admin).ok());
-        crate::common::http::request(stream, crate::common::DEADLINE, "GET", path, "").expect("an answer")
+        crate::common::http::checked_request(stream, crate::common::DEADLINE, "GET", path, "").expect("an answer")
     };
     assert_eq!(get("/health/live").0, 200);
     for (status, answer) in [get("/health/ready"), get("/api/v1/topics")] {

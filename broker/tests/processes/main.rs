@@ -35,6 +35,7 @@ mod garbage;
 mod garbage_batches;
 mod garbage_requests;
 mod http_keys;
+mod http_parameters;
 mod initial_topics;
 mod join;
 mod kill_while_producing;

@@ -16,6 +16,7 @@ use crate::common::{Broker, DEADLINE, program, text, until};
 /// The events of a tail.
 pub(crate) struct Tail {
     lines: Lines<BufReader<TcpStream>>,
+    target: String,
     pub(crate) id: String,
 }
 
@@ -24,10 +25,13 @@ impl Tail {
     pub(crate) fn open(http: &Http, path: &str) -> Self {
         let mut socket = TcpStream::connect(http.address).expect("the interface listens");
         socket.set_read_timeout(Some(DEADLINE)).expect("set");
-        write!(socket, "GET /api/v1/topics/{path} HTTP/1.1\r\nHost: localhost\r\n{}\r\n", http.headers).expect("sent");
+        let target = format!("/api/v1/topics/{path}");
+        write!(socket, "GET {target} HTTP/1.1\r\nHost: localhost\r\n{}\r\n", http.headers).expect("sent");
         let mut lines = BufReader::new(socket).lines();
-        assert_eq!(lines.next().expect("a response").expect("read"), "HTTP/1.1 200 OK");
-        Self { lines, id: String::new() }
+        let head: Vec<_> = lines.by_ref().map(|line| line.expect("read")).take_while(|line| !line.is_empty()).collect();
+        assert_eq!(head[0], "HTTP/1.1 200 OK");
+        millrace_kit::openapi::check("GET", &target, &(head.join("\r\n") + "\r\n\r\n"));
+        Self { lines, target, id: String::new() }
     }
 
     /// Returns the data of the next event of this name. The events are small, so no chunk of HTTP ends within one.
@@ -35,7 +39,11 @@ impl Tail {
         let (mut name, began) = (String::new(), std::time::Instant::now());
         loop {
             assert!(began.elapsed() < DEADLINE, "no event {wanted}");
-            match self.lines.next().expect("the tail goes on").expect("read").split_once(": ") {
+            let line = self.lines.next().expect("the tail goes on").expect("read");
+            if let Some(data) = line.strip_prefix("data: ") {
+                millrace_kit::openapi::check_event(&self.target, &name, data);
+            }
+            match line.split_once(": ") {
                 Some(("id", id)) => id.clone_into(&mut self.id),
                 Some(("event", event)) => event.clone_into(&mut name),
                 Some(("data", data)) if name == wanted => return serde_json::from_str(data).expect("JSON"),

@@ -6,6 +6,8 @@
 mod algorithms;
 mod explain;
 mod identity;
+mod java_store;
+mod jks;
 mod leaf;
 mod trust;
 
@@ -15,6 +17,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 pub use explain::{Unusable, certificate_fault, in_words, tls_fault};
 pub use identity::{PairError, pair};
+pub use java_store::JavaStore;
 pub use leaf::{schemes, verify_tls12_signature, verify_tls13_signature};
 pub use trust::{Role, Trust};
 

@@ -61,6 +61,9 @@ impl Consumer {
     /// [drain timeout](Consumer::set_drain_timeout). With `auto_commit` it then commits like [`Consumer::commit`]. It
     /// calls the listener's `revoked`, waits for pending commits, leaves the group and closes the connections.
     ///
+    /// That commit covers the whole last [`poll`](Consumer::poll). If its handler has failed, call
+    /// [`Consumer::unsubscribe`] first.
+    ///
     /// Cancel-safe: the consumer still closes.
     ///
     /// # Errors
@@ -80,7 +83,8 @@ impl Consumer {
     /// Sets how long a rebalance or [`Consumer::close`] waits for records that are not done. The next owner of their
     /// partitions reads those again that take longer. The default is 10 seconds, or a third of `max_poll_interval`.
     ///
-    /// A rebalance waits longer while the application asks for no record, as when all its handlers are busy.
+    /// A rebalance waits longer while the application asks for no record, as when all its handlers are busy. The stream
+    /// of [`Consumer::partitions`] always asks, so set a time that is enough for the slowest handler there.
     pub fn set_drain_timeout(&self, timeout: Duration) {
         self.host.peek(|front, _| front.core.drain_timeout = timeout.min(MAX_WAIT));
     }

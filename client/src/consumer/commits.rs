@@ -18,7 +18,7 @@ impl Consumer {
     ///
     /// # Errors
     /// The consumer has no group or is no longer a member, a topic was deleted, or the coordinator has not responded
-    /// in time.
+    /// in time. [`ClientError::Unfinished`] means that the commit has stopped before a record that was dropped.
     pub async fn commit(&self) -> Result<()> {
         self.commit_async()?.await
     }
@@ -37,8 +37,9 @@ impl Consumer {
     /// # Errors
     /// The consumer has no group or is no longer a member.
     pub fn commit_async(&self) -> Result<BoxFuture<'static, Result<()>>> {
-        let positions = self.host.peek(|front, _| front.core.positions());
-        self.begin_commit(&positions)
+        let (positions, complete) = self.host.peek(|front, _| (front.core.positions(), front.core.check_abandoned()));
+        let commit = self.begin_commit(&positions)?;
+        Ok(Box::pin(async move { commit.await.and(complete) }))
     }
 
     pub(super) fn begin_commit(&self, offsets: &Offsets) -> Result<BoxFuture<'static, Result<()>>> {

@@ -23,11 +23,12 @@ type Found = BTreeMap<TopicPartition, Result<FoundOffset>>;
 type CommitCallback = Arc<dyn Fn(&Offsets, &Result<()>) + Send + Sync>;
 
 /// The counters, in the order of the fields of [`Counts`].
-const TOTALS: [&str; 4] = [
+const TOTALS: [&str; 5] = [
     "millrace_client_consumed_records_total",
     "millrace_client_fetched_bytes_total",
     "millrace_client_rebalances_total",
     "millrace_client_failed_commits_total",
+    "millrace_client_commit_stalls_total",
 ];
 
 pub(super) struct ConsumerFront {
@@ -52,7 +53,7 @@ pub(super) struct ConsumerFront {
     /// An error that every poll would return, and the time before which it is not returned again.
     lasting: Option<(ClientError, Instant)>,
     error_pause: Duration,
-    totals: [Total; 4],
+    totals: [Total; 5],
     lags: Lags,
 }
 
@@ -136,8 +137,8 @@ impl Front for ConsumerFront {
             }
         }
         self.unseen.take_if(|_| last == Some(true));
-        let Counts { records, bytes, rebalances, failed_commits } = self.core.counts;
-        let counts = [records, bytes, rebalances, failed_commits];
+        let Counts { records, bytes, rebalances, failed_commits, stalls } = self.core.counts;
+        let counts = [records, bytes, rebalances, failed_commits, stalls];
         self.totals.iter_mut().zip(counts).for_each(|(total, count)| total.set(count));
         self.lags.update(now.instant, self.is_closing, self.core.lags());
     }

@@ -71,7 +71,9 @@ impl Consumer {
     }
 
     fn called(&self, rebalance: &Rebalance, outcome: std::thread::Result<()>) {
+        let has_listener = self.listener().is_some();
         self.host.with(|front: &mut ConsumerFront, now| {
+            front.core.has_listener = has_listener;
             match outcome {
                 Ok(()) => front.core.rebalanced(now, rebalance),
                 Err(panic) => front.panic = Some(panic),

@@ -17,7 +17,10 @@ use crate::model::TopicPartition;
 /// The records of one partition, in order. The stream ends when the consumer gives the partition up. It does not keep
 /// the consumer open.
 ///
-/// If it is dropped before that, [`Consumer::partitions`] yields another one after `retry_backoff_max`.
+/// A rebalance that gives the partition back either keeps the stream, or replaces it. The next stream of a partition
+/// yields nothing while a record of the previous one is neither done nor dropped.
+///
+/// If the stream is dropped early, [`Consumer::partitions`] yields another one after `retry_backoff_max`.
 pub struct PartitionRecords {
     partition: TopicPartition,
     records: BoxStream<'static, Received>,

@@ -65,12 +65,15 @@ impl Consumer {
 
     /// Returns the results of [`Consumer::recv`] as a stream. It ends when the consumer is closed, and after a fatal
     /// error.
+    #[doc(alias = "stream")]
     pub fn records(&self) -> impl Stream<Item = Result<Received>> + Send + Unpin + use<> {
         self.stream_of(PollKind::Poll, ConsumerCore::next_with_ticket, Self::received)
     }
 
     /// Returns the records as a stream, for an application that handles one after the other. It ends when the consumer
     /// is closed, and after a fatal error.
+    ///
+    /// **The counterpart of rdkafka's `stream` is [`Consumer::records`].**
     ///
     /// Taking a record keeps the member in its group. The earlier ones count as processed when the application asks for
     /// another after `max_poll_records`, when none is ready, or during a rebalance. For concurrent handlers, and for

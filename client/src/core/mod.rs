@@ -27,6 +27,7 @@ pub(crate) mod lookup;
 pub mod producer;
 #[doc(hidden)]
 pub mod raw;
+pub(crate) mod run;
 pub mod share;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -131,6 +131,42 @@ async fn a_bad_certificate_of_the_broker_is_named() {
 }
 
 #[tokio::test]
+async fn new_connections_follow_a_rotation_and_survive_its_halves() {
+    let (old, new, folder) = (Ca::new("old"), Ca::new("new"), tempfile::tempdir().unwrap());
+    let before = listen(acceptor(&old.issue("127.0.0.1", 3000), Some(&old)), false).await;
+    let after = listen(acceptor(&new.issue("127.0.0.1", 3000), Some(&new)), false).await;
+    let path = |name: &str| folder.path().join(name);
+    let date = |name: &str, time| std::fs::File::open(path(name)).unwrap().set_modified(time).unwrap();
+    let write = |name: &str, text: &str| {
+        std::fs::write(path(name), text).unwrap();
+        date(name, std::time::UNIX_EPOCH);
+    };
+    let (first, second, authority) = (old.issue("me", 3000), new.issue("me", 3000), new.0.pem());
+    for (name, text) in [("ca", &old.0.pem()), ("own", &first), ("key", &first)] {
+        write(name, text);
+    }
+    let config = Tls::new().ca_file(path("ca")).identity_files(path("own"), path("key")).rustls_config().unwrap();
+    let works = async |address: &str| {
+        let stream = tokio::net::TcpStream::connect(address).await.unwrap();
+        let Ok(mut stream) = tls::handshake(&config, "127.0.0.1", stream).await else { return false };
+        // In TLS 1.3, only a response shows that the server accepts the client. This is ApiVersions.
+        stream.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0, 0]).await.is_ok() && stream.read_u32().await.is_ok()
+    };
+    assert!(!works(&after).await);
+    std::fs::remove_file(path("key")).unwrap();
+    for (name, text) in [("ca", ""), ("ca", &authority[..99]), ("key", &first[..]), ("own", &second[..])] {
+        write(name, text);
+        assert!(works(&before).await, "{name}: {text}");
+    }
+    write("ca", &authority);
+    write("key", &second);
+    assert!(!works(&before).await && works(&after).await);
+    write("ca", &old.0.pem());
+    date("ca", std::time::SystemTime::now() + NEVER);
+    assert!(works(&after).await, "the bundle may still grow");
+}
+
+#[tokio::test]
 async fn a_missing_or_refused_client_certificate_is_named() {
     let ca = Ca::new("ours");
     let address = listen(acceptor(&ca.issue("127.0.0.1", 3000), Some(&ca)), false).await;

@@ -86,6 +86,11 @@ impl Properties {
         self
     }
 
+    /// Removes `key`, and returns its value.
+    pub fn remove(&mut self, key: &str) -> Option<Secret> {
+        self.values.remove(key)
+    }
+
     /// Returns the keys in alphabetical order.
     pub fn keys(&self) -> impl Iterator<Item = &str> {
         self.values.keys().map(String::as_str)
@@ -98,7 +103,20 @@ impl Properties {
 
     /// Returns the error that `subject`, which is a key or a line, has this `problem`.
     pub(crate) fn invalid(&self, subject: &str, problem: &str) -> ClientError {
-        let file = self.file.as_ref().map(|file| format!("{}: ", file.display())).unwrap_or_default();
-        ClientError::config(format!("{file}{subject} {problem}"))
+        ClientError::config(self.describe(subject, problem))
     }
+
+    pub(crate) fn describe(&self, subject: &str, problem: &str) -> String {
+        let file = self.file.as_ref().map(|file| format!("{}: ", file.display())).unwrap_or_default();
+        format!("{file}{subject} {problem}")
+    }
+}
+
+/// Returns one error with a line for each of `faults`.
+pub(crate) fn joined(faults: &[ClientError]) -> ClientError {
+    let lines = faults.iter().map(|fault| match fault {
+        ClientError::Config { reason } => reason.to_string(),
+        other => other.to_string(),
+    });
+    ClientError::config(lines.collect::<Vec<_>>().join("\n  "))
 }

@@ -65,6 +65,11 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Copies the batch into memory of its own. A slice would keep its whole response alive.
+    pub(crate) fn detached(self) -> Self {
+        Self { header: self.header, bytes: Bytes::copy_from_slice(&self.bytes) }
+    }
+
     /// Verifies the checksum.
     ///
     /// # Errors
@@ -123,6 +128,13 @@ pub struct Record {
 /// The records of one batch.
 #[derive(Debug, Clone)]
 pub struct Records(RecordIter);
+
+impl Records {
+    /// The size of the remaining records after decompression.
+    pub(crate) fn unread_bytes(&self) -> usize {
+        self.0.clone().read_next(|_, _, memory| Ok(memory.len())).and_then(Result::ok).unwrap_or(0)
+    }
+}
 
 impl Iterator for Records {
     type Item = Result<Record, RecordError>;

@@ -7,15 +7,23 @@ use millrace_types::{SaslMechanism, Secret, SecurityProtocol};
 use super::tls::Source;
 use super::{Sasl, Security, Tls, jaas};
 use crate::error::{ClientError, Result};
-use crate::properties::Properties;
+use crate::properties::{Properties, joined};
 
-const PROTOCOL: &str = "security.protocol";
+pub(crate) const PROTOCOL: &str = "security.protocol";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+const VERSIONS: &str = "ssl.enabled.protocols";
+
+/// Keys that templates have even for plaintext, so they do not show that the author expects TLS.
+const TUNING: [&str; 3] = ["ssl.protocol", VERSIONS, "ssl.endpoint.identification.algorithm"];
 
 /// The keys that a file may have for the settings of security. The last three are for Java's client alone.
-pub(crate) const KEYS: [&str; 21] = [
+pub(crate) const KEYS: [&str; 25] = [
     PROTOCOL,
     TOKEN_URL,
+    VERSIONS,
+    "ssl.truststore.password",
+    "ssl.keystore.password",
+    "ssl.key.password",
     "sasl.mechanism",
     "sasl.mechanisms",
     "sasl.jaas.config",
@@ -49,8 +57,10 @@ impl Security {
     /// | authorities | `ssl.truststore.location`, `.certificates` | `ssl.ca.location`, `.pem` |
     /// | client certificate | `ssl.keystore.location`, `.certificate.chain` | `ssl.certificate.location`, `.pem` |
     /// | its key | `ssl.keystore.location`, `.key` | `ssl.key.location`, `.pem` |
+    /// | passwords of stores | `ssl.truststore.password`, `ssl.keystore.password`, `ssl.key.password` | the same |
+    /// | only TLS 1.3 | `ssl.enabled.protocols=TLSv1.3` | |
     ///
-    /// Stores must be PEM files. Their contents decide that, whatever `ssl.truststore.type` and `ssl.keystore.type` say.
+    /// Stores are PEM, PKCS#12 or JKS. Their contents decide, not `ssl.truststore.type` or `ssl.keystore.type`.
     ///
     /// # Errors
     /// [`ClientError::Config`], with the key that is missing or invalid.
@@ -73,17 +83,18 @@ impl TryFrom<&Properties> for Security {
     fn try_from(properties: &Properties) -> Result<Self> {
         let Some(protocol) = properties.get(PROTOCOL) else {
             // Kafka's clients would fall back to plaintext here, although the author of the file expects protection.
-            return match properties.keys().find(|key| key.starts_with("ssl.") || key.starts_with("sasl.")) {
+            let mut keys = properties.keys().filter(|key| !TUNING.contains(key));
+            return match keys.find(|key| key.starts_with("ssl.") || key.starts_with("sasl.")) {
                 Some(_) => Err(properties.invalid(PROTOCOL, "is missing: use SSL, SASL_SSL or SASL_PLAINTEXT")),
                 None => Ok(Self::new()),
             };
         };
         let protocol: SecurityProtocol =
             protocol.parse().map_err(|error| properties.invalid(PROTOCOL, &format!("is invalid: {error}")))?;
-        Ok(Self {
-            tls: protocol.has_tls().then(|| tls(properties)).transpose()?,
-            sasl: protocol.has_sasl().then(|| sasl(properties)).transpose()?,
-        })
+        match (protocol.has_tls().then(|| tls(properties)), protocol.has_sasl().then(|| sasl(properties))) {
+            (Some(Err(first)), Some(Err(second))) => Err(joined(&[first, second])),
+            (tls, sasl) => Ok(Self { tls: tls.transpose()?, sasl: sasl.transpose()? }),
+        }
     }
 }
 
@@ -107,7 +118,12 @@ fn tls(properties: &Properties) -> Result<Tls> {
         (None, Some(_)) => return Err(properties.invalid("ssl.certificate.location", "is missing, but a key is set")),
         (Some(certificate), key) => Some((certificate.clone(), key.unwrap_or(certificate))),
     };
-    Ok(Tls::of(authorities, identity))
+    let [truststore_password, keystore_password, key_password] =
+        ["ssl.truststore.password", "ssl.keystore.password", "ssl.key.password"]
+            .map(|key| Secret::<String>::from(properties.get(key).unwrap_or_default()));
+    let versions = properties.get(VERSIONS).unwrap_or_default().to_ascii_lowercase();
+    let needs_tls13 = versions.contains("tlsv1.3") && !versions.contains("tlsv1.2");
+    Ok(Tls { authorities, identity, truststore_password, keystore_password, key_password, needs_tls13 })
 }
 
 fn sasl(properties: &Properties) -> Result<Sasl> {
@@ -140,8 +156,10 @@ fn user_and_password(properties: &Properties) -> Result<(String, Secret)> {
             Ok((user.to_owned(), password.ok_or_else(|| properties.invalid("sasl.password", "is missing"))?.into()))
         }
         (None, Some(text)) => {
-            let found = jaas::options(text)
-                .and_then(|mut options| Some((options.get("username")?.expose().clone(), options.remove("password")?)));
+            // The module's class is ignored, because `sasl.mechanism` already says the same.
+            let modules = jaas::parse(text).unwrap_or_default();
+            let option = |name: &str| modules.first().filter(|_| modules.len() == 1)?.options.get(name).cloned();
+            let found = option("username").map(|user| user.expose().clone()).zip(option("password"));
             let form = r#"must have the form: LoginModule required username="NAME" password="PASSWORD";"#;
             found.ok_or_else(|| properties.invalid(JAAS, form))
         }

@@ -1,60 +1,112 @@
-//! Reads the options in Java's `sasl.jaas.config`, such as `...ScramLoginModule required username="a" password="b";`.
+//! Parses JAAS, the syntax of Java's login settings. No error quotes the text, since it has passwords.
+//!
+//! ```text
+//! file   = { NAME "{" { module } "}" ";" }
+//! module = CLASS FLAG { NAME "=" VALUE } ";"
+//! ```
 
 use std::collections::BTreeMap;
 
 use millrace_types::Secret;
 
-/// Returns the options by their names, or `None` if `text` is malformed. The name of the login module is ignored,
-/// because `sasl.mechanism` already says the same.
-pub(super) fn options(text: &str) -> Option<BTreeMap<String, Secret>> {
-    let rest = &mut { text };
-    let (_module, _flag) = (word(rest)?, word(rest)?);
-    let mut options = BTreeMap::new();
-    loop {
-        if take(rest, ';') || rest.is_empty() {
-            skip_spaces(rest);
-            return rest.is_empty().then_some(options);
-        }
-        let name = word(rest)?;
-        take(rest, '=').then_some(())?;
-        options.insert(name, word(rest)?.into());
-    }
+/// One login module.
+#[derive(Debug)]
+pub struct Module {
+    /// The name of its section in a file; empty in `sasl.jaas.config`.
+    pub section: String,
+    /// The class, without its package.
+    pub class: String,
+    /// The options by their names.
+    pub options: BTreeMap<String, Secret>,
 }
 
-/// Skips white space, and comments in the two forms of Java.
-fn skip_spaces(rest: &mut &str) {
-    loop {
-        *rest = rest.trim_start();
-        let end = match rest.get(..2) {
-            Some("//") => "\n",
-            Some("/*") => "*/",
-            _ => return,
+/// Returns the modules of a file, or of a value of `sasl.jaas.config`.
+///
+/// # Errors
+/// The text is malformed.
+pub fn parse(text: &str) -> Result<Vec<Module>, String> {
+    let mut reader = Reader(text);
+    reader.modules().ok_or_else(|| {
+        let line = text[..text.len() - reader.0.len()].lines().count().max(1);
+        format!("line {line} of the JAAS text is malformed: write `CLASS required user_NAME=\"PASSWORD\";`")
+    })
+}
+
+/// The text that is not read yet.
+struct Reader<'a>(&'a str);
+
+impl Reader<'_> {
+    fn modules(&mut self) -> Option<Vec<Module>> {
+        let (mut modules, mut section) = (Vec::new(), String::new());
+        loop {
+            if self.take('}') {
+                section.clear();
+            } else if self.0.is_empty() {
+                return section.is_empty().then_some(modules);
+            } else if !self.take(';') {
+                let name = self.word()?;
+                if self.take('{') {
+                    section = name;
+                } else {
+                    let class = name.rsplit('.').next()?.to_owned();
+                    modules.push(Module { section: section.clone(), class, options: self.options()? });
+                }
+            }
+        }
+    }
+
+    fn options(&mut self) -> Option<BTreeMap<String, Secret>> {
+        let flag = self.word()?.to_ascii_lowercase();
+        matches!(flag.as_str(), "required" | "requisite" | "sufficient" | "optional").then_some(())?;
+        let mut options = BTreeMap::new();
+        while !self.take(';') && !self.0.is_empty() {
+            let name = self.word()?;
+            self.take('=').then_some(())?;
+            options.insert(name, Secret::new(self.word_until("=;")?));
+        }
+        Some(options)
+    }
+
+    /// Skips white space and comments, and then `sign` if that comes next. Returns whether it did.
+    fn take(&mut self, sign: char) -> bool {
+        loop {
+            // Compose files continue lines with a backslash, since the images copy variables into a properties file.
+            self.0 = self.0.trim_start_matches(|c: char| c.is_whitespace() || c == '\\');
+            let end = match self.0.get(..2) {
+                Some("//") => "\n",
+                Some("/*") => "*/",
+                _ => break,
+            };
+            self.0 = self.0[2..].split_once(end).map_or("", |(_, after)| after);
+        }
+        let Some(after) = self.0.strip_prefix(sign) else { return false };
+        self.0 = after;
+        true
+    }
+
+    fn word(&mut self) -> Option<String> {
+        self.word_until("=;{}\\")
+    }
+
+    /// Reads a bare word up to one of `ends`, or a quoted text with the escapes of Java's `StreamTokenizer`.
+    fn word_until(&mut self, ends: &str) -> Option<String> {
+        let Some(quote) = ['"', '\''].into_iter().find(|quote| self.take(*quote)) else {
+            let end = self.0.find(|c: char| c.is_whitespace() || ends.contains(c)).unwrap_or(self.0.len());
+            let (bare, after) = self.0.split_at(end);
+            self.0 = after;
+            return (!bare.is_empty()).then(|| bare.trim_end_matches('\\').to_owned());
         };
-        *rest = rest[2..].split_once(end).map_or("", |(_, after)| after);
-    }
-}
-
-/// Skips white space, and then `sign` if that comes next. Returns whether it did.
-fn take(rest: &mut &str, sign: char) -> bool {
-    skip_spaces(rest);
-    rest.strip_prefix(sign).map(|after| *rest = after).is_some()
-}
-
-/// Reads a bare word, or a text in single or double quotes with the escapes of Java's `StreamTokenizer`.
-fn word(rest: &mut &str) -> Option<String> {
-    let Some(quote) = ['"', '\''].into_iter().find(|quote| take(rest, *quote)) else {
-        let end = rest.find(|c: char| c.is_whitespace() || matches!(c, '=' | ';')).unwrap_or(rest.len());
-        let bare;
-        (bare, *rest) = rest.split_at(end);
-        return Some(bare.to_owned()).filter(|bare| !bare.is_empty());
-    };
-    let mut text = String::new();
-    loop {
-        match next(rest)? {
-            '\\' => text.push(escape(rest)?),
-            c if c == quote => return Some(text),
-            c => text.push(c),
+        let (mut word, mut rest) = (String::new(), self.0);
+        loop {
+            word.push(match next(&mut rest)? {
+                '\n' => return None,
+                '\\' => escape(&mut rest)?,
+                c if c == quote => break,
+                c => c,
+            });
         }
+        self.0 = rest;
+        Some(word)
     }
 }
 

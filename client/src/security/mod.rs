@@ -12,7 +12,10 @@
 //! ```
 
 mod from_properties;
-mod jaas;
+#[doc(hidden)]
+pub mod jaas;
+#[cfg(feature = "tls")]
+mod reloading;
 #[cfg(feature = "tls")]
 mod rustls_config;
 mod sasl;
@@ -23,7 +26,7 @@ mod tls;
 
 use millrace_types::SecurityProtocol;
 
-pub(crate) use self::from_properties::KEYS;
+pub(crate) use self::from_properties::{KEYS, PROTOCOL};
 pub use self::sasl::Sasl;
 pub use self::tls::Tls;
 use crate::config::{GroupProtocol, Partitioner};

@@ -1,15 +1,40 @@
 //! Converts the settings of TLS to a configuration of rustls.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustls::sign::SingleCertAndKey;
+use millrace_types::Secret;
+use rustls::client::Resumption;
+use rustls::sign::CertifiedKey;
 
+use super::reloading::Reloading;
 use super::tls::{Source, Tls};
-use crate::certificates::{self, Trust};
+use crate::certificates::{self, JavaStore, Trust};
 use crate::error::{ClientError, Result};
 use crate::pem::{self, PemError};
 
 impl Source {
+    fn path(&self) -> Option<PathBuf> {
+        match self {
+            Self::File(path) => Some(path.clone()),
+            Self::Text(_) => None,
+        }
+    }
+
+    /// Returns `None` unless this is a file in PKCS#12 or JKS.
+    fn java_store<T>(
+        &self,
+        setting: &'static str,
+        passwords: [&Secret; 2],
+        parse: fn(&JavaStore, &[u8]) -> std::result::Result<T, String>,
+    ) -> Option<Result<T>> {
+        // A pipe can be read only once, so it is left to the reader of PEM.
+        let path = self.path().filter(|path| path.is_file())?;
+        let store = JavaStore::new(&path, setting, passwords[0].clone(), passwords[1].clone());
+        let parsed = parse(&store, store.read()?.expose());
+        Some(parsed.map_err(|why| ClientError::config(format!("{}: {why}", path.display()))))
+    }
+
     fn parse<T>(&self, parse: fn(&[u8]) -> std::result::Result<T, PemError>) -> Result<T> {
         let parsed = match self {
             Self::Text(text) => parse(text.expose().as_bytes()),
@@ -21,19 +46,46 @@ impl Source {
 
 impl Tls {
     /// Reads the certificates and the key, and returns a configuration of rustls 0.23 for connections of your own.
+    /// It follows later changes of the files.
     ///
     /// # Errors
     /// [`ClientError::Config`] if a file cannot be used, or if the key does not belong to the certificate.
     pub fn rustls_config(&self) -> Result<Arc<rustls::ClientConfig>> {
         let builder = rustls::ClientConfig::builder_with_provider(Arc::new(certificates::provider()));
-        let builder = builder.with_safe_default_protocol_versions();
+        let builder = if self.needs_tls13 {
+            builder.with_protocol_versions(&[&rustls::version::TLS13])
+        } else {
+            builder.with_safe_default_protocol_versions()
+        };
         let builder = builder.map_err(|error| ClientError::config(error.to_string()))?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(self.trust()?));
-        let Some((certificate, key)) = &self.identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-        let own = certificates::pair(certificate.parse(pem::certificates)?, &key.parse(pem::private_key)?);
-        let own =
-            own.map_err(|error| ClientError::config(format!("the client certificate cannot be used: {error}")))?;
-        Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)))))
+        let tls = self.clone();
+        let trust = Reloading::new(self.authorities.iter().filter_map(Source::path).collect(), move || tls.trust())?;
+        let mut has_files = trust.has_files();
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
+        let mut config = match self.identity.clone() {
+            Some((certificate, key)) => {
+                let (tls, paths) = (self.clone(), certificate.path().into_iter().chain(key.path()).collect());
+                let own = Reloading::new(paths, move || tls.pair(&certificate, &key))?;
+                has_files |= own.has_files();
+                builder.with_client_cert_resolver(Arc::new(own))
+            }
+            None => builder.with_no_client_auth(),
+        };
+        if has_files {
+            // A resumed session exchanges no certificates, so it would keep the replaced identity and trust.
+            config.resumption = Resumption::disabled();
+        }
+        Ok(Arc::new(config))
+    }
+
+    fn pair(&self, certificate: &Source, key: &Source) -> Result<CertifiedKey> {
+        let passwords = [&self.keystore_password, &self.key_password];
+        let (chain, key) = match certificate.java_store("ssl.keystore.password", passwords, JavaStore::pair) {
+            Some(pair) => pair?,
+            None => (certificate.parse(pem::certificates)?, key.parse(pem::private_key)?),
+        };
+        certificates::pair(chain, &key)
+            .map_err(|error| ClientError::config(format!("the client certificate cannot be used: {error}")))
     }
 
     fn trust(&self) -> Result<Trust> {
@@ -42,7 +94,14 @@ impl Tls {
                 rustls_native_certs::load_certs_from_paths(None, Some(folder)).certs,
                 "the folder of the CA certificates has none in PEM",
             ),
-            Some(source) => (source.parse(pem::certificates)?, "none of the CA certificates is valid X.509"),
+            Some(source) => {
+                let passwords = [&self.truststore_password, &self.key_password];
+                let stored = source.java_store("ssl.truststore.password", passwords, JavaStore::trusted);
+                (
+                    stored.unwrap_or_else(|| source.parse(pem::certificates))?,
+                    "none of the CA certificates is valid X.509",
+                )
+            }
             None => {
                 (rustls_native_certs::load_native_certs().certs, "this system has no CA certificates; name a CA file")
             }

@@ -7,16 +7,22 @@ use millrace_types::Secret;
 /// The settings of TLS 1.2 and 1.3.
 ///
 /// The client always checks that a broker's certificate contains the host name or IP address to which it has connected.
-/// It reads the files once, when it is created. Without the Cargo feature `tls`, that fails.
+/// Each new connection uses the current content of the files, or their last usable content during a rotation.
+/// Without the Cargo feature `tls`, a client refuses these settings.
 #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "a client refuses these settings"))]
 #[derive(Debug, Clone, Default)]
 pub struct Tls {
     pub(super) authorities: Option<Source>,
     /// The client's certificate chain and its private key.
     pub(super) identity: Option<(Source, Source)>,
+    /// The passwords of stores in PKCS#12 or JKS. One that is not set is empty.
+    pub(super) truststore_password: Secret,
+    pub(super) keystore_password: Secret,
+    pub(super) key_password: Secret,
+    pub(super) needs_tls13: bool,
 }
 
-/// The place of PEM data.
+/// The place of certificates or of a key.
 #[cfg_attr(not(feature = "tls"), expect(dead_code, reason = "a client refuses these settings"))]
 #[derive(Debug, Clone)]
 pub(super) enum Source {
@@ -29,10 +35,6 @@ impl Tls {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
-    }
-
-    pub(super) fn of(authorities: Option<Source>, identity: Option<(Source, Source)>) -> Self {
-        Self { authorities, identity }
     }
 
     /// Trusts only the certificate authorities in this PEM file, or in the files of this folder. A broker's own

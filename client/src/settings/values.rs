@@ -81,7 +81,8 @@ impl Value for Duration {
         let units = [("", 1), ("ms", 1), ("s", 1_000), ("m", 60_000), ("min", 60_000), ("h", 3_600_000)];
         let time = with_unit(text, &units).and_then(|(number, millis)| {
             let micros = (number.parse::<f64>().ok()? * 1e3 * millis as f64).round();
-            (0.0..1e18).contains(&micros).then(|| Self::from_micros(micros as u64))
+            // Java's files write "no limit" as the largest `long`.
+            (0.0..1e22).contains(&micros).then(|| Self::from_micros(micros.min(1e18) as u64))
         });
         time.ok_or_else(|| "a time in milliseconds, or with the unit ms, s, min or h".to_owned())
     }

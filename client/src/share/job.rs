@@ -17,8 +17,8 @@ use crate::net::Host;
 /// Its lock is renewed until the application decides, for at most `max_poll_interval`. That needs Millrace, or Apache
 /// Kafka 4.2 or later. A job that is dropped is released.
 ///
-/// A decision is sent at once. If it fails, the next [`ShareConsumer::recv`], commit or close returns the error, and the
-/// group delivers the record again.
+/// A decision is sent at once. If it fails, that is logged, and the group delivers the record again. The next commit or
+/// close returns the error, unless [`ShareConsumer::recv`] has returned it.
 #[must_use = "a job that is dropped is delivered again"]
 pub struct Job {
     record: ShareRecord,
@@ -78,7 +78,8 @@ impl ShareConsumer {
     /// Cancel-safe: a call that has not returned has taken no job.
     ///
     /// # Errors
-    /// The errors of [`ShareConsumer::poll`], or the decision about an earlier job has failed.
+    /// The errors of [`ShareConsumer::poll`], or a broker refuses the decisions, as for a missing ACL. A lost lock, as
+    /// after the restart of a broker, is no error here.
     pub async fn recv(&self) -> Result<Job> {
         self.0.recv().await
     }

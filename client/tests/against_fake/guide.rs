@@ -40,7 +40,8 @@ async fn the_service_bills_an_order_and_commits_it_when_it_stops() {
         drop(stop);
     };
     let (served, ()) =
-        within(async { tokio::join!(service::serve(&bootstrap, listener, stopped.map(drop)), user) }).await;
+        within(async { tokio::join!(service::serve(&bootstrap, listener, stopped.map(drop), service::bill), user) })
+            .await;
     served.unwrap();
     let config = ConsumerConfig { group_id: Some("billing".to_owned()), ..from_the_start(&broker) };
     let all: Vec<_> = (0..Server::PARTITIONS).map(|partition| TopicPartition::new("orders", partition)).collect();

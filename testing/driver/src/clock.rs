@@ -29,6 +29,13 @@ pub fn since(moment: u64) -> Duration {
     Duration::from_nanos(now_ns().saturating_sub(moment))
 }
 
+/// Waits for the next tick, and returns when it was due. Latencies from that moment include the time in which a full
+/// buffer held the sender up. They omit the 2 ms by which tokio's timer may be late anyway.
+pub async fn next_due(ticks: &mut tokio::time::Interval) -> u64 {
+    let late = ticks.tick().await.elapsed().saturating_sub(Duration::from_millis(2));
+    now_ns().saturating_sub(nanos(late))
+}
+
 /// Minimizes this thread's timer slack. By default, the kernel may extend each sleep by 50 us, which would show as
 /// latency. Does nothing if the kernel has no such setting.
 pub fn sleep_precisely() {
@@ -66,6 +73,11 @@ impl Window {
     /// Whether `moment` is in the measured part of the run: after the warm-up, and before the load ends.
     pub fn contains(&self, moment: u64) -> bool {
         (self.from..self.until).contains(&moment)
+    }
+
+    /// Whether a request was waiting at any time in the measured part. A stall across either end then has a latency.
+    pub fn overlaps(&self, begun: u64, ended: u64) -> bool {
+        begun < self.until && ended >= self.from
     }
 
     /// Length of the measurement window, in seconds.

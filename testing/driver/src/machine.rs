@@ -1,6 +1,7 @@
 //! Identifies the machine and the git commit on which a measurement ran.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use serde::Serialize;
@@ -52,15 +53,14 @@ pub fn stolen_seconds() -> Option<f64> {
     Some(ticks / TICKS_PER_SECOND)
 }
 
-/// Returns the commit of the current directory, with the suffix `-dirty` if there are uncommitted changes.
-pub fn commit() -> Option<String> {
-    let git = |arguments: &[&str]| {
-        let output = Command::new("git").args(arguments).output().ok().filter(|output| output.status.success())?;
-        String::from_utf8(output.stdout).ok()
-    };
-    let commit = git(&["rev-parse", "--short=12", "HEAD"])?.trim().to_owned();
-    let is_dirty = git(&["status", "--porcelain"]).is_some_and(|changes| !changes.trim().is_empty());
-    Some(if is_dirty { format!("{commit}-dirty") } else { commit })
+/// Returns the commit that the broker's `program` was built from.
+pub fn commit(program: &Path) -> Option<String> {
+    let output = Command::new(program).arg("--version").output().ok()?;
+    commit_in(&String::from_utf8_lossy(&output.stdout)).map(str::to_owned)
+}
+
+fn commit_in(version: &str) -> Option<&str> {
+    Some(version.split_once("(commit ")?.1.split_once(')')?.0)
 }
 
 #[cfg(test)]
@@ -73,6 +73,11 @@ mod tests {
         assert_eq!(value(text, "model name"), Some("Some CPU: fast"));
         assert_eq!(kib(text, "MemTotal"), Some(24105));
         assert_eq!(kib(text, "Missing"), None);
+    }
+
+    #[test]
+    fn the_commit_is_that_of_the_version() {
+        assert_eq!(["millrace 0.1.3 (commit 9f3a)", "millrace 0.1.3"].map(commit_in), [Some("9f3a"), None]);
     }
 
     #[test]

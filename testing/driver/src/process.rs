@@ -86,7 +86,7 @@ fn busiest(threads: Vec<(Thread, f64)>) -> Option<(String, f64)> {
 
 /// Parses the user and system CPU seconds from a `/proc/PID/stat` line. Fields are counted from the last `)`, because
 /// the command name before it may contain spaces and parentheses.
-fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
+pub(crate) fn cpu_seconds(stat: &str) -> Option<(f64, f64)> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace().skip(11);
     let mut seconds = || Some(fields.next()?.parse::<f64>().ok()? / TICKS_PER_SECOND);

@@ -67,6 +67,20 @@ pub struct LatencySummary {
     pub curve: Vec<(f64, u64)>,
 }
 
+impl LatencySummary {
+    /// Whether there are enough samples for this percentile, such as 1,000 for 99.9.
+    pub fn supports(&self, percent: f64) -> bool {
+        percent <= 50.0 || self.count as f64 >= (100.0 / (100.0 - percent)).round()
+    }
+
+    /// Returns p50, p90, p99 and p99.9 in milliseconds, with a dash for each that has too few samples.
+    pub fn percentiles_ms(&self) -> [String; 4] {
+        [(50.0, self.p50_us), (90.0, self.p90_us), (99.0, self.p99_us), (99.9, self.p999_us)].map(|(percent, us)| {
+            if self.supports(percent) { format!("{:.3}", us as f64 / 1e3) } else { "-".to_owned() }
+        })
+    }
+}
+
 /// Median, minimum and maximum of one measurement over several runs.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
 pub struct Spread {
@@ -136,6 +150,7 @@ mod tests {
         let summary = latencies.summary();
         assert_eq!((summary.count, summary.min_us, summary.p50_us, summary.p99_us), (1000, 1, 500, 990));
         assert_eq!((summary.max_us, summary.curve.last()), (1000, Some(&(100.0, 1000))));
+        assert!(summary.supports(99.9) && !summary.supports(99.95));
         assert!((summary.mean_us - 500.5).abs() < 0.5);
     }
 

@@ -1,6 +1,6 @@
 //! Counters of a run: totals, a timeline, errors and latencies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use millrace_types::ErrorCode;
@@ -8,6 +8,9 @@ use serde::Serialize;
 
 use crate::clock::Window;
 use crate::stats::Latencies;
+
+/// The fault of requests that got no response.
+pub const UNANSWERED: &str = "unanswered requests";
 
 /// The moment from which the latency of a request counts.
 #[derive(Debug, Clone, Copy)]
@@ -52,17 +55,34 @@ impl Tally {
         all_bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Adds the records and bytes that were acknowledged at `now`, and their latency to `outcome`. A request that was
-    /// due in the measurement window has a latency even if its response is later, so a stall at the end shows.
+    /// Adds the records and bytes that were acknowledged at `now`, and their latency to `outcome`.
     pub fn acknowledged(&self, since: Since, now: u64, records: u64, bytes: u64, outcome: &mut Outcome) {
         self.add(now, records, bytes);
-        let (start, moment) = match since {
-            Since::Sent(sent) => (sent, now),
-            Since::Due(due) => (due, due),
+        self.waited(since, now, outcome);
+    }
+
+    /// Records the latency of a request that was answered or given up at `now`. That may be after the measurement
+    /// window, so a stall at the end shows.
+    pub fn waited(&self, since: Since, now: u64, outcome: &mut Outcome) {
+        let (start, is_measured) = match since {
+            Since::Sent(sent) => (sent, self.window.overlaps(sent, now)),
+            Since::Due(due) => (due, self.window.contains(due)),
         };
-        if self.window.contains(moment) {
+        if is_measured {
             outcome.latency("ack", now.saturating_sub(start));
         }
+    }
+
+    /// Removes records that the cluster lacks from the measurement window. All workers must have ended.
+    pub fn withdraw(&self, records: u64, bytes: u64) {
+        self.records.store(self.records().saturating_sub(records), Ordering::Relaxed);
+        self.bytes.store(self.bytes().saturating_sub(bytes), Ordering::Relaxed);
+    }
+
+    /// Ends the window and the timeline at `until`, for a load whose length was not known at its start.
+    pub fn shorten(&mut self, until: u64) {
+        self.window.until = until.max(self.window.from + 1);
+        self.seconds.truncate((self.window.until - self.window.start).div_ceil(1_000_000_000) as usize);
     }
 
     /// All records and bytes, including those before and after the measurement window.
@@ -107,6 +127,8 @@ pub struct Outcome {
     pub errors: BTreeMap<String, u64>,
     /// The workload's own figures, by their name with unit.
     pub figures: BTreeMap<&'static str, OwnFigure>,
+    /// Reasons to doubt the figures. They do not fail the run.
+    pub warnings: BTreeSet<String>,
 }
 
 impl Outcome {
@@ -140,6 +162,7 @@ impl Outcome {
     /// Adds the results of another worker.
     pub fn merge(&mut self, other: Self) {
         self.figures.extend(other.figures);
+        self.warnings.extend(other.warnings);
         for (what, latencies) in other.latencies {
             self.latencies.entry(what).or_default().merge(&latencies);
         }
@@ -178,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scheduled_request_has_a_latency_if_it_was_due_in_the_window() {
+    fn a_request_has_a_latency_if_it_was_due_or_waiting_in_the_window() {
         let counts = |since, now| {
             let tally = Tally::new(Window { start: 0, from: 10, until: 20 });
             let mut outcome = Outcome::default();
@@ -187,7 +210,8 @@ mod tests {
             (tally.records(), outcome.latencies.contains_key("ack"))
         };
         assert_eq!([counts(Since::Due(5), 15), counts(Since::Due(15), 25)], [(2, false), (0, true)]);
-        assert_eq!([counts(Since::Sent(5), 15), counts(Since::Sent(15), 25)], [(2, true), (0, false)]);
+        assert_eq!([counts(Since::Sent(5), 15), counts(Since::Sent(15), 25)], [(2, true), (0, true)]);
+        assert_eq!([counts(Since::Sent(5), 9), counts(Since::Sent(5), 25)], [(0, false), (0, true)]);
     }
 
     #[test]

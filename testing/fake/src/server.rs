@@ -105,6 +105,7 @@ impl Server {
             let mut request = Request::decode(frame.into()).filter(|_| self.with(|kafka| kafka.id == id))?;
             let frame = match self.answer(&mut request.body, &mut session) {
                 Err(Unanswered::Silence) => continue,
+                Ok(_) if matches!(&request.body, RequestKind::Produce(produce) if produce.acks == 0) => continue,
                 answer => request.respond(&answer.ok()?),
             };
             stream.write_all(&[&(frame.len() as u32).to_be_bytes(), &frame[..]].concat()).ok()?;

@@ -119,7 +119,7 @@ impl Broker {
     /// Sends a request to the admin interface; returns the status and the body.
     pub fn http(&self, method: &str, path: &str, body: &str) -> (u16, String) {
         let stream = TcpStream::connect(self.admin).expect("the admin interface listens");
-        crate::http::request(stream, DEADLINE, method, path, body).expect("a response")
+        crate::http::checked_request(stream, DEADLINE, method, path, body).expect("a response")
     }
 
     /// Returns the sum of a metric over all its labels, or the one series that `name` selects with all its labels.

@@ -6,12 +6,29 @@ use std::time::Duration;
 
 /// Sends one request with a JSON body, and returns the status and the body. `timeout` limits each read and write.
 pub fn request(
-    mut stream: TcpStream,
+    stream: TcpStream,
     timeout: Duration,
     method: &str,
     path: &str,
     body: &str,
 ) -> io::Result<(u16, String)> {
+    status_and_body(&exchange(stream, timeout, method, path, body)?)
+}
+
+/// Like [`request`], for tests: it [validates](crate::openapi) the response, and panics at a mismatch.
+pub fn checked_request(
+    stream: TcpStream,
+    timeout: Duration,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> io::Result<(u16, String)> {
+    let response = exchange(stream, timeout, method, path, body)?;
+    crate::openapi::check(method, path, &response);
+    status_and_body(&response)
+}
+
+fn exchange(mut stream: TcpStream, timeout: Duration, method: &str, path: &str, body: &str) -> io::Result<String> {
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;
     let head = format!("{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close", stream.peer_addr()?);
@@ -23,7 +40,10 @@ pub fn request(
         Err(error) if error.kind() != io::ErrorKind::ConnectionReset => return Err(error),
         _ => {}
     }
-    let response = String::from_utf8_lossy(&response);
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+fn status_and_body(response: &str) -> io::Result<(u16, String)> {
     let parse = |(head, body): (&str, &str)| Some((head.split(' ').nth(1)?.parse().ok()?, body.to_owned()));
     response
         .split_once("\r\n\r\n")

@@ -15,6 +15,7 @@ pub mod http;
 pub mod joined;
 pub mod launch;
 mod launcher;
+pub mod openapi;
 pub mod pki;
 mod process;
 mod requests;

@@ -91,7 +91,7 @@ pub(crate) enum Acceptance {
     Api,
     /// Check histories of real processes, also with transactions, compaction and membership together.
     Histories,
-    /// Validate the OpenAPI document.
+    /// Validate the OpenAPI document, and call every operation with generated clients.
     Openapi,
     /// Use the schema registry with Confluent's serializers for Python and JavaScript.
     Schemas,

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, BytesMut};
 use millrace_client::TopicPartition;
-use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetReset, Producer, ProducerConfig, ProducerRecord};
+use millrace_client::{ConsumerConfig, Delivery, OffsetReset, ProducerConfig, ProducerRecord};
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_driver::stage::Stage;
 use millrace_driver::tally::Outcome;
 use millrace_types::Random;
@@ -30,18 +31,18 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) struct Contents {
     /// For each key, the number of its last record. A value begins with its number.
     last: Vec<u64>,
-    /// The bytes of every value after its number.
-    filler: Vec<u8>,
+    /// The size of a value after its number, which is the seed of these bytes.
+    filler: usize,
 }
 
 impl Contents {
     /// Writes one record for each key, and then records with random keys.
     pub(super) async fn fill(options: &Compaction, stage: &Stage) -> Result<Self, BenchError> {
-        let filler = Values::new(1).value(options.record_size as usize - 8);
+        let filler = options.record_size as usize - 8;
         let mut contents = Self { last: vec![0; options.keys as usize], filler };
         let mut config = ProducerConfig::new(&stage.bootstrap);
         config.batch_size = 64 << 10;
-        let (producer, mut random) = (Producer::connect(config).await?, Random::new(1));
+        let (producer, mut random) = (secure(config).connect().await?, Random::new(1));
         let empty = ProducerRecord::to(stage.topic.as_str());
         let mut deliveries = std::collections::VecDeque::<Delivery>::new();
         for number in 0..options.records() {
@@ -49,7 +50,7 @@ impl Contents {
             contents.last[key] = number;
             let mut value = BytesMut::with_capacity(options.record_size as usize);
             value.put_u64(number);
-            value.put_slice(&contents.filler);
+            value.put_slice(&Values::new(number).value(filler));
             let record = empty.clone().key((key as u64).to_be_bytes().to_vec()).value(value);
             deliveries.push_back(producer.send(record).await?);
             if deliveries.len() > DELIVERIES_MAX
@@ -66,7 +67,7 @@ impl Contents {
 
     /// Appends a last record to each partition.
     pub(super) async fn append_end_records(stage: &Stage) -> Result<(), BenchError> {
-        let producer = Producer::connect(ProducerConfig::new(&stage.bootstrap)).await?;
+        let producer = secure(ProducerConfig::new(&stage.bootstrap)).connect().await?;
         for partition in 0..stage.partitions {
             let record = ProducerRecord::to(stage.topic.as_str()).partition(partition).key(END).value(END);
             producer.send(record).await?.await?;
@@ -84,7 +85,7 @@ impl Contents {
     pub(super) async fn check(self, stage: &Stage, outcome: &mut Outcome) -> Result<(), BenchError> {
         let mut config = ConsumerConfig::new(&stage.bootstrap);
         config.offset_reset = OffsetReset::Earliest;
-        let consumer = Consumer::connect(config).await?;
+        let consumer = secure(config).connect().await?;
         consumer.assign(&(0..stage.partitions).map(|at| TopicPartition::new(&*stage.topic, at)).collect::<Vec<_>>())?;
         let (mut seen, mut ends) = (vec![false; self.last.len()], 0);
         while ends < stage.partitions {
@@ -112,9 +113,10 @@ impl Contents {
     /// Marks the record's key as `seen` if it has its last value. Otherwise returns the name of the fault.
     fn judge(&self, mut key: &[u8], mut value: &[u8], seen: &mut [bool]) -> Option<&'static str> {
         let key = key.try_get_u64().ok().and_then(|key| usize::try_from(key).ok()).unwrap_or(usize::MAX);
-        match (self.last.get(key).zip(seen.get_mut(key)), value.try_get_u64()) {
-            (Some((last, _)), Ok(number)) if value == self.filler && number < *last => Some("overwritten values left"),
-            (Some((last, seen)), Ok(number)) if value == self.filler && number == *last => {
+        let number = value.try_get_u64().ok().filter(|number| value == Values::new(*number).value(self.filler));
+        match (self.last.get(key).zip(seen.get_mut(key)), number) {
+            (Some((last, _)), Some(number)) if number < *last => Some("overwritten values left"),
+            (Some((last, seen)), Some(number)) if number == *last => {
                 std::mem::replace(seen, true).then_some("values that are there twice")
             }
             _ => Some("records that were never written"),
@@ -128,14 +130,18 @@ mod tests {
 
     #[test]
     fn only_one_copy_of_the_last_value_is_no_fault() {
-        let (contents, mut seen) = (Contents { last: vec![7], filler: b"x".to_vec() }, [false]);
-        let mut judge = |key: u64, number: u64, filler: &[u8]| {
-            contents.judge(&key.to_be_bytes(), &[&number.to_be_bytes(), filler].concat(), &mut seen)
+        let (contents, mut seen) = (Contents { last: vec![7], filler: 8 }, [false]);
+        let mut judge = |key: u64, number: u64, seed: u64| {
+            contents.judge(
+                &key.to_be_bytes(),
+                &[number.to_be_bytes().to_vec(), Values::new(seed).value(8)].concat(),
+                &mut seen,
+            )
         };
-        assert_eq!(judge(0, 6, b"x"), Some("overwritten values left"));
-        assert_eq!(judge(0, 7, b"y"), Some("records that were never written"));
-        assert_eq!(judge(1, 7, b"x"), Some("records that were never written"));
-        assert_eq!(judge(0, 7, b"x"), None);
-        assert_eq!(judge(0, 7, b"x"), Some("values that are there twice"));
+        assert_eq!(judge(0, 6, 6), Some("overwritten values left"));
+        assert_eq!(judge(0, 7, 6), Some("records that were never written"));
+        assert_eq!(judge(1, 7, 7), Some("records that were never written"));
+        assert_eq!(judge(0, 7, 7), None);
+        assert_eq!(judge(0, 7, 7), Some("values that are there twice"));
     }
 }

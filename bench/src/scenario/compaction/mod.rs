@@ -12,8 +12,10 @@ use std::time::Duration;
 use millrace_client::admin::{ConfigChange, Resource};
 use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::Generator;
 use millrace_driver::process::Meter;
 use millrace_driver::stage::{Killable, Measured, Stage};
+use millrace_driver::stored::Stored;
 use millrace_driver::tally::Outcome;
 use tokio::runtime::Runtime;
 
@@ -33,12 +35,15 @@ pub(super) fn run(
     let (contents, addresses) = runtime.block_on(prepare(options, stage))?;
     let probe = runtime.block_on(Probe::start(&stage.bootstrap, probe_topic))?;
     let (meter, idle_from) = (Meter::start(&stage.pids), now_ns());
+    let generator = Generator::watch(idle_from..u64::MAX);
     std::thread::sleep(options.idle);
     let (idle, meter, from) = (meter.stop(), Meter::start(&stage.pids), now_ns());
     runtime.block_on(configure(stage, &[("cleanup.policy", "compact")]))?;
     let course = watch(options, stage, &addresses, &meter, brokers)?;
+    generator.judge(&mut outcome);
     let spans = [("produce before", idle_from..from), ("produce during compaction", from..course.ended)];
-    runtime.block_on(probe.finish(&spans, &mut outcome))?;
+    let probed = runtime.block_on(probe.finish(&spans, &mut outcome))?;
+    Stored::from_start(&stage.bootstrap, probe_topic).check(probed..=u64::MAX, &mut outcome);
     runtime.block_on(contents.check(stage, &mut outcome))?;
     let (records, seconds) = (options.records(), (course.ended - from) as f64 / 1e9);
     let bytes = records * u64::from(options.record_size);

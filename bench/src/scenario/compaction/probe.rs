@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use millrace_client::{ClientError, Delivery, Producer, ProducerConfig, ProducerRecord};
-use millrace_driver::clock::now_ns;
+use millrace_driver::clock::{next_due, now_ns};
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_driver::tally::Outcome;
+use millrace_driver::values::Values;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -30,8 +32,8 @@ impl Probe {
     pub(super) async fn start(bootstrap: &str, topic: &str) -> Result<Self, BenchError> {
         let mut config = ProducerConfig::new(bootstrap);
         config.linger = Duration::ZERO;
-        let producer = Producer::connect(config).await?;
-        let record = ProducerRecord::to(topic).value(vec![b'x'; 100]);
+        let producer = secure(config).connect().await?;
+        let record = ProducerRecord::to(topic);
         // The first record waits for metadata and a producer id.
         producer.send(record.clone()).await?.await?;
         let is_over = Arc::<AtomicBool>::default();
@@ -39,16 +41,18 @@ impl Probe {
     }
 
     /// Stops the load, and records the latencies of the records that were sent in each of the named `spans`.
+    /// Returns the number of acknowledged records.
     pub(super) async fn finish(
         self,
         spans: &[(&'static str, Range<u64>)],
         outcome: &mut Outcome,
-    ) -> Result<(), BenchError> {
+    ) -> Result<u64, BenchError> {
         self.is_over.store(true, Ordering::Relaxed);
-        for (sent, took) in self.task.await.map_err(|_| BenchError::Worker)?? {
+        let samples = self.task.await.map_err(|_| BenchError::Worker)??;
+        for &(sent, took) in &samples {
             spans.iter().filter(|(_, span)| span.contains(&sent)).for_each(|(what, _)| outcome.latency(what, took));
         }
-        Ok(())
+        Ok(1 + samples.len() as u64)
     }
 }
 
@@ -56,10 +60,10 @@ async fn produce(producer: Producer, record: ProducerRecord, is_over: Arc<Atomic
     let (deliveries, mut pending) = mpsc::channel::<(u64, Delivery)>(DELIVERIES_MAX);
     let producer = &producer;
     let sending = async move {
-        let mut tick = tokio::time::interval(INTERVAL);
+        let (mut tick, mut values) = (tokio::time::interval(INTERVAL), Values::new(1));
         while !is_over.load(Ordering::Relaxed) {
-            tick.tick().await;
-            if deliveries.send((now_ns(), producer.send(record.clone()).await?)).await.is_err() {
+            let due = next_due(&mut tick).await;
+            if deliveries.send((due, producer.send(record.clone().value(values.value(100))).await?)).await.is_err() {
                 break;
             }
         }

@@ -108,7 +108,11 @@ impl<'a> Run<'a> {
         let described = describe_partitions(&admin, &args.topic, &args.partition).await?;
         admin.close().await;
         let schemas = if args.decode { Some(Schemas::connect(&args.connect).await?) } else { None };
-        let consumer = args.connect.secure(config(args))?.connect().await?;
+        let config = args.connect.secure(config(args))?;
+        let consumer = match args.connect.explicit_timeout() {
+            Some(timeout) => config.connect_within(timeout).await?,
+            None => config.connect().await?,
+        };
         let clock = Clock::start();
         let partition = |one: &PartitionDescription| TopicPartition::new(args.topic.as_str(), one.partition);
         let led: Vec<TopicPartition> = described.iter().filter(|one| one.leader >= 0).map(partition).collect();
@@ -267,6 +271,9 @@ impl<'a> Run<'a> {
         while self.left > 0 && !self.unread.as_ref().is_some_and(BTreeMap::is_empty) {
             let records = self.consumer.poll(POLL_TIMEOUT).await?;
             self.polls += 1;
+            for reset in self.consumer.take_resets() {
+                crate::complain(&reset.to_string());
+            }
             if records.is_empty() {
                 self.silence += POLL_TIMEOUT;
             } else {
@@ -433,8 +440,7 @@ fn config(args: &ConsumeArgs) -> ConsumerConfig {
     config.group_id.clone_from(&args.group);
     config.assignors = vec![Assignor::Range, Assignor::CooperativeSticky];
     config.allow_auto_create_topics = false;
-    // Reset to the earliest offset whenever the user asked for old records. If retention then deletes the current
-    // position, reading continues at the oldest remaining record instead of skipping to the end.
+    // Reset to the earliest offset whenever the user asked for old records.
     let early = args.from_beginning || args.exit_at_end || args.offset.is_some_and(|start| start != Start::End);
     config.offset_reset = if early { OffsetReset::Earliest } else { OffsetReset::Latest };
     config.isolation = if args.read_committed { Isolation::ReadCommitted } else { Isolation::ReadUncommitted };

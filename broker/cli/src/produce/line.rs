@@ -54,8 +54,7 @@ impl LineFormat {
         let text = line.strip_suffix(b"\n").unwrap_or(line);
         // Windows ends lines with CR LF.
         let text = text.strip_suffix(b"\r").filter(|_| text.len() < line.len()).unwrap_or(text);
-        let is_empty = if self.is_json { text.trim_ascii().is_empty() } else { text.is_empty() };
-        if is_empty && !self.empty_lines {
+        if self.skips(text) {
             return Ok(None);
         }
         let mut record = ProducerRecord::to(Arc::clone(&self.topic));
@@ -64,10 +63,10 @@ impl LineFormat {
         if self.is_json {
             return form::read(text, record, crate::clock::now(), &self.encoders)
                 .map(Some)
-                .map_err(|reason| format!("{reason} in {}", shortened(text)));
+                .map_err(|reason| format!("{reason} in {}{}", shortened(text), json_advice(text)));
         }
         let Some(separator) = &self.separator else {
-            record.value = self.part(Part::Value, line.slice_ref(text))?;
+            record.value = self.part(Part::Value, line.slice_ref(text)).map_err(|why| why + json_advice(text))?;
             return Ok(Some(record));
         };
         let at = text.windows(separator.len()).position(|part| part == separator).ok_or_else(|| {
@@ -79,11 +78,34 @@ impl LineFormat {
         Ok(Some(record))
     }
 
+    /// A line of white space is skipped wherever it cannot be a record.
+    fn skips(&self, text: &[u8]) -> bool {
+        if !text.trim_ascii().is_empty() {
+            return false;
+        }
+        match &self.separator {
+            Some(separator) => !text.windows(separator.len()).any(|part| part == separator),
+            None if text.is_empty() => !self.empty_lines,
+            None => self.is_json || self.part(Part::Value, Bytes::copy_from_slice(text)).is_err(),
+        }
+    }
+
     fn part(&self, part: Part, bytes: Bytes) -> Result<Option<Bytes>, String> {
         Some(bytes)
             .filter(|bytes| self.null.as_deref() != Some(bytes))
             .map(|text| self.encoders.encode(part, text))
             .transpose()
+    }
+}
+
+/// Returns the remedy if a refused line starts an array, or a document of several lines.
+fn json_advice(line: &[u8]) -> &'static str {
+    match line.trim_ascii() {
+        [b'[', ..] => "; if the input is an array of records, pipe it through `jq -c '.[]'`",
+        [b'{'] | [b'{', .., b',' | b'{' | b'['] => {
+            "; a record must be on one line, so pipe the input through `jq -c .`"
+        }
+        _ => "",
     }
 }
 
@@ -125,6 +147,23 @@ mod tests {
         let error = form.record(&"no separator\n".into()).expect_err("no key");
         assert_eq!(error, "no key separator \"::\" in \"no separator\"");
         assert_eq!(parts(&["-k", "\\t"], b"a\tb\n"), pair("a", "b"), "as kcat reads it");
+    }
+
+    #[test]
+    fn white_space_is_skipped_unless_it_is_a_record() {
+        for flags in [&["-k", ":"][..], &["-Z", "-k", ":"], &["--json-input"]] {
+            assert_eq!((parts(flags, b" \t\r\n"), parts(flags, b"\n")), (None, None), "{flags:?}");
+        }
+        assert_eq!(parts(&[], b" \n"), value(b" "));
+        assert_eq!(parts(&["-k", "\\t"], b" \t\n"), pair(" ", ""));
+    }
+
+    #[test]
+    fn json_in_another_layout_gets_its_conversion_command() {
+        let form = LineFormat::new(&args(&["x", "t", "--json-input"]), Encoders::default());
+        for (line, command) in [("[{}]", "jq -c '.[]'"), ("[\n", "jq -c '.[]'"), ("{\n", "jq -c .")] {
+            assert!(form.record(&line.into()).expect_err(line).contains(command), "{line}");
+        }
     }
 
     #[test]

@@ -35,21 +35,21 @@ pub(crate) fn routes() -> Vec<Route> {
 }
 
 /// The web console.
-#[utoipa::path(tag = "console", responses((status = 200, content_type = "text/html")))]
+#[utoipa::path(tag = "console", responses((status = 200, content_type = "text/html", body = String)))]
 #[get("/")]
 async fn page() -> HttpResponse {
     part("text/html; charset=utf-8", include_str!("index.html"))
 }
 
 /// The console's script.
-#[utoipa::path(tag = "console", responses((status = 200, content_type = "text/javascript")))]
+#[utoipa::path(tag = "console", responses((status = 200, content_type = "text/javascript", body = String)))]
 #[get("/console.js")]
 async fn script() -> HttpResponse {
     part(SCRIPT, include_str!("console.js"))
 }
 
 /// The console's style sheet.
-#[utoipa::path(tag = "console", responses((status = 200, content_type = "text/css")))]
+#[utoipa::path(tag = "console", responses((status = 200, content_type = "text/css", body = String)))]
 #[get("/console.css")]
 async fn style() -> HttpResponse {
     part("text/css; charset=utf-8", include_str!("console.css"))
@@ -58,7 +58,8 @@ async fn style() -> HttpResponse {
 /// A module of the console's script, or the licence of the library that it uses.
 #[utoipa::path(tag = "console",
     params(("folder", description = "The module's folder"), ("file", description = "The module's file name")),
-    responses((status = 200, content_type = "text/javascript"), (status = "default", body = ErrorBody)))]
+    responses((status = 200, content((String = "text/javascript"), (String = "text/plain"))),
+        (status = "default", body = ErrorBody)))]
 #[get("/console/{folder}/{file}")]
 async fn module(path: Path<(String, String)>) -> Result<HttpResponse, ApiError> {
     let (folder, file) = path.into_inner();

@@ -22,8 +22,8 @@ struct NewFault {
 }
 
 pub(super) fn parse(body: &[u8]) -> Result<Fault, String> {
-    let new: NewFault =
-        serde_json::from_slice(body).map_err(|error| format!("the body is no fault in JSON: {error}"))?;
+    let new: NewFault = millrace_services::input::read(body)
+        .map_err(|error| format!("the body is no fault in JSON: {}", error.message()))?;
     let action = match (plain(&new.action).as_str(), &new.error, new.delay_ms) {
         ("error", code, None) => Action::Error(code.as_ref().map_or(Ok(ErrorCode::RequestTimedOut), error_code)?),
         ("delay", None, millis) => Action::Delay(Duration::from_millis(millis.unwrap_or(1_000))),

@@ -7,14 +7,16 @@ mod fault;
 use actix_web::http::StatusCode;
 use actix_web::http::header::ORIGIN;
 use actix_web::middleware::DefaultHeaders;
-use actix_web::web::{self, Bytes, Data};
+use actix_web::web::{self, Data, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use millrace_node::fault::Faults;
 use millrace_server::error::{StartError, chain};
 use serde_json::json;
 
 use crate::error::ApiError;
+use crate::parameters::{Declared, body, refuse_empty_name};
 use crate::port::Port;
+use crate::route::BODY_MAX;
 use crate::server::Servers;
 use crate::site::{Hosts, SitePolicy};
 use crate::{gate, routes};
@@ -44,11 +46,22 @@ pub fn start(faults: Faults, brokers: Vec<Switch>) -> Result<(String, Servers), 
     Ok((format!("{}/dev", port.url), Servers(vec![server])))
 }
 
+/// Refuses the parts of a request that its route would ignore. No route has parameters, and only a new fault a body.
+async fn checked_body(request: &HttpRequest, path: &[&str], payload: Payload) -> Result<web::Bytes, ApiError> {
+    Declared::default().check(request)?;
+    match (request.method().as_str(), path) {
+        ("POST", ["dev", "faults"]) => return body::read(request, payload.into_inner(), BODY_MAX).await,
+        ("DELETE", _) => refuse_empty_name(request.path())?,
+        _ => {}
+    }
+    body::refuse(request, payload.into_inner()).await.map(|()| web::Bytes::new())
+}
+
 async fn answer(
     request: HttpRequest,
     site: Data<SitePolicy>,
     control: Data<Control>,
-    body: Result<Bytes, actix_web::Error>,
+    payload: Payload,
 ) -> Result<HttpResponse, ApiError> {
     gate::check_host(&site, &request)?;
     // A browser adds this header to each POST and DELETE. This port serves no page, so every origin is foreign.
@@ -63,6 +76,7 @@ async fn answer(
         found.ok_or_else(|| missing(format!("there is no broker {id}; the ids are 1 to {count}")))
     };
     let path: Vec<&str> = request.path().split('/').filter(|part| !part.is_empty()).collect();
+    let body = checked_body(&request, &path, payload).await?;
     match (request.method().as_str(), path.as_slice()) {
         ("GET", ["dev", "faults"]) => {}
         ("DELETE", ["dev", "faults"]) => faults.clear(),
@@ -72,7 +86,6 @@ async fn answer(
             }
         }
         ("POST", ["dev", "faults"]) => {
-            let body = body.map_err(|error| ApiError::bad(&error))?;
             let wanted = fault::parse(&body).map_err(|error| ApiError::bad(&error))?;
             if let Some(id) = wanted.broker {
                 index(&id.to_string())?;
@@ -96,4 +109,22 @@ async fn answer(
         }
     }
     Ok(HttpResponse::Ok().json(faults.list().iter().map(fault::show).collect::<Vec<_>>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use actix_web::FromRequest;
+    use actix_web::test::TestRequest;
+
+    use super::{Payload, checked_body};
+
+    #[actix_web::test]
+    async fn only_a_plain_request_clears_all_faults() {
+        for (rest, body, passes) in [("", "", true), ("/", "", false), ("?id=1", "", false), ("", "[1]", false)] {
+            let (request, mut sent) =
+                TestRequest::delete().uri(&format!("/dev/faults{rest}")).set_payload(body).to_http_parts();
+            let payload = Payload::from_request(&request, &mut sent).await.unwrap();
+            assert_eq!(checked_body(&request, &["dev", "faults"], payload).await.is_ok(), passes, "{rest} {body}");
+        }
+    }
 }

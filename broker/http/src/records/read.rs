@@ -19,7 +19,7 @@ use crate::route::{Route, RouteAccess};
 #[expect(dead_code, reason = "only the OpenAPI document reads the fields")]
 pub(crate) struct Shared {
     /// The partitions, as in `0,2,5-9`; by default all.
-    partition: Option<String>,
+    partition: Option<Vec<String>>,
     /// The first position: an offset, `beginning`, `end`, `-N` for the last N records of each partition, or a time.
     from: Option<String>,
     /// Continues an earlier request with the same parameters.
@@ -74,7 +74,7 @@ async fn follow(caller: Caller, name: Path<String>, request: HttpRequest) -> Res
 /// The number of records in 60 spans of time.
 #[utoipa::path(tag = "records",
     params(("name" = String, Path, description = "The topic's name"),
-        ("partition" = Option<String>, Query, description = "The partitions, as in `0,2,5-9`; by default all"),
+        ("partition" = Option<Vec<String>>, Query, description = "The partitions, as in `0,2,5-9`; by default all"),
         ("from" = Option<String>, Query, description = "The first time; by default that of the first record"),
         ("to" = Option<String>, Query, description = "The time after the last; by default after the latest record")),
     responses((status = 200, description = "The spans", body = Timeline),

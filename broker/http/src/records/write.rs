@@ -1,9 +1,8 @@
 //! The routes that produce records.
 
-use actix_web::error::JsonPayloadError;
-use actix_web::http::header::{CONTENT_LENGTH, CONTENT_TYPE, ContentType};
+use actix_web::http::header::{CONTENT_TYPE, ContentType};
 use actix_web::web::{Path, Payload};
-use actix_web::{HttpMessage, HttpRequest, HttpResponse, mime, post};
+use actix_web::{HttpRequest, HttpResponse, post};
 use bytes::Bytes;
 use millrace_services::error::{ErrorBody, ServiceError};
 use millrace_services::records::proxy::{PLAIN, ProxyRecords, serve};
@@ -25,7 +24,8 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// Produces records with acks=all. If one has a condition in its headers, all are written or none.
-#[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name")),
+#[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name"),
+        ("Content-Encoding" = Option<String>, Header, description = "`gzip` for a compressed body")),
     request_body = NewRecords,
     responses((status = 200, description = "The outcome of each record", body = Produced),
         (status = 412, description = "A condition does not hold", body = ErrorBody),
@@ -44,7 +44,8 @@ async fn publish(
 }
 
 /// Produces records as REST Proxy v2 does.
-#[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name")),
+#[utoipa::path(tag = "records", params(("name" = String, Path, description = "The topic's name"),
+        ("Content-Encoding" = Option<String>, Header, description = "`gzip` for a compressed body")),
     request_body(content((ProxyRecords = "application/vnd.kafka.json.v2+json"),
         (ProxyRecords = "application/vnd.kafka.binary.v2+json"))),
     responses((status = 200, description = "`offsets` has the outcome of each record"),
@@ -57,7 +58,8 @@ async fn to_topic(caller: Caller, name: Path<String>, request: HttpRequest, body
 /// Produces records to one partition as REST Proxy v2 does.
 #[utoipa::path(tag = "records",
     params(("name" = String, Path, description = "The topic's name"),
-        ("partition" = i32, Path, description = "The partition index")),
+        ("partition" = i32, Path, description = "The partition index"),
+        ("Content-Encoding" = Option<String>, Header, description = "`gzip` for a compressed body")),
     request_body(content((ProxyRecords = "application/vnd.kafka.json.v2+json"),
         (ProxyRecords = "application/vnd.kafka.binary.v2+json"))),
     responses((status = 200, description = "`offsets` has the outcome of each record"),
@@ -79,18 +81,7 @@ async fn proxy(
     HttpResponse::build(status(code)).content_type(PLAIN).body(body)
 }
 
-/// Checks a body as the extractor `Json` does, but leaves the parsing to the optimized code of the services.
-async fn json(request: &HttpRequest, body: Payload) -> Result<Bytes, ServiceError> {
-    let (kind, limit) = (request.mime_type().ok().flatten(), BODY_MAX);
-    // A foreign web page can send other types without the browser asking first.
-    let is_json = kind.is_some_and(|kind| kind.subtype() == mime::JSON || kind.suffix() == Some(mime::JSON));
-    let fault = match login::header(request, CONTENT_LENGTH).and_then(|length| length.parse().ok()) {
-        _ if !is_json => JsonPayloadError::ContentType,
-        Some(length) if length > limit => JsonPayloadError::OverflowKnownLength { length, limit },
-        _ => match body.to_bytes_limited(limit).await {
-            Ok(read) => return read.map_err(|error| ServiceError::bad(&error)),
-            Err(_) => JsonPayloadError::Overflow { limit },
-        },
-    };
-    Err(ServiceError::bad(&fault))
+/// Reads a body, but leaves the parsing to the optimized code of the services.
+async fn json(request: &HttpRequest, payload: Payload) -> Result<Bytes, ServiceError> {
+    crate::parameters::body::json(request, payload.into_inner(), BODY_MAX).await.map_err(|error| error.0)
 }

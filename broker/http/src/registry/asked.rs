@@ -15,12 +15,17 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::dialect::InContext;
+use crate::parameters::body;
 
 /// The most bytes of a body. Quoting may double the size of the largest schema.
 const BODY_MAX: usize = 2 << 20;
 
 /// The most JSON values of a body, which is read before any check of permissions. A reference takes four.
 const VALUES_MAX: usize = 2_000;
+
+/// The fields of a registration. Clients also send back those that they have got with a version.
+const DRAFT_FIELDS: &str = "schema, schemaType, references, id, version, metadata, ruleSet, normalize, \
+    schemaTagsToAdd, schemaTagsToRemove, propagateSchemaTags, subject, guid, ts, deleted, schemaTags, maxId";
 
 /// The parts of the path, decoded.
 #[derive(Deserialize)]
@@ -48,7 +53,9 @@ fn bad(message: impl ToString) -> Refusal {
 impl RegistryRequest {
     pub(super) async fn read(request: &HttpRequest, payload: Payload) -> Result<Self, Refusal> {
         let too_large = || Refusal::of(Code::TooLarge, format!("The request has more than {BODY_MAX} bytes."));
-        let body = payload.to_bytes_limited(BODY_MAX).await.map_err(|_| too_large())?.map_err(bad)?;
+        let body = body::read(request, payload.into_inner(), BODY_MAX).await.map_err(|error| {
+            if error.0.status() == StatusCode::PAYLOAD_TOO_LARGE { too_large() } else { Refusal::from(error.0) }
+        })?;
         // A foreign web page can send other types without the browser asking first.
         let kind = request.content_type().to_ascii_lowercase();
         let is_json = kind.ends_with("+json") || ["application/json", "application/octet-stream"].contains(&&*kind);
@@ -182,7 +189,28 @@ impl RegistryRequest {
     }
 
     pub(super) fn draft(&self) -> Result<Draft, Refusal> {
-        Ok(Draft { normalize: self.flag("normalize"), wants_guid: self.takes_any_field, ..self.json()? })
+        let draft: Draft = self.json()?;
+        Ok(Draft { normalize: draft.normalize || self.flag("normalize"), wants_guid: self.takes_any_field, ..draft })
+    }
+
+    /// Returns a schema to register.
+    pub(super) fn registration(&self) -> Result<Draft, Refusal> {
+        self.fields(DRAFT_FIELDS)?;
+        self.draft()
+    }
+
+    /// Returns the fields of a change. An unknown field passes only if it is unset, as newer clients send theirs.
+    fn fields(&self, known: &str) -> Result<Map<String, Value>, Refusal> {
+        let fields: Map<String, Value> = self.json()?;
+        for (name, value) in &fields {
+            let is_unset =
+                value.is_null() || *value == false || *value == "" || value.as_array().is_some_and(Vec::is_empty);
+            if !is_unset && !known.split(", ").any(|it| it == name) {
+                let message = format!("The field '{name:.40}' is unknown. This route takes {known}.");
+                return Err(Refusal::of_status(StatusCode::UNPROCESSABLE_ENTITY, message));
+            }
+        }
+        Ok(fields)
     }
 
     pub(super) fn settings(&self) -> Result<Settings, Refusal> {
@@ -190,7 +218,7 @@ impl RegistryRequest {
     }
 
     pub(super) fn mode(&self) -> Result<Mode, Refusal> {
-        let fields: Map<String, Value> = self.json()?;
+        let fields = self.fields("mode")?;
         Ok(Mode::parse(fields.get("mode").and_then(Value::as_str).unwrap_or_default())?)
     }
 }
@@ -200,7 +228,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_with_many_values_is_refused_but_a_long_schema_is_not() {
+    fn a_body_with_unknown_fields_or_many_values_is_refused_but_a_long_schema_is_not() {
         let asked = |body: String| RegistryRequest {
             path: Path { subject: None, version: None, id: None, guid: None },
             parameters: Vec::new(),
@@ -208,6 +236,8 @@ mod tests {
             takes_any_field: false,
             body: body.into(),
         };
+        let is_taken = |body: &str| asked(body.to_owned()).registration().is_ok();
+        assert!(is_taken(r#"{"subject":"s","newer":null}"#) && !is_taken(r#"{"dryRun":true}"#));
         let dense = asked(format!(r#"{{"metadata":[{}0]}}"#, r#"{"":0},"#.repeat(VALUES_MAX)));
         for refusal in [dense.draft().err(), dense.settings().err(), dense.mode().err()] {
             assert!(format!("{refusal:?}").contains("JSON values"), "{refusal:?}");

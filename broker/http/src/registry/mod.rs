@@ -2,7 +2,8 @@
 
 mod asked;
 mod dialect;
+mod parameters;
 mod routes;
 
-pub(crate) use dialect::{AtRoot, translate};
+pub(crate) use dialect::{AtRoot, MEDIA_TYPE, translate};
 pub(crate) use routes::routes;

@@ -57,7 +57,7 @@ const TABLE: &[(&str, &str, &str, Read)] = &[
         Ok(RequiredAccess::Query(Query::Versions(a.subject()?, a.deleted())))
     }),
     ("POST", "/subjects/{subject}/versions", "Registers a schema", |a| {
-        Ok(RequiredAccess::Change(Change::Register(a.subject()?, a.draft()?)))
+        Ok(RequiredAccess::Change(Change::Register(a.subject()?, a.registration()?)))
     }),
     ("GET", "/subjects/{subject}/versions/{version}", "A version", |a| version(a).map(RequiredAccess::Query)),
     ("DELETE", "/subjects/{subject}/versions/{version}", "Deletes a version", delete),
@@ -136,7 +136,11 @@ pub(crate) fn routes() -> Vec<Route> {
         Route {
             rule: Rule { method, path: format!("{PREFIX}{path}"), need: RouteAccess::Login },
             serves_commands: true,
-            describe: Box::new(move || describe(described, path, summary)),
+            describe: Box::new(move || {
+                let mut description = describe(described, path, summary);
+                description.operation.parameters.get_or_insert_default().extend(super::parameters::of(method, path));
+                description
+            }),
             register: Box::new(move |config: &mut ServiceConfig| _ = config.route(&format!("{PREFIX}{path}"), handler)),
         }
     };
@@ -170,12 +174,14 @@ fn describe(method: HttpMethod, path: &str, summary: &str) -> Description {
     let response = |text: &str| ResponseBuilder::new().description(text).content(MEDIA_TYPE, Content::default());
     let mut operation = OperationBuilder::new().tag("registry").summary(Some(summary));
     operation = operation.response("200", response("The response of Confluent's Schema Registry API.").build());
-    operation = operation.response("default", response("An object with `error_code` and `message`.").build());
+    let header = ParameterBuilder::new().name("Confluent-Accept-Unknown-Properties").parameter_in(ParameterIn::Header);
+    let header = header.required(Required::False).description(Some("With any value, each schema has its `guid`"));
+    operation = operation.parameter(header.schema(Some(Object::with_type(Type::String))).build());
     for name in path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')) {
         let parameter = ParameterBuilder::new().name(name).parameter_in(ParameterIn::Path).required(Required::True);
         operation = operation.parameter(parameter.schema(Some(Object::with_type(Type::String))).build());
     }
     let body = RequestBodyBuilder::new().content(MEDIA_TYPE, Content::default()).build();
     let operation = operation.request_body(matches!(method, HttpMethod::Post | HttpMethod::Put).then_some(body));
-    Description { methods: vec![method], operation: operation.build(), schemas: Vec::new() }
+    Description { operation: operation.build(), schemas: Vec::new() }
 }

@@ -16,6 +16,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// The code that matches every value of a field in Kafka's ACL filters.
@@ -101,7 +102,7 @@ async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
 #[utoipa::path(tag = "security", request_body = AclRule,
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/acls")]
-async fn create(caller: Caller, rule: Json<AclRule>) -> Result<HttpResponse, ApiError> {
+async fn create(caller: Caller, rule: Body<AclRule>) -> Result<HttpResponse, ApiError> {
     for result in caller.call(&CreateAclsRequest::default().with_creations(vec![rule.encode()?]), 3).await?.results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
     }

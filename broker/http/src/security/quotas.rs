@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// The quotas of some clients.
@@ -21,8 +22,10 @@ use crate::route::{Route, RouteAccess};
 #[serde(deny_unknown_fields)]
 pub(crate) struct Quotas {
     /// The clients, by `user`, `client-id`, both, or `ip`. `null` stands for each name without a quota of its own.
+    #[serde(deserialize_with = "millrace_services::input::map")]
     entity: BTreeMap<String, Option<String>>,
     /// The limits on each broker, by names such as `producer_byte_rate`. In a change, `null` removes a limit.
+    #[serde(deserialize_with = "millrace_services::input::map")]
     quotas: BTreeMap<String, Option<f64>>,
 }
 
@@ -54,7 +57,7 @@ async fn list(caller: Caller) -> Result<Json<Vec<Quotas>>, ApiError> {
 #[utoipa::path(tag = "security", request_body = Quotas,
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[patch("/api/v1/quotas")]
-async fn alter(caller: Caller, change: Json<Quotas>) -> Result<HttpResponse, ApiError> {
+async fn alter(caller: Caller, change: Body<Quotas>) -> Result<HttpResponse, ApiError> {
     let parts = change.entity.iter().map(|(kind, name)| {
         EntityData::default().with_entity_type(text(kind)).with_entity_name(name.as_deref().map(text))
     });

@@ -18,6 +18,7 @@ use super::text;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::login;
+use crate::parameters::Body;
 use crate::route::{Route, RouteAccess};
 
 /// A user.
@@ -66,7 +67,7 @@ async fn list(caller: Caller) -> Result<Json<Vec<User>>, ApiError> {
 #[utoipa::path(tag = "security", request_body = NewUser,
     responses((status = 204), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/users")]
-async fn set(caller: Caller, user: Json<NewUser>) -> Result<HttpResponse, ApiError> {
+async fn set(caller: Caller, user: Body<NewUser>) -> Result<HttpResponse, ApiError> {
     let NewUser { name, password } = user.into_inner();
     let password = Secret::new(password);
     if password.expose().is_empty() {

@@ -7,8 +7,6 @@ mod client_check;
 mod expiry;
 mod failure;
 pub(crate) mod handshake;
-mod java_store;
-mod jks;
 mod keystore;
 mod mapping;
 mod options;

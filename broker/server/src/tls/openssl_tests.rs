@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::sync::Arc;
 
-use millrace_client::{Tls, explain_tls_error, pem};
+use millrace_client::{Security, Tls, explain_tls_error, pem};
 use millrace_types::SecurityProtocol::Ssl;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, ServerConnection};
@@ -268,6 +268,14 @@ fn check_java_stores(folder: &Folder) {
     };
     let tls = listener(("ssl.keystore.type", "jks")).unwrap();
     assert!(connect(&tls, folder.client("usual.pem", "ca.crt")).is_ok());
+    let file = format!(
+        "security.protocol=SSL\nssl.keystore.location={keys}\nssl.truststore.location={trust}\n\
+         ssl.key.password=hunter3\n\
+         ssl.keystore.password=hunter1\nssl.truststore.password=hunter2\nssl.enabled.protocols=TLSv1.3"
+    );
+    let client = || Security::from_properties(&file).unwrap().tls().unwrap().rustls_config().unwrap();
+    assert!(connect(&tls, client()).is_ok(), "the client reads the same stores");
+    assert!(connect(&listener(("ssl.enabled.protocols", "TLSv1.2")).unwrap(), client()).is_err());
     for key in ["ssl.keystore.password", "ssl.truststore.password"] {
         let error = listener((key, "hunter4")).unwrap_err();
         assert!(error.contains(key) && !error.contains("hunter"), "{error}");

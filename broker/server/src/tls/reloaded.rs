@@ -4,14 +4,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use millrace_client::certificates::Trust;
+use millrace_client::certificates::{JavaStore, Trust};
 use millrace_client::pem::{self, CertificateDer, PemError, PrivateKeyDer};
-use millrace_metadata::config::{BrokerConfig, BrokerKey};
+use millrace_metadata::config::{BrokerConfig, BrokerKey, SSL_KEY_PASSWORD};
 use millrace_types::Secret;
 use parking_lot::Mutex;
 use ring::digest::{Context, SHA256};
-
-use super::java_store::JavaStore;
 
 /// The place of a PEM text, or of a store of Java.
 #[derive(Debug, Clone)]
@@ -37,7 +35,10 @@ impl Source {
     /// Lets the file also be PKCS#12 or JKS, with the password in the key `password`.
     pub(super) fn or_java_store(mut self, config: &BrokerConfig, password: BrokerKey<Option<String>>) -> Self {
         if let PemLocation::File(path) = &self.place {
-            self.java = Some(JavaStore::new(path, config, password));
+            let name = password.name;
+            let [of_store, of_key] = [password, SSL_KEY_PASSWORD]
+                .map(|key| Secret::<String>::from(config.configured(key).unwrap_or_default()));
+            self.java = Some(JavaStore::new(path, name, of_store, of_key));
         }
         self
     }

@@ -13,8 +13,9 @@ use utoipa::ToSchema;
 use super::broker::{Broker, missing, refusal};
 use super::contents::is_same;
 use crate::caller::Caller;
-use crate::error::{Reply, ServiceError};
+use crate::error::Reply;
 use crate::groups::{ResetResult, permit_reset, reset_near};
+use crate::time::Time;
 
 /// The request for a group's earlier offsets, with either `point` or `before`.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -22,8 +23,9 @@ use crate::groups::{ResetResult, permit_reset, reset_near};
 pub struct GroupRestoreOrder {
     /// The path or name of the point.
     point: Option<String>,
-    /// Takes the newest point up to this time, in milliseconds since 1970.
-    before: Option<i64>,
+    /// Takes the newest point up to this time: milliseconds since 1970, or a text such as `-2h`.
+    #[schema(value_type = Option<serde_json::Value>)]
+    before: Option<Time>,
     /// Moves only the offsets in this topic.
     topic: Option<String>,
     /// Only returns the offsets. This also works while the group has members.
@@ -59,12 +61,13 @@ fn is_undone(image: &Image, saved: &SavedTopic, point: &str) -> bool {
 pub fn restore_group(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'static, GroupRestore> {
     Box::pin(async move {
         permit_reset(&caller, &id, &body)?;
-        let order: GroupRestoreOrder = serde_json::from_str(body.get()).map_err(|error| ServiceError::bad(&error))?;
+        let order: GroupRestoreOrder = crate::input::read(body.get().as_bytes())?;
+        let before = order.before.as_ref().map(|time| time.resolve("before", caller.host.now().wall)).transpose()?;
         if let Some(topic) = &order.topic {
             caller.require(Operation::Describe, ResourceType::Topic, topic)?;
         }
         let broker = Broker::of(&caller);
-        let path = broker.find(order.point.as_deref(), order.before).await?;
+        let path = broker.find(order.point.as_deref(), before).await?;
         let (mut point, image) = (broker.read(&path).await?, caller.node.directory.image());
         let group = point.groups.remove(&id).unwrap_or_default();
         let kept =

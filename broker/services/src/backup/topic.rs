@@ -13,6 +13,7 @@ use crate::caller::Caller;
 use crate::configs::plain;
 use crate::error::{Reply, ServiceError};
 use crate::partitions::metadata;
+use crate::time::Time;
 
 /// The request for a topic as of a restore point. Without `point` and `before`, the newest one with the topic counts.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -22,13 +23,16 @@ pub struct TopicRestoreOrder {
     pub new_name: Option<String>,
     /// The path or name of the point.
     pub point: Option<String>,
-    /// Takes the newest point with the topic up to this time, in milliseconds since 1970.
-    pub before: Option<i64>,
+    /// Takes the newest point with the topic up to this time: milliseconds since 1970, or a text such as `-2h`.
+    #[schema(value_type = Option<serde_json::Value>)]
+    pub before: Option<Time>,
     /// Deletes a topic with the new name when the copy is complete.
     pub replace: bool,
     /// Accepts a point that lacks the newest records of some partitions.
     pub accept_loss: bool,
     /// Settings that replace those in the point.
+    #[serde(deserialize_with = "crate::input::settings")]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     pub configs: BTreeMap<String, String>,
     /// Another number of replicas.
     pub replication_factor: Option<i16>,
@@ -102,6 +106,7 @@ pub fn restore_topic(caller: Caller, topic: String, order: TopicRestoreOrder) ->
         if !caller.node.directory.image().tiering().is_used() {
             return Err(missing(format!("no restore point has the records of topic {topic}")));
         }
+        let before = before.map(|time| time.resolve("before", caller.host.now().wall)).transpose()?;
         if point.is_some() && before.is_some() {
             return Err(ServiceError::bad(&"give either `point` or `before`"));
         }

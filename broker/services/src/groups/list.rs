@@ -18,6 +18,8 @@ use crate::history::{self, GroupStats};
 use crate::lag::coordinators::{self, NO_LEADER};
 use crate::paging::Paging;
 
+const STATES: &str = "Stable, Empty, PreparingRebalance, CompletingRebalance, Assigning, Reconciling, NotReady, Dead";
+
 /// The groups of all brokers.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct GroupList {
@@ -64,12 +66,14 @@ pub(crate) struct UnknownGroups {
     reason: String,
 }
 
-/// The filter that only the list of groups has.
+/// The filters that only the list of groups has.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub struct GroupFilter {
     /// Only groups that read this topic in the last sample.
     topic: Option<String>,
+    /// Only groups in this state, such as `Stable` or `Empty`, in any letter case.
+    state: Option<String>,
 }
 
 /// The groups of all brokers.
@@ -81,6 +85,11 @@ pub fn list_groups(caller: Caller, paging: Paging, filter: GroupFilter) -> Reply
         let mut rows: Vec<GroupRow> = rows.map(|group| row(sampled.remove(&group.id), group)).collect();
         if let Some(topic) = filter.topic.as_ref().filter(|topic| !topic.is_empty()) {
             rows.retain(|row| row.topics.contains(topic));
+        }
+        if let Some(state) = filter.state.as_ref().filter(|state| !state.is_empty()) {
+            let known = STATES.split(", ").find(|known| known.eq_ignore_ascii_case(&state.replace('_', "")));
+            let known = known.ok_or_else(|| ServiceError::bad(&format!("state: {state:?} is none of {STATES}")))?;
+            rows.retain(|row| row.summary.state.eq_ignore_ascii_case(known));
         }
         rows.sort_by(|one, other| match order.field {
             "state" => order.compare(Some(&one.summary.state), Some(&other.summary.state)),

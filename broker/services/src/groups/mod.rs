@@ -14,5 +14,7 @@ pub use remove::{DeletedOffsets, delete_group, delete_offsets};
 pub use reset::{Reset, ResetResult, reset_offsets};
 pub(crate) use reset::{permit_reset, reset_near, set_starts};
 pub(crate) use summary::is_of_other_type;
-pub use target::{Target, obstacle};
+pub use target::obstacle;
 pub use transactions::{HeldPartition, Transaction, TransactionFilter, TransactionList, list_transactions};
+
+pub use crate::position::Target;

@@ -18,23 +18,27 @@ use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use super::summary::{self, group_id, no_group};
-use super::target::{MEMBERS, Target, obstacle};
+use super::target::{MEMBERS, obstacle};
 use crate::caller::Caller;
 use crate::codec::topic_name;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::lag::coordinators;
 use crate::lag::positions::Group;
 use crate::offsets::{Offsets, Partitions, offsets};
+use crate::position::Target;
 
 /// A reset, with either `to` or `offsets`.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Reset {
     /// `earliest`, `latest`, an offset such as `1000`, a shift such as `-100`, or a time such as `-2h`.
+    #[serde(default, deserialize_with = "crate::input::position")]
+    #[schema(value_type = Option<serde_json::Value>)]
     to: Option<String>,
     /// With `to`, moves all partitions of these topics. By default it moves the partitions that the group reads.
-    #[serde(default)]
-    topics: Vec<String>,
+    #[serde(default, deserialize_with = "crate::input::present")]
+    #[schema(nullable = false)]
+    topics: Option<Vec<String>>,
     /// The exact offsets to commit, as a dry run has returned them.
     offsets: Option<Vec<MovedOffset>>,
     /// Only returns the offsets. This also works while the group has members.
@@ -77,7 +81,7 @@ type Plan = BTreeMap<(String, i32), Target>;
 pub fn reset_offsets(caller: Caller, id: String, body: Box<RawValue>) -> Reply<'static, ResetResult> {
     Box::pin(async move {
         permit_reset(&caller, &id, &body)?;
-        let reset: Reset = serde_json::from_str(body.get()).map_err(|error| ServiceError::bad(&error))?;
+        let reset: Reset = crate::input::read(body.get().as_bytes())?;
         let is_exact = reset.offsets.is_some();
         apply(caller, id, reset, is_exact).await
     })
@@ -106,7 +110,7 @@ pub(crate) fn reset_near(
     dry_run: bool,
 ) -> Reply<'static, ResetResult> {
     let offsets = offsets.map(|(topic, partition, offset)| MovedOffset { topic, partition, old: None, offset });
-    apply(caller, id, Reset { to: None, topics: Vec::new(), offsets: Some(offsets.collect()), dry_run, share }, false)
+    apply(caller, id, Reset { to: None, topics: None, offsets: Some(offsets.collect()), dry_run, share }, false)
 }
 
 fn apply(caller: Caller, id: String, reset: Reset, is_exact: bool) -> Reply<'static, ResetResult> {
@@ -124,7 +128,16 @@ fn apply(caller: Caller, id: String, reset: Reset, is_exact: bool) -> Reply<'sta
             let message = format!("there is no partition {number} of a topic {name}");
             return Err(ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message));
         }
+        let to = plan.values().next().copied().filter(|_| reset.to.is_some());
         let offsets = resolve(&caller, plan, group.as_ref(), is_exact).await?;
+        // A time that is taken for an offset would move the group past all its unread records.
+        if let Some(Target::Offset(number)) = to
+            && crate::time::is_plausible(number)
+            && offsets.iter().all(|moved| moved.offset != number)
+        {
+            let fault = "is outside the logs, and looks like a time";
+            return Err(ServiceError::bad(&format!("to: the offset {number} {fault}; write a time as \"@{number}\"")));
+        }
         let described = group.as_ref().map(|group| &group.described);
         match (described.and_then(|group| obstacle("the group", group.members.len())), reset.dry_run) {
             (blocked_by, true) => Ok(ResetResult { applied: false, blocked_by, offsets }),
@@ -146,21 +159,25 @@ fn apply(caller: Caller, id: String, reset: Reset, is_exact: bool) -> Reply<'sta
 fn plan(caller: &Caller, id: &str, reset: &Reset, group: Option<&Group>) -> Result<Plan, ServiceError> {
     let mut plan = Plan::new();
     match (&reset.to, &reset.offsets) {
+        (Some(_), None) if reset.topics.as_ref().is_some_and(Vec::is_empty) => {
+            return Err(ServiceError::bad(&"`topics` is empty; name some, or leave it out to move all topics"));
+        }
         (Some(to), None) => {
-            let target =
-                Target::parse(to, caller.host.now().wall).map_err(|reason: String| ServiceError::bad(&reason))?;
+            let forms = "`to` takes earliest, latest, an offset such as 1000, a shift such as -100, or a time";
+            let target = Target::parse(to, caller.host.now().wall)
+                .map_err(|reason| ServiceError::bad(&format!("{forms}: {reason}")))?;
             let image = caller.node.directory.image();
-            for name in reset.topics.iter().collect::<BTreeSet<_>>() {
+            for name in reset.topics.iter().flatten().collect::<BTreeSet<_>>() {
                 // A missing topic gets one partition, so that it is refused after the check of its permission.
                 let count = image.topic(name).map_or(1, |topic| topic.partition_count());
                 plan.extend((0..count).map(|number| ((name.clone(), number), target)));
             }
-            if reset.topics.is_empty() {
+            if reset.topics.is_none() {
                 let positions = group.ok_or_else(|| no_group(id))?.positions.iter();
                 plan.extend(positions.map(|at| ((at.topic.to_string(), at.partition.partition), target)));
             }
         }
-        (None, Some(offsets)) if reset.topics.is_empty() => {
+        (None, Some(offsets)) if reset.topics.as_ref().is_none_or(Vec::is_empty) => {
             for MovedOffset { topic, partition, offset, .. } in offsets {
                 if plan.insert((topic.clone(), *partition), Target::Offset(*offset)).is_some() {
                     return Err(ServiceError::bad(&format!("`offsets` names {topic}-{partition} twice")));

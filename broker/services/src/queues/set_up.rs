@@ -46,6 +46,8 @@ pub struct NewQueue {
     /// Whether the timestamp of a job is its due time.
     pub delayed: bool,
     /// Further settings of the group; `null` removes one.
+    #[serde(deserialize_with = "crate::input::changes")]
+    #[schema(value_type = BTreeMap<String, serde_json::Value>)]
     pub configs: BTreeMap<String, Option<String>>,
 }
 

@@ -4,20 +4,14 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use millrace_schemas::format::json_values;
-use serde::de::{DeserializeOwned, Error, IgnoredAny, SeqAccess, Visitor};
+use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-
-use crate::error::ServiceError;
 
 /// The most records of one request.
 const RECORDS_MAX: usize = 10_000;
 
 /// The most JSON values of a record that is read as a tree. A header takes three.
 const VALUES_MAX: usize = 10_000;
-
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ServiceError> {
-    serde_json::from_slice(body).map_err(|error| ServiceError::bad(&format!("Json deserialize error: {error}")))
-}
 
 /// Reads the list of records.
 pub(super) fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Vec<T>, D::Error> {

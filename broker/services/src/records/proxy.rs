@@ -11,11 +11,12 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use utoipa::ToSchema;
 
-use super::documents::{list, parse};
+use super::documents::list;
 use super::topic::Topic;
 use super::writing::{Outcome, produce};
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};
+use crate::input::{self, compact};
 use crate::questions::to_json;
 
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
@@ -25,11 +26,24 @@ pub const PLAIN: &str = "application/vnd.kafka.v2+json";
 
 /// Records for REST Proxy v2.
 #[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
 pub struct ProxyRecords {
     /// Each may have `key`, `value` and `partition`.
     #[schema(value_type = Vec<Object>)]
     #[serde(deserialize_with = "list")]
     records: Vec<ProxyRecord>,
+    /// Without effect, as in the proxy's JSON and binary forms.
+    #[serde(rename = "key_schema")]
+    _key_schema: Option<String>,
+    /// Without effect, as in the proxy's JSON and binary forms.
+    #[serde(rename = "key_schema_id")]
+    _key_schema_id: Option<i32>,
+    /// Without effect, as in the proxy's JSON and binary forms.
+    #[serde(rename = "value_schema")]
+    _value_schema: Option<String>,
+    /// Without effect, as in the proxy's JSON and binary forms.
+    #[serde(rename = "value_schema_id")]
+    _value_schema_id: Option<i32>,
 }
 
 /// Key and value stay text, so that numbers are stored with all their digits.
@@ -72,8 +86,11 @@ async fn write(
         BINARY | PLAIN => false,
         _ => return Err((415, format!("the content type must be {JSON} or {BINARY}"))),
     };
-    let body = body.and_then(|body| parse::<ProxyRecords>(&body));
-    let documents = body.map_err(|error| (422, error.to_string()))?.records;
+    let body = body.and_then(|body| input::read::<ProxyRecords>(&body));
+    let documents = body.map_err(refusal)?.records;
+    if let Some(at) = documents.iter().position(|it| it.partition.zip(partition).is_some_and(|(a, b)| a != b)) {
+        return Err((422, format!("records[{at}]: `partition` differs from the partition in the path")));
+    }
     let topic = Topic::open(caller, name).map_err(refusal)?;
     let named = partition.into_iter().chain(documents.iter().filter_map(|document| document.partition));
     named
@@ -95,18 +112,6 @@ fn bytes(text: &RawValue, is_json: bool) -> Result<Bytes, String> {
     }
     let decoded = serde_json::from_str::<String>(text.get()).ok().and_then(|text| BASE64_STANDARD.decode(text).ok());
     decoded.map(Bytes::from).ok_or_else(|| "a key or a value is not Base64".to_owned())
-}
-
-/// Removes the white space between the tokens of valid JSON, as the proxy does. Otherwise the partition of a key would
-/// depend on its indentation.
-fn compact(json: &str) -> Vec<u8> {
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    let is_kept = |byte: &u8| {
-        is_in_string ^= *byte == b'"' && !is_escaped;
-        is_escaped = *byte == b'\\' && !is_escaped;
-        is_in_string || !byte.is_ascii_whitespace()
-    };
-    json.bytes().filter(is_kept).collect()
 }
 
 fn refusal(error: ServiceError) -> Refusal {

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use super::documents::{checked, list, parse};
+use super::documents::{checked, list};
 use super::form::{self, Encoders};
 use super::topic::Topic;
 use super::writing::{Outcome, produce};
@@ -82,7 +82,7 @@ pub(crate) enum RecordResult {
 /// Produces [`NewRecords`], and returns the JSON of [`Produced`].
 pub fn publish(caller: Caller, name: String, body: Bytes) -> Reply<'static, Bytes> {
     Box::pin(async move {
-        let NewRecords { records, key_schema, value_schema } = parse(&body)?;
+        let NewRecords { records, key_schema, value_schema } = crate::input::read(&body)?;
         let (topic, mut encoders) = (Topic::open(caller, &name)?, Encoders::default());
         for (part, chosen) in Part::BOTH.into_iter().zip([key_schema, value_schema]) {
             let Some(SchemaChoice { subject, version, id, message }) = chosen else { continue };

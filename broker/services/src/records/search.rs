@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::form::Start;
 use super::reading::cursor::{Cursor, Order};
-use super::reading::query::{Query, SHARED};
+use super::reading::query::Query;
 use super::reading::report::{Reasons, SkippedOffsets, Stopped, UnreachablePartition};
 use super::reading::scan::{ScanResult, SearchGoal, scan};
 use super::reading::source::Source;
@@ -78,7 +78,7 @@ pub(crate) struct SearchedOffsets {
 /// Finds the records that the parameters `pairs` describe, as a [`SearchResult`].
 pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Reply<'static, RenderedBody> {
     Box::pin(async move {
-        let query = Query::of(&pairs, &[&SHARED[..], &["to", "order", "limit"]].concat(), caller.host.now().wall)?;
+        let query = Query::of(&pairs, caller.host.now().wall)?;
         let topic = Topic::open(caller, &name)?;
         let mut cursor = query.cursor_in(&topic, Some(query.order.unwrap_or(Order::Oldest)))?;
         let place = topic.caller.records.searches.take().await?;

@@ -19,7 +19,7 @@ use super::form::{Filter, Start};
 use super::kv::gaps::{Watch, bounds, gone, position};
 use super::kv::partition::KvPartition;
 use super::reading::cursor::{Cursor, Order};
-use super::reading::query::{Query, SHARED};
+use super::reading::query::Query;
 use super::reading::report::{Reasons, SkippedOffsets, Stopped, UnreachablePartition};
 use super::reading::scan::{SearchGoal, scan};
 use super::reading::source::Source;
@@ -87,7 +87,7 @@ impl Subscription {
         pairs: &[(String, String)],
         last_id: Option<String>,
     ) -> Result<Self, ServiceError> {
-        let mut query = Query::of(pairs, &SHARED, caller.host.now().wall)?;
+        let mut query = Query::of(pairs, caller.host.now().wall)?;
         query.cursor = last_id.or(query.cursor);
         let topic = Topic::open(caller, name)?;
         Ok(Self { cursor: query.cursor_in(&topic, None)?, topic, query, watch: None })

@@ -48,7 +48,7 @@ pub(crate) struct TimelineSpan {
 /// Counts the records in 60 spans of time.
 pub fn timeline(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Reply<'static, Timeline> {
     Box::pin(async move {
-        let query = Query::of(&pairs, &["partition", "from", "to"], caller.host.now().wall)?;
+        let query = Query::of(&pairs, caller.host.now().wall)?;
         let (from, to) = (time(query.from, Start::Beginning)?, time(query.to, Start::End)?);
         let source = Source::new(Topic::open(caller, &name)?, false);
         let (partitions, mut unreachable) = (query.partitions_of(&source.topic)?, Reasons::new());

@@ -45,6 +45,27 @@ async fn a_worker_that_takes_one_job_at_a_time_runs_each_once() {
 }
 
 #[tokio::test]
+async fn run_renews_a_slow_job_repeats_a_failed_one_and_rejects_a_bad_one() {
+    let (stage, calls) = (queue(3).await, &Mutex::new(Vec::new()));
+    let stop = until(async || calls.lock().unwrap().len() >= 4);
+    let running = worker(&stage, 10).run_with(RunConfig::default(), stop, |job| async move {
+        let call = (number(&job), job.delivery_count);
+        if call.0 == 0 {
+            sleep(LOCK + LOCK / 4).await;
+        }
+        calls.lock().unwrap().push(call);
+        match call {
+            (1, 1) => Err("the database is away".into()),
+            (2, _) => Err(Failure::permanent("malformed")),
+            _ => Ok(()),
+        }
+    });
+    running.await.unwrap();
+    calls.lock().unwrap().sort_unstable();
+    assert_eq!(*calls.lock().unwrap(), [(0, 1), (1, 1), (1, 2), (2, 1)]);
+}
+
+#[tokio::test]
 async fn locks_are_renewed_while_the_work_goes_on() {
     let stage = queue(2).await;
     let (first, mut second, third) = (worker(&stage, 1), worker(&stage, 1), worker(&stage, 1));

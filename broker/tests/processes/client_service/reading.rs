@@ -81,9 +81,28 @@ async fn a_rebalance_waits_for_unfinished_records_for_a_limited_time() {
             assert!(stage.committed().await >= 1, "{kind:?}");
         } else {
             assert_eq!(poll(&second, 1).await[0].offset, 0, "{kind:?}");
-            assert!(held.iter().any(|record| !record.receipt().is_current()));
+            until(async || held.iter().any(|record| !record.receipt().is_current())).await;
         }
         waiting.abort();
+    }
+}
+
+#[tokio::test]
+async fn a_pause_outlasts_the_visit_of_another_member() {
+    let brokers = Stage::start(1).await;
+    for kind in KINDS {
+        let stage = brokers.topic(kind, 2, 2).await;
+        let (first, second) = (stage.member(manual), stage.member(manual));
+        poll(&first, 2).await;
+        first.pause(&first.assignment()).unwrap();
+        stage.write(2, 2..4).await;
+        let idle = async || assert_eq!(first.poll(ms(200)).await, Ok(Vec::new()), "{kind:?}");
+        until(async || !tokio::join!(idle(), second.poll(ms(20))).1.unwrap().is_empty()).await;
+        second.close().await.unwrap();
+        until(async || idle().map(|()| first.positions().len() == 2).await).await;
+        idle().await;
+        first.resume(&first.assignment()).unwrap();
+        poll(&first, 2).await;
     }
 }
 

@@ -78,13 +78,39 @@ impl Run {
         }
     }
 
+    /// Lives one life with `run`, whose handlers also fail. It ends by a stop or by cancellation.
+    async fn run_handlers(&self, consumer: Consumer) {
+        let order = [Order::Partition, Order::Key, Order::Any][self.below(3) as usize];
+        let config = RunConfig::default().order(order).concurrency(1 + self.below(8) as usize).backoff(ms(1), ms(20));
+        let running = consumer.run_with(config, self.life(), |record| async move {
+            let follows = self.handled.lock().unwrap().contains(&(record.partition, record.offset - 1));
+            if order != Order::Any && record.offset > 0 && !follows {
+                return Err(Failure::permanent("out of order"));
+            }
+            if self.below(30) == 0 {
+                return Err("the database is away".into());
+            }
+            self.handle(&record).await;
+            Ok(())
+        });
+        tokio::select! {
+            // The last commit may fail in a rebalance.
+            end = running => assert!(!matches!(end, Err(ClientError::HandlerFailed { .. })), "{end:?}"),
+            () = self.life() => {}
+        }
+    }
+
     async fn work(self) {
         loop {
-            let style = self.below(4);
+            let style = self.below(7);
             let consumer = self.stage.member(|config| {
                 (config.auto_commit_interval, config.session_timeout, config.max_poll_records) =
                     (ms(20), ms(6_000), 20);
             });
+            if style >= 4 {
+                self.run_handlers(consumer).await;
+                continue;
+            }
             // This cancels the handlers that are running.
             tokio::select! { () = self.read(&consumer, style) => unreachable!("the consumer is open"), () = self.life() => {} }
             // `close` would take the records of a poll for processed.

@@ -144,7 +144,7 @@ impl Expected {
     fn has_key(&self, broker: &Broker, key: &str) -> bool {
         let (store, stream) = (&self.0["store"], TcpStream::connect(broker.admin).expect("it listens"));
         let path = format!("/api/v1/topics/{}/keys/{key}", store.name);
-        match http::request(stream, Duration::from_secs(1), "GET", &path, "") {
+        match http::checked_request(stream, Duration::from_secs(1), "GET", &path, "") {
             Ok((200, value)) => assert!(value == key.repeat(1_000), "{key} has a wrong value"),
             Ok((_, error)) if error.contains("KEY_NOT_FOUND") => assert!(store.has_lost, "{key} is absent"),
             _ => return !store.has_settings,

@@ -264,6 +264,9 @@ impl Cluster {
     /// TLS or of a login.
     pub(crate) fn closed(&mut self, now: Instant, id: ConnectionId, reason: &ClientError) {
         let Some((key, connection)) = self.connections.get(&id) else { return };
+        if connection.is_ready() {
+            tracing::warn!(address = %connection.address, %reason, "connection lost");
+        }
         let (key, is_mute, addresses) = (*key, connection.is_negotiating(), Arc::clone(&connection.address));
         let retriable = || ClientError::NoBroker { addresses, reason: Arc::from(reason.to_string()) };
         let error = if reason.is_retriable() || reason.is_refusal() { reason.clone() } else { retriable() };
@@ -277,6 +280,9 @@ impl Cluster {
         let Some((key, mut connection)) = self.connections.remove(&id) else { return };
         let lost = connection.abandon();
         self.last_error = Some(reason.clone());
+        if matches!(reason, ClientError::Timeout { .. }) && !lost.is_empty() {
+            tracing::warn!(address = %connection.address, %reason, "closing a connection without a response");
+        }
         tracing::debug!(address = %connection.address, %reason, "connection ended");
         let mut failed = Vec::new();
         if let Some(link) = self.links.get_mut(&key) {

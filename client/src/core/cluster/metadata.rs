@@ -207,6 +207,11 @@ impl Metadata {
         self.needed = true;
     }
 
+    /// Makes the next refresh due when the present metadata has this age, at the latest.
+    pub(crate) fn limit_age(&mut self, age: Duration) {
+        self.expires = self.expires.min(self.applied_at.after(age));
+    }
+
     /// Whether a metadata refresh is due.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.asking.is_none() && (self.needed || self.expires <= now) && self.next_try <= now

@@ -31,8 +31,8 @@ const TOPIC_ID_TTL: Duration = Duration::from_secs(1);
 const ENDED_MAX: usize = 4;
 
 /// The errors for a commit of an earlier generation.
-const OUTDATED: [ErrorCode; 3] =
-    [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId, ErrorCode::StaleMemberEpoch];
+const OUTDATED: [ErrorCode; 4] =
+    [ErrorCode::IllegalGeneration, ErrorCode::UnknownMemberId, ErrorCode::StaleMemberEpoch, ErrorCode::GroupIdNotFound];
 
 type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
@@ -150,10 +150,14 @@ impl ConsumerCore {
         let waiter = Waiter { id, reason, deadline: now.after(self.config.client.api_timeout) };
         let mut commit =
             PendingCommit { offsets: offsets.clone(), waiters: vec![waiter], generation, ..Default::default() };
-        for (partition, OffsetAndMetadata { offset, .. }) in offsets {
+        for (partition, OffsetAndMetadata { offset, leader_epoch, .. }) in offsets {
             let entry = self.readers.slot(partition).and_then(|slot| self.readers.at_quietly(slot));
             let id = entry.map_or(Uuid::nil(), |entry| {
                 entry.is_uncovered &= *offset < entry.reader.position;
+                // A later automatic commit must not take this one back.
+                if entry.reader.has_position() && *offset <= entry.reader.position {
+                    entry.reader.processed = entry.reader.processed.max(Some((*offset, *leader_epoch)));
+                }
                 entry.reader.topic_of(*offset)
             });
             commit.ids.insert(partition.clone(), id);
@@ -321,6 +325,9 @@ impl ConsumerCore {
     }
 
     fn commit_ended(&mut self, commit: PendingCommit, result: &Result<()>) {
+        for (partition, at) in commit.offsets.iter().filter(|_| result.is_ok()) {
+            self.readers.known(partition).into_iter().for_each(|entry| entry.reader.committed = Some(at.offset));
+        }
         let result = result.clone().and_then(|()| commit.left_out.map_or(Ok(()), Err));
         for Waiter { id, reason, .. } in commit.waiters {
             // A revocation of partitions may be waiting for this commit. Let it proceed, even if the commit failed.

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::ConsumerCore;
 use super::reader::{Stage, corrupt};
 use super::readers::{Entry, Slot, put};
+use super::reports::ResetCause;
 use crate::config::{Isolation, OffsetReset};
 use crate::core::cluster::RequestId;
 use crate::error::{ClientError, Result};
@@ -77,8 +78,9 @@ impl ConsumerCore {
     /// Sends a fetch to each broker that has none in flight.
     pub(super) fn fetch(&mut self, now: Instant) {
         self.leave_silent_followers(now);
+        self.readers.make_room();
         self.review(now);
-        if self.readers.buffered() >= self.config.prefetch_max_bytes.max(1) {
+        if self.readers.is_full() {
             return;
         }
         let idle =
@@ -138,11 +140,13 @@ impl ConsumerCore {
         // Without a rack, the leader answers the fetch itself and recommends no follower.
         let rack = self.config.client_rack.as_deref().filter(|_| session.at_leader_until <= now);
         let wait = session.wait(now, self.config.fetch_max_wait);
+        let room = i32::try_from(self.config.prefetch_max_bytes).unwrap_or(i32::MAX);
+        let room = room.max(self.config.max_partition_fetch_bytes).max(self.config.fetch_min_bytes);
         let request = FetchRequest::default()
             .with_replica_id((-1).into())
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(self.config.fetch_min_bytes)
-            .with_max_bytes(self.config.fetch_max_bytes)
+            .with_max_bytes(self.config.fetch_max_bytes.min(room))
             .with_isolation_level(i8::from(self.config.isolation == Isolation::ReadCommitted))
             .with_rack_id(text(rack.unwrap_or_default()))
             .with_session_id(changes.id)
@@ -275,8 +279,10 @@ impl ConsumerCore {
                 reader.pause(now, client, &mut self.cluster.random);
                 return;
             }
-            let stage = reset_stage(self.config.offset_reset, partition);
-            reader.find(stage);
+            // The start of the log comes first even with "latest", or one deleted record would skip all that remain.
+            let may_choose = self.config.offset_reset != OffsetReset::None;
+            reader.find(reset_stage(if may_choose { OffsetReset::Earliest } else { OffsetReset::None }, partition));
+            reader.left = Some((reader.position, ResetCause::OutOfRange));
             self.changed = true;
             return;
         }

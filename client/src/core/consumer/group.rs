@@ -203,9 +203,10 @@ impl ConsumerCore {
         }
         let Some(group) = &mut self.group else { return };
         self.counts.rebalances += 1;
+        tracing::info!(group = %group.id, generation = group.generation, ?rebalance, "the assignment has changed");
         match std::mem::replace(&mut group.phase, Phase::Stable) {
             Phase::Revoking(partitions, then) => {
-                self.readers.retain(|entry| partitions.binary_search(&entry.partition).is_err());
+                self.park(&partitions);
                 match then {
                     AfterRevocation::Join => self.unjoin(now.instant),
                     AfterRevocation::Apply(assigned) => {
@@ -217,7 +218,7 @@ impl ConsumerCore {
                 }
             }
             Phase::Losing => {
-                self.readers.clear();
+                self.park(&self.assignment());
                 self.unjoin(now.instant);
             }
             Phase::Assigning(_) => self.compare_topics_again(),
@@ -259,6 +260,8 @@ impl ConsumerCore {
         if matches!(group.phase, Phase::Out | Phase::Leaving(_)) {
             return;
         }
+        tracing::warn!(group = %group.id, "the membership has ended: uncommitted records will be read again");
+        self.readers.close_all();
         // Fail the pending commits. Other members may have committed since, so sending these offsets under the next
         // generation would rewind the group.
         self.end_commits(&refusal(ErrorCode::UnknownMemberId));
@@ -266,7 +269,6 @@ impl ConsumerCore {
             self.unjoin(now);
         } else if let Some(group) = &mut self.group {
             group.phase = Phase::Losing;
-            self.readers.for_each(|entry| entry.reader.is_closing = true);
             self.changed = true;
         }
     }
@@ -328,7 +330,8 @@ impl ConsumerCore {
     /// Starts to revoke the sorted `partitions`; `then` is the step that follows.
     fn revoke(&mut self, now: Instant, partitions: Vec<TopicPartition>, then: AfterRevocation) {
         for partition in &partitions {
-            self.readers.get_mut(partition).into_iter().for_each(|reader| reader.is_closing = true);
+            let Some(entry) = self.readers.slot(partition).and_then(|slot| self.readers.at_mut(slot)) else { continue };
+            (entry.reader.is_closing, entry.may_return) = (true, matches!(then, AfterRevocation::Join));
         }
         let Some(group) = &mut self.group else { return };
         group.phase = Phase::Draining(now.after(self.drain_timeout), partitions, then);
@@ -343,6 +346,12 @@ impl ConsumerCore {
         if !group.polling || (self.readers.is_draining() && group.last_poll.is_none_or(|at| at < until)) {
             self.changed |= until <= now;
         } else if let Phase::Draining(_, partitions, then) = std::mem::replace(&mut group.phase, Phase::Stable) {
+            for (partition, reader) in self.readers.iter().filter(|(_, reader)| reader.is_closing) {
+                let Some((offset, _)) = reader.receipts.first().filter(|_| reader.receipts.has_unfinished()) else {
+                    continue;
+                };
+                tracing::warn!(%partition, offset, "the drain timeout has ended: a new owner repeats this record");
+            }
             self.commit_before_revoking(now, partitions, then);
         }
     }
@@ -373,8 +382,10 @@ impl ConsumerCore {
 
     fn add(&mut self, assigned: Vec<TopicPartition>) {
         let added = self.readers.add(assigned);
+        self.readers.end_parked();
+        self.readers.parked.retain(|partition, _| self.cluster.metadata.topics.contains_key(&partition.topic));
         if self.is_stopping {
-            self.readers.for_each(|entry| entry.reader.is_closing = true);
+            self.readers.close_all();
         }
         // A lookup from an earlier ownership of a partition could miss what another member has committed since.
         let is_stale = |(_, asked): &mut (CallId, Vec<TopicPartition>)| asked.iter().any(|at| added.contains(at));

@@ -101,7 +101,7 @@ impl ConsumerCore {
                     group.rejoin = Some("the group is rebalancing");
                 }
             }
-            Some(ErrorCode::UnknownMemberId) => self.expelled(now, true),
+            Some(ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound) => self.expelled(now, true),
             Some(ErrorCode::IllegalGeneration) => self.expelled(now, false),
             Some(ErrorCode::FencedInstanceId | ErrorCode::GroupAuthorizationFailed) => {
                 self.end_membership(error.clone())
@@ -118,6 +118,7 @@ impl ConsumerCore {
 
     /// Ends the membership for good.
     pub(super) fn end_membership(&mut self, error: ClientError) {
+        tracing::warn!(%error, "the consumer cannot be a member of its group");
         if !self.readers.is_empty() {
             self.lost = self.assignment();
         }

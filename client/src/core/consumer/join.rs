@@ -18,6 +18,9 @@ use crate::error::{ClientError, Result};
 use crate::model::TopicPartition;
 use crate::wire::text;
 
+/// The maximum age of the metadata of a group's leader. No other member makes a classic group read added partitions.
+const LEADER_METADATA_AGE: Duration = Duration::from_secs(15);
+
 /// The topics and partition counts of the last assignment that this consumer has made as the group's leader.
 #[derive(Debug)]
 pub(super) struct AssignmentInputs {
@@ -124,6 +127,7 @@ impl ConsumerCore {
         }
         let Some(group) = &self.group else { return };
         let (Phase::Stable, Some(planned)) = (&group.phase, &group.planned) else { return };
+        self.cluster.metadata.limit_age(LEADER_METADATA_AGE);
         if self.counts(&planned.topics) != planned.counts
             && let Some(group) = &mut self.group
         {
@@ -144,6 +148,7 @@ impl ConsumerCore {
                 group.member_id = response.member_id.to_string();
                 return self.unjoin(now);
             }
+            ErrorCode::GroupIdNotFound if !group.member_id.is_empty() => return self.expelled(now, true),
             ErrorCode::UnknownMemberId => {
                 return self.expelled(now, true);
             }
@@ -154,6 +159,7 @@ impl ConsumerCore {
         group.member_id = response.member_id.to_string();
         group.protocol = response.protocol_name.as_deref().unwrap_or_default().to_owned();
         group.planned = None;
+        tracing::info!(group = %group.id, member = %group.member_id, generation = group.generation, "joined the group");
         group.last_contact = now;
         group.next_heartbeat = now.after(self.config.heartbeat_interval);
         if response.leader != response.member_id {
@@ -209,7 +215,7 @@ impl ConsumerCore {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {}
             ErrorCode::RebalanceInProgress => return self.unjoin(now),
-            ErrorCode::UnknownMemberId => return self.expelled(now, true),
+            ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound => return self.expelled(now, true),
             code => return self.join_failed(now, &ClientError::broker("SyncGroup", code)),
         }
         let assigned = if response.assignment.is_empty() {

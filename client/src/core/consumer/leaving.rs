@@ -23,7 +23,7 @@ impl ConsumerCore {
     /// that it can commit their offsets.
     pub(crate) fn stop_reading(&mut self, is_dropped: bool) {
         (self.is_stopping, self.is_dropped, self.changed) = (true, is_dropped, true);
-        self.readers.for_each(|entry| entry.reader.is_closing = true);
+        self.readers.close_all();
     }
 
     pub(super) const fn is_leaving(&self) -> bool {
@@ -125,6 +125,7 @@ impl ConsumerCore {
 
     pub(super) fn send_leave(&mut self, now: Instant) -> Option<CallId> {
         let group = self.group.as_ref()?;
+        tracing::info!(group = %group.id, member = %group.member_id, "leaving the group");
         let member = m::leave_group_request::MemberIdentity::default().with_member_id(text(&group.member_id));
         let request = m::LeaveGroupRequest::default().with_group_id(text(&group.id).into()).with_members(vec![member]);
         let target = Target::Coordinator(Arc::clone(&group.id));

@@ -11,6 +11,7 @@ use super::commits::Commits;
 use super::group::Group;
 use super::reader::{Reader, Stage};
 use super::readers::Readers;
+use super::reports::Reports;
 use super::seen::TopicsSeen;
 use super::session::Session;
 use super::{ConsumerEvent, Counts, LookupPurpose, Selection};
@@ -61,6 +62,11 @@ pub struct ConsumerCore {
     /// The number of records since the last poll began.
     pub(super) returned: usize,
     pub(crate) counts: Counts,
+    pub(super) reports: Reports,
+    /// Whether the application hears of revocations.
+    pub(crate) has_listener: bool,
+    /// Whether the application has asked for the offsets of a transaction. That ends automatic commits.
+    pub(super) is_transactional: bool,
     pub(super) metadata_version: u64,
     pub(super) changed: bool,
     pub(super) closed: bool,
@@ -82,7 +88,7 @@ impl ConsumerCore {
             calls: Calls::default(),
             lookups: Lookups::default(),
             selection: Selection::Nothing,
-            readers: Readers::default(),
+            readers: Readers::new(config.prefetch_max_bytes),
             held: BTreeSet::new(),
             fallbacks: BTreeMap::new(),
             topics_seen: TopicsSeen::default(),
@@ -102,6 +108,9 @@ impl ConsumerCore {
             drain_timeout: crate::config::DRAIN_TIMEOUT.min(config.max_poll_interval / 3),
             returned: 0,
             counts: Counts::default(),
+            reports: Reports::default(),
+            has_listener: true,
+            is_transactional: false,
             metadata_version: 0,
             changed: false,
             closed: false,
@@ -195,7 +204,10 @@ impl ConsumerCore {
     /// # Errors
     /// The partition is not assigned to this consumer.
     pub fn pause(&mut self, partition: &TopicPartition, paused: bool) -> Result<()> {
-        self.reader(partition)?.paused = paused;
+        match self.readers.parked.get_mut(partition).filter(|entry| entry.reader.paused) {
+            Some(entry) => entry.reader.paused = paused,
+            None => self.reader(partition)?.paused = paused,
+        }
         self.changed = true;
         Ok(())
     }
@@ -220,10 +232,13 @@ impl ConsumerCore {
         known.map(|(partition, reader)| (partition.clone(), reader.high_watermark)).collect()
     }
 
-    /// The number of records of each partition that were not returned yet, as of the last fetch.
+    /// The number of records of each partition from the first that is not returned or not done, as of the last fetch.
     pub(crate) fn lags(&self) -> impl Iterator<Item = (&TopicPartition, Offset)> {
         let known = self.readers.iter().filter(|(_, reader)| reader.high_watermark >= 0 && reader.has_position());
-        known.map(|(partition, reader)| (partition, reader.high_watermark.saturating_sub(reader.position).max(0)))
+        known.map(|(partition, reader)| {
+            let (offset, _) = reader.receipts.limit((reader.position, reader.leader_epoch));
+            (partition, reader.high_watermark.saturating_sub(offset).max(0))
+        })
     }
 
     /// Begins to look up offsets for the application.
@@ -259,7 +274,11 @@ impl ConsumerCore {
     }
 
     fn reader(&mut self, partition: &TopicPartition) -> Result<&mut Reader> {
-        self.readers.get_mut(partition).ok_or_else(|| ClientError::NotAssigned {
+        let entry = match self.readers.slot(partition) {
+            Some(slot) => self.readers.at_mut(slot),
+            None => self.readers.parked.get_mut(partition).filter(|entry| entry.may_return),
+        };
+        entry.map(|entry| &mut entry.reader).ok_or_else(|| ClientError::NotAssigned {
             topic: Arc::clone(&partition.topic),
             partition: partition.partition,
         })
@@ -306,6 +325,7 @@ impl Machine for ConsumerCore {
             self.readers.for_each(|_| ());
         }
         self.abandon_moved();
+        self.report_stalls(instant);
         self.group_advance(instant);
         self.locate(instant);
         self.fetch(instant);

@@ -10,14 +10,17 @@ mod heartbeat;
 mod incremental;
 mod join;
 mod leaving;
+mod lending;
 mod machine;
 mod offsets;
+mod parking;
 mod polling;
 mod positions;
 mod reader;
 mod readers;
 mod receipts;
 mod refusals;
+mod reports;
 mod seen;
 mod session;
 
@@ -25,9 +28,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use self::group::Rebalance;
+pub(crate) use self::lending::Loans;
 pub use self::machine::ConsumerCore;
 pub(super) use self::reader::corrupt;
 pub(crate) use self::receipts::{AssignmentId, DeliveryId};
+pub use self::reports::PositionReset;
 use super::call::CallId;
 use super::lookup::LookupId;
 use crate::error::Result;
@@ -69,6 +74,7 @@ pub(crate) struct Counts {
     pub(crate) bytes: u64,
     pub(crate) rebalances: u64,
     pub(crate) failed_commits: u64,
+    pub(crate) stalls: u64,
 }
 
 /// The reason why the consumer itself looks up an offset.

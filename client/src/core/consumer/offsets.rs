@@ -8,8 +8,9 @@ use millrace_types::{ErrorCode, Instant, Now, Offset};
 
 use super::commits::CommitReason;
 use super::reader::{Reader, Stage};
-use super::receipts::{Position, Receipts};
+use super::receipts::Position;
 use super::{ConsumerCore, ConsumerEvent, Selection};
+use crate::config::{Isolation, OffsetReset};
 use crate::core::admin::read::committed;
 use crate::core::admin::request::offset_fetch;
 use crate::core::call::CallId;
@@ -52,6 +53,7 @@ impl ConsumerCore {
     ///
     /// Otherwise the transaction would have results without their offsets, and the records would be processed again.
     pub(crate) fn cover_by_transaction(&mut self) -> Result<GroupOffsets> {
+        self.is_transactional = true;
         let offsets = self.group_offsets()?;
         let reason = "a partition was revoked or deleted after records of this transaction were read from it";
         let torn = std::mem::take(&mut self.readers.is_torn).then_some(ClientError::State { reason });
@@ -64,12 +66,37 @@ impl ConsumerCore {
         Ok(offsets)
     }
 
+    /// Refuses the settings by which a transaction would lose input, or copy aborted records.
+    fn check_exactly_once(&self) -> Result<()> {
+        let refuse = |reason: &str| -> Result<()> { Err(ClientError::config(reason)) };
+        if self.config.auto_commit {
+            return refuse("automatic commits outlive an aborted transaction; set enable.auto.commit=false");
+        }
+        for (partition, reader) in self.readers.iter() {
+            if reader.has_read_transaction && self.config.isolation == Isolation::ReadUncommitted {
+                return refuse("the input has transactions, which may be aborted; set isolation.level=read_committed");
+            }
+            let starts_at_end =
+                self.config.offset_reset == OffsetReset::Latest && self.topics_seen.is_newer(partition) != Some(true);
+            if starts_at_end && reader.unread && reader.committed.is_none() {
+                return refuse("an abort before the first commit would skip its input; set auto.offset.reset=earliest");
+            }
+        }
+        Ok(())
+    }
+
+    const fn commits_automatically(&self) -> bool {
+        self.config.auto_commit && !self.is_transactional
+    }
+
     /// Returns the positions together with this consumer's membership, for a producer to commit in a transaction.
     ///
     /// # Errors
-    /// There is no group. If this consumer has been removed from its group, the error is abortable.
+    /// There is no group, or a setting breaks exactly-once. If this consumer has been removed from its group,
+    /// the error is abortable.
     pub fn group_offsets(&self) -> Result<GroupOffsets> {
         let group = self.group.as_ref().ok_or(ClientError::State { reason: "committing needs a group_id" })?;
+        self.check_exactly_once()?;
         let mut offsets = GroupOffsets::new(&*group.id, self.positions());
         for (partition, reader) in self.readers.iter().filter(|(_, reader)| !reader.topic_id.is_nil()) {
             offsets.topic_ids.insert(Arc::clone(&partition.topic), reader.topic_id);
@@ -89,16 +116,12 @@ impl ConsumerCore {
     /// Moves all partitions back to the group's committed offsets, and drops the fetched records. Call it after
     /// aborting a transaction. `offset_reset` applies to a partition without a committed offset.
     pub fn rewind(&mut self) {
-        self.readers.is_torn = false;
         self.errors.retain(|error| !matches!(error, ClientError::Unfinished { .. }));
         // A lookup that is in flight may have been answered before the last commit.
         if let Some((call, _)) = self.committed_call.take() {
             self.calls.cancel(call);
         }
-        self.readers.for_each(|entry| {
-            entry.reader.find(Stage::Committed);
-            (entry.reader.processed, entry.reader.receipts, entry.is_uncovered) = (None, Receipts::default(), false);
-        });
+        self.readers.rewind();
     }
 
     /// Whether closing should commit the positions first. True if `auto_commit` is on and the consumer is either a
@@ -108,13 +131,13 @@ impl ConsumerCore {
         let member = self.group.as_ref().is_some_and(|group| {
             group.generation >= 0 || (self.selection == Selection::Partitions && !self.readers.is_empty())
         });
-        self.config.auto_commit && member
+        self.commits_automatically() && member
     }
 
     /// Whether the automatic commit lacks records that it can no longer cover, since the member was expelled.
     pub(crate) fn has_lost_work(&self) -> bool {
         let is_uncovered = |slot| self.readers.at(slot).is_some_and(|entry| entry.is_uncovered);
-        self.config.auto_commit && self.is_losing() && (0..self.readers.len()).any(is_uncovered)
+        self.commits_automatically() && self.is_losing() && (0..self.readers.len()).any(is_uncovered)
     }
 
     /// Begins to commit `offsets`. [`ConsumerEvent::Committed`] reports completion.
@@ -128,7 +151,7 @@ impl ConsumerCore {
     /// Begins an automatic commit of the processed offsets. Returns `None` if no commit was started, for example
     /// because `auto_commit` is off, there is no group, or nothing has been processed.
     pub(super) fn commit_processed(&mut self, now: Instant) -> Option<CallId> {
-        if !self.config.auto_commit || self.group.is_none() {
+        if !self.commits_automatically() || self.group.is_none() {
             return None;
         }
         self.next_commit = now.after(self.config.auto_commit_interval);
@@ -151,7 +174,7 @@ impl ConsumerCore {
     /// Returns when the next automatic commit is due. Returns `NEVER` if `auto_commit` is off, the application is still
     /// processing records, or an automatic commit is pending.
     pub(super) fn auto_commit_deadline(&self) -> Instant {
-        let may = self.config.auto_commit && self.is_all_processed() && !self.commits.has_automatic();
+        let may = self.commits_automatically() && self.is_all_processed() && !self.commits.has_automatic();
         if may { self.next_commit } else { Instant::NEVER }
     }
 

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::fetcher::reset_stage;
 use super::reader::Stage;
 use super::readers::{Entry, Slot};
+use super::reports::ResetCause;
 use super::session::Session;
 use super::{ConsumerCore, LookupPurpose};
 use crate::config::OffsetReset;
@@ -111,15 +112,7 @@ impl ConsumerCore {
         match result.and_then(committed) {
             Ok(offsets) => {
                 for partition in partitions {
-                    let stage = reset_stage(self.config.offset_reset, partition);
-                    let Some(reader) = self.readers.get_mut(partition).filter(|r| r.stage == Stage::Committed) else {
-                        continue;
-                    };
-                    match (offsets.get(partition), self.fallbacks.remove(partition)) {
-                        (Some(found), _) => reader.start_at(found.offset, found.leader_epoch),
-                        (None, Some(offset)) => reader.start_at(offset, -1),
-                        (None, None) => reader.begin(stage),
-                    }
+                    self.start_reading(partition, offsets.get(partition));
                 }
             }
             Err(error) => {
@@ -242,10 +235,23 @@ impl ConsumerCore {
         if lookup != id {
             return;
         }
+        let prefers_end = spec == OffsetSpec::Earliest
+            && self.config.offset_reset == OffsetReset::Latest
+            && matches!(reader.left, Some((_, ResetCause::OutOfRange)));
         match row {
             // Offset -1 means that no record has the requested timestamp or a later one. Start at the end of the log.
             Ok(found) if found.offset < 0 => reader.stage = Stage::Reset(OffsetSpec::Latest, None),
-            Ok(found) => reader.start_at(found.offset, found.leader_epoch),
+            // The position that was out of range is not below the start of the log, so it was beyond the end.
+            Ok(found) if prefers_end && found.offset <= reader.position => {
+                reader.stage = Stage::Reset(OffsetSpec::Latest, None);
+            }
+            Ok(found) => {
+                if let Some((from, cause)) = reader.left {
+                    self.reports.reset(partition, from, found.offset, cause);
+                }
+                tracing::info!(%partition, ?spec, offset = found.offset, "position found");
+                reader.start_at(found.offset, found.leader_epoch);
+            }
             Err(error) => {
                 reader.stage = Stage::Reset(spec, None);
                 reader.retry_at = now.after(self.config.client.retry_backoff_max);
@@ -269,7 +275,7 @@ impl ConsumerCore {
                 if self.config.offset_reset == OffsetReset::None {
                     reader.find(Stage::Failed(truncated));
                 } else {
-                    tracing::warn!(%truncated, "the log was truncated, reading continues at the last common offset");
+                    self.reports.reset(partition, reader.position, found.offset, ResetCause::Truncated);
                     reader.start_at(found.offset, found.leader_epoch);
                 }
             }

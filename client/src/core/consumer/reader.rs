@@ -8,6 +8,7 @@ use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId, Random};
 use uuid::Uuid;
 
 use super::receipts::Receipts;
+use super::reports::ResetCause;
 use crate::config::{ClientConfig, ConsumerConfig, Isolation};
 use crate::core::backoff::Backoff;
 use crate::core::lookup::LookupId;
@@ -56,6 +57,16 @@ struct FormerTopic {
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) stage: Stage,
+    /// The stage before a rebalance, while the returning partition looks up its committed offset.
+    pub(super) kept: Option<Stage>,
+    /// Whether the records after the committed offset must be read again when the partition returns.
+    pub(super) rereads: bool,
+    /// The group's offset as this consumer has last read or written it.
+    pub(super) committed: Option<Offset>,
+    /// The position that has become invalid, while the next one is looked up.
+    pub(super) left: Option<(Offset, ResetCause)>,
+    /// Whether a batch of a transaction was opened.
+    pub(super) has_read_transaction: bool,
     /// The id of the topic that is read, nil until a broker has reported it.
     pub(super) topic_id: Uuid,
     /// The reader's positions in deleted topics of the same name.
@@ -99,6 +110,10 @@ pub(super) struct Reader {
     pub(super) high_watermark: Offset,
     /// Bytes of the fetched batches that were not returned yet.
     pub(super) buffered: usize,
+    /// The number of those batches.
+    batches: usize,
+    /// Bytes of the batch that is being read, after decompression.
+    pub(super) open_bytes: usize,
     chunks: VecDeque<Chunk>,
     records: Option<(Records, LeaderEpoch, Offset)>,
 }
@@ -107,6 +122,11 @@ impl Reader {
     pub(super) fn new(stage: Stage) -> Self {
         Self {
             stage,
+            kept: None,
+            rereads: false,
+            committed: None,
+            left: None,
+            has_read_transaction: false,
             topic_id: Uuid::nil(),
             former: VecDeque::new(),
             switched_back: false,
@@ -129,6 +149,8 @@ impl Reader {
             found_corruption: false,
             high_watermark: -1,
             buffered: 0,
+            batches: 0,
+            open_bytes: 0,
             chunks: VecDeque::new(),
             records: None,
         }
@@ -173,11 +195,11 @@ impl Reader {
         self.unread = true;
     }
 
-    /// Drops the fetched records and fetches again from the position.
+    /// Drops the fetched records and fetches again from the position. The response to a fetch in flight is ignored.
     pub(super) fn refetch(&mut self) {
         self.chunks.clear();
         self.records = None;
-        self.buffered = 0;
+        (self.buffered, self.batches, self.open_bytes) = (0, 0, 0);
         (self.next_fetch, self.fetching) = (self.position, None);
     }
 
@@ -201,7 +223,9 @@ impl Reader {
         if former.len() > FORMER_TOPICS_MAX {
             former.pop_front();
         }
-        *self = Self { topic_id, former, paused: self.paused, is_closing: self.is_closing, ..Self::new(stage) };
+        let left = self.has_position().then_some(self.position).or_else(|| self.left.map(|left| left.0));
+        let left = left.map(|position| (position, ResetCause::Recreated));
+        *self = Self { topic_id, former, left, paused: self.paused, is_closing: self.is_closing, ..Self::new(stage) };
         if let Some(log) = known {
             self.switched_back = true;
             self.start_at(log.read.0, log.read.1);
@@ -209,11 +233,8 @@ impl Reader {
     }
 
     fn clear(&mut self) {
-        self.chunks.clear();
-        self.records = None;
-        self.buffered = 0;
-        // Forget the fetch in flight, so that its response is ignored when it arrives.
-        self.fetching = None;
+        self.refetch();
+        (self.kept, self.left, self.rereads) = (None, None, false);
         self.retry_at = Instant::ZERO;
         self.corrupt_at = None;
         self.found_corruption = false;
@@ -263,12 +284,17 @@ impl Reader {
         self.buffered > usize::try_from(config.max_partition_fetch_bytes).unwrap_or(0)
     }
 
+    /// The memory that the fetched records take.
+    pub(super) const fn held_bytes(&self) -> usize {
+        self.buffered + self.batches * size_of::<Batch>() + self.open_bytes
+    }
+
     const fn is_active(&self) -> bool {
         !self.paused && !self.is_closing && matches!(self.stage, Stage::Reading)
     }
 
     pub(super) fn has_records(&self) -> bool {
-        self.is_active() && self.is_ahead()
+        self.is_active() && self.is_ahead() && !self.receipts.is_window_full
     }
 
     /// Whether the reader has buffered records that the application has not taken yet.
@@ -302,7 +328,7 @@ impl Reader {
             // start before the fetch offset.
             if batch.header.last_offset() >= self.next_fetch {
                 self.next_fetch = batch.header.last_offset().saturating_add(1);
-                batches.push_back(batch);
+                batches.push_back(batch.detached());
             } else {
                 behind = true;
             }
@@ -316,6 +342,8 @@ impl Reader {
         }
         // Keep the batches before a corrupt one. The next fetch begins with the corrupt batch and reports it.
         aborted.sort_unstable();
+        batches.shrink_to_fit();
+        self.batches += batches.len();
         self.buffered += batches.iter().map(|batch| batch.header.total_bytes()).sum::<usize>();
         self.chunks.push_back(Chunk { batches, aborted: aborted.into(), open_aborted: BTreeSet::new() });
         Ok(())
@@ -368,7 +396,7 @@ impl Reader {
                 }
                 Some(Err(error)) => return Err(self.corrupt(partition, &error)),
                 None => {
-                    self.records = None;
+                    (self.records, self.open_bytes) = (None, 0);
                     // Compaction may have removed the batch's last records. So take the next position from the last
                     // offset in the batch's header, not from the last record.
                     self.position = self.position.max(last_offset.saturating_add(1));
@@ -388,8 +416,11 @@ impl Reader {
                 continue;
             };
             self.buffered = self.buffered.saturating_sub(batch.header.total_bytes());
+            self.batches = self.batches.saturating_sub(1);
             match open(chunk, &batch, config) {
                 Ok(Some(records)) => {
+                    self.open_bytes = records.unread_bytes();
+                    self.has_read_transaction |= batch.header.is_transactional();
                     self.records = Some((records, batch.header.leader_epoch, batch.header.last_offset()));
                     return Ok(true);
                 }
@@ -405,7 +436,6 @@ impl Reader {
     fn corrupt(&mut self, partition: &TopicPartition, error: &RecordError) -> ClientError {
         let position = self.position;
         self.clear();
-        self.next_fetch = position;
         (self.corrupt_at, self.found_corruption) = (Some(position), true);
         corrupt(partition, position, error)
     }
@@ -446,6 +476,12 @@ fn open(
 
 /// The error for an unreadable batch.
 pub(in crate::core) fn corrupt(partition: &TopicPartition, offset: Offset, error: &RecordError) -> ClientError {
+    if let RecordError::Compression { codec, .. } = error
+        && !codec.is_built_in()
+    {
+        let name = codec.name();
+        return ClientError::config(format!("reading {partition} needs the Cargo feature `{name}` of millrace-client"));
+    }
     ClientError::Corrupt {
         topic: Arc::clone(&partition.topic),
         partition: partition.partition,

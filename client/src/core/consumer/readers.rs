@@ -3,7 +3,7 @@
 //! Mutable access to a reader marks it as dirty, and only dirty readers are filed into the sets anew. So the cost of a
 //! record or a response does not depend on the number of partitions.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use millrace_types::Instant;
 
@@ -26,6 +26,8 @@ pub(super) struct Entry {
     pub(super) is_uncovered: bool,
     /// Whether a stream of its own takes the records.
     pub(super) is_split: bool,
+    /// Whether an eager rebalance is taking the partition away, and may give it back.
+    pub(super) may_return: bool,
     /// Whether the position has moved since the last poll began.
     has_moved: bool,
     pub(super) filed: SetMembership,
@@ -47,12 +49,20 @@ pub(super) struct Readers {
     /// Sorted by partition.
     entries: Vec<Entry>,
     pub(super) version: u64,
-    last_id: u64,
+    pub(super) last_id: u64,
+    /// The partitions that rebalances have taken away, for as long as the consumer uses their topics.
+    pub(super) parked: BTreeMap<TopicPartition, Entry>,
+    /// The receipts of ended streams that the application still holds. The partition's next stream waits for them.
+    pub(super) awaited: BTreeMap<TopicPartition, BTreeSet<u64>>,
+    /// The limit of the buffered bytes.
+    limit: usize,
     sets: Sets,
     /// Whether a partition was removed while it had uncovered records.
     pub(super) is_torn: bool,
     /// The ids of the split partitions that have got records, or have ended.
     pub(super) woken: BTreeSet<u64>,
+    /// During `run`, the ids of the partitions that have changed since its last review.
+    pub(super) touched: Option<BTreeSet<u64>>,
 }
 
 #[derive(Debug, Default)]
@@ -71,7 +81,9 @@ struct Sets {
     /// The closing readers that have unfinished records.
     draining: BTreeSet<Slot>,
     timers: BTreeSet<(Instant, Slot)>,
-    /// The buffered bytes of the readers that are not paused.
+    /// The paused readers that hold records.
+    paused: BTreeSet<Slot>,
+    /// The bytes that all readers hold.
     buffered: usize,
 }
 
@@ -81,6 +93,10 @@ pub(super) fn put(set: &mut BTreeSet<Slot>, slot: Slot, is_member: bool) -> bool
 }
 
 impl Readers {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { limit: limit.max(1), ..Self::default() }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -141,9 +157,24 @@ impl Readers {
         let mut seen = BTreeSet::new();
         partitions.retain(|partition| !self.contains_key(partition) && seen.insert(partition.clone()));
         for partition in partitions.iter().cloned() {
+            if let Some(mut entry) = self.parked.remove(&partition) {
+                entry.reader.unpark();
+                entry.may_return = false;
+                self.entries.push(entry);
+                continue;
+            }
             self.last_id += 1;
             let (reader, id, filed) = (Reader::new(Stage::Committed), self.last_id, SetMembership::default());
-            let entry = Entry { partition, reader, id, is_uncovered: false, is_split: false, has_moved: false, filed };
+            let entry = Entry {
+                partition,
+                reader,
+                id,
+                is_uncovered: false,
+                is_split: false,
+                may_return: false,
+                has_moved: false,
+                filed,
+            };
             self.entries.push(entry);
         }
         if !partitions.is_empty() {
@@ -154,18 +185,25 @@ impl Readers {
     }
 
     pub(super) fn retain(&mut self, is_kept: impl Fn(&Entry) -> bool) {
-        let before = self.len();
-        for entry in self.entries.extract_if(.., |entry| !is_kept(entry)) {
-            self.is_torn |= entry.is_uncovered;
-            self.woken.extend(entry.is_split.then_some(entry.id));
+        for entry in self.remove(|entry| !is_kept(entry)).into_iter().filter(|entry| entry.is_split) {
+            self.woken.insert(entry.id);
+            self.await_handlers(&entry.partition, entry.reader.receipts.numbers());
         }
-        if self.len() < before {
+    }
+
+    pub(super) fn remove(&mut self, is_removed: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        let removed: Vec<Entry> = self.entries.extract_if(.., |entry| is_removed(entry)).collect();
+        self.is_torn |= removed.iter().any(|entry| entry.is_uncovered);
+        if !removed.is_empty() {
             self.renumber();
         }
+        removed
     }
 
     pub(super) fn clear(&mut self) {
         self.retain(|_| false);
+        self.end_parked();
+        self.parked.clear();
     }
 
     fn renumber(&mut self) {
@@ -217,6 +255,9 @@ impl Readers {
         else {
             return;
         };
+        if let Some(touched) = &mut self.touched {
+            touched.insert(*id);
+        }
         if *is_split {
             self.woken.extend((reader.has_records() || reader.is_closing).then_some(*id));
         } else if reader.has_records() && !std::mem::replace(&mut filed.is_ready, true) {
@@ -224,8 +265,8 @@ impl Readers {
         }
         put(&mut sets.failed, slot, matches!(reader.stage, Stage::Failed(_)));
         put(&mut sets.draining, slot, reader.is_closing && reader.receipts.has_unfinished());
-        // The buffers of paused partitions do not drain, so they could use up the limit and block all others.
-        let buffered = if reader.paused { 0 } else { reader.buffered };
+        let buffered = reader.held_bytes();
+        put(&mut sets.paused, slot, reader.paused && buffered > 0);
         sets.buffered = sets.buffered + buffered - std::mem::replace(&mut filed.buffered, buffered);
     }
 
@@ -235,6 +276,20 @@ impl Readers {
 
     pub(super) const fn buffered(&self) -> usize {
         self.sets.buffered
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.sets.buffered >= self.limit
+    }
+
+    /// Drops records of paused partitions while the limit is reached. They do not drain, and would block all others.
+    pub(super) fn make_room(&mut self) {
+        while self.is_full()
+            && let Some(slot) = self.sets.paused.pop_first()
+        {
+            self.at_mut(slot).into_iter().for_each(|entry| entry.reader.refetch());
+            self.file(slot);
+        }
     }
 
     pub(super) fn unsettled(&self) -> Vec<Slot> {
@@ -272,7 +327,10 @@ impl Readers {
             let slot = *self.sets.ready.front()?;
             let entry = self.entries.get_mut(slot)?;
             let is_ready = !entry.is_split && entry.reader.has_records();
-            if is_ready && self.sets.taken < quantum.max(1) {
+            // Each turn may decompress a batch. The turn goes on if there is no room for one in each partition.
+            let lacks_room = self.sets.buffered >= self.limit
+                && entry.reader.open_bytes.saturating_mul(self.sets.ready.len()) > self.limit;
+            if is_ready && (self.sets.taken < quantum.max(1) || lacks_room) {
                 self.sets.taken += 1;
                 return Some(slot);
             }
@@ -291,9 +349,9 @@ impl Readers {
         let (was_full, total) = (entry.reader.is_full(config), self.sets.buffered);
         let record = entry.reader.next(&entry.partition, config);
         entry.is_uncovered |= matches!(record, Ok(Some(_)));
-        let buffered = entry.reader.buffered;
+        let buffered = entry.reader.held_bytes();
         self.sets.buffered = total + buffered - std::mem::replace(&mut entry.filed.buffered, buffered);
-        let has_capacity = (self.sets.buffered + 1..=total).contains(&config.prefetch_max_bytes.max(1));
+        let has_capacity = (self.sets.buffered + 1..=total).contains(&self.limit);
         if record.is_err() || has_capacity || was_full != entry.reader.is_full(config) {
             self.at_mut(slot);
         }

@@ -36,16 +36,25 @@ pub(super) struct Receipts {
     /// The position before each unfinished record, by the number of its ticket. Both ascend together.
     unfinished: BTreeMap<u64, Position>,
     /// The position before the first record that was dropped unfinished.
-    abandoned: Option<Position>,
+    pub(super) abandoned: Option<Position>,
+    /// The position before the first unfinished record that `run` has.
+    pub(super) lent: Option<Position>,
+    /// Whether `run` has no room for further records.
+    pub(super) is_window_full: bool,
 }
 
 impl Receipts {
     pub(super) fn has_unfinished(&self) -> bool {
-        !self.unfinished.is_empty()
+        !self.unfinished.is_empty() || self.lent.is_some()
+    }
+
+    /// The numbers of the unfinished records' tickets.
+    pub(super) fn numbers(&self) -> Vec<u64> {
+        self.unfinished.keys().copied().collect()
     }
 
     pub(super) fn first(&self) -> Option<Position> {
-        self.unfinished.values().next().copied().into_iter().chain(self.abandoned).min()
+        self.unfinished.values().next().copied().into_iter().chain(self.abandoned).chain(self.lent).min()
     }
 
     /// The part of `position` that a commit may cover.
@@ -87,25 +96,34 @@ impl ConsumerCore {
 
     /// Whether a commit can still cover the record of `ticket`.
     pub(crate) fn is_current(&self, ticket: &DeliveryId) -> bool {
-        let entry = self.find(ticket.assignment).and_then(|slot| self.readers.at(slot));
+        let entry = self.entry(ticket.assignment);
         !self.is_losing() && entry.is_some_and(|entry| entry.reader.receipts.unfinished.contains_key(&ticket.number))
     }
 
     /// Ends the wait for a record. Unless it `is_done`, no commit passes it, and the next poll reports that. Returns
     /// whether the consumer has to advance.
     pub(crate) fn finish(&mut self, ticket: &DeliveryId, is_done: bool) -> bool {
-        let Some(slot) = self.find(ticket.assignment) else { return false };
-        let Some(Entry { reader, partition, .. }) = self.readers.at_quietly(slot) else { return false };
+        let frees_stream = self.readers.handler_ended(ticket.number);
+        self.end_receipt(ticket, is_done) || frees_stream
+    }
+
+    fn end_receipt(&mut self, ticket: &DeliveryId, is_done: bool) -> bool {
+        let slot = self.find(ticket.assignment);
+        let entry = match slot {
+            Some(slot) => self.readers.at_quietly(slot),
+            None => self.readers.parked.values_mut().find(|entry| entry.id == ticket.assignment.id),
+        };
+        let Some(Entry { reader, partition, .. }) = entry else { return false };
         let Some(position) = reader.receipts.unfinished.remove(&ticket.number) else { return false };
         let is_lowest = !is_done && reader.receipts.abandoned.is_none_or(|lowest| position < lowest);
         if is_lowest {
             reader.receipts.abandoned = Some(position);
         }
         if reader.is_closing {
-            self.readers.at_mut(slot);
-            return true;
+            return slot.is_some_and(|slot| self.readers.at_mut(slot).is_some());
         }
         if is_lowest {
+            tracing::warn!(%partition, offset = ticket.offset, "a record was dropped before it was marked as done");
             // The limit of the queue does not apply, since each partition has one such error at most.
             self.errors.retain(|error| !is_about(error, partition));
             self.errors.push_back(unfinished(partition, ticket.offset));
@@ -132,6 +150,18 @@ impl ConsumerCore {
         first.map_or(Ok(()), Err)
     }
 
+    /// Fails if a dropped record stops the commits of a partition that is still read.
+    pub(crate) fn check_abandoned(&self) -> Result<()> {
+        let mut open = self.readers.iter().filter(|(_, reader)| !reader.is_closing);
+        open.find_map(|(at, reader)| Some(unfinished(at, reader.receipts.abandoned?.0))).map_or(Ok(()), Err)
+    }
+
+    /// The entry of `assignment`, also while it is parked.
+    fn entry(&self, assignment: AssignmentId) -> Option<&Entry> {
+        let assigned = self.find(assignment).and_then(|slot| self.readers.at(slot));
+        assigned.or_else(|| self.readers.parked.values().find(|entry| entry.id == assignment.id))
+    }
+
     fn find(&self, assignment: AssignmentId) -> Option<Slot> {
         self.readers.slot_of(assignment.id, assignment.slot)
     }
@@ -146,21 +176,32 @@ impl ConsumerCore {
 
     /// Undoes [`Self::split`]. The pause keeps an application that drops each stream from a busy loop.
     pub(crate) fn unsplit(&mut self, now: Now, assignment: AssignmentId) {
-        let Some(entry) = self.find(assignment).and_then(|slot| self.readers.at_mut(slot)) else { return };
+        let entry = match self.find(assignment) {
+            Some(slot) => self.readers.at_mut(slot),
+            None => self.readers.parked.values_mut().find(|entry| entry.id == assignment.id),
+        };
+        let Some(entry) = entry else { return };
         entry.is_split = false;
         entry.reader.retry_at = now.instant.after(self.config.client.retry_backoff_max);
+        let (partition, numbers) = (entry.partition.clone(), entry.reader.receipts.numbers());
+        self.readers.await_handlers(&partition, numbers);
     }
 
-    /// Whether the partition of `assignment` is still read.
+    /// Whether the partition of `assignment` is still read. Its stream outlasts an eager rebalance, unless the
+    /// application may wait for the end: in a callback, or to finish the records that it has collected.
     pub(crate) fn is_open(&self, assignment: AssignmentId) -> bool {
-        self.find(assignment).and_then(|slot| self.readers.at(slot)).is_some_and(|entry| !entry.reader.is_closing)
+        self.entry(assignment).is_some_and(|Entry { reader, may_return, .. }| {
+            !reader.is_closing || (*may_return && !self.has_listener && !reader.receipts.has_unfinished())
+        })
     }
 
     /// Takes the next record of a split partition. Errors go to the polls of the whole consumer.
     pub(crate) fn next_of(&mut self, assignment: &mut AssignmentId) -> Option<(ConsumerRecord, DeliveryId)> {
         let slot = self.find(*assignment)?;
         assignment.slot = slot;
-        self.readers.at(slot).filter(|entry| entry.reader.has_records())?;
+        self.readers
+            .at(slot)
+            .filter(|entry| entry.reader.has_records() && !self.readers.awaited.contains_key(&entry.partition))?;
         self.take_with_ticket(slot).map_err(|error| self.report_error(error)).ok()?
     }
 
@@ -170,7 +211,7 @@ impl ConsumerCore {
     }
 }
 
-fn is_about(error: &ClientError, at: &TopicPartition) -> bool {
+pub(super) fn is_about(error: &ClientError, at: &TopicPartition) -> bool {
     matches!(error, ClientError::Unfinished { topic, partition, .. } if (topic, *partition) == (&at.topic, at.partition))
 }
 

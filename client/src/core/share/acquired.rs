@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kafka_protocol::messages::share_fetch_response::{AcquiredRecords, PartitionData};
 use millrace_types::Offset;
 
@@ -57,9 +58,12 @@ impl Acquired {
 
     /// Adds `record` if it is acquired.
     fn keep(&mut self, partition: &TopicPartition, ranges: &[AcquiredRecords], record: Record, leader_epoch: i32) {
-        let Record { offset, timestamp, key, value, headers } = record;
+        let Record { offset, timestamp, mut key, mut value, mut headers } = record;
         let range = ranges.get(ranges.partition_point(|range| range.last_offset < offset));
         if let Some(range) = range.filter(|range| range.first_offset <= offset) {
+            // A slice would keep the whole response or decompressed batch in memory for as long as one job runs.
+            let fields = headers.iter_mut().map(|header| &mut header.value).chain([&mut key, &mut value]);
+            fields.flatten().for_each(|field| *field = Bytes::copy_from_slice(field));
             let (topic, partition) = (Arc::clone(&partition.topic), partition.partition);
             let record = ConsumerRecord { topic, partition, offset, leader_epoch, timestamp, key, value, headers };
             self.records.push((record, range.delivery_count));

@@ -12,7 +12,7 @@ impl ShareCore {
     /// application has `max_poll_records` jobs.
     ///
     /// # Errors
-    /// The errors of [`Self::poll`], or the decision about an earlier job has failed.
+    /// The errors of [`Self::poll`], or a broker refuses the decisions.
     pub(crate) fn next_job(&mut self, now: Now) -> Result<Option<ShareRecord>> {
         self.begin_poll(now)?;
         self.outcomes.take_failure()?;

@@ -10,6 +10,7 @@
 
 mod acquired;
 mod jobs;
+mod lending;
 mod machine;
 mod member;
 mod outcomes;

@@ -4,10 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use millrace_types::ErrorCode;
+
 use super::session::AckRange;
 use super::{Key, ShareCore, ShareEvent};
 use crate::core::call::CallId;
-use crate::error::Result;
+use crate::error::{ClientError, Result};
 use crate::model::share::AcknowledgementResults;
 
 #[derive(Debug, Default)]
@@ -22,10 +24,23 @@ pub(super) struct Outcomes {
 struct Commit {
     /// The number of acknowledgements without an outcome.
     open: usize,
-    /// The first error of each partition, or else its success.
+    /// The first refusal of each partition, or else its first error, or else its success.
     results: AcknowledgementResults,
-    /// The number of errors in `results`.
+    /// The number of refusals in `results`.
     failed: usize,
+}
+
+/// Whether later acknowledgements would fail too. Any other error means only that a lock is lost, and that its record
+/// comes again.
+fn is_refusal(error: &ClientError) -> bool {
+    let lost = [
+        ErrorCode::InvalidRecordState,
+        ErrorCode::FencedStateEpoch,
+        ErrorCode::ShareSessionNotFound,
+        ErrorCode::InvalidShareSessionEpoch,
+        ErrorCode::ShareSessionLimitReached,
+    ];
+    !error.is_retriable() && error.code().is_none_or(|code| !lost.contains(&code))
 }
 
 impl Outcomes {
@@ -41,12 +56,20 @@ impl Outcomes {
         CallId(self.next - 1)
     }
 
-    /// Returns an error that the next commit would report, instead of that commit.
+    /// Returns a refusal that the next commit would report, instead of that commit.
     pub(super) fn take_failure(&mut self) -> Result<()> {
         let commit = self.commits.get_mut(&self.next).filter(|commit| commit.failed > 0);
         let Some(Commit { results, failed, .. }) = commit else { return Ok(()) };
         *failed -= 1;
-        results.extract_if(.., |_, result| result.is_err()).next().map_or(Ok(()), |(_, result)| result)
+        let refusal = results.extract_if(.., |_, result| result.as_ref().is_err_and(is_refusal)).next();
+        refusal.map_or(Ok(()), |(_, result)| result)
+    }
+
+    /// Keeps only the refusals for the next commit.
+    pub(super) fn forget_lost_locks(&mut self) {
+        if let Some(commit) = self.commits.get_mut(&self.next) {
+            commit.results.retain(|_, result| result.as_ref().is_err_and(is_refusal));
+        }
     }
 
     /// Removes the oldest commit if it is complete.
@@ -67,9 +90,10 @@ impl ShareCore {
             if let Some(commit) = first.commit.and_then(|number| self.outcomes.commits.get_mut(&number)) {
                 commit.open -= acks.len();
                 let known = commit.results.entry(partition.clone()).or_insert(Ok(()));
-                if known.is_ok() {
+                let is_refused = result.as_ref().is_err_and(is_refusal);
+                if known.is_ok() || (is_refused && !known.as_ref().is_err_and(is_refusal)) {
                     known.clone_from(&result);
-                    commit.failed += usize::from(result.is_err());
+                    commit.failed += usize::from(is_refused);
                     self.changed |= result.is_err();
                 }
             }

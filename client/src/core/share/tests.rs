@@ -290,3 +290,32 @@ fn leaving_sends_only_explicit_decisions_with_the_end_of_the_session() {
         assert!(std::iter::from_fn(|| stage.core.poll_event()).any(|event| matches!(event, ShareEvent::Left)));
     }
 }
+
+#[test]
+fn a_record_holds_no_memory_of_its_response() {
+    let mut stage = Stage::joined(Explicit);
+    stage.fetched(row(&[batch(0, &["a", "b"])], &[(0, 1, 1)]));
+    let unique: Vec<_> = stage.poll().iter().map(|record| record.value.as_ref().unwrap().is_unique()).collect();
+    assert_eq!(unique, [true, true]);
+}
+
+#[test]
+fn a_lost_lock_is_left_to_the_commit_and_only_a_refusal_ends_the_jobs() {
+    for (code, ends) in [
+        (ErrorCode::InvalidRecordState, false),
+        (ErrorCode::ShareSessionNotFound, false),
+        (ErrorCode::InvalidShareSessionEpoch, false),
+        (ErrorCode::NotLeaderOrFollower, false),
+        (ErrorCode::RequestTimedOut, false),
+        (ErrorCode::TopicAuthorizationFailed, true),
+    ] {
+        let mut stage = Stage::joined(Explicit);
+        stage.fetched(row(&[batch(0, &["a"])], &[(0, 0, 1)]));
+        let job = stage.core.next_job(stage.net.now).unwrap().unwrap();
+        stage.core.decide(job.ticket, Accept);
+        stage.acknowledged(code);
+        assert_eq!(stage.core.next_job(stage.net.now).is_err(), ends, "{code}");
+        stage.core.commit();
+        assert_eq!(stage.committed().concat().contains(&Some(code)), !ends, "{code}");
+    }
+}

@@ -51,7 +51,7 @@ pub struct Connection {
 impl Connection {
     /// Connects to `address`, a host and port.
     pub fn open(address: &str) -> Result<Self, BenchError> {
-        Self::open_with(address, security::settings())
+        Self::open_with(address, &security::settings())
     }
 
     /// Connects to `address` with other settings than those of `--client-config`.

@@ -1,5 +1,6 @@
 //! The application of `exactly-once`: a process that copies one topic to another in transactions until it is killed.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +9,7 @@ use millrace_client::{ClientError, Consumer, ConsumerConfig, ConsumerRecord, Iso
 use millrace_client::{ProducerConfig, ProducerRecord, TransactionConfig, TransactionalProducer};
 use millrace_driver::error::BenchError;
 use millrace_driver::parse::seconds;
+use millrace_driver::security::{self, secure};
 use millrace_driver::stage::Protocol;
 
 use super::ledger::DOOMED;
@@ -29,6 +31,8 @@ pub struct Copier {
     pub(super) timeout: Duration,
     /// A compacted topic that gets every record too.
     pub(super) table: Option<String>,
+    #[arg(long)]
+    pub(super) client_config: Option<PathBuf>,
 }
 
 impl Copier {
@@ -37,7 +41,8 @@ impl Copier {
         let protocol = self.protocol.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
         let (number, timeout) = (self.number.to_string(), self.timeout.as_secs_f64().to_string());
         let always = ["copier", &self.bootstrap, &self.input, &self.output, &number, &protocol, &timeout];
-        always.into_iter().chain(self.table.as_deref()).map(str::to_owned).collect()
+        let file = self.client_config.iter().map(|file| format!("--client-config={}", file.display()));
+        always.into_iter().chain(self.table.as_deref()).map(str::to_owned).chain(file).collect()
     }
 }
 
@@ -48,6 +53,7 @@ pub fn run_copier(options: &Copier) -> Result<(), BenchError> {
         let _ignored = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
         std::process::exit(0);
     });
+    security::select(options.client_config.as_deref(), &options.bootstrap)?;
     if let Err(error) = millrace_driver::stage::runtime(1)?.block_on(copy(options)) {
         // This is expected of a copier that was replaced, and is no fault of the run.
         eprintln!("copier {} ends: {error}", options.number);
@@ -59,7 +65,7 @@ async fn copy(options: &Copier) -> Result<(), ClientError> {
     let name = format!("{}-copier-{}", options.input, options.number);
     let mut transactions = TransactionConfig::new(&name);
     (transactions.timeout, transactions.force_v1) = (options.timeout, options.number % 2 == 1);
-    let mut producer = TransactionalProducer::connect_lazy(ProducerConfig::new(&options.bootstrap), transactions)?;
+    let mut producer = secure(ProducerConfig::new(&options.bootstrap)).connect_lazy_transactional(transactions)?;
     producer.init().await?;
     let mut config = ConsumerConfig::new(&options.bootstrap);
     (config.group_id, config.auto_commit) = (Some(format!("{}-copiers", options.input)), false);
@@ -69,7 +75,7 @@ async fn copy(options: &Copier) -> Result<(), ClientError> {
     // A static member gets its partitions back without waiting for the session of its killed predecessor. In the
     // consumer protocol, that predecessor would block the instance id instead.
     config.group_instance_id = (options.protocol == Protocol::Classic).then_some(name);
-    let consumer = Consumer::connect_lazy_with(config, options.protocol.into())?;
+    let consumer = secure(config).connect_lazy_with(options.protocol.into())?;
     consumer.subscribe(&[&options.input])?;
     let mut count = 0;
     loop {

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_client::{Consumer, ConsumerConfig, Delivery, Isolation, OffsetReset, Producer, ProducerConfig};
+use millrace_client::{ConsumerConfig, Delivery, Isolation, OffsetReset, ProducerConfig};
 use millrace_client::{ProducerRecord, TopicPartition};
 use millrace_driver::clock::{now_ns, since};
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_driver::stage::Stage;
 use millrace_driver::tally::Outcome;
 use millrace_types::Offset;
@@ -25,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Writes `rate` records per second during the run. A record that is not acknowledged ends the run.
 pub(super) async fn feed(stage: Stage, rate: u64, progress: Arc<Progress>) -> Result<(), BenchError> {
-    let producer = Producer::connect_lazy(ProducerConfig::new(&stage.bootstrap))?;
+    let producer = secure(ProducerConfig::new(&stage.bootstrap)).connect_lazy()?;
     let (empty, window) = (ProducerRecord::to(stage.topic.as_str()), progress.tally.window);
     let mut deliveries = VecDeque::<Delivery>::new();
     for number in 0..(window.seconds() * rate as f64) as u64 {
@@ -57,7 +58,7 @@ pub(super) async fn verify(
 ) -> Result<Outcome, BenchError> {
     let mut config = ConsumerConfig::new(&bootstrap);
     (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
-    let consumer = Consumer::connect_lazy(config)?;
+    let consumer = secure(config).connect_lazy()?;
     consumer.assign(&partitions)?;
     let (mut ledger, mut outcome, mut last) = (Ledger::default(), Outcome::default(), None);
     loop {

@@ -3,6 +3,7 @@
 //! Input records are numbered from 0. Record `n` has the key `n % KEYS`, so the next record of each key is predictable.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use millrace_driver::values::{STAMP_BYTES, Values};
 
 /// The number of distinct keys.
 pub(super) const KEYS: u64 = 1_000;
@@ -18,7 +19,7 @@ pub(super) fn input(number: u64, now: u64) -> (Bytes, Bytes) {
     let mut value = BytesMut::with_capacity(VALUE_BYTES);
     value.put_u64(number);
     value.put_u64(now);
-    value.resize(VALUE_BYTES, b'x');
+    value.put_slice(&Values::new(number).value(VALUE_BYTES - STAMP_BYTES));
     (Bytes::from((number % KEYS).to_string()), value.freeze())
 }
 

@@ -21,7 +21,9 @@ use std::time::Duration;
 use millrace_client::TopicPartition;
 use millrace_driver::clock::{Window, now_ns, since};
 use millrace_driver::error::BenchError;
+use millrace_driver::generator::Generator;
 use millrace_driver::process::Meter;
+use millrace_driver::security;
 use millrace_driver::stage::{Killable, Measured, Stage, with_topic};
 use millrace_driver::tally::Tally;
 use tokio::runtime::Runtime;
@@ -59,6 +61,7 @@ fn copy(
     let (protocol, timeout, bootstrap) = (options.protocol, options.transaction_timeout, || stage.bootstrap.clone());
     let copier = |number| Copier {
         bootstrap: bootstrap(),
+        client_config: security::settings().file.clone(),
         input: stage.topic.clone(),
         output: output.to_owned(),
         number,
@@ -78,8 +81,10 @@ fn copy(
     let feeder = runtime.spawn(flow::feed(stage.clone(), options.rate, Arc::clone(&progress)));
     // A restarted broker is another process, so the measured processes would miss a part of the work.
     let meter = brokers.is_none().then(|| Meter::start(&stage.pids));
+    let generator = Generator::watch(0..progress.tally.window.until);
     let mut outcome = kills::disturb(options, progress.tally.window.until, &mut copiers, brokers)?;
     let broker = meter.and_then(Meter::stop);
+    generator.judge(&mut outcome);
     join(runtime, feeder)?;
     await_output(&progress, &mut copiers, || verifier.is_finished())?;
     outcome.lower_is_better("copiers that ended with an error", f64::from(copiers.failures));

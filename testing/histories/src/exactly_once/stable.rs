@@ -8,6 +8,7 @@ use std::time::Duration;
 use millrace_client::{Consumer, ConsumerConfig, Isolation, OffsetSpec, TopicPartition};
 use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_types::Offset;
 
 use super::progress::Progress;
@@ -51,9 +52,9 @@ pub(super) async fn watch(
     progress: Arc<Progress>,
 ) -> Result<(TopicPartition, Stable), BenchError> {
     let mut config = ConsumerConfig::new(&bootstrap);
-    let all = Consumer::connect_lazy(config.clone())?;
+    let all = secure(config.clone()).connect_lazy()?;
     config.isolation = Isolation::ReadCommitted;
-    let committed = Consumer::connect_lazy(config)?;
+    let committed = secure(config).connect_lazy()?;
     let latest = BTreeMap::from([(partition.clone(), OffsetSpec::Latest)]);
     let look_up = async |consumer: &Consumer| {
         consumer.offsets(&latest).await.map(|found| found.get(&partition).map_or(-1, |found| found.offset))

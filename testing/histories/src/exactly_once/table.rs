@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Buf;
-use millrace_client::{Consumer, ConsumerConfig, Isolation, OffsetReset, OffsetSpec, TopicPartition};
+use millrace_client::{ConsumerConfig, Isolation, OffsetReset, OffsetSpec, TopicPartition};
 use millrace_driver::clock::{now_ns, since};
 use millrace_driver::error::BenchError;
+use millrace_driver::security::secure;
 use millrace_driver::stage::Stage;
 use millrace_driver::tally::Outcome;
 use millrace_driver::topic::TopicOptions;
@@ -64,9 +65,9 @@ pub(super) async fn verify(stage: &Stage, topic: &str, sent: u64) -> Result<Outc
     let partitions: Vec<_> = (0..stage.partitions).map(|at| TopicPartition::new(topic, at)).collect();
     let latest = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect();
     // These are the high watermarks, so a transaction that never ends leaves its partition unread.
-    let ends = Consumer::connect_lazy(config.clone())?.offsets(&latest).await?;
+    let ends = secure(config.clone()).connect_lazy()?.offsets(&latest).await?;
     (config.offset_reset, config.isolation) = (OffsetReset::Earliest, Isolation::ReadCommitted);
-    let consumer = Consumer::connect_lazy(config)?;
+    let consumer = secure(config).connect_lazy()?;
     consumer.assign(&partitions)?;
     let (mut table, mut outcome, begun) = (Table::default(), Outcome::default(), now_ns());
     loop {

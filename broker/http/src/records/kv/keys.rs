@@ -15,9 +15,10 @@ use millrace_types::acl::Operation;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::parameters::{OfKey, OfPartition, open};
+use super::parameters::{KeyInQuery, OfKey, OfPartition, open};
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::body;
 use crate::route::{BODY_MAX, Route, RouteAccess};
 
 /// A committed change of a key.
@@ -34,13 +35,13 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The value of a key. The read is linearizable.
-#[utoipa::path(tag = "keys", params(OfKey, OfPartition),
+#[utoipa::path(tag = "keys", params(OfKey, KeyInQuery, OfPartition),
     responses((status = 200, description = "The value", content_type = "application/octet-stream",
             headers(("ETag" = String, description = "The revision"))),
         (status = "default", description = "An error; `KEY_NOT_FOUND` for an absent key", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/keys/{key:.*}")]
 async fn get_key(caller: Caller, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    let (kv_store, parameters) = open(caller, &request, &["key"])?;
+    let (kv_store, parameters) = open(caller, &request)?;
     let absent = || ApiError::new(StatusCode::NOT_FOUND, "KEY_NOT_FOUND", "the store has no such key".to_owned());
     let entry = kv_store.get(parameters.key()?).await?.ok_or_else(absent)?;
     Ok(tagged(entry.revision).content_type(ContentType::octet_stream()).body(entry.value))
@@ -48,24 +49,29 @@ async fn get_key(caller: Caller, request: HttpRequest) -> Result<HttpResponse, A
 
 /// Sets the value of a key, if all conditions hold.
 #[utoipa::path(tag = "keys",
-    params(OfKey, OfPartition, ("fence" = Option<String>, Query, description = "`TOKEN:LOCK`, a lock that must be held"),
+    params(OfKey, KeyInQuery, OfPartition,
+        ("fence" = Option<String>, Query, description = "`TOKEN:LOCK`, a lock that must be held"),
         ("If-Match" = Option<String>, Header, description = "The revision that the key must have"),
         ("If-None-Match" = Option<String>, Header, description = "`*`: the key must be absent")),
     request_body(content = String, description = "The value", content_type = "application/octet-stream"),
-    responses((status = 200, description = "The value is committed", body = KeyWritten),
+    responses((status = 200, description = "The value is committed", body = KeyWritten,
+            headers(("ETag" = String, description = "The revision"))),
         (status = 412, description = "A condition does not hold", body = ErrorBody),
         (status = "default", description = "Nothing is written, unless it is `OUTCOME_UNKNOWN`", body = ErrorBody)))]
 #[put("/api/v1/topics/{name}/keys/{key:.*}")]
-async fn put_key(caller: Caller, request: HttpRequest, body: Payload) -> Result<HttpResponse, ApiError> {
-    let value = value(body).await?;
+async fn put_key(caller: Caller, request: HttpRequest, payload: Payload) -> Result<HttpResponse, ApiError> {
+    let value = body::as_sent(payload.into_inner(), BODY_MAX).await?;
     change(caller, &request, |key| Write::put(key, value)).await
 }
 
 /// Deletes a key, if all conditions hold. An absent key is no error.
 #[utoipa::path(tag = "keys",
-    params(OfKey, OfPartition, ("fence" = Option<String>, Query, description = "`TOKEN:LOCK`, a lock that must be held"),
-        ("If-Match" = Option<String>, Header, description = "The revision that the key must have")),
-    responses((status = 200, description = "The deletion is committed", body = KeyWritten),
+    params(OfKey, KeyInQuery, OfPartition,
+        ("fence" = Option<String>, Query, description = "`TOKEN:LOCK`, a lock that must be held"),
+        ("If-Match" = Option<String>, Header, description = "The revision that the key must have"),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: the key must be absent")),
+    responses((status = 200, description = "The deletion is committed", body = KeyWritten,
+            headers(("ETag" = String, description = "The revision"))),
         (status = 412, description = "A condition does not hold", body = ErrorBody),
         (status = "default", description = "Nothing is written, unless it is `OUTCOME_UNKNOWN`", body = ErrorBody)))]
 #[delete("/api/v1/topics/{name}/keys/{key:.*}")]
@@ -78,7 +84,7 @@ async fn change(
     request: &HttpRequest,
     of_key: impl FnOnce(Bytes) -> Write,
 ) -> Result<HttpResponse, ApiError> {
-    let (kv_store, parameters) = open(caller, request, &["key", "fence"])?;
+    let (kv_store, parameters) = open(caller, request)?;
     let mut write = of_key(parameters.key()?);
     if let Some(revision) = expected(request)? {
         write = write.if_revision(revision);
@@ -102,15 +108,6 @@ fn expected(request: &HttpRequest) -> Result<Option<Offset>, ApiError> {
         _ => None,
     };
     revision.map(Some).ok_or_else(|| ApiError::bad(&"send either `If-Match` with one revision, or `If-None-Match: *`"))
-}
-
-/// Reads a body of any content type.
-pub(super) async fn value(body: Payload) -> Result<Bytes, ApiError> {
-    let read = body.to_bytes_limited(BODY_MAX).await.map_err(|_| {
-        let message = format!("a body has at most {BODY_MAX} bytes");
-        ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "MESSAGE_TOO_LARGE", message)
-    });
-    read?.map_err(|error| ApiError::bad(&error))
 }
 
 fn tagged(revision: Offset) -> HttpResponseBuilder {

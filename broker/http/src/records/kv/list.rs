@@ -57,7 +57,7 @@ async fn list_locks(caller: Caller, request: HttpRequest) -> Result<HttpResponse
 }
 
 async fn list(caller: Caller, request: &HttpRequest, only_locks: bool) -> Result<HttpResponse, ApiError> {
-    let (kv_store, parameters) = open(caller, request, &["prefix", "limit", "cursor"])?;
+    let (kv_store, parameters) = open(caller, request)?;
     let limit = parameters.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT) as usize;
     let from = parameters.parse("cursor", "cursor of a list", |text| BASE64_URL_SAFE_NO_PAD.decode(text).ok())?;
     let query = Query {

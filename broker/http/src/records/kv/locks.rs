@@ -16,11 +16,12 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::keys::{KeyWritten, value};
-use super::parameters::{OfKey, OfPartition, open};
+use super::keys::KeyWritten;
+use super::parameters::{KeyInQuery, OfKey, OfPartition, open};
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::route::{Route, RouteAccess};
+use crate::parameters::body;
+use crate::route::{BODY_MAX, Route, RouteAccess};
 use crate::server::Connection;
 
 /// A lock that is acquired or renewed.
@@ -39,12 +40,12 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The holder of a lock, its token, and the time that is left.
-#[utoipa::path(tag = "keys", params(OfKey, OfPartition),
+#[utoipa::path(tag = "keys", params(OfKey, KeyInQuery, OfPartition),
     responses((status = 200, description = "An entry as in the list; `value` names the holder", body = Object),
         (status = "default", description = "An error; `LOCK_NOT_HELD` for a free lock", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/locks/{key:.*}")]
 async fn observe(caller: Caller, request: HttpRequest) -> Result<Json<Value>, ApiError> {
-    let (kv_store, parameters) = open(caller, &request, &["key"])?;
+    let (kv_store, parameters) = open(caller, &request)?;
     let message = match kv_store.get(parameters.key()?).await? {
         Some(entry) if entry.lease.is_some() => return Ok(Json(document(&entry))),
         Some(_) => "the key has a value without a lease, so nobody can acquire it until it is deleted",
@@ -55,7 +56,8 @@ async fn observe(caller: Caller, request: HttpRequest) -> Result<Json<Value>, Ap
 
 /// Acquires a lock, or with `token` renews it.
 #[utoipa::path(tag = "keys",
-    params(OfKey, OfPartition, ("ttl" = String, Query, description = "The time to live, from `100ms` to `1d`"),
+    params(OfKey, KeyInQuery, OfPartition,
+        ("ttl" = String, Query, description = "The time to live, from `100ms` to `1d`"),
         ("wait" = Option<String>, Query, description = "How long to wait for a lock that is held, up to `60s`"),
         ("token" = Option<i64>, Query, description = "The token of the grant to renew")),
     request_body(content = String, description = "The holder's name", content_type = "application/octet-stream"),
@@ -64,9 +66,9 @@ async fn observe(caller: Caller, request: HttpRequest) -> Result<Json<Value>, Ap
         (status = 412, description = "The lease of that token has ended", body = ErrorBody),
         (status = "default", description = "Nothing is written, unless it is `OUTCOME_UNKNOWN`", body = ErrorBody)))]
 #[put("/api/v1/topics/{name}/locks/{key:.*}")]
-async fn hold(caller: Caller, request: HttpRequest, body: Payload) -> Result<Json<LockGrant>, ApiError> {
-    let holder = value(body).await?;
-    let (kv_store, parameters) = open(caller, &request, &["key", "ttl", "wait", "token"])?;
+async fn hold(caller: Caller, request: HttpRequest, payload: Payload) -> Result<Json<LockGrant>, ApiError> {
+    let holder = body::as_sent(payload.into_inner(), BODY_MAX).await?;
+    let (kv_store, parameters) = open(caller, &request)?;
     let ttl = parameters.duration("ttl", LEASE_RANGE_MS)?;
     let ttl = ttl.ok_or_else(|| ApiError::bad(&"a lock needs a time to live, such as ?ttl=10s"))?;
     let (key, wait) = (parameters.key()?, parameters.duration("wait", 0..=MAX_WAIT_MS)?.unwrap_or_default());
@@ -104,13 +106,14 @@ fn held(error: ServiceError) -> ServiceError {
 }
 
 /// Releases a lock.
-#[utoipa::path(tag = "keys", params(OfKey, OfPartition, ("token" = i64, Query, description = "The token of the grant")),
+#[utoipa::path(tag = "keys", params(OfKey, KeyInQuery, OfPartition,
+        ("token" = i64, Query, description = "The token of the grant")),
     responses((status = 200, description = "The lock is released", body = KeyWritten),
         (status = 412, description = "The lease of that token has ended", body = ErrorBody),
         (status = "default", description = "Nothing is written, unless it is `OUTCOME_UNKNOWN`", body = ErrorBody)))]
 #[delete("/api/v1/topics/{name}/locks/{key:.*}")]
 async fn release(caller: Caller, request: HttpRequest) -> Result<Json<KeyWritten>, ApiError> {
-    let (kv_store, parameters) = open(caller, &request, &["key", "token"])?;
+    let (kv_store, parameters) = open(caller, &request)?;
     let token = parameters.number("token", 0..=i64::MAX)?;
     let token = token.ok_or_else(|| ApiError::bad(&"a release needs the token of the grant, such as ?token=17"))?;
     let revision = kv_store.write(Write::release(parameters.key()?, token), Duration::ZERO).await?;

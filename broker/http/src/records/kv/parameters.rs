@@ -12,6 +12,7 @@ use utoipa::IntoParams;
 
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::parameters::query;
 use crate::route;
 
 /// Describes the parameter that all routes of a key-value store take.
@@ -34,36 +35,33 @@ pub(super) struct OfKey {
     key: String,
 }
 
+/// Describes the other way to name a key or a lock.
+#[derive(IntoParams)]
+#[into_params(parameter_in = Query)]
+#[expect(dead_code, reason = "only the OpenAPI document reads the field")]
+pub(super) struct KeyInQuery {
+    /// The key, or the lock's name.
+    key: Option<String>,
+}
+
 /// The decoded parameters of a query.
 pub(super) struct Parameters<'a> {
     path: &'a str,
     values: BTreeMap<&'a str, Bytes>,
 }
 
-/// Opens the partition that `request` names, and reads the parameters of a route that takes those in `known`.
-pub(super) fn open<'a>(
-    caller: Caller,
-    request: &'a HttpRequest,
-    known: &[&str],
-) -> Result<(KvPartition, Parameters<'a>), ApiError> {
-    let parameters = Parameters::of(request, known)?;
+/// Opens the partition that `request` names, and decodes its parameters.
+pub(super) fn open(caller: Caller, request: &HttpRequest) -> Result<(KvPartition, Parameters<'_>), ApiError> {
+    let parameters = Parameters::of(request)?;
     let named = parameters.parse("partition", "number", |it| it.parse().ok())?;
     Ok((KvPartition::open(caller.user, &route::topic(request.match_info().as_str()), named)?, parameters))
 }
 
 impl<'a> Parameters<'a> {
-    /// Refuses a name other than `partition` and those in `known`, since it could be a misspelled condition.
-    pub(super) fn of(request: &'a HttpRequest, known: &[&str]) -> Result<Self, ApiError> {
+    fn of(request: &'a HttpRequest) -> Result<Self, ApiError> {
         let mut values = BTreeMap::new();
-        for pair in request.query_string().split('&').filter(|pair| !pair.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            if name != "partition" && !known.contains(&name) {
-                let message = format!("unknown parameter {name:?}; there are {}, partition", known.join(", "));
-                return Err(ApiError::bad(&message));
-            }
-            if values.insert(name, decode(&value.replace('+', " "))?).is_some() {
-                return Err(ApiError::bad(&format!("{name}: is given twice")));
-            }
+        for (name, value) in query::pairs(request.query_string()) {
+            values.insert(name, query::value(value)?);
         }
         Ok(Self { path: request.uri().path(), values })
     }
@@ -75,7 +73,7 @@ impl<'a> Parameters<'a> {
     /// Returns the path after `/api/v1/topics/NAME/keys/`, or else the parameter `key`. Clients remove `..` from a path.
     pub(super) fn key(&self) -> Result<Bytes, ApiError> {
         match (route::key(self.path), self.bytes("key")) {
-            (rest, None) if !rest.is_empty() => decode(rest),
+            (rest, None) if !rest.is_empty() => query::decode(rest),
             ("", Some(key)) => Ok(key),
             _ => Err(ApiError::bad(&"name the key either at the end of the path, or in the parameter `key`")),
         }
@@ -101,18 +99,4 @@ impl<'a> Parameters<'a> {
         let Some(text) = self.values.get(name).map(|value| String::from_utf8_lossy(value)) else { return Ok(None) };
         parse(text.trim()).map(Some).ok_or_else(|| ApiError::bad(&format!("{name}: {text:?} is no {form}")))
     }
-}
-
-fn decode(text: &str) -> Result<Bytes, ApiError> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        let escape = part.split_at_checked(2).filter(|_| !part.starts_with('+'));
-        let (byte, rest) = escape
-            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)))
-            .ok_or_else(|| ApiError::bad(&format!("{text:?} has a percent sign that is no escape; write it as %25")))?;
-        bytes.push(byte);
-        bytes.extend(rest.bytes());
-    }
-    Ok(bytes.into())
 }

@@ -28,7 +28,7 @@ pub(super) fn routes() -> Vec<Route> {
         (status = "default", description = "An error", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/watch")]
 async fn watch(caller: Caller, request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    let (kv_store, parameters) = open(caller.clone(), &request, &["key", "prefix", "from"])?;
+    let (kv_store, parameters) = open(caller.clone(), &request)?;
     let [key, prefix] = ["key", "prefix"].map(|name| parameters.bytes(name).map(Vec::from));
     let (filter, from) = (Filter { key, prefix, ..Filter::default() }, parameters.number("from", 0..=i64::MAX)?);
     let watch = Subscription::to_keys(kv_store, filter, from, last_event_id(&request)).await?;

@@ -2,7 +2,6 @@
 //! protection between brokers.
 
 mod inputs;
-mod jaas;
 mod peers;
 mod stores;
 mod users;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use millrace_client::security::jaas::{self, Module};
 use millrace_metadata::config::{BrokerConfig, SASL_PLAIN_USERS};
 use millrace_metadata::security::check_user_name;
 use millrace_node::login::LoginSettings;
 use millrace_types::{Principal, SaslMechanism, Secret};
 
 use super::inputs::{Inputs, content, refusal};
-use super::jaas::{self, Module};
 use crate::config::layers::{Origin, Setting, Values};
 use crate::error::StartError;
 

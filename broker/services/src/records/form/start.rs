@@ -1,5 +1,6 @@
 //! A position in a partition, as `consume --offset` takes it.
 
+use crate::position::Target;
 use crate::time;
 
 /// The position at which reading starts.
@@ -29,27 +30,15 @@ impl Start {
     }
 
     fn parse_with(text: &str, parse_time: &dyn Fn(&str) -> Result<i64, String>) -> Result<Self, String> {
-        let text = text.trim();
-        let number = |digits: &str| digits.parse::<i64>().ok().filter(|_| digits.bytes().all(|b| b.is_ascii_digit()));
-        // Accept kcat's spelling `s@TIME` as well as `@TIME`.
-        if let Some(time) = text.strip_prefix("s@").or_else(|| text.strip_prefix('@')) {
-            return parse_time(time).map(Self::Time);
+        let forms = "an offset, beginning, end, or -N for the last N records";
+        match Target::parse_with(text, parse_time).map_err(|error| format!("{error}; or {forms}"))? {
+            Target::Earliest => Ok(Self::Beginning),
+            Target::Latest => Ok(Self::End),
+            Target::Offset(offset) => Ok(Self::At(offset)),
+            Target::Time(time) => Ok(Self::Time(time)),
+            Target::Shift(by) if text.contains('-') => Ok(Self::Last(by.saturating_neg())),
+            Target::Shift(_) => Err(format!("{text:?} is a shift, which only a reset takes; write a time, {forms}")),
         }
-        match text.to_ascii_lowercase().as_str() {
-            // Accepts the keywords of both Kafka's tools and kcat.
-            "beginning" | "earliest" => return Ok(Self::Beginning),
-            "end" | "latest" => return Ok(Self::End),
-            _ => {}
-        }
-        if let Some(offset) = number(text) {
-            return Ok(Self::At(offset));
-        }
-        if let Some(count) = text.strip_prefix('-').and_then(number) {
-            return Ok(Self::Last(count));
-        }
-        parse_time(text)
-            .map(Self::Time)
-            .map_err(|error| format!("{error}; or an offset, beginning, end, or -N for the last N records"))
     }
 }
 

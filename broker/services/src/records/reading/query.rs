@@ -15,10 +15,6 @@ const LIMIT_MAX: usize = 500;
 /// The most parameters. Each condition costs a pass over every record.
 const PARAMETERS_MAX: usize = 64;
 
-/// The names of the parameters that a search and a tail share.
-pub(crate) const SHARED: [&str; 9] =
-    ["partition", "from", "cursor", "isolation", "key", "key_base64", "header", "contains", "field"];
-
 /// The parameters of a request.
 #[derive(Debug, Default)]
 pub(crate) struct Query {
@@ -34,16 +30,13 @@ pub(crate) struct Query {
 }
 
 impl Query {
-    /// Reads the parameters of a route that takes those in `known`.
-    pub(crate) fn of(pairs: &[(String, String)], known: &[&str], now: i64) -> Result<Self, ServiceError> {
+    /// Reads the parameters that the HTTP interface has admitted for a route.
+    pub(crate) fn of(pairs: &[(String, String)], now: i64) -> Result<Self, ServiceError> {
         if pairs.len() > PARAMETERS_MAX {
             return Err(ServiceError::bad(&format!("a request has at most {PARAMETERS_MAX} parameters")));
         }
         let mut query = Self::default();
         for (name, value) in pairs {
-            if !known.contains(&name.as_str()) {
-                return Err(ServiceError::bad(&format!("unknown parameter {name:?}; there are {}", known.join(", "))));
-            }
             // A form sends its empty fields too. Only a key can really be empty.
             if !value.is_empty() || name == "key" {
                 query.set(name, value, now).map_err(|reason| ServiceError::bad(&format!("{name}: {reason}")))?;
@@ -59,8 +52,8 @@ impl Query {
                 let ranges = value.split(',').map(partitions).collect::<Option<Vec<_>>>();
                 self.partitions.extend(ranges.ok_or_else(|| format!("{value:?} is no list such as 0,2,5-9"))?);
             }
-            ("from", _) => once(&mut self.from, position(value, &|text| Start::parse(text, now))?)?,
-            ("to", _) => once(&mut self.to, position(value, &|text| Start::parse_end(text, now))?)?,
+            ("from", _) => once(&mut self.from, Start::parse(value, now)?)?,
+            ("to", _) => once(&mut self.to, Start::parse_end(value, now)?)?,
             ("order", "oldest") => once(&mut self.order, Order::Oldest)?,
             ("order", "newest") => once(&mut self.order, Order::Newest)?,
             ("order", _) => return Err(format!("{value:?} is neither oldest nor newest")),
@@ -123,10 +116,4 @@ fn once<T>(place: &mut Option<T>, value: T) -> Result<(), String> {
 fn partitions(text: &str) -> Option<RangeInclusive<i32>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     Some(first.trim().parse().ok()?..=last.trim().parse().ok()?).filter(|range: &RangeInclusive<i32>| !range.is_empty())
-}
-
-/// The `+` of a time zone arrives as a space unless the client has escaped it, so that reading is tried too.
-fn position(text: &str, parse: &dyn Fn(&str) -> Result<Start, String>) -> Result<Start, String> {
-    let with_zone = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));
-    parse(text).or_else(|error| with_zone.and_then(|(time, zone)| parse(&format!("{time}+{zone}")).ok()).ok_or(error))
 }

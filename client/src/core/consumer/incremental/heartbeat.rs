@@ -114,6 +114,7 @@ impl ConsumerCore {
             group.next_heartbeat = next;
         }
         if is_joining {
+            tracing::info!(group = %group.id, member = %group.member_id, "joined the group");
             group.phase = Phase::Stable;
         }
         if let Some(id) = response.member_id.filter(|id| !id.is_empty()) {
@@ -140,7 +141,8 @@ impl ConsumerCore {
         let is_removed = matches!(error.code(), Some(ErrorCode::FencedMemberEpoch | ErrorCode::UnknownMemberId));
         let may_pass = matches!(error, ClientError::State { .. })
             || matches!(error.code(), Some(ErrorCode::UnknownServerError | ErrorCode::TopicAuthorizationFailed));
-        if is_removed && !is_joining {
+        // For a joining member, GROUP_ID_NOT_FOUND means a group of another type.
+        if (is_removed || error.code() == Some(ErrorCode::GroupIdNotFound)) && !is_joining {
             return self.expelled(now, false);
         }
         if !is_removed && !may_pass && !error.is_retriable() {

@@ -70,14 +70,13 @@ fn a_static_leader_that_has_returned_notices_new_partitions() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut config = group(Assignor::Range);
     config.group_instance_id = Some("i".to_owned());
-    config.client.metadata_max_age = Duration::from_secs(10);
     let mut core = subscribed(config, &mut net);
     let sent = lead(&mut core, &mut net, true);
     let RequestKind::SyncGroup(sync) = &sent.request else { panic!("{sent:?}") };
     assert!(sync.assignments.is_empty(), "the group keeps its assignment");
     assign_first(&mut core, &mut net, &sent);
     net.topics = vec![("t", vec![(1, 1), (1, 1)])];
-    net.pass(&mut core, Duration::from_secs(11));
+    net.pass(&mut core, Duration::from_secs(16));
     let _heartbeat = net.next_of(ApiKey::Heartbeat);
     expect_rebalance(&mut core, &mut net);
 }

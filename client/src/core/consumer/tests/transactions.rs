@@ -1,8 +1,9 @@
 //! Tests of transactional records.
 
+use super::membership::{committed, group, join, next_rebalance, subscribed};
 use super::reading::reading;
 use super::*;
-use crate::config::Isolation;
+use crate::config::{Assignor, Isolation};
 
 #[test]
 fn read_committed_skips_aborted_records_and_markers() {
@@ -33,6 +34,28 @@ fn read_committed_skips_aborted_records_and_markers() {
         assert_eq!(values(poll(&mut core, &mut net).expect("records")), expected, "{isolation:?}");
         poll(&mut core, &mut net).expect("nothing more");
         assert_eq!(core.position(&partition(0)), Ok(Some(16)));
+    }
+}
+
+#[test]
+fn each_setting_that_breaks_exactly_once_is_refused_by_name() {
+    for key in ["enable.auto.commit", "isolation.level", "auto.offset.reset"] {
+        let (mut config, mut net) = (group(Assignor::Range), Net::new(&[("t", &[(1, 1)])]));
+        (config.auto_commit, config.isolation, config.check_crcs) = (false, Isolation::ReadCommitted, false);
+        match key {
+            "enable.auto.commit" => config.auto_commit = true,
+            "isolation.level" => config.isolation = Isolation::ReadUncommitted,
+            _ => config.offset_reset = OffsetReset::Latest,
+        }
+        let mut core = subscribed(config, &mut net);
+        join(&mut core, &mut net, 1, &[partition(0)]);
+        next_rebalance(&mut core, &mut net);
+        committed(&mut core, &mut net, None);
+        let sent = net.next_of(ApiKey::Fetch).expect("a fetch");
+        net.answer(&mut core, &sent, fetched(1, 0, ErrorCode::None, transactional(batch(0, &["a"]), 7, 0x10)));
+        poll(&mut core, &mut net).expect("a record");
+        let error = core.cover_by_transaction().expect_err("refused");
+        assert!(error.to_string().contains(key) && !error.is_abortable() && !core.commits_at_close(), "{error}");
     }
 }
 

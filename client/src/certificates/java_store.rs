@@ -6,20 +6,16 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use millrace_client::pem::{self, CertificateDer, PrivateKeyDer};
-use millrace_metadata::config::{BrokerConfig, BrokerKey, SSL_KEY_PASSWORD};
 use millrace_types::Secret;
 use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 
 use super::jks;
-
-/// The most bytes that are read, as for a PEM file.
-const FILE_BYTES_MAX: u64 = 4 << 20;
+use crate::pem::{self, CertificateDer, PrivateKeyDer};
 
 /// A file that may be a store of Java, with its passwords. A password that is not set is empty.
 #[derive(Debug, Clone)]
-pub(super) struct JavaStore {
+pub struct JavaStore {
     path: PathBuf,
     /// The configuration key of `password`.
     setting: &'static str,
@@ -28,16 +24,17 @@ pub(super) struct JavaStore {
 }
 
 impl JavaStore {
-    pub(super) fn new(path: &Path, config: &BrokerConfig, setting: BrokerKey<Option<String>>) -> Self {
-        let [password, key_password] =
-            [setting, SSL_KEY_PASSWORD].map(|key| Secret::<String>::from(config.configured(key).unwrap_or_default()));
-        Self { path: path.to_owned(), setting: setting.name, password, key_password }
+    /// Describes the file at `path`. Errors name `setting` as the key of `password`.
+    #[must_use]
+    pub fn new(path: &Path, setting: &'static str, password: Secret, key_password: Secret) -> Self {
+        Self { path: path.to_owned(), setting, password, key_password }
     }
 
     /// Returns the file's content, if it has one of the two formats.
-    pub(super) fn read(&self) -> Option<Secret<Vec<u8>>> {
+    #[must_use]
+    pub fn read(&self) -> Option<Secret<Vec<u8>>> {
         let mut bytes = Vec::new();
-        File::open(&self.path).ok()?.take(FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+        File::open(&self.path).ok()?.take(pem::FILE_BYTES_MAX).read_to_end(&mut bytes).ok()?;
         let bytes = Secret::new(bytes);
         let is_store = match bytes.expose().as_slice() {
             // PKCS#12 is an ASN.1 sequence that starts with the version 3.
@@ -48,14 +45,17 @@ impl JavaStore {
     }
 
     /// Returns the chain of the first private key, and that key.
-    pub(super) fn pair(&self, file: &[u8]) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+    ///
+    /// # Errors
+    /// A password is wrong, or the file is malformed or has no such entry.
+    pub fn pair(&self, file: &[u8]) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
         const NO_KEY: &str = "it has no private key with a certificate: name the keystore, not the truststore";
         let private = |der: &[u8]| PrivateKeyDer::Pkcs8(der.to_vec().into());
         if file.starts_with(&jks::MAGIC) {
             let first = self.jks(file)?.into_iter().find_map(|one| Some((one.encrypted_key?, one.certificates)));
             let (key, chain) = first.ok_or(NO_KEY)?;
             let key = [&self.key_password, &self.password].into_iter().find_map(|one| jks::decrypt(key, one.expose()));
-            let key = key.ok_or_else(|| format!("cannot decrypt its key: set `{SSL_KEY_PASSWORD}` to its password"))?;
+            let key = key.ok_or("cannot decrypt its key: set `ssl.key.password` to its password")?;
             return Ok((chain.into_iter().map(certificate).collect(), private(key.expose())));
         }
         let store = KeyStore::from_pkcs12(file, self.password.expose(), Pkcs12ImportPolicy::Strict);
@@ -65,7 +65,10 @@ impl JavaStore {
     }
 
     /// Returns the trusted certificates. As in Java, these include the certificate of a key, but not its issuers.
-    pub(super) fn trusted(&self, file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    ///
+    /// # Errors
+    /// A password is wrong, or the file is malformed or has no such entry.
+    pub fn trusted(&self, file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
         let trusted: Vec<_> = if file.starts_with(&jks::MAGIC) {
             self.jks(file)?.iter().filter_map(|entry| entry.certificates.first().copied()).map(certificate).collect()
         } else {

@@ -1,0 +1,36 @@
+//! Keeps the names `.` and `..` out of the paths of generated clients. Their HTTP libraries would shorten such a path
+//! to that of the parent, and the broker cannot see that.
+
+use serde_json::{Value, json};
+
+/// Any text but the empty one, `.` and `..`. Not all generators know a lookahead.
+const NAME: &str = "^([^.]|[.][^.]|[.][.].).*$";
+
+const KEY_IN_PATH: &str = "A request that is written by hand may append the key to the path instead.";
+
+/// Restricts the names in all paths. A key can be any text, so it leaves the path.
+pub(super) fn restrict(document: &mut Value) {
+    let Value::Object(paths) = document["paths"].take() else { return };
+    for (path, mut item) in paths {
+        let without_key = path.strip_suffix("{key}");
+        for (method, operation) in item.as_object_mut().into_iter().flatten() {
+            let Some(Value::Array(parameters)) = operation.get_mut("parameters") else { continue };
+            parameters.retain(|it| it["in"] != "path" || it["name"] != "key");
+            for parameter in parameters {
+                if without_key.is_some() && parameter["name"] == "key" {
+                    parameter["required"] = true.into();
+                    parameter["schema"] = json!({"type": "string"});
+                } else if method == "delete" && parameter["name"] == "version" {
+                    parameter["description"] = "The version's number, or -1 for the latest".into();
+                    parameter["schema"] = json!({"type": "integer", "format": "int32"});
+                } else if parameter["in"] == "path" && parameter["schema"]["type"] != "integer" {
+                    parameter["schema"] = json!({"type": "string", "pattern": NAME});
+                }
+            }
+            if without_key.is_some() {
+                operation["description"] = KEY_IN_PATH.into();
+            }
+        }
+        document["paths"][without_key.unwrap_or(&path)] = item;
+    }
+}

@@ -1,0 +1,140 @@
+//! Lends records to the scheduler of `run`. One receipt covers a partition's whole window, and moves with its first
+//! unfinished record.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::readers::{Entry, Slot};
+use super::receipts::Position;
+use super::{ConsumerCore, Selection};
+use crate::core::run::Scheduler;
+use crate::error::{ClientError, Result};
+use crate::model::ConsumerRecord;
+
+/// The records of one exchange. They are few enough to stay in the processor's cache until they are handled.
+const BATCH: usize = 256;
+
+/// The partitions that have a window. The id of a window is that of its assignment.
+#[derive(Debug, Default)]
+pub(crate) struct Loans {
+    slots: BTreeMap<u64, Slot>,
+    /// The version of the readers at the last review.
+    version: u64,
+}
+
+/// The record's own epoch serves the check for truncation too, since that epoch ends after the position.
+const fn position_of(record: &ConsumerRecord) -> Position {
+    (record.offset, record.leader_epoch)
+}
+
+impl ConsumerCore {
+    /// Begins a run, and returns `max_poll_interval`.
+    pub(crate) fn begin_lending(&mut self) -> Result<Duration> {
+        if self.selection == Selection::Nothing {
+            return Err(ClientError::State { reason: "subscribe or assign partitions before run" });
+        }
+        if self.readers.touched.is_some() {
+            return Err(ClientError::State { reason: "a clone of the consumer runs already: raise its concurrency" });
+        }
+        if self.group.is_some() && !self.config.auto_commit {
+            return Err(ClientError::config("run commits each record after its handler: set enable.auto.commit=true"));
+        }
+        if self.is_transactional {
+            return Err(ClientError::State { reason: "run cannot commit in transactions: use poll" });
+        }
+        self.readers.touched = Some(BTreeSet::new());
+        Ok(self.config.max_poll_interval)
+    }
+
+    pub(crate) fn end_lending(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) {
+        scheduler.ids().into_iter().for_each(|id| self.review_loan(loans, scheduler, id, true));
+        (self.readers.touched, self.changed) = (None, true);
+    }
+
+    /// The records and the bytes that a window may have. Each partition has its own share, so a slow one takes nothing
+    /// from the others.
+    fn window_size(&self, scheduler: &Scheduler<ConsumerRecord>) -> (usize, usize) {
+        let records = self.config.max_poll_records.max(scheduler.config.concurrency);
+        (records, self.config.prefetch_max_bytes / self.readers.len().max(1))
+    }
+
+    /// Moves buffered records to their windows. Returns whether more may be ready.
+    pub(crate) fn lend(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) -> Result<bool> {
+        let ((records, bytes), mut left) = (self.window_size(scheduler), BATCH);
+        while left > 0 {
+            let Some(slot) = self.readers.next_ready(1) else { return Ok(false) };
+            let Some(id) = self.readers.at(slot).map(|entry| entry.id) else { return Ok(false) };
+            loans.slots.insert(id, slot);
+            let mut taken: Result<()> = Ok(());
+            let (first, is_full) = scheduler.change(id, |window| {
+                while left > 0 && window.is_below(records, bytes) {
+                    let next = self.readers.take(slot, &self.config).map_err(|error| taken = Err(error));
+                    let Ok(Some(record)) = next else { break };
+                    window.push(record);
+                    self.counts.records += 1;
+                    left -= 1;
+                }
+                (window.first().map(position_of), !window.is_below(records, bytes))
+            });
+            if let Some(Entry { reader, .. }) = self.readers.at_quietly(slot) {
+                reader.processed = Some((reader.position, reader.leader_epoch));
+                (reader.receipts.lent, reader.receipts.is_window_full) = (first, is_full);
+            }
+            if first.is_none() {
+                self.review_loan(loans, scheduler, id, true);
+            }
+            taken?;
+        }
+        Ok(true)
+    }
+
+    /// Moves the receipts behind the finished records, and passes revocations, pauses and seeks on to the windows.
+    pub(crate) fn review_loans(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) {
+        (scheduler.drain_timeout, scheduler.is_shared) = (self.drain_timeout, self.readers.len() > 1);
+        self.readers.file_dirty();
+        let mut ids = scheduler.take_changed();
+        ids.extend(self.readers.touched.replace(BTreeSet::new()).unwrap_or_default());
+        if std::mem::replace(&mut loans.version, self.readers.version) != self.readers.version {
+            ids = scheduler.ids();
+        }
+        ids.into_iter().for_each(|id| self.review_loan(loans, scheduler, id, false));
+    }
+
+    fn review_loan(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>, id: u64, ends: bool) {
+        let Some(slot) = loans.slots.get_mut(&id) else { return };
+        let found = self.readers.slot_of(id, *slot).inspect(|found| *slot = *found);
+        if !found.is_some_and(|slot| self.move_receipt(scheduler, slot, ends)) {
+            loans.slots.remove(&id);
+            scheduler.remove(id);
+        }
+    }
+
+    /// Returns whether the window goes on. If not, the reader returns to the first unfinished record.
+    fn move_receipt(&mut self, scheduler: &mut Scheduler<ConsumerRecord>, slot: Slot, ends: bool) -> bool {
+        let ((records, bytes), is_drain_over) = (self.window_size(scheduler), self.withholds_records());
+        let Some(Entry { reader, id, .. }) = self.readers.at_quietly(slot) else { return false };
+        // A rewind, or the deletion of the topic, has voided the receipt.
+        let Some(window) = scheduler.window(*id).filter(|_| reader.receipts.lent.is_some()) else { return false };
+        let first = window.first().map(position_of);
+        let has_gone_back = window.last().is_some_and(|last| reader.position <= last.offset);
+        // A full window waits until a quarter is free, so that it is filled in batches.
+        let has_room = window.is_below(records - records / 4, bytes - bytes / 4);
+        scheduler.pause(*id, reader.paused);
+        if reader.is_closing {
+            scheduler.close(*id);
+        }
+        let ends = ends || has_gone_back || (reader.is_closing && is_drain_over) || scheduler.is_over(*id);
+        reader.receipts.lent = first.filter(|_| !ends);
+        let mut is_dirty = (ends || has_room) && std::mem::take(&mut reader.receipts.is_window_full);
+        if let Some(first) = first.filter(|first| ends && first.0 < reader.position) {
+            (reader.position, reader.leader_epoch) = first;
+            reader.processed = Some(first);
+            reader.refetch();
+            is_dirty = true;
+        }
+        if is_dirty || (ends && reader.is_closing) {
+            self.readers.at_mut(slot);
+        }
+        !ends
+    }
+}

@@ -1,0 +1,219 @@
+//! Shares the handlers among the windows, and keeps the times of retries and of closing windows.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use millrace_types::{Instant, Random};
+
+use super::Item;
+use super::window::Window;
+use crate::config::{DRAIN_TIMEOUT, Order, RunConfig};
+use crate::core::backoff::Backoff;
+
+/// With the default backoff, these attempts take about half a minute.
+const ATTEMPTS: u32 = 10;
+
+/// One call of the handler.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Task {
+    pub(crate) window: u64,
+    number: u64,
+}
+
+/// A record whose handler has failed.
+pub(crate) struct Failed<T> {
+    pub(crate) item: T,
+    pub(crate) attempts: u32,
+    /// If not, the record stays unfinished until its window is removed.
+    pub(crate) is_retried: bool,
+}
+
+/// Each list has a window or a record once at most, and the consumer bounds the windows.
+pub(crate) struct Scheduler<T> {
+    pub(crate) config: RunConfig,
+    /// How long a closing window waits for its handlers.
+    pub(crate) drain_timeout: Duration,
+    /// Whether a window has to leave some handlers to other partitions, whose records may still come.
+    pub(crate) is_shared: bool,
+    random: Random,
+    now: Instant,
+    windows: BTreeMap<u64, Window<T>>,
+    turns: VecDeque<u64>,
+    running: usize,
+    retries: BTreeSet<(Instant, Task)>,
+    /// The time at which each closing window began to close.
+    closing: BTreeMap<u64, Instant>,
+    changed: Vec<u64>,
+    /// The removed windows that had handlers. The host drops those before it starts or polls any handler.
+    pub(crate) cancelled: Vec<u64>,
+    is_stopping: bool,
+}
+
+impl<T: Item> Scheduler<T> {
+    pub(crate) const fn new(config: RunConfig, random: Random) -> Self {
+        Self {
+            config,
+            drain_timeout: DRAIN_TIMEOUT,
+            is_shared: false,
+            random,
+            now: Instant::ZERO,
+            windows: BTreeMap::new(),
+            turns: VecDeque::new(),
+            running: 0,
+            retries: BTreeSet::new(),
+            closing: BTreeMap::new(),
+            changed: Vec::new(),
+            cancelled: Vec::new(),
+            is_stopping: false,
+        }
+    }
+
+    pub(crate) fn advance(&mut self, now: Instant) {
+        self.now = now;
+        while let Some((_, task)) = self.retries.first().copied().filter(|(at, _)| *at <= now) {
+            self.retries.pop_first();
+            self.change(task.window, |window| window.ready.push(Reverse(task.number)));
+        }
+        for (id, since) in &self.closing {
+            if let Some(window) = self.windows.get_mut(id).filter(|_| since.after(self.drain_timeout / 2) <= now) {
+                window.limit = 0;
+            }
+        }
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        let retry = self.retries.first().map_or(Instant::NEVER, |(at, _)| *at);
+        self.closing.values().map(|since| since.after(self.drain_timeout)).fold(retry, Instant::min)
+    }
+
+    pub(crate) fn window(&self, id: u64) -> Option<&Window<T>> {
+        self.windows.get(&id)
+    }
+
+    pub(crate) fn ids(&self) -> Vec<u64> {
+        self.windows.keys().copied().collect()
+    }
+
+    /// Changes the window `id`, which is created if it does not exist.
+    pub(crate) fn change<R>(&mut self, id: u64, change: impl FnOnce(&mut Window<T>) -> R) -> R {
+        let order = self.config.order.unwrap_or(Order::Partition);
+        let window = self.windows.entry(id).or_insert_with(|| Window::new(order));
+        let result = change(window);
+        window.line_up(id, &mut self.turns);
+        result
+    }
+
+    pub(crate) fn pause(&mut self, id: u64, is_paused: bool) {
+        self.change(id, |window| window.is_paused = is_paused);
+    }
+
+    /// Returns the next call of the handler. The windows take turns.
+    pub(crate) fn start(&mut self) -> Option<(Task, T)> {
+        let all = self.config.concurrency;
+        let share = if self.is_shared { (all - all.div_ceil(4)).max(1) } else { all };
+        while self.running < all {
+            let id = self.turns.pop_front()?;
+            let window = self.windows.get_mut(&id)?;
+            window.has_turn = false;
+            if window.can_start() && window.running < share {
+                let Reverse(number) = window.ready.pop()?;
+                window.reached = window.reached.max(number);
+                window.running += 1;
+                self.running += 1;
+                window.line_up(id, &mut self.turns);
+                return Some((Task { window: id, number }, window.entry(number)?.item.clone()));
+            }
+        }
+        None
+    }
+
+    pub(crate) fn succeeded(&mut self, task: Task) {
+        let Some(window) = self.windows.get_mut(&task.window) else { return };
+        window.running -= 1;
+        self.running -= 1;
+        window.complete(task.number);
+        window.line_up(task.window, &mut self.turns);
+        if !std::mem::replace(&mut window.is_changed, true) {
+            self.changed.push(task.window);
+        }
+    }
+
+    /// A record that waits for its retry holds up its successors, but occupies no handler.
+    pub(crate) fn failed(&mut self, now: Instant, task: Task, is_permanent: bool) -> Option<Failed<T>> {
+        let window = self.windows.get_mut(&task.window)?;
+        window.running -= 1;
+        self.running -= 1;
+        window.line_up(task.window, &mut self.turns);
+        let entry = window.entry(task.number)?;
+        let pause = self.random.backoff(self.config.backoff, self.config.backoff_max, entry.failures);
+        entry.failures += 1;
+        let is_retried = !is_permanent && entry.failures < self.config.attempts.unwrap_or(ATTEMPTS);
+        if is_retried {
+            self.retries.insert((now.after(pause), task));
+        }
+        Some(Failed { item: entry.item.clone(), attempts: entry.failures, is_retried })
+    }
+
+    /// Returns the windows that have finished records since the last call, and the closing ones.
+    pub(crate) fn take_changed(&mut self) -> Vec<u64> {
+        let mut ids = std::mem::take(&mut self.changed);
+        for id in &ids {
+            self.windows.get_mut(id).into_iter().for_each(|window| window.is_changed = false);
+        }
+        ids.extend(self.closing.keys());
+        ids
+    }
+
+    /// Begins to end a window. For half of the drain timeout it still starts records that later ones have overtaken.
+    /// A commit stops at the first gap, so the next owner would repeat those later ones.
+    pub(crate) fn close(&mut self, id: u64) {
+        if let Some(window) = self.windows.get_mut(&id) {
+            window.limit = window.limit.min(window.reached);
+            self.closing.entry(id).or_insert(self.now);
+        }
+    }
+
+    /// Closes all windows. The consumer must add no further records.
+    pub(crate) fn stop(&mut self) {
+        self.is_stopping = true;
+        self.ids().into_iter().for_each(|id| self.close(id));
+    }
+
+    pub(crate) const fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    pub(crate) fn has_stopped(&self) -> bool {
+        self.is_stopping && self.windows.is_empty()
+    }
+
+    /// Whether to remove the window: its records are done, or it closes and has no work or no time left.
+    pub(crate) fn is_over(&self, id: u64) -> bool {
+        let Some(window) = self.windows.get(&id).filter(|window| window.first().is_some()) else { return true };
+        let is_idle = window.running == 0 && !window.can_start();
+        self.closing.get(&id).is_some_and(|since| is_idle || since.after(self.drain_timeout) <= self.now)
+    }
+
+    /// Forgets the window, and cancels its handlers.
+    pub(crate) fn remove(&mut self, id: u64) {
+        let Some(window) = self.windows.remove(&id) else { return };
+        self.closing.remove(&id);
+        if window.has_turn {
+            self.turns.retain(|other| *other != id);
+        }
+        let Some(first) = window.first().map(Item::record) else { return };
+        self.retries.retain(|(_, task)| task.window != id);
+        if window.running > 0 {
+            self.running -= window.running;
+            self.cancelled.push(id);
+            let (topic, partition, offset) = (&*first.topic, first.partition, first.offset);
+            tracing::warn!(
+                topic,
+                partition,
+                offset,
+                "handlers are cancelled, since the consumer gives up their records"
+            );
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The records of one partition from the first unfinished one on, and the order among them.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+
+use bytes::Bytes;
+
+use super::Item;
+use crate::config::Order;
+use crate::model::Header;
+
+pub(super) struct Entry<T> {
+    pub(super) item: T,
+    pub(super) failures: u32,
+    bytes: usize,
+    /// The number of the record that waits for this one.
+    successor: Option<u64>,
+    is_done: bool,
+}
+
+/// Records are numbered in the order of their arrival.
+pub(crate) struct Window<T> {
+    order: Order,
+    entries: VecDeque<Entry<T>>,
+    /// The number of the first entry.
+    base: u64,
+    /// The records that wait for no other. The lowest starts first, so that commits advance.
+    pub(super) ready: BinaryHeap<Reverse<u64>>,
+    /// The last unfinished record for each hash of a key. A collision only costs concurrency.
+    tails: BTreeMap<u64, u64>,
+    bytes: usize,
+    pub(super) running: usize,
+    /// The highest number that has started.
+    pub(super) reached: u64,
+    /// Only records below this number may start.
+    pub(super) limit: u64,
+    pub(super) is_paused: bool,
+    pub(super) has_turn: bool,
+    pub(super) is_changed: bool,
+}
+
+fn key_hash(item: &impl Item) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(&item.record().key)
+}
+
+impl<T: Item> Window<T> {
+    pub(super) const fn new(order: Order) -> Self {
+        Self {
+            order,
+            entries: VecDeque::new(),
+            base: 0,
+            ready: BinaryHeap::new(),
+            tails: BTreeMap::new(),
+            bytes: 0,
+            running: 0,
+            reached: 0,
+            limit: u64::MAX,
+            is_paused: false,
+            has_turn: false,
+            is_changed: false,
+        }
+    }
+
+    /// The first record that is not done.
+    pub(crate) fn first(&self) -> Option<&T> {
+        self.entries.front().map(|entry| &entry.item)
+    }
+
+    pub(crate) fn last(&self) -> Option<&T> {
+        self.entries.back().map(|entry| &entry.item)
+    }
+
+    /// Whether the window has less than both amounts. An empty one takes a record of any size.
+    pub(crate) fn is_below(&self, records: usize, bytes: usize) -> bool {
+        self.entries.is_empty() || (self.entries.len() < records && self.bytes < bytes)
+    }
+
+    pub(crate) fn push(&mut self, item: T) {
+        let number = self.base + self.entries.len() as u64;
+        let previous = match self.order {
+            Order::Partition => number.checked_sub(1),
+            Order::Key => self.tails.insert(key_hash(&item), number),
+            Order::Any => None,
+        };
+        match previous.and_then(|previous| self.entry(previous)) {
+            Some(previous) => previous.successor = Some(number),
+            None => self.ready.push(Reverse(number)),
+        }
+        let (record, size) = (item.record(), |field: Option<&Bytes>| field.map_or(0, Bytes::len));
+        let headers: usize =
+            record.headers.iter().map(|it| size_of::<Header>() + it.key.len() + size(it.value.as_ref())).sum();
+        let bytes = size_of::<Entry<T>>() + size(record.key.as_ref()) + size(record.value.as_ref()) + headers;
+        self.bytes += bytes;
+        self.entries.push_back(Entry { item, failures: 0, bytes, successor: None, is_done: false });
+    }
+
+    pub(super) fn entry(&mut self, number: u64) -> Option<&mut Entry<T>> {
+        self.entries.get_mut(usize::try_from(number.checked_sub(self.base)?).ok()?)
+    }
+
+    pub(super) fn can_start(&self) -> bool {
+        !self.is_paused && self.ready.peek().is_some_and(|next| next.0 < self.limit)
+    }
+
+    /// Puts the window `id` at the end of `turns`, if it has work and no turn yet.
+    pub(super) fn line_up(&mut self, id: u64, turns: &mut VecDeque<u64>) {
+        if !self.has_turn && self.can_start() {
+            self.has_turn = true;
+            turns.push_back(id);
+        }
+    }
+
+    pub(super) fn complete(&mut self, number: u64) {
+        let order = self.order;
+        let Some(entry) = self.entry(number) else { return };
+        entry.is_done = true;
+        if let Some(successor) = entry.successor {
+            self.ready.push(Reverse(successor));
+        } else if order == Order::Key {
+            let hash = key_hash(&entry.item);
+            self.tails.remove(&hash);
+        }
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.is_done) {
+            self.base += 1;
+            self.bytes -= entry.bytes;
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Gives each TLS handshake the certificates that the files hold at that moment.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use ring::digest::{Context, SHA256};
+use rustls::client::ResolvesClientCert;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
+use rustls::{DigitallySignedStruct, Error, SignatureScheme};
+
+use crate::certificates::{self, Trust};
+use crate::error::ClientError;
+use crate::pem::FILE_BYTES_MAX;
+use crate::secret_file::read_at_most;
+
+/// A file that ends between two certificates is valid, but may still grow for this long after a write.
+const SETTLING: Duration = Duration::from_secs(1);
+
+/// A value that is loaded again when its files change. Only a valid value replaces it.
+pub(super) struct Reloading<T> {
+    paths: Vec<PathBuf>,
+    load: Box<dyn Fn() -> Result<T, ClientError> + Send + Sync>,
+    state: Mutex<State<T>>,
+}
+
+struct State<T> {
+    value: Arc<T>,
+    /// It is taken before `value` is loaded, so a write between the two causes another load.
+    digest: Vec<u8>,
+    /// The value before the last change, and the time at which that change has settled.
+    previous: Option<(Arc<T>, Instant)>,
+    /// The digest of the last unusable content, which is logged only once.
+    refused: Vec<u8>,
+}
+
+impl<T> Reloading<T> {
+    pub(super) fn new(
+        mut paths: Vec<PathBuf>,
+        load: impl Fn() -> Result<T, ClientError> + Send + Sync + 'static,
+    ) -> Result<Self, ClientError> {
+        paths.dedup();
+        // A second read of a pipe would block.
+        if !paths.iter().all(|path| path.is_file() || path.is_dir()) {
+            paths.clear();
+        }
+        let digest = digest_of(&paths);
+        let state = State { value: Arc::new(load()?), digest, previous: None, refused: Vec::new() };
+        Ok(Self { paths, load: Box::new(load), state: Mutex::new(state) })
+    }
+
+    pub(super) fn has_files(&self) -> bool {
+        !self.paths.is_empty()
+    }
+
+    /// Returns the last valid value, and the previous one until the files have settled.
+    fn current(&self) -> (Arc<T>, Option<Arc<T>>) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (digest, now) = (digest_of(&self.paths), Instant::now());
+        state.previous = state.previous.take().filter(|(_, until)| now < *until);
+        if digest != state.digest {
+            match (self.load)() {
+                Ok(value) => {
+                    tracing::info!(files = ?self.paths, "new connections use the changed certificates");
+                    let replaced = std::mem::replace(&mut state.value, Arc::new(value));
+                    let previous = state.previous.take().map_or(replaced, |(earlier, _)| earlier);
+                    let age = self.paths.iter().filter_map(|path| age_of(path)).min();
+                    state.previous = age.and_then(|age| SETTLING.checked_sub(age)).map(|left| (previous, now + left));
+                    state.digest = digest;
+                }
+                Err(error) if digest != state.refused => {
+                    tracing::warn!(%error, "the changed certificates are unusable, so the previous ones stay in use");
+                    state.refused = digest;
+                }
+                Err(_) => {}
+            }
+        }
+        (Arc::clone(&state.value), state.previous.as_ref().map(|(value, _)| Arc::clone(value)))
+    }
+}
+
+fn age_of(path: &Path) -> Option<Duration> {
+    Some(path.metadata().ok()?.modified().ok()?.elapsed().unwrap_or_default())
+}
+
+/// Hashes the content of a file, since a rotation may keep its size and time. A folder may have hundreds of files, so
+/// only their sizes and times count.
+fn digest_of(paths: &[PathBuf]) -> Vec<u8> {
+    let mut digest = Context::new(&SHA256);
+    for path in paths {
+        if let Ok(entries) = path.read_dir() {
+            for file in entries.flatten().filter_map(|entry| entry.path().metadata().ok()) {
+                digest.update(format!("{} {:?}", file.len(), file.modified().ok()).as_bytes());
+            }
+        } else if let Ok(Some(bytes)) = read_at_most(path, FILE_BYTES_MAX) {
+            digest.update(bytes.expose());
+        }
+    }
+    digest.finish().as_ref().to_vec()
+}
+
+impl<T> fmt::Debug for Reloading<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reloading").field("paths", &self.paths).finish_non_exhaustive()
+    }
+}
+
+impl ResolvesClientCert for Reloading<CertifiedKey> {
+    fn resolve(&self, _issuers: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        let (own, previous) = self.current();
+        // The issuers of a shorter chain may not be written yet.
+        Some(previous.filter(|previous| previous.cert.len() > own.cert.len()).unwrap_or(own))
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
+impl ServerCertVerifier for Reloading<Trust> {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let (trust, previous) = self.current();
+        let verify = |trust: Arc<Trust>| trust.verify_server_cert(own, issuers, host, ocsp, now);
+        verify(trust).or_else(|error| previous.and_then(|trust| verify(trust).ok()).ok_or(error))
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        certificates::verify_tls12_signature(message, own, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        certificates::verify_tls13_signature(message, own, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        certificates::schemes()
+    }
+}

@@ -1,0 +1,82 @@
+//! Calls a handler for each job of a share consumer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::{ShareConsumer, Shared};
+use crate::config::{Order, RunConfig};
+use crate::core::run::Scheduler;
+use crate::error::{ClientError, Result};
+use crate::model::share::{Acknowledgement, ShareRecord};
+use crate::run::{Failure, Runner, Source};
+
+struct Lender(Arc<Shared>);
+
+impl ShareConsumer {
+    /// Calls `handler` for each job, up to 16 at a time, and renews the job's lock meanwhile.
+    ///
+    /// - `Ok` accepts the job, and [`Failure::permanent`] rejects it.
+    /// - Another failure, a panic or a timeout is logged, and releases the job. The backoff, the delivery limit and the
+    ///   dead letters of its queue apply then.
+    /// - If a lock is lost, as at the restart of a broker, its handler is cancelled and the job comes again.
+    ///
+    /// The handlers share the caller's task, so they can borrow. Give work that blocks to `spawn_blocking`.
+    ///
+    /// Cancel-safe: the running handlers are cancelled, and their jobs are released.
+    ///
+    /// # Errors
+    /// An error that is not retriable, such as a missing subscription or ACL, or an error of
+    /// [`ShareConsumer::close`]. The consumer is closed then.
+    pub async fn run<F>(self, handler: impl FnMut(ShareRecord) -> F) -> Result<()>
+    where
+        F: Future<Output = std::result::Result<(), Failure>>,
+    {
+        self.run_with(RunConfig::default(), std::future::pending::<()>(), handler).await
+    }
+
+    /// Runs like [`ShareConsumer::run`] until `stop` completes. Then it waits up to 10 seconds for the running
+    /// handlers, and closes the consumer.
+    ///
+    /// # Errors
+    /// The errors of [`ShareConsumer::run`], `config` is invalid, or a handler had to be cancelled at the stop.
+    pub async fn run_with<F>(
+        self,
+        config: RunConfig,
+        stop: impl Future,
+        handler: impl FnMut(ShareRecord) -> F,
+    ) -> Result<()>
+    where
+        F: Future<Output = std::result::Result<(), Failure>>,
+    {
+        config.validate()?;
+        if config.order.is_some_and(|order| order != Order::Any) {
+            return Err(ClientError::config("only the broker can order jobs: set share.ordering=key for the queue"));
+        }
+        let config = config.attempts(config.attempts.unwrap_or(1));
+        let interval = self.0.host.peek(|front, _| front.core.begin_lending(&config));
+        let runner = Runner::new(Lender(Arc::clone(&self.0)), config, interval);
+        let outcome = runner.run(&self.0.changed, stop, handler).await;
+        let closed = self.close().await;
+        outcome.and(closed)
+    }
+}
+
+impl Source<ShareRecord> for Lender {
+    fn exchange(&mut self, scheduler: &mut Scheduler<ShareRecord>) -> Result<Duration> {
+        self.0.host.with(|front, now| {
+            front.core.review_loans(now, scheduler, false);
+            Ok(front.core.lend(now, scheduler)?.since(now.instant).min(self.0.wake_interval))
+        })
+    }
+
+    fn give_up(&mut self, scheduler: &mut Scheduler<ShareRecord>, window: u64, is_permanent: bool) -> bool {
+        let decision = if is_permanent { Acknowledgement::Reject } else { Acknowledgement::Release };
+        self.0.host.with(|front, _| front.core.decide(window, decision));
+        scheduler.remove(window);
+        true
+    }
+
+    fn leave(&mut self, scheduler: &mut Scheduler<ShareRecord>) {
+        self.0.host.with(|front, now| front.core.review_loans(now, scheduler, true));
+    }
+}

@@ -1,0 +1,49 @@
+//! Validates the HTTP responses of tests against the binary's OpenAPI document.
+//!
+//! A mismatch fails its test. If `MILLRACE_MISMATCHES` names a file, it is appended there instead, so that one run
+//! finds all.
+
+mod response;
+mod schema;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write;
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+/// The document comes from a command, since a request for it would need a login, and would show in the audit log.
+static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
+    let output = crate::binary::program().args(["docs", "openapi"]).output().expect("the binary runs");
+    serde_json::from_slice(&output.stdout).expect("`millrace docs openapi` prints the document")
+});
+
+/// Validates the status, headers, media type and body of a response. `target` is the path with its query.
+pub fn check(method: &str, target: &str, response: &str) {
+    check_against(&DOCUMENT, method, target, response);
+}
+
+/// Like [`check`], for a test without a binary.
+pub fn check_against(document: &Value, method: &str, target: &str, response: &str) {
+    report(response::mismatches(document, method, target, response), response);
+}
+
+/// Validates a server-sent event of the stream at `target`.
+pub fn check_event(target: &str, name: &str, data: &str) {
+    report(response::event_mismatches(&DOCUMENT, target, name, data), data);
+}
+
+fn report(mismatches: Vec<String>, response: &str) {
+    if mismatches.is_empty() {
+        return;
+    }
+    let lines: String = BTreeSet::from_iter(mismatches).into_iter().map(|line| line + "\n").collect();
+    let Some(path) = std::env::var_os("MILLRACE_MISMATCHES") else {
+        panic!("a response differs from the OpenAPI document:\n{lines}{response:.2000}");
+    };
+    let mut file = File::options().create(true).append(true).open(path).expect("MILLRACE_MISMATCHES names a file");
+    file.write_all(lines.as_bytes()).expect("the mismatches are written");
+}
