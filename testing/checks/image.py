@@ -246,7 +246,7 @@ def check_logins(engine: Engine) -> None:
         assert brokers_at("kafka:9092", login | {"sasl.password": "right"})
         assert not any(brokers_at("kafka:9092", one, 1) for one in ({}, login | {"sasl.password": "wrong"}))
         broker.stop()
-    started_with(engine, {}, {"/mnt/shared/config": folder} | data, "can log in until you delete it").stop()
+    started_with(engine, {}, {"/mnt/shared/config": folder} | data, "`millrace user delete shop`").stop()
     passed("mounted files and JAAS users")
 
 
