@@ -142,7 +142,8 @@ impl Sender {
         Some(Duration::ZERO)
     }
 
-    fn settle(&self, (stamp, result): Answer) {
+    fn settle(&self, answer: Answer) {
+        let (stamp, result) = answer;
         let (shared, now) = (&self.shared, now_ns());
         let file = &shared.plan.file;
         shared.latency(self.index, "ack", stamp.due, now);
