@@ -51,6 +51,7 @@ fn a_member_with_a_pattern_commits_its_offsets_in_a_transaction() {
         }
         let mut config = ConsumerConfig::new(address);
         (config.group_id, config.auto_commit, config.offset_reset) = (Some("g".into()), false, OffsetReset::Earliest);
+        config.isolation = millrace_client::Isolation::ReadCommitted;
         let consumer = Consumer::connect_with(config, GroupProtocol::consumer()).await.expect("connected");
         consumer.subscribe_pattern("input-.*").expect("the protocol has patterns");
         while consumer.poll(Duration::from_secs(1)).await.expect("fetched").is_empty() {}
