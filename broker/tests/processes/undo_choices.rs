@@ -136,10 +136,10 @@ fn a_compacted_topic_keeps_the_limits_that_it_has_inherited() {
 fn a_restore_warns_if_retention_deletes_a_part_of_a_partition() {
     let site = Site::new();
     let old = site.start("old", &["remote.backup.interval.ms=1h"]);
-    create(&old, "t", 1, &[TIERED, ("retention.ms", "-1")]);
-    // Each point uploads an object.
+    create(&old, "t", 1, &[TIERED, ("retention.ms", "-1"), ("segment.bytes", "8192")]);
+    // Each point uploads an object, and the two are too large to be merged.
     for produce in ["produce t --timestamp 1600000000000", "produce t"] {
-        assert_eq!(site.run(&old, produce, "a\n").0, 0);
+        assert_eq!(site.run(&old, produce, &"a".repeat(5_000)).0, 0);
         site.ok(&old, "backup create");
     }
     let (new, line) = (Broker::start(&site.path("elsewhere"), &[]), "restore --from ./store --dry-run");
