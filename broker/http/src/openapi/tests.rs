@@ -57,3 +57,12 @@ fn no_path_takes_free_text() {
         }
     }
 }
+
+#[test]
+fn the_keys_of_every_map_are_strings() {
+    // The derived schema of a map has the Rust type of its keys, which no JSON object satisfies if that is a number.
+    for rest in describe(routes::all()).to_string().split("\"propertyNames\":").skip(1) {
+        let schema = rest.split('}').next().unwrap_or_default();
+        assert!(schema.contains(r#""type":"string""#), "{schema}");
+    }
+}
