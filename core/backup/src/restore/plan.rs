@@ -245,6 +245,8 @@ impl Plan {
         self.check_existing(archive)?;
         let claimed = self.topics.iter().flat_map(|topic| &topic.origins).map(|origin| origin.claimed).max();
         let is_same = earlier.as_deref() == Some(self.choice());
+        // An undo's manifest has the last epoch before its generation, and must not pass for the pin of this restore.
+        let claimed = claimed.map(|epoch| epoch.saturating_add(i32::from(!is_same)));
         let copied =
             self.topics.iter().flat_map(|topic| &topic.origins).filter_map(|one| Some(one.slice.manifest?.epoch)).max();
         let least = generation_above(claimed.max(copied).unwrap_or(0)).max(self.source.backup.generation + 1);
