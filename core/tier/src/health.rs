@@ -54,6 +54,8 @@ impl Drop for MergePermit {
 pub struct PointOrders {
     /// The name of the wanted point.
     pub name: Option<String>,
+    /// Until this time a command may still ask for the point that it has ordered.
+    pub awaited_until: Instant,
     /// The topic to erase from all points, and the end of that order.
     pub erase: Option<(String, Option<Result<usize, String>>)>,
     /// The time of that end.

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use millrace_backup::{Error, PointKind, point, taken_at};
+use millrace_backup::{Backup, Error, PointKind, point, taken_at};
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic};
 use millrace_node::host::executor;
 use millrace_tier::{Failure, StoreError};
-use millrace_types::BrokerId;
 use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::{BrokerId, Instant};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -26,6 +26,9 @@ const SCHEDULED: &str = "scheduled";
 /// The time for which one request waits for an erasure, and the time between two looks at it.
 const ERASE_WAIT: Duration = Duration::from_secs(5);
 const ERASE_POLL: Duration = Duration::from_millis(5);
+
+/// An ordered point waits this long for the next request of its command, whatever the retention.
+const ORDER_WAIT: Duration = Duration::from_secs(30);
 
 /// The restore points in the store.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -168,10 +171,13 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
         };
         let (image, mut lacking) = (directory.image(), Vec::new());
         let paths = paths.iter().rev().filter(|path| taken_at(path).is_some());
-        let points: Vec<_> = paths.map(|path| RestorePoint::of(path, &image)).collect();
-        if let Some(found) = order.as_ref().and_then(|order| points.iter().find(|point| order.is_met_by(point))) {
-            lacking = left_out(&caller, &broker.read(&found.path).await?);
+        let mut points: Vec<_> = paths.map(|path| RestorePoint::of(path, &image)).collect();
+        let await_until = |until| directory.store().note_points(|status| status.orders.awaited_until = until);
+        if let Some(found) = ordered_point(&broker, order.as_ref(), &mut points).await? {
+            lacking = left_out(&caller, &found);
+            await_until(Instant::ZERO);
         } else if let Some(PointOrder { since, name }) = order {
+            await_until(caller.host.instant().after(ORDER_WAIT));
             match point::request(&broker, since.unwrap_or(now).min(now), name.as_deref()).await {
                 Err(Error::Interrupted(cause)) => problem = Some(cause),
                 result => result.map_err(refusal)?,
@@ -183,6 +189,21 @@ fn own_points(caller: Caller, order: Option<PointOrder>) -> Reply<'static, Resto
         }
         Ok(RestorePoints { now, points, problem, left_out: lacking, ..without_points(&caller) })
     })
+}
+
+/// Reads the point that fulfils `order`. One that has expired since the listing leaves `points`.
+async fn ordered_point(
+    broker: &Broker,
+    order: Option<&PointOrder>,
+    points: &mut Vec<RestorePoint>,
+) -> Result<Option<Backup>, ServiceError> {
+    while let Some(at) = order.and_then(|order| points.iter().position(|point| order.is_met_by(point))) {
+        match broker.read(&points[at].path).await {
+            Err(error) if error.status() == StatusCode::NOT_FOUND && points[at].name.is_none() => _ = points.remove(at),
+            read => return read.map(Some),
+        }
+    }
+    Ok(None)
 }
 
 fn without_points(caller: &Caller) -> RestorePoints {

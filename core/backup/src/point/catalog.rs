@@ -192,8 +192,11 @@ impl Catalog {
         let clock = host.directory().clock();
         let (is_held, (now, doubt)) = (clock.last_hold().is_some(), clock.read(host.now()));
         let certain = if is_held { 0 } else { now.wall - doubt };
+        // With a short retention, an ordered point could come and go between two requests of its command.
+        let is_awaited = host.now().instant < host.directory().store().points().orders.awaited_until;
+        let awaited = self.own.keys().rfind(|path| is_awaited && PointKind::of(path) == PointKind::Manual).cloned();
         for path in self.expired(certain, retention(&host.directory().image())).into_iter().rev() {
-            if !super::orders::is_read(host, &path) {
+            if Some(&path) != awaited.as_ref() && !super::orders::is_read(host, &path) {
                 host.store(Request::Delete(path.clone())).await?;
                 self.own.remove(&path);
             }

@@ -57,7 +57,8 @@ impl World {
             feature_level: release_level,
             policy: [].into(),
         };
-        let config = BrokerConfig::new([("remote.store.url", "s3://bucket")]).unwrap();
+        let config =
+            BrokerConfig::new([("remote.store.url", "s3://bucket"), ("remote.backup.retention.ms", "0")]).unwrap();
         let mut image = Image::new(LocalState { broker: Some(ME), config, release_level });
         let genesis = Change::Genesis { cluster_id: "c".to_owned(), acceptors: Vec::new(), level: 3 };
         let finalize = Change::Membership(MembershipChange::SetFeature(3));
@@ -169,6 +170,19 @@ fn a_point_is_taken_on_request_before_the_finalization_of_a_later_release() {
     super::request(&world, world.now().wall, None).now_or_never().unwrap().unwrap();
     world.pass(&mut schedule, POLL_INTERVAL);
     assert_eq!(world.points(), before + 1);
+}
+
+#[test]
+fn an_ordered_point_outlasts_its_retention_while_its_command_waits() {
+    let world = World::awaiting_finalization();
+    let (mut schedule, interval) = (super::run(&world).boxed_local(), interval(&world.directory.image()));
+    let until = world.now().instant.after(6 * interval);
+    world.directory.store().note_points(|status| status.orders.awaited_until = until);
+    super::request(&world, world.now().wall, None).now_or_never().unwrap().unwrap();
+    for stays in [true, false] {
+        world.pass(&mut schedule, 5 * interval);
+        assert_eq!(world.store.borrow().objects.keys().any(|path| path.contains("manual")), stays);
+    }
 }
 
 #[test]
