@@ -52,7 +52,7 @@ pub struct Backup {
     /// Whether this is a point that pins all its objects. Those of 0.1.3 follow later deletions.
     #[serde(default)]
     pub is_pinned: bool,
-    /// The highest generation of a restore into the cluster.
+    /// The highest generation of a restore into the cluster, or of a topic that an undo has created.
     #[serde(default)]
     pub generation: u32,
     /// The partitions that are as in an earlier point, or empty.
@@ -211,6 +211,7 @@ impl Backup {
         };
         let mut users: Vec<String> = image.security().credentials().map(|user| user.name.clone()).collect();
         users.dedup();
+        let restored = image.topics().filter(|topic| topic.tiering.folder.as_ref().is_some_and(|own| own.is_restored));
         Self {
             cluster_id: image.cluster_id().to_owned(),
             topics: image.topics().filter(|topic| !is_internal(&topic.name)).map(|topic| saved(topic)).collect(),
@@ -220,7 +221,7 @@ impl Backup {
             quotas: image.security().quotas().cloned().collect(),
             users,
             groups,
-            generation: image.tiering().generation,
+            generation: restored.map(|topic| topic.first_generation).fold(image.tiering().generation, u32::max),
             ..Self::default()
         }
     }

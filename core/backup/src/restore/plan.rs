@@ -245,11 +245,11 @@ impl Plan {
         self.check_existing(archive)?;
         let claimed = self.topics.iter().flat_map(|topic| &topic.origins).map(|origin| origin.claimed).max();
         let is_same = earlier.as_deref() == Some(self.choice());
-        // An undo's manifest has the last epoch before its generation, and must not pass for the pin of this restore.
-        let claimed = claimed.map(|epoch| epoch.saturating_add(i32::from(!is_same)));
         let copied =
             self.topics.iter().flat_map(|topic| &topic.origins).filter_map(|one| Some(one.slice.manifest?.epoch)).max();
-        let least = generation_above(claimed.max(copied).unwrap_or(0)).max(self.source.backup.generation + 1);
+        // An undo's manifest must not pass for the pin of this restore. Its topic may be only in the point.
+        let used = self.point.iter().map(|(_, point)| point.generation).fold(self.source.backup.generation, u32::max);
+        let least = generation_above(claimed.max(copied).unwrap_or(0)).max(used + 1);
         let unfinished =
             self.earlier_copies().filter(|(one, _)| !one.exists && is_same).map(|(one, _)| one.generation).max();
         self.generation =
