@@ -14,6 +14,7 @@ use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::json;
 use socket2::{Domain, Socket, Type};
 
+use crate::common::cluster::Cluster;
 use crate::common::pki::Ca;
 use crate::common::users::initial_users;
 use crate::common::{Broker, Client, DEADLINE, command, text, until};
@@ -278,6 +279,25 @@ fn each_start_applies_the_users_of_a_jaas_line() {
         let error = crate::serve::refused(command(data.path(), settings));
         assert!(error.contains("`millrace user delete a`"), "{error}");
     }
+}
+
+#[test]
+fn a_cluster_deletes_a_user_that_no_jaas_line_lists_any_more() {
+    let mut cluster = Cluster::start(3, &[], &[]);
+    for (id, users, has_b) in
+        [(1, "user_a=x user_b=x", true), (2, "user_a=x user_b=x", true), (1, "user_a=x", true), (2, "user_a=x", false)]
+    {
+        cluster.kill(id);
+        let jaas = format!("sasl.jaas.config=PlainLoginModule required {users};");
+        cluster.restart_with(id, &[SASL, &jaas, "sasl.plain.users=a,b"]);
+        let answer = shake_hands(cluster.broker(id).connect(), "PLAIN", 1).call(&authenticate("\0b\0x"), 2);
+        assert_eq!(answer.error_code == 0, has_b, "broker {id} with {users}");
+    }
+    cluster.kill(1);
+    let mut without_line = cluster.command(1);
+    without_line.args(["--set", SASL]);
+    let error = crate::serve::refused(without_line);
+    assert!(error.contains("`millrace user delete a`"), "{error}");
 }
 
 #[test]

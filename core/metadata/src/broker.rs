@@ -44,7 +44,7 @@ pub struct Broker {
     /// The highest feature level that the process supports.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub feature_level: u16,
-    /// The values of [`crate::config::POLICY_KEYS`] and of the safety switches in its configuration.
+    /// The values of [`crate::config::POLICY_KEYS`] and of the safety switches in its configuration, and its JAAS users.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub policy: BTreeMap<String, String>,
 }

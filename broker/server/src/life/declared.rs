@@ -3,7 +3,7 @@
 //! All brokers of a cluster may do this at once: a topic is created only if it is missing, and each broker derives the
 //! same credential from a password.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use millrace_metadata::membership::Feature;
 use millrace_metadata::security::{
     InitialUsers, Security, SecurityCommand, SecurityResult, UserChange, UserCredential,
 };
-use millrace_metadata::{Command, CommandResult, CreateTopics, Image, ItemError, NewTopic, initial_topics};
+use millrace_metadata::{Broker, Command, CommandResult, CreateTopics, Image, ItemError, NewTopic, initial_topics};
 use millrace_node::login::derive_credential;
 use millrace_protocol::scram;
-use millrace_types::{ErrorCode, ScramMechanism, Secret, TopicPartition};
+use millrace_types::{DirectoryId, ErrorCode, ScramMechanism, Secret, TopicPartition};
 
 use super::reminder::WarningTimer;
 use crate::config::Config;
@@ -36,16 +36,35 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The part of `TIMEOUT` for which a new cluster may lack brokers, or not be finalized.
 const BROKERS_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The entry of a broker's registration with the names in its JAAS settings, between commas.
+const LISTED_USERS: &str = "jaas.users";
+
 const OWN_USERS: &str = "the JAAS settings have no effect, since the cluster got its users in another way: remove them";
 
 /// The users and topics that this start has not created or found yet.
 struct Pending {
     users: BTreeMap<String, Secret>,
     topics: Vec<NewTopic>,
+    /// All users of the settings.
+    listed: BTreeSet<String>,
+}
+
+/// The entry for this broker's registration, by which the others know whom it still lists.
+pub(super) fn registration(config: &Config) -> Option<(String, String)> {
+    let names: Vec<_> = config.jaas.users.keys().map(String::as_str).collect();
+    (!names.is_empty()).then(|| (LISTED_USERS.to_owned(), names.join(",")))
+}
+
+fn registered_users(broker: &Broker) -> impl Iterator<Item = &str> {
+    broker.policy.get(LISTED_USERS).into_iter().flat_map(|names| names.split(','))
 }
 
 /// Drops JAAS settings that would stop a working broker or lock its users out. Release 0.1.3 ignored them.
-pub(super) fn settle_users(config: &mut Config, stored: Option<&Image>) -> Result<(), StartError> {
+pub(super) fn settle_users(
+    config: &mut Config,
+    stored: Option<&Image>,
+    own: Option<DirectoryId>,
+) -> Result<(), StartError> {
     let security = stored.map(Image::security);
     if let Some(fault) = config.jaas.fault.take() {
         if security.is_none_or(|all| all.credentials().any(|user| is_declared(all, user))) {
@@ -54,7 +73,7 @@ pub(super) fn settle_users(config: &mut Config, stored: Option<&Image>) -> Resul
     } else if !config.jaas.users.is_empty() && security.is_some_and(|all| has_own_users(all, &config.jaas.users)) {
         tracing::warn!("{OWN_USERS}");
     } else {
-        return stored.map_or(Ok(()), |image| check_empty_list(config, image));
+        return stored.map_or(Ok(()), |image| check_empty_list(config, image, own));
     }
     let implied = std::mem::take(&mut config.jaas).keys;
     config.broker =
@@ -64,9 +83,12 @@ pub(super) fn settle_users(config: &mut Config, stored: Option<&Image>) -> Resul
 
 /// Refuses settings that have lost their last user, who could still log in. A forgotten mount looks the same, and must
 /// not delete all users.
-fn check_empty_list(config: &Config, image: &Image) -> Result<(), StartError> {
-    // A broker without a list of its own for PLAIN may serve the users that another broker lists.
-    let is_emptied = config.jaas.lacks_users && (image.brokers().len() <= 1 || !config.jaas.keys.is_empty());
+fn check_empty_list(config: &Config, image: &Image, own: Option<DirectoryId>) -> Result<(), StartError> {
+    // A broker that has never had a list may serve the users that another broker lists.
+    let had_list =
+        image.brokers().values().any(|one| Some(one.directory) == own && one.policy.contains_key(LISTED_USERS));
+    let is_emptied =
+        config.jaas.lacks_users && (had_list || image.brokers().len() <= 1 || !config.jaas.keys.is_empty());
     let security = image.security();
     let Some(user) = security.credentials().find(|user| is_emptied && is_declared(security, user)) else {
         return Ok(());
@@ -81,16 +103,18 @@ fn check_empty_list(config: &Config, image: &Image) -> Result<(), StartError> {
 /// Waits until the users exist and the topics have leaders. The attempts go on in the background after a timeout.
 pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
     let topics = initial_topics(&config.broker).unwrap_or_default();
-    if config.jaas.users.is_empty() {
-        remove_unlisted(shared, &config.jaas.users).await;
+    let (image, listed) = (shared.node.directory.image(), config.jaas.users.keys().cloned().collect::<BTreeSet<_>>());
+    if listed.is_empty()
+        && let Some(user) = unlisted(&image, &listed).next()
+    {
+        tracing::warn!(user = %user.name, "no JAAS settings apply, so their users stay until you delete them");
     }
     if topics.is_empty() && config.jaas.users.is_empty() {
         return;
     }
     // The start has already waited for the leaders of existing topics.
-    let image = shared.node.directory.image();
     let topics: Vec<NewTopic> = topics.into_iter().filter(|topic| image.topic(&topic.name).is_none()).collect();
-    let mut pending = Pending { users: config.jaas.users.clone(), topics: topics.clone() };
+    let mut pending = Pending { users: config.jaas.users.clone(), topics: topics.clone(), listed };
     let wait = async {
         if topics.iter().any(|topic| topic.replication_factor == -1) {
             until_complete(shared, config).await;
@@ -100,9 +124,6 @@ pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
             pending.complete(shared).await;
         } else if let Some(reason) = pending.attempt(shared).await {
             tracing::warn!(reason, "cannot create all initial topics and users yet; the broker keeps trying");
-        }
-        if !config.jaas.users.is_empty() {
-            remove_unlisted(shared, &config.jaas.users).await;
         }
         while topics.iter().any(|topic| lacks_leader(shared, &topic.name)) {
             tokio::time::sleep(INTERVAL).await;
@@ -150,7 +171,7 @@ impl Pending {
 
     /// Returns the reason why something is still pending.
     async fn attempt(&mut self, shared: &ServerState) -> Option<String> {
-        let mut reason = self.set_passwords(shared).await.err();
+        let mut reason = self.set_users(shared).await.err();
         // One command for each topic keeps the commands below the limit of partitions.
         for topic in self.topics.clone() {
             let name = topic.name.clone();
@@ -165,7 +186,7 @@ impl Pending {
         reason
     }
 
-    async fn set_passwords(&mut self, shared: &ServerState) -> Result<(), String> {
+    async fn set_users(&mut self, shared: &ServerState) -> Result<(), String> {
         while let Some((name, password)) = self.users.first_key_value() {
             let image = shared.node.directory.image();
             if has_own_users(image.security(), &self.users) {
@@ -187,7 +208,7 @@ impl Pending {
                 self.users.pop_first();
             }
         }
-        Ok(())
+        remove_unlisted(shared, &self.listed).await
     }
 }
 
@@ -225,18 +246,31 @@ fn credentials(security: &Security, name: &str, password: &Secret) -> Vec<UserCr
     ScramMechanism::EVERY.iter().copied().map(credential).collect()
 }
 
-/// Deletes the users that the settings list no longer. In a cluster it only warns, since another broker may list them.
-/// It also only warns if the list is empty, since a forgotten mount must not delete all users.
-async fn remove_unlisted(shared: &ServerState, listed: &BTreeMap<String, Secret>) {
+/// The credentials from JAAS settings that neither these settings nor those of another broker list any more.
+fn unlisted<'a>(image: &'a Image, listed: &'a BTreeSet<String>) -> impl Iterator<Item = &'a UserCredential> {
+    let others = image.brokers().values().filter(|broker| Some(broker.id) != image.local().broker);
+    let elsewhere: BTreeSet<_> = others.flat_map(registered_users).collect();
+    image.security().credentials().filter(move |user| {
+        !listed.contains(&user.name) && !elsewhere.contains(user.name.as_str()) && is_declared(image.security(), user)
+    })
+}
+
+async fn remove_unlisted(shared: &ServerState, listed: &BTreeSet<String>) -> Result<(), String> {
     let image = shared.node.directory.image();
-    let unlisted = image.security().credentials().filter(|user| !listed.contains_key(&user.name));
-    for user in unlisted.filter(|user| is_declared(image.security(), user)) {
+    // A forgotten mount must not delete all users.
+    for user in unlisted(&image, listed).filter(|_| !listed.is_empty()) {
+        // A broker of an earlier release drops the lists from the registrations.
+        if image.brokers().len() > 1 && !image.membership().supports(Feature::SharedDefaults) {
+            return Err(format!("user {} can log in until the upgrade is finalized", user.name));
+        }
         let change = UserChange { name: user.name.clone(), credentials: vec![(user.mechanism, None)] };
-        let command = Command::Security(SecurityCommand::AlterUsers(vec![change]));
-        if listed.is_empty() || shared.peers.has_other_brokers() || error_of(submit(shared, command).await).is_some() {
-            tracing::warn!(user = %user.name, "the JAAS settings lack this user, who can log in until you delete it");
+        if let Some(error) =
+            error_of(submit(shared, Command::Security(SecurityCommand::AlterUsers(vec![change]))).await)
+        {
+            return Err(format!("user {} is not deleted yet: {}", user.name, error.message));
         }
     }
+    Ok(())
 }
 
 fn error_of(result: CommandResult) -> Option<ItemError> {

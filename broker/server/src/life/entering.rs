@@ -88,8 +88,9 @@ pub(super) async fn enter(
     let disk = locked.disk();
     let stored = preview(disk);
     super::identity::heal(config, &**disk, stored.as_ref())?;
-    super::declared::settle_users(config, stored.as_ref())?;
     let affiliation = joining::affiliation(&**disk).map_err(|source| unusable(config, source))?;
+    let own = if let Affiliation::Bound(identity) = &affiliation { Some(identity.directory_id) } else { None };
+    super::declared::settle_users(config, stored.as_ref(), own)?;
     let is_removed = matches!(affiliation, Affiliation::Removed(_));
     let (identity, unformatted) = match affiliation {
         Affiliation::Bound(identity) | Affiliation::Removed(identity) => (Some(identity), None),

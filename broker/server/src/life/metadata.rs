@@ -44,7 +44,7 @@ pub(super) fn open(
         role: entered.role,
         peer: entered.port.as_ref().map(|port| port.address.clone()),
         feature_level: FEATURE_LEVEL,
-        policy: config.broker.policy(),
+        policy: config.broker.policy().into_iter().chain(super::declared::registration(config)).collect(),
     };
     let delay = u64::try_from(config.broker.get(CLUSTER_FINALIZE_DELAY_MS)).ok();
     let options = MetadataOptions {
