@@ -20,6 +20,9 @@ use crate::record::Codec;
 /// How long a consumer that gives up partitions waits for their unfinished records, by default.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The default of `auto.commit.interval.ms`.
+pub(crate) const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The time limit of closing a consumer, unless its `api_timeout` is shorter.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -304,7 +307,7 @@ pub struct ConsumerConfig {
     /// `isolation.level`: whether the consumer also gets records of open and aborted transactions.
     pub isolation: Isolation,
     /// `enable.auto.commit`: whether to commit offsets automatically at an interval. A commit covers the records that
-    /// earlier calls of `poll` have returned.
+    /// earlier calls of `poll` have returned. `run` commits its finished records with either value.
     pub auto_commit: bool,
     /// `auto.commit.interval.ms`: time between automatic commits.
     pub auto_commit_interval: Duration,
@@ -324,9 +327,10 @@ pub struct ConsumerConfig {
     pub fetch_max_bytes: i32,
     /// `max.partition.fetch.bytes`: maximum bytes per partition in one response.
     pub max_partition_fetch_bytes: i32,
-    /// Limit on the bytes that have been fetched but not yet returned by `poll`. Above the limit, the consumer stops
-    /// fetching. A batch that is being read counts with its size after decompression. At the limit, paused partitions
-    /// drop their records, and fetch them again later.
+    /// Limit on the memory for records: responses, waiting and decompressed batches, and the records of `run`. However
+    /// low it is, each broker may send a batch, one batch is decompressed, and each partition has its next records.
+    ///
+    /// Raise it if the batches that are read side by side exceed a quarter of it: they are then decompressed repeatedly.
     pub prefetch_max_bytes: usize,
     /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,
@@ -347,7 +351,7 @@ impl ConsumerConfig {
             offset_reset: OffsetReset::Latest,
             isolation: Isolation::ReadUncommitted,
             auto_commit: true,
-            auto_commit_interval: Duration::from_secs(5),
+            auto_commit_interval: AUTO_COMMIT_INTERVAL,
             session_timeout: Duration::from_secs(45),
             heartbeat_interval: Duration::from_secs(3),
             max_poll_interval: Duration::from_secs(300),

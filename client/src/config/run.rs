@@ -56,6 +56,7 @@ impl RunConfig {
     }
 
     /// Sets the pause after a failure, which doubles from `first` to `longest`. The defaults are 100 ms and 10 s.
+    /// A share consumer also pauses before it releases a failed job, four times as long with each delivery.
     pub const fn backoff(self, first: Duration, longest: Duration) -> Self {
         Self { backoff: first, backoff_max: longest, ..self }
     }

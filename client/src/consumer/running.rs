@@ -15,6 +15,21 @@ struct Lender {
     loans: Loans,
 }
 
+/// Gives the clones that outlive a run their own `auto_commit` back.
+struct CommitSetting {
+    consumer: Consumer,
+    was_on: bool,
+}
+
+impl Drop for CommitSetting {
+    fn drop(&mut self) {
+        self.consumer.host.with(|front, now| {
+            // A close that is under way still has to commit.
+            front.core.set_auto_commit(now, self.was_on || front.is_closing);
+        });
+    }
+}
+
 impl Consumer {
     /// Calls `handler` for each record, and commits the records for which it has returned `Ok`. Partitions are handled
     /// side by side, and each in order. It runs until an error, or until a clone of the consumer is closed.
@@ -31,7 +46,7 @@ impl Consumer {
     /// # Errors
     /// [`HandlerFailed`](crate::ClientError::HandlerFailed) after the last attempt for a record, an error of the
     /// consumer that is not retriable, or an error of [`Consumer::close`]. The consumer is closed then. It does not
-    /// begin without a subscription or assignment, nor in a group without `auto_commit`.
+    /// begin without a subscription or assignment.
     pub async fn run<F>(self, handler: impl FnMut(ConsumerRecord) -> F) -> Result<()>
     where
         F: Future<Output = std::result::Result<(), Failure>>,
@@ -55,6 +70,8 @@ impl Consumer {
     {
         config.validate()?;
         let interval = self.host.peek(|front, _| front.core.begin_lending())?;
+        let was_on = self.host.peek(|front, now| front.core.set_auto_commit(now, true));
+        let _setting = CommitSetting { consumer: self.unowned(), was_on };
         let lender = Lender { consumer: self.unowned(), loans: Loans::default() };
         let outcome = Runner::new(lender, config, interval).run(&self.changed, stop, handler).await;
         let closed = self.close().await;

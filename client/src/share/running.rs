@@ -16,8 +16,8 @@ impl ShareConsumer {
     /// Calls `handler` for each job, up to 16 at a time, and renews the job's lock meanwhile.
     ///
     /// - `Ok` accepts the job, and [`Failure::permanent`] rejects it.
-    /// - Another failure, a panic or a timeout is logged, and releases the job. The backoff, the delivery limit and the
-    ///   dead letters of its queue apply then.
+    /// - Another failure, a panic or a timeout is logged, and releases the job after a [pause](RunConfig::backoff).
+    ///   The backoff, the delivery limit and the dead letters of its queue apply then.
     /// - If a lock is lost, as at the restart of a broker, its handler is cancelled and the job comes again.
     ///
     /// The handlers share the caller's task, so they can borrow. Give work that blocks to `spawn_blocking`.
@@ -70,9 +70,17 @@ impl Source<ShareRecord> for Lender {
     }
 
     fn give_up(&mut self, scheduler: &mut Scheduler<ShareRecord>, window: u64, is_permanent: bool) -> bool {
-        let decision = if is_permanent { Acknowledgement::Reject } else { Acknowledgement::Release };
-        self.0.host.with(|front, _| front.core.decide(window, decision));
-        scheduler.remove(window);
+        let Some(job) = scheduler.window(window).and_then(|it| it.first()) else { return true };
+        let (topic, partition, offset, deliveries) = (&*job.topic, job.partition, job.offset, job.delivery_count);
+        if is_permanent {
+            tracing::error!(topic, partition, offset, "a job is rejected, and does not come again");
+            self.0.host.with(|front, _| front.core.decide(window, Acknowledgement::Reject));
+            scheduler.remove(window);
+        } else {
+            tracing::error!(topic, partition, offset, deliveries, "a job comes again, unless at its delivery limit");
+            // A plain share group has no backoff, and would use up the deliveries at once.
+            scheduler.rest(window, deliveries);
+        }
         true
     }
 

@@ -75,7 +75,7 @@ async fn a_rebalance_cancels_a_hung_handler_before_the_next_one_begins() {
 #[tokio::test]
 async fn a_seek_reaches_the_handlers_and_a_stop_waits_for_them() {
     let stage = Stage::with(1, 10).await;
-    let (consumer, partition) = (&stage.member(|_| ()), &stage.partition(0));
+    let (consumer, partition) = (&stage.member(manual), &stage.partition(0));
     let (seen, stop) = (&RefCell::new(Vec::new()), &tokio::sync::Notify::new());
     let running = consumer.clone().run_with(RunConfig::default(), stop.notified(), |record| async move {
         seen.borrow_mut().push(record.offset);
@@ -90,7 +90,4 @@ async fn a_seek_reaches_the_handlers_and_a_stop_waits_for_them() {
     });
     within(running).await.unwrap();
     assert_eq!((seen.take(), stage.committed().await), (vec![0, 1, 2, 1, 2, 3], 4));
-
-    let refused = stage.member(manual).run(|_| async { Ok(()) }).await.unwrap_err();
-    assert!(refused.to_string().contains("enable.auto.commit"), "{refused}");
 }

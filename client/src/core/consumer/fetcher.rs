@@ -107,6 +107,7 @@ impl ConsumerCore {
     }
 
     fn send_fetch(&mut self, now: Instant, broker: i32) {
+        let room = self.readers.budget.response(self.sessions.len(), &self.config);
         let Some(session) = self.sessions.get_mut(&broker) else { return };
         // A session would save nothing for one partition, and takes a place in the broker's cache.
         let mut changes = session.take_changes(self.readers.len() > 1);
@@ -140,8 +141,6 @@ impl ConsumerCore {
         // Without a rack, the leader answers the fetch itself and recommends no follower.
         let rack = self.config.client_rack.as_deref().filter(|_| session.at_leader_until <= now);
         let wait = session.wait(now, self.config.fetch_max_wait);
-        let room = i32::try_from(self.config.prefetch_max_bytes).unwrap_or(i32::MAX);
-        let room = room.max(self.config.max_partition_fetch_bytes).max(self.config.fetch_min_bytes);
         let request = FetchRequest::default()
             .with_replica_id((-1).into())
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))

@@ -4,9 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use millrace_types::Now;
+
 use super::readers::{Entry, Slot};
 use super::receipts::Position;
 use super::{ConsumerCore, Selection};
+use crate::config::AUTO_COMMIT_INTERVAL;
 use crate::core::run::Scheduler;
 use crate::error::{ClientError, Result};
 use crate::model::ConsumerRecord;
@@ -36,14 +39,24 @@ impl ConsumerCore {
         if self.readers.touched.is_some() {
             return Err(ClientError::State { reason: "a clone of the consumer runs already: raise its concurrency" });
         }
-        if self.group.is_some() && !self.config.auto_commit {
-            return Err(ClientError::config("run commits each record after its handler: set enable.auto.commit=true"));
-        }
         if self.is_transactional {
             return Err(ClientError::State { reason: "run cannot commit in transactions: use poll" });
         }
         self.readers.touched = Some(BTreeSet::new());
         Ok(self.config.max_poll_interval)
+    }
+
+    /// Switches the automatic commits, and returns the former setting.
+    pub(crate) fn set_auto_commit(&mut self, now: Now, is_on: bool) -> bool {
+        if !is_on {
+            let _last = self.commit_processed(now.instant);
+        }
+        // The interval is not validated while they are off.
+        if self.config.auto_commit_interval < Duration::from_millis(1) {
+            self.config.auto_commit_interval = AUTO_COMMIT_INTERVAL;
+        }
+        self.changed = true;
+        std::mem::replace(&mut self.config.auto_commit, is_on)
     }
 
     pub(crate) fn end_lending(&mut self, loans: &mut Loans, scheduler: &mut Scheduler<ConsumerRecord>) {
@@ -55,7 +68,7 @@ impl ConsumerCore {
     /// from the others.
     fn window_size(&self, scheduler: &Scheduler<ConsumerRecord>) -> (usize, usize) {
         let records = self.config.max_poll_records.max(scheduler.config.concurrency);
-        (records, self.config.prefetch_max_bytes / self.readers.len().max(1))
+        (records, self.readers.share)
     }
 
     /// Moves buffered records to their windows. Returns whether more may be ready.
@@ -63,7 +76,10 @@ impl ConsumerCore {
         let ((records, bytes), mut left) = (self.window_size(scheduler), BATCH);
         while left > 0 {
             let Some(slot) = self.readers.next_ready(1) else { return Ok(false) };
-            let Some(id) = self.readers.at(slot).map(|entry| entry.id) else { return Ok(false) };
+            let Some(Entry { reader, id, .. }) = self.readers.at_quietly(slot) else { return Ok(false) };
+            let id = *id;
+            // With a receipt, the reader goes on counting the batches that it leaves.
+            reader.receipts.lent.get_or_insert((reader.position, reader.leader_epoch));
             loans.slots.insert(id, slot);
             let mut taken: Result<()> = Ok(());
             let (first, is_full) = scheduler.change(id, |window| {
@@ -78,8 +94,10 @@ impl ConsumerCore {
             });
             if let Some(Entry { reader, .. }) = self.readers.at_quietly(slot) {
                 reader.processed = Some((reader.position, reader.leader_epoch));
-                (reader.receipts.lent, reader.receipts.is_window_full) = (first, is_full);
+                reader.receipts.lend_from(first);
+                reader.receipts.is_window_full = is_full;
             }
+            self.readers.recount(slot);
             if first.is_none() {
                 self.review_loan(loans, scheduler, id, true);
             }
@@ -124,7 +142,7 @@ impl ConsumerCore {
             scheduler.close(*id);
         }
         let ends = ends || has_gone_back || (reader.is_closing && is_drain_over) || scheduler.is_over(*id);
-        reader.receipts.lent = first.filter(|_| !ends);
+        reader.receipts.lend_from(first.filter(|_| !ends));
         let mut is_dirty = (ends || has_room) && std::mem::take(&mut reader.receipts.is_window_full);
         if let Some(first) = first.filter(|first| ends && first.0 < reader.position) {
             (reader.position, reader.leader_epoch) = first;
@@ -135,6 +153,7 @@ impl ConsumerCore {
         if is_dirty || (ends && reader.is_closing) {
             self.readers.at_mut(slot);
         }
+        self.readers.recount(slot);
         !ends
     }
 }

@@ -12,6 +12,7 @@ mod join;
 mod leaving;
 mod lending;
 mod machine;
+mod memory;
 mod offsets;
 mod parking;
 mod polling;

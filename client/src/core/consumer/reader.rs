@@ -1,5 +1,7 @@
 //! Reads one partition: its position, the fetched batches, and their records.
 
+mod opening;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -7,14 +9,15 @@ use bytes::Bytes;
 use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId, Random};
 use uuid::Uuid;
 
+use super::memory::{Budget, Held, Opened, Room};
 use super::receipts::Receipts;
 use super::reports::ResetCause;
-use crate::config::{ClientConfig, ConsumerConfig, Isolation};
+use crate::config::{ClientConfig, ConsumerConfig};
 use crate::core::backoff::Backoff;
 use crate::core::lookup::LookupId;
 use crate::error::{ClientError, Result};
 use crate::model::{ConsumerRecord, OffsetSpec, TopicPartition};
-use crate::record::{Batch, Batches, RecordError, Records};
+use crate::record::{Batch, Batches, RecordError};
 
 /// The state of a reader. It needs a position before it can fetch records.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,9 +116,9 @@ pub(super) struct Reader {
     /// The number of those batches.
     batches: usize,
     /// Bytes of the batch that is being read, after decompression.
-    pub(super) open_bytes: usize,
+    pub(super) open: Held,
     chunks: VecDeque<Chunk>,
-    records: Option<(Records, LeaderEpoch, Offset)>,
+    records: Option<(Opened, LeaderEpoch, Offset)>,
 }
 
 impl Reader {
@@ -150,7 +153,7 @@ impl Reader {
             high_watermark: -1,
             buffered: 0,
             batches: 0,
-            open_bytes: 0,
+            open: Held::default(),
             chunks: VecDeque::new(),
             records: None,
         }
@@ -198,8 +201,8 @@ impl Reader {
     /// Drops the fetched records and fetches again from the position. The response to a fetch in flight is ignored.
     pub(super) fn refetch(&mut self) {
         self.chunks.clear();
-        self.records = None;
-        (self.buffered, self.batches, self.open_bytes) = (0, 0, 0);
+        self.close_batch();
+        (self.buffered, self.batches) = (0, 0);
         (self.next_fetch, self.fetching) = (self.position, None);
     }
 
@@ -279,14 +282,16 @@ impl Reader {
         self.is_active() && self.retry_at <= now && !self.is_full(config)
     }
 
-    /// Whether more than one response is buffered.
+    /// Whether more than one response is buffered, or so much that a slow partition would stop the others.
     pub(super) fn is_full(&self, config: &ConsumerConfig) -> bool {
         self.buffered > usize::try_from(config.max_partition_fetch_bytes).unwrap_or(0)
+            || self.held().fetched > Budget::new(config.prefetch_max_bytes).share(1)
     }
 
     /// The memory that the fetched records take.
-    pub(super) const fn held_bytes(&self) -> usize {
-        self.buffered + self.batches * size_of::<Batch>() + self.open_bytes
+    pub(super) const fn held(&self) -> Held {
+        let waiting = Held { fetched: self.buffered + self.batches * size_of::<Batch>(), expanded: 0 };
+        waiting.plus(self.open).plus(self.receipts.pinned.held)
     }
 
     const fn is_active(&self) -> bool {
@@ -371,18 +376,24 @@ impl Reader {
         &mut self,
         partition: &TopicPartition,
         config: &ConsumerConfig,
+        room: Room,
     ) -> Result<Option<ConsumerRecord>> {
         loop {
-            if self.records.is_none() && !self.next_batch(partition, config)? {
+            if self.records.is_none()
+                && !self.next_batch(config, room).map_err(|error| self.corrupt(partition, &error))?
+            {
                 return Ok(None);
             }
             let Some((records, leader_epoch, last_offset)) = &mut self.records else { return Ok(None) };
             let (leader_epoch, last_offset) = (*leader_epoch, *last_offset);
-            match records.next() {
+            match records.next_record() {
                 Some(Ok(record)) if record.offset < self.position => {}
                 Some(Ok(record)) => {
                     self.position = record.offset + 1;
                     self.leader_epoch = leader_epoch;
+                    if record.offset == last_offset && self.open.expanded > 0 {
+                        self.close_batch();
+                    }
                     return Ok(Some(ConsumerRecord {
                         topic: Arc::clone(&partition.topic),
                         partition: partition.partition,
@@ -396,39 +407,12 @@ impl Reader {
                 }
                 Some(Err(error)) => return Err(self.corrupt(partition, &error)),
                 None => {
-                    (self.records, self.open_bytes) = (None, 0);
+                    self.close_batch();
                     // Compaction may have removed the batch's last records. So take the next position from the last
                     // offset in the batch's header, not from the last record.
                     self.position = self.position.max(last_offset.saturating_add(1));
                     self.leader_epoch = leader_epoch;
                 }
-            }
-        }
-    }
-
-    /// Makes the next buffered batch the current one, skipping batches that the application must not see. Returns
-    /// `false` if no batch is left.
-    fn next_batch(&mut self, partition: &TopicPartition, config: &ConsumerConfig) -> Result<bool> {
-        loop {
-            let Some(chunk) = self.chunks.front_mut() else { return Ok(false) };
-            let Some(batch) = chunk.batches.pop_front() else {
-                self.chunks.pop_front();
-                continue;
-            };
-            self.buffered = self.buffered.saturating_sub(batch.header.total_bytes());
-            self.batches = self.batches.saturating_sub(1);
-            match open(chunk, &batch, config) {
-                Ok(Some(records)) => {
-                    self.open_bytes = records.unread_bytes();
-                    self.has_read_transaction |= batch.header.is_transactional();
-                    self.records = Some((records, batch.header.leader_epoch, batch.header.last_offset()));
-                    return Ok(true);
-                }
-                Ok(None) => {
-                    self.position = self.position.max(batch.header.last_offset().saturating_add(1));
-                    self.leader_epoch = batch.header.leader_epoch;
-                }
-                Err(error) => return Err(self.corrupt(partition, &error)),
             }
         }
     }
@@ -439,39 +423,6 @@ impl Reader {
         (self.corrupt_at, self.found_corruption) = (Some(position), true);
         corrupt(partition, position, error)
     }
-}
-
-/// Returns the records of `batch`, or `None` if the batch must be skipped: an empty batch, a control batch or, under
-/// `ReadCommitted`, part of an aborted transaction.
-fn open(
-    chunk: &mut Chunk,
-    batch: &Batch,
-    config: &ConsumerConfig,
-) -> std::result::Result<Option<Records>, RecordError> {
-    if config.check_crcs {
-        batch.verify()?;
-    }
-    let header = &batch.header;
-    // Compaction leaves batches without records, including control batches whose marker it has removed.
-    if header.count == 0 {
-        return Ok(None);
-    }
-    if config.isolation == Isolation::ReadCommitted {
-        while chunk.aborted.front().is_some_and(|(first, _)| *first <= header.last_offset()) {
-            chunk.open_aborted.extend(chunk.aborted.pop_front().map(|(_, producer)| producer));
-        }
-        let aborted = header.is_transactional() && chunk.open_aborted.contains(&header.producer_id);
-        if aborted {
-            if batch.marker()? == Some(false) {
-                chunk.open_aborted.remove(&header.producer_id);
-            }
-            return Ok(None);
-        }
-    }
-    if header.is_control() {
-        return Ok(None);
-    }
-    batch.records(config.client.max_response_bytes).map(Some)
 }
 
 /// The error for an unreadable batch.

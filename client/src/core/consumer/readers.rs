@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use millrace_types::Instant;
 
+use super::memory::{Budget, Held, Room};
 use super::reader::{Reader, Stage};
 use crate::config::ConsumerConfig;
 use crate::error::Result;
@@ -37,7 +38,7 @@ pub(super) struct Entry {
 pub(super) struct SetMembership {
     is_dirty: bool,
     is_ready: bool,
-    buffered: usize,
+    held: Held,
     timer: Option<Instant>,
     pub(super) is_pausing: bool,
     /// The broker in whose session the partition is.
@@ -54,8 +55,9 @@ pub(super) struct Readers {
     pub(super) parked: BTreeMap<TopicPartition, Entry>,
     /// The receipts of ended streams that the application still holds. The partition's next stream waits for them.
     pub(super) awaited: BTreeMap<TopicPartition, BTreeSet<u64>>,
-    /// The limit of the buffered bytes.
-    limit: usize,
+    pub(super) budget: Budget,
+    /// The bytes that each partition has for an excerpt, and again for its window.
+    pub(super) share: usize,
     sets: Sets,
     /// Whether a partition was removed while it had uncovered records.
     pub(super) is_torn: bool,
@@ -84,7 +86,7 @@ struct Sets {
     /// The paused readers that hold records.
     paused: BTreeSet<Slot>,
     /// The bytes that all readers hold.
-    buffered: usize,
+    held: Held,
 }
 
 /// Makes `slot` a member of `set` or not. Returns whether that has changed the set.
@@ -94,7 +96,7 @@ pub(super) fn put(set: &mut BTreeSet<Slot>, slot: Slot, is_member: bool) -> bool
 
 impl Readers {
     pub(super) fn new(limit: usize) -> Self {
-        Self { limit: limit.max(1), ..Self::default() }
+        Self { budget: Budget::new(limit), ..Self::default() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -208,6 +210,7 @@ impl Readers {
 
     fn renumber(&mut self) {
         self.version += 1;
+        self.share = self.budget.share(self.len());
         self.sets = Sets { dirty: (0..self.len()).collect(), ..Sets::default() };
         for (slot, entry) in self.entries.iter_mut().enumerate() {
             entry.filed = SetMembership { is_dirty: true, ..SetMembership::default() };
@@ -265,9 +268,9 @@ impl Readers {
         }
         put(&mut sets.failed, slot, matches!(reader.stage, Stage::Failed(_)));
         put(&mut sets.draining, slot, reader.is_closing && reader.receipts.has_unfinished());
-        let buffered = reader.held_bytes();
-        put(&mut sets.paused, slot, reader.paused && buffered > 0);
-        sets.buffered = sets.buffered + buffered - std::mem::replace(&mut filed.buffered, buffered);
+        let held = reader.held();
+        put(&mut sets.paused, slot, reader.paused && reader.is_ahead());
+        sets.held = sets.held.plus(held).minus(std::mem::replace(&mut filed.held, held));
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -275,11 +278,11 @@ impl Readers {
     }
 
     pub(super) const fn buffered(&self) -> usize {
-        self.sets.buffered
+        self.sets.held.fetched + self.sets.held.expanded
     }
 
     pub(super) const fn is_full(&self) -> bool {
-        self.sets.buffered >= self.limit
+        self.sets.held.fetched >= self.budget.fetched()
     }
 
     /// Drops records of paused partitions while the limit is reached. They do not drain, and would block all others.
@@ -327,9 +330,8 @@ impl Readers {
             let slot = *self.sets.ready.front()?;
             let entry = self.entries.get_mut(slot)?;
             let is_ready = !entry.is_split && entry.reader.has_records();
-            // Each turn may decompress a batch. The turn goes on if there is no room for one in each partition.
-            let lacks_room = self.sets.buffered >= self.limit
-                && entry.reader.open_bytes.saturating_mul(self.sets.ready.len()) > self.limit;
+            // Each turn may decompress a batch. When room gets short, a turn lasts until its batch is freed.
+            let lacks_room = entry.reader.open.expanded > 0 && self.sets.held.expanded >= self.budget.expanded() / 2;
             if is_ready && (self.sets.taken < quantum.max(1) || lacks_room) {
                 self.sets.taken += 1;
                 return Some(slot);
@@ -340,21 +342,36 @@ impl Readers {
         }
     }
 
+    /// Counts the memory of a reader anew. That makes it dirty only if a fetch may have become possible.
+    pub(super) fn recount(&mut self, slot: Slot) {
+        let Some(Entry { reader, filed, .. }) = self.entries.get_mut(slot) else { return };
+        let held = reader.held();
+        if held == filed.held {
+            return;
+        }
+        let (before, most) = (std::mem::replace(&mut filed.held, held), self.budget.share(1));
+        let was_full = self.is_full();
+        self.sets.held = self.sets.held.plus(held).minus(before);
+        if (was_full && !self.is_full()) || (held.fetched..before.fetched).contains(&most) {
+            self.at_mut(slot);
+        }
+    }
+
     /// Takes the next record of a reader. That makes it dirty only if a fetch may have become possible.
     pub(super) fn take(&mut self, slot: Slot, config: &ConsumerConfig) -> Result<Option<ConsumerRecord>> {
         let Some(entry) = self.entries.get_mut(slot) else { return Ok(None) };
         if !std::mem::replace(&mut entry.has_moved, true) {
             self.sets.moved.push(slot);
         }
-        let (was_full, total) = (entry.reader.is_full(config), self.sets.buffered);
-        let record = entry.reader.next(&entry.partition, config);
+        let was_full = entry.reader.is_full(config);
+        let others = self.sets.held.expanded - entry.filed.held.expanded;
+        let room = Room { expanded: self.budget.expanded().saturating_sub(others), excerpt: self.share };
+        let record = entry.reader.next(&entry.partition, config, room);
         entry.is_uncovered |= matches!(record, Ok(Some(_)));
-        let buffered = entry.reader.held_bytes();
-        self.sets.buffered = total + buffered - std::mem::replace(&mut entry.filed.buffered, buffered);
-        let has_capacity = (self.sets.buffered + 1..=total).contains(&self.limit);
-        if record.is_err() || has_capacity || was_full != entry.reader.is_full(config) {
+        if record.is_err() || was_full != entry.reader.is_full(config) {
             self.at_mut(slot);
         }
+        self.recount(slot);
         record
     }
 }

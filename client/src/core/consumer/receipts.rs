@@ -7,6 +7,7 @@ use millrace_types::{LeaderEpoch, Now, Offset};
 use uuid::Uuid;
 
 use super::ConsumerCore;
+use super::memory::Pinned;
 use super::readers::{Entry, Slot};
 use crate::error::{ClientError, Result};
 use crate::model::{ConsumerRecord, TopicPartition};
@@ -39,11 +40,18 @@ pub(super) struct Receipts {
     pub(super) abandoned: Option<Position>,
     /// The position before the first unfinished record that `run` has.
     pub(super) lent: Option<Position>,
+    pub(super) pinned: Pinned,
     /// Whether `run` has no room for further records.
     pub(super) is_window_full: bool,
 }
 
 impl Receipts {
+    /// Moves the receipt of `run` to the `first` record of its window.
+    pub(super) fn lend_from(&mut self, first: Option<Position>) {
+        self.lent = first;
+        self.pinned.release(first.map(|first| first.0));
+    }
+
     pub(super) fn has_unfinished(&self) -> bool {
         !self.unfinished.is_empty() || self.lent.is_some()
     }

@@ -44,6 +44,8 @@ pub(crate) struct Scheduler<T> {
     retries: BTreeSet<(Instant, Task)>,
     /// The time at which each closing window began to close.
     closing: BTreeMap<u64, Instant>,
+    /// The time at which each window with a failed job is over.
+    resting: BTreeMap<u64, Instant>,
     changed: Vec<u64>,
     /// The removed windows that had handlers. The host drops those before it starts or polls any handler.
     pub(crate) cancelled: Vec<u64>,
@@ -63,6 +65,7 @@ impl<T: Item> Scheduler<T> {
             running: 0,
             retries: BTreeSet::new(),
             closing: BTreeMap::new(),
+            resting: BTreeMap::new(),
             changed: Vec::new(),
             cancelled: Vec::new(),
             is_stopping: false,
@@ -84,6 +87,7 @@ impl<T: Item> Scheduler<T> {
 
     pub(crate) fn deadline(&self) -> Instant {
         let retry = self.retries.first().map_or(Instant::NEVER, |(at, _)| *at);
+        let retry = self.resting.values().copied().fold(retry, Instant::min);
         self.closing.values().map(|since| since.after(self.drain_timeout)).fold(retry, Instant::min)
     }
 
@@ -155,6 +159,13 @@ impl<T: Item> Scheduler<T> {
         Some(Failed { item: entry.item.clone(), attempts: entry.failures, is_retried })
     }
 
+    /// Keeps the window of a failed job for a backoff. It grows fourfold with each delivery, since a job has few.
+    pub(crate) fn rest(&mut self, id: u64, deliveries: i16) {
+        let doublings = 2 * u32::from(deliveries.unsigned_abs().saturating_sub(1));
+        let pause = self.random.backoff(self.config.backoff, self.config.backoff_max, doublings);
+        self.resting.insert(id, self.now.after(pause));
+    }
+
     /// Returns the windows that have finished records since the last call, and the closing ones.
     pub(crate) fn take_changed(&mut self) -> Vec<u64> {
         let mut ids = std::mem::take(&mut self.changed);
@@ -188,17 +199,19 @@ impl<T: Item> Scheduler<T> {
         self.is_stopping && self.windows.is_empty()
     }
 
-    /// Whether to remove the window: its records are done, or it closes and has no work or no time left.
+    /// Whether to remove the window: its records are done, it has rested, or it closes and has no work or no time left.
     pub(crate) fn is_over(&self, id: u64) -> bool {
         let Some(window) = self.windows.get(&id).filter(|window| window.first().is_some()) else { return true };
         let is_idle = window.running == 0 && !window.can_start();
-        self.closing.get(&id).is_some_and(|since| is_idle || since.after(self.drain_timeout) <= self.now)
+        self.resting.get(&id).is_some_and(|until| *until <= self.now)
+            || self.closing.get(&id).is_some_and(|since| is_idle || since.after(self.drain_timeout) <= self.now)
     }
 
     /// Forgets the window, and cancels its handlers.
     pub(crate) fn remove(&mut self, id: u64) {
         let Some(window) = self.windows.remove(&id) else { return };
         self.closing.remove(&id);
+        self.resting.remove(&id);
         if window.has_turn {
             self.turns.retain(|other| *other != id);
         }

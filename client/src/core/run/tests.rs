@@ -127,3 +127,23 @@ fn a_closing_window_fills_its_gaps_and_starts_nothing_else() {
     assert!(scheduler.start().is_none() && scheduler.is_over(0));
     assert_eq!(scheduler.window(0).unwrap().first().unwrap().offset, 9);
 }
+
+#[test]
+fn a_failed_job_rests_longer_with_each_delivery_but_not_beyond_a_stop() {
+    for (deliveries, micros, stops) in [(1, 79_000, false), (4, 5_000_000, false), (i16::MAX, 7_000_000, true)] {
+        let mut scheduler = filled(RunConfig::default().attempts(1), &[0]);
+        let (task, _) = scheduler.start().unwrap();
+        assert!(!scheduler.failed(Instant::ZERO, task, false).unwrap().is_retried);
+        scheduler.rest(0, deliveries);
+        scheduler.advance(Instant::from_micros(micros));
+        assert!(!scheduler.is_over(0) && scheduler.start().is_none());
+        if stops {
+            scheduler.stop();
+        } else {
+            scheduler.advance(scheduler.deadline());
+        }
+        assert!(scheduler.is_over(0));
+        scheduler.remove(0);
+        assert_eq!(scheduler.deadline(), Instant::NEVER);
+    }
+}

@@ -6,6 +6,7 @@ mod failover;
 mod followers;
 mod incremental;
 mod membership;
+mod memory;
 mod newer;
 mod parking;
 mod planning;

@@ -81,20 +81,6 @@ fn fetched_bytes_are_bounded() {
 }
 
 #[test]
-fn a_reader_keeps_no_response_alive_and_counts_its_decompressed_batch() {
-    for codec in [Codec::None, Codec::Gzip].into_iter().filter(|codec| codec.is_built_in()) {
-        let mut builder = BatchBuilder::with_capacity(0);
-        builder.append(5, &RecordFields { value: Some(&[0; 10_000]), ..RecordFields::default() });
-        let response = bytes::Bytes::from(builder.seal(codec).expect("seal").stamp(ProducerStamp::NONE).to_vec());
-        let mut reader = reader::Reader::new(reader::Stage::Reading);
-        reader.fetched(response.clone(), Vec::new()).expect("intact");
-        assert!(response.is_unique());
-        assert!(reader.next(&partition(0), &config()).expect("intact").is_some() && reader.held_bytes() > 10_000);
-        assert_eq!((reader.next(&partition(0), &config()), reader.held_bytes()), (Ok(None), 0));
-    }
-}
-
-#[test]
 fn a_seek_drops_the_response_to_an_earlier_fetch() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let mut core = reading(config(), &mut net);

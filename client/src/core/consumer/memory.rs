@@ -1,0 +1,138 @@
+//! Divides `prefetch_max_bytes` among all that holds records.
+//!
+//! The parts are fixed, so that none can use up the room that another needs to drain it. No partition waits for room to
+//! decompress, since the application may need its record before it takes those of the others.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use millrace_types::Offset;
+
+use crate::config::ConsumerConfig;
+use crate::model::Header;
+use crate::record::{Record, RecordError, Records};
+
+/// Smaller responses would save little memory, and cost many requests.
+const RESPONSE_BYTES_MIN: i32 = 64 << 10;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Budget {
+    eighth: usize,
+}
+
+impl Budget {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { eighth: (limit / 8).max(1) }
+    }
+
+    /// The part for batches as the brokers have sent them.
+    pub(super) const fn fetched(self) -> usize {
+        3 * self.eighth
+    }
+
+    /// The part for decompressed batches.
+    pub(super) const fn expanded(self) -> usize {
+        2 * self.eighth
+    }
+
+    /// Responses, excerpts and the windows of `run` have an eighth each, in equal shares for their `holders`.
+    pub(super) fn share(self, holders: usize) -> usize {
+        self.eighth / holders.max(1)
+    }
+
+    /// The size of a response from one of `brokers`.
+    pub(super) fn response(self, brokers: usize, config: &ConsumerConfig) -> i32 {
+        i32::try_from(self.share(brokers)).unwrap_or(i32::MAX).max(RESPONSE_BYTES_MIN).max(config.fetch_min_bytes)
+    }
+}
+
+/// The memory in which a reader may open a batch.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Room {
+    /// What the other readers have left of [`Budget::expanded`].
+    pub(super) expanded: usize,
+    pub(super) excerpt: usize,
+}
+
+/// The bytes of batches, by their part of the budget.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Held {
+    pub(super) fetched: usize,
+    pub(super) expanded: usize,
+}
+
+impl Held {
+    pub(super) const fn plus(self, other: Self) -> Self {
+        Self { fetched: self.fetched + other.fetched, expanded: self.expanded + other.expanded }
+    }
+
+    pub(super) const fn minus(self, other: Self) -> Self {
+        Self { fetched: self.fetched - other.fetched, expanded: self.expanded - other.expanded }
+    }
+}
+
+/// The batches that a reader has left, but that records in its window keep alive.
+#[derive(Debug, Default)]
+pub(super) struct Pinned {
+    /// Each with its last offset.
+    batches: VecDeque<(Offset, Held)>,
+    pub(super) held: Held,
+}
+
+impl Pinned {
+    pub(super) fn push(&mut self, last_offset: Offset, held: Held) {
+        self.batches.push_back((last_offset, held));
+        self.held = self.held.plus(held);
+    }
+
+    /// Forgets the batches before the window's `first` record.
+    pub(super) fn release(&mut self, first: Option<Offset>) {
+        while let Some((_, held)) = self.batches.pop_front_if(|batch| first.is_none_or(|first| batch.0 < first)) {
+            self.held = self.held.minus(held);
+        }
+    }
+}
+
+/// The records that a reader returns next.
+#[derive(Debug)]
+pub(super) enum Opened {
+    Whole(Records),
+    /// Copies from a batch that has no room. It is decompressed again for its further records.
+    Excerpt(std::vec::IntoIter<Record>),
+}
+
+impl Opened {
+    /// Copies about `room` bytes from `position` on, and one record at least. Also returns the last copied offset, if
+    /// further records follow.
+    pub(super) fn excerpt(
+        records: Records,
+        position: Offset,
+        room: usize,
+    ) -> Result<(Self, Option<Offset>), RecordError> {
+        let (mut copies, mut bytes, mut cut) = (Vec::<Record>::new(), 0, None);
+        for record in records.filter(|record| !record.as_ref().is_ok_and(|record| record.offset < position)) {
+            cut = copies.last().map(|last| last.offset).filter(|_| bytes >= room || record.is_err());
+            if cut.is_some() {
+                break;
+            }
+            let mut record = record?;
+            bytes += size_of::<Record>();
+            bytes += record.headers.iter().map(|header| size_of::<Header>() + header.key.len()).sum::<usize>();
+            let values = record.headers.iter_mut().map(|header| &mut header.value);
+            for field in values.chain([&mut record.key, &mut record.value]).flatten() {
+                bytes += field.len();
+                *field = Bytes::copy_from_slice(field);
+            }
+            copies.push(record);
+        }
+        copies.shrink_to_fit();
+        Ok((Self::Excerpt(copies.into_iter()), cut))
+    }
+
+    pub(super) fn next_record(&mut self) -> Option<Result<Record, RecordError>> {
+        match self {
+            Self::Whole(records) => records.next(),
+            Self::Excerpt(records) => records.next().map(Ok),
+        }
+    }
+}
