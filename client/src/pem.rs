@@ -5,7 +5,12 @@
 
 use std::path::{Path, PathBuf};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use millrace_types::Secret;
+use pkcs5::EncryptionScheme;
+use pkcs5::der::asn1::AnyRef;
+use pkcs5::der::{self, Decode};
 use rustls::pki_types::pem::{Error, PemObject};
 pub use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -32,6 +37,7 @@ enum Problem {
     DerCertificate,
     DerKey,
     EncryptedKey { has_certificates: bool },
+    WrongPassword,
     Malformed,
     NoCertificate,
     NoKey,
@@ -107,6 +113,7 @@ impl PemError {
                     if *has_certificates { copy.as_str() } else { "" }
                 )
             }
+            Problem::WrongPassword => format!("cannot decrypt the key in {subject}: check `ssl.key.password`"),
             Problem::Malformed => format!("{subject} has an incomplete or corrupt PEM section"),
             Problem::NoCertificate => format!("{subject} has no certificate (-----BEGIN CERTIFICATE-----)"),
             Problem::NoKey => format!("{subject} has no private key (-----BEGIN PRIVATE KEY-----)"),
@@ -168,6 +175,26 @@ pub fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
         Error::NoItemsFound => Problem::NoKey.into(),
         _ => Problem::Malformed.into(),
     })
+}
+
+/// Like [`private_key`], but decrypts PKCS#8 with AES. A key with an older cipher gets the command that converts it.
+pub(crate) fn private_key_with(pem: &[u8], password: &Secret) -> Result<PrivateKeyDer<'static>, PemError> {
+    let Some((scheme, encrypted)) = encrypted_parts(pem).filter(|_| !password.expose().is_empty()) else {
+        return private_key(pem);
+    };
+    // A wrong password sometimes leaves valid padding.
+    let key = scheme.decrypt(password.expose(), &encrypted).ok().filter(|key| AnyRef::from_der(key).is_ok());
+    Ok(PrivateKeyDer::Pkcs8(key.ok_or(Problem::WrongPassword)?.into()))
+}
+
+/// Returns the two fields of an `EncryptedPrivateKeyInfo` (RFC 5958), if its cipher is supported.
+fn encrypted_parts(pem: &[u8]) -> Option<(EncryptionScheme, Vec<u8>)> {
+    let section = normalize(pem, b"ENCRYPTED PRIVATE KEY").ok()?;
+    let bytes = STANDARD.decode(section.expose().split(|byte| *byte == b'\n').nth(1)?).ok()?;
+    let parts: der::Result<(EncryptionScheme, Vec<u8>)> = AnyRef::from_der(&bytes)
+        .ok()?
+        .sequence(|fields| Ok((EncryptionScheme::decode(fields)?, AnyRef::decode(fields)?.value().to_vec())));
+    parts.ok().filter(|(scheme, _)| matches!(scheme, EncryptionScheme::Pbes2(_)))
 }
 
 /// Returns the sections whose label ends with `wanted`, each with its markers and its content on three lines.

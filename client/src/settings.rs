@@ -1,6 +1,7 @@
 //! Reads the configurations of the clients under the names that Kafka's Java client and librdkafka give them.
 
 mod foreign;
+mod only_security;
 mod values;
 #[cfg(test)]
 mod vendor_tests;
@@ -123,12 +124,6 @@ impl Properties {
         self.client(Vec::new())
     }
 
-    /// Returns a sentence about each key that no client reads, for programs that show them without `tracing`.
-    #[must_use]
-    pub fn warnings(&self) -> Vec<String> {
-        foreign::remarks(self).into_iter().map(|remark| remark.text).collect()
-    }
-
     /// Returns the addresses of the brokers, without a prefix such as `SASL_SSL://` that repeats `security.protocol`.
     #[must_use]
     pub fn bootstrap_servers(&self) -> Option<String> {
@@ -144,7 +139,7 @@ impl Properties {
     /// Reads the settings that all kinds of clients have. An error includes the `faults` in the caller's own settings.
     fn client(&self, mut faults: Vec<ClientError>) -> Result<Secured<ClientConfig>> {
         for remark in foreign::remarks(self) {
-            if remark.is_harmless {
+            if remark.harm == foreign::Harm::None {
                 tracing::warn!("{}", remark.text);
             } else {
                 faults.push(ClientError::config(remark.text));
@@ -158,7 +153,7 @@ impl Properties {
             Some(_) => client.validate().err(),
             None => Some(self.invalid(BOOTSTRAP[0], "is missing")),
         });
-        let security = or_note(Security::try_from(self), &mut faults);
+        let security = or_note(Security::of_known_keys(self), &mut faults);
         if faults.is_empty() { Ok(security.secure(client)) } else { Err(joined(&faults)) }
     }
 

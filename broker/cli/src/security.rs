@@ -73,6 +73,10 @@ impl SecurityFlags {
             Security::try_from(&properties)?;
         }
         let has_tls = self.tls || self.tls_ca.is_some() || of_file.is_some_and(SecurityProtocol::has_tls);
+        if !has_tls {
+            // Once the protocol is set below, plaintext looks like the choice of the file's author.
+            properties.check_security()?;
+        }
         let has_sasl = self.user.is_some() || of_file.is_some_and(SecurityProtocol::has_sasl);
         let mut protocols = SecurityProtocol::EVERY.iter();
         let protocol = protocols.find(|protocol| (protocol.has_tls(), protocol.has_sasl()) == (has_tls, has_sasl));
@@ -137,6 +141,7 @@ mod tests {
         for (file, user, tls, protocol, password) in [
             ("", None, false, "PLAINTEXT", None),
             ("", None, true, "SSL", None),
+            ("kafka.security.protocol=SSL\nlingr.ms=1", None, true, "SSL", None),
             ("", Some("b"), false, "SASL_PLAINTEXT", Some("typed by b")),
             ("security.protocol=SSL", Some("b"), false, "SASL_SSL", Some("typed by b")),
             ("security.protocol=SASL_SSL\nsasl.username=a", None, false, "SASL_SSL", Some("typed by a")),
@@ -155,7 +160,12 @@ mod tests {
             assert_eq!(login.map(|(_, password)| password.expose().as_str()), password, "{file}");
             assert_eq!((security.protocol().name(), trusts_network), (protocol, false), "{file}");
         }
-        for file in ["ssl.ca.location=ca.pem", "security.protocol=SASL_TLS"] {
+        for file in [
+            "ssl.ca.location=ca.pem",
+            "security.protocol=SASL_TLS",
+            "securty.protocol=SSL",
+            "kafka.security.protocol=SSL",
+        ] {
             assert!(resolve(file, Some("b"), false).unwrap_err().to_string().contains(PROTOCOL), "{file}");
         }
     }

@@ -1,12 +1,10 @@
 //! Reads a client's security settings under the names that Kafka's Java client and librdkafka give them.
 
-use std::path::Path;
-
 use millrace_types::{SaslMechanism, Secret, SecurityProtocol};
 
 use super::tls::Source;
 use super::{Sasl, Security, Tls, jaas};
-use crate::error::{ClientError, Result};
+use crate::error::Result;
 use crate::properties::{Properties, joined};
 
 pub(crate) const PROTOCOL: &str = "security.protocol";
@@ -46,41 +44,8 @@ pub(crate) const KEYS: [&str; 25] = [
 ];
 
 impl Security {
-    /// Reads the text of a properties file. Keys that are not in this table are ignored.
-    ///
-    /// | setting | Java | librdkafka |
-    /// | --- | --- | --- |
-    /// | protocol | `security.protocol` | the same |
-    /// | mechanism, by default SCRAM-SHA-256 | `sasl.mechanism` | `sasl.mechanisms` |
-    /// | user and password | `sasl.jaas.config` | `sasl.username`, `sasl.password` |
-    /// | token file | `sasl.oauthbearer.token.endpoint.url=file:PATH` | |
-    /// | authorities | `ssl.truststore.location`, `.certificates` | `ssl.ca.location`, `.pem` |
-    /// | client certificate | `ssl.keystore.location`, `.certificate.chain` | `ssl.certificate.location`, `.pem` |
-    /// | its key | `ssl.keystore.location`, `.key` | `ssl.key.location`, `.pem` |
-    /// | passwords of stores | `ssl.truststore.password`, `ssl.keystore.password`, `ssl.key.password` | the same |
-    /// | only TLS 1.3 | `ssl.enabled.protocols=TLSv1.3` | |
-    ///
-    /// Stores are PEM, PKCS#12 or JKS. Their contents decide, not `ssl.truststore.type` or `ssl.keystore.type`.
-    ///
-    /// # Errors
-    /// [`ClientError::Config`], with the key that is missing or invalid.
-    pub fn from_properties(text: &str) -> Result<Self> {
-        Self::try_from(&Properties::parse(text)?)
-    }
-
-    /// Reads a properties file like [`Security::from_properties`]. Relative paths in it start at the file's folder.
-    ///
-    /// # Errors
-    /// [`ClientError::Config`] if the file cannot be read, or a key is missing or invalid.
-    pub fn from_file(path: impl AsRef<Path>) -> Result<Self> {
-        Self::try_from(&Properties::read(path.as_ref())?)
-    }
-}
-
-impl TryFrom<&Properties> for Security {
-    type Error = ClientError;
-
-    fn try_from(properties: &Properties) -> Result<Self> {
+    /// Reads [`KEYS`]. The caller checks the other keys.
+    pub(crate) fn of_known_keys(properties: &Properties) -> Result<Self> {
         let Some(protocol) = properties.get(PROTOCOL) else {
             // Kafka's clients would fall back to plaintext here, although the author of the file expects protection.
             let mut keys = properties.keys().filter(|key| !TUNING.contains(key));
@@ -121,8 +86,8 @@ fn tls(properties: &Properties) -> Result<Tls> {
     let [truststore_password, keystore_password, key_password] =
         ["ssl.truststore.password", "ssl.keystore.password", "ssl.key.password"]
             .map(|key| Secret::<String>::from(properties.get(key).unwrap_or_default()));
-    let versions = properties.get(VERSIONS).unwrap_or_default().to_ascii_lowercase();
-    let needs_tls13 = versions.contains("tlsv1.3") && !versions.contains("tlsv1.2");
+    let versions = properties.get(VERSIONS).unwrap_or_default().replace('_', ".");
+    let needs_tls13 = versions.contains("1.3") && !versions.contains("1.2");
     Ok(Tls { authorities, identity, truststore_password, keystore_password, key_password, needs_tls13 })
 }
 

@@ -25,6 +25,8 @@ pub(super) struct Reloading<T> {
     paths: Vec<PathBuf>,
     load: Box<dyn Fn() -> Result<T, ClientError> + Send + Sync>,
     state: Mutex<State<T>>,
+    /// The time after which a value without files is loaded again.
+    max_age: Option<Duration>,
 }
 
 struct State<T> {
@@ -35,6 +37,7 @@ struct State<T> {
     previous: Option<(Arc<T>, Instant)>,
     /// The digest of the last unusable content, which is logged only once.
     refused: Vec<u8>,
+    polled_at: Instant,
 }
 
 impl<T> Reloading<T> {
@@ -48,17 +51,45 @@ impl<T> Reloading<T> {
             paths.clear();
         }
         let digest = digest_of(&paths);
-        let state = State { value: Arc::new(load()?), digest, previous: None, refused: Vec::new() };
-        Ok(Self { paths, load: Box::new(load), state: Mutex::new(state) })
+        let state =
+            State { value: Arc::new(load()?), digest, previous: None, refused: Vec::new(), polled_at: Instant::now() };
+        Ok(Self { paths, load: Box::new(load), state: Mutex::new(state), max_age: None })
     }
 
-    pub(super) fn has_files(&self) -> bool {
-        !self.paths.is_empty()
+    /// Follows a source that has no files to compare, such as a keychain.
+    pub(super) fn polled(
+        max_age: Duration,
+        load: impl Fn() -> Result<T, ClientError> + Send + Sync + 'static,
+    ) -> Result<Self, ClientError> {
+        Ok(Self { max_age: Some(max_age), ..Self::new(Vec::new(), load)? })
+    }
+
+    pub(super) fn can_change(&self) -> bool {
+        !self.paths.is_empty() || self.max_age.is_some()
+    }
+
+    fn poll(&self, state: &mut State<T>) {
+        match (self.load)() {
+            Ok(value) => state.value = Arc::new(value),
+            Err(error) => tracing::warn!(%error, "cannot reload the certificates, so the previous ones stay in use"),
+        }
+        state.polled_at = Instant::now();
+    }
+
+    /// Loads a polled value before its time. Returns `None` for any other value, which is always current.
+    fn refreshed(&self) -> Option<Arc<T>> {
+        self.max_age?;
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        self.poll(&mut state);
+        Some(Arc::clone(&state.value))
     }
 
     /// Returns the last valid value, and the previous one until the files have settled.
     fn current(&self) -> (Arc<T>, Option<Arc<T>>) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if self.max_age.is_some_and(|age| state.polled_at.elapsed() >= age) {
+            self.poll(&mut state);
+        }
         let (digest, now) = (digest_of(&self.paths), Instant::now());
         state.previous = state.previous.take().filter(|(_, until)| now < *until);
         if digest != state.digest {
@@ -131,7 +162,8 @@ impl ServerCertVerifier for Reloading<Trust> {
     ) -> Result<ServerCertVerified, Error> {
         let (trust, previous) = self.current();
         let verify = |trust: Arc<Trust>| trust.verify_server_cert(own, issuers, host, ocsp, now);
-        verify(trust).or_else(|error| previous.and_then(|trust| verify(trust).ok()).ok_or(error))
+        verify(trust)
+            .or_else(|error| previous.or_else(|| self.refreshed()).and_then(|trust| verify(trust).ok()).ok_or(error))
     }
 
     fn verify_tls12_signature(
@@ -154,5 +186,32 @@ impl ServerCertVerifier for Reloading<Trust> {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         certificates::schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_polled_authority_counts_at_once_and_ends_after_the_maximum_age() {
+        let issue = || rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap().cert.der().clone();
+        let (old, new, host) = (issue(), issue(), ServerName::try_from("localhost").unwrap());
+        for max_age in [Duration::ZERO, Duration::MAX] {
+            let store = Arc::new(Mutex::new(Some(old.clone())));
+            let source = Arc::clone(&store);
+            let load = move || {
+                let stored = source.lock().unwrap().clone();
+                stored.map(|one| Trust::of([one])).ok_or_else(|| ClientError::config("empty"))
+            };
+            let trust = Reloading::polled(max_age, load).unwrap();
+            let admits =
+                |own: &CertificateDer<'_>| trust.verify_server_cert(own, &[], &host, &[], UnixTime::now()).is_ok();
+            *store.lock().unwrap() = None;
+            assert!(!admits(&new) && admits(&old));
+            *store.lock().unwrap() = Some(new.clone());
+            assert_eq!(admits(&old), !max_age.is_zero());
+            assert!(admits(&new) && !admits(&old));
+        }
     }
 }

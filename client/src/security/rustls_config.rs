@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use millrace_types::Secret;
 use rustls::client::Resumption;
@@ -12,6 +13,9 @@ use super::tls::{Source, Tls};
 use crate::certificates::{self, JavaStore, Trust};
 use crate::error::{ClientError, Result};
 use crate::pem::{self, PemError};
+
+/// A removed authority of the operating system counts for at most this long. They are too many to parse each time.
+const SYSTEM_TRUST_AGE_MAX: Duration = Duration::from_secs(30);
 
 impl Source {
     fn path(&self) -> Option<PathBuf> {
@@ -35,7 +39,7 @@ impl Source {
         Some(parsed.map_err(|why| ClientError::config(format!("{}: {why}", path.display()))))
     }
 
-    fn parse<T>(&self, parse: fn(&[u8]) -> std::result::Result<T, PemError>) -> Result<T> {
+    fn parse<T>(&self, parse: impl Fn(&[u8]) -> std::result::Result<T, PemError>) -> Result<T> {
         let parsed = match self {
             Self::Text(text) => parse(text.expose().as_bytes()),
             Self::File(path) => pem::read(path).and_then(|pem| parse(pem.expose()).map_err(|it| it.in_file(path))),
@@ -59,19 +63,22 @@ impl Tls {
         };
         let builder = builder.map_err(|error| ClientError::config(error.to_string()))?;
         let tls = self.clone();
-        let trust = Reloading::new(self.authorities.iter().filter_map(Source::path).collect(), move || tls.trust())?;
-        let mut has_files = trust.has_files();
+        let trust = match &self.authorities {
+            Some(source) => Reloading::new(source.path().into_iter().collect(), move || tls.trust())?,
+            None => Reloading::polled(SYSTEM_TRUST_AGE_MAX, move || tls.trust())?,
+        };
+        let mut can_change = trust.can_change();
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
         let mut config = match self.identity.clone() {
             Some((certificate, key)) => {
                 let (tls, paths) = (self.clone(), certificate.path().into_iter().chain(key.path()).collect());
                 let own = Reloading::new(paths, move || tls.pair(&certificate, &key))?;
-                has_files |= own.has_files();
+                can_change |= own.can_change();
                 builder.with_client_cert_resolver(Arc::new(own))
             }
             None => builder.with_no_client_auth(),
         };
-        if has_files {
+        if can_change {
             // A resumed session exchanges no certificates, so it would keep the replaced identity and trust.
             config.resumption = Resumption::disabled();
         }
@@ -82,7 +89,10 @@ impl Tls {
         let passwords = [&self.keystore_password, &self.key_password];
         let (chain, key) = match certificate.java_store("ssl.keystore.password", passwords, JavaStore::pair) {
             Some(pair) => pair?,
-            None => (certificate.parse(pem::certificates)?, key.parse(pem::private_key)?),
+            None => (
+                certificate.parse(pem::certificates)?,
+                key.parse(|text| pem::private_key_with(text, &self.key_password))?,
+            ),
         };
         certificates::pair(chain, &key)
             .map_err(|error| ClientError::config(format!("the client certificate cannot be used: {error}")))

@@ -90,3 +90,12 @@ fn the_protocol_decides_which_keys_apply() {
     }
     assert_eq!(Security::from_properties("acks=all").unwrap().protocol(), SecurityProtocol::Plaintext);
 }
+
+#[test]
+fn each_spelling_of_only_tls_1_3_excludes_tls_1_2() {
+    for (versions, expected) in [("TLSv1.3", true), ("TLS1.3", true), ("TLSv1_3", true), ("TLSv1.2, TLSv1.3", false)] {
+        let text = format!("security.protocol=SSL\nssl.enabled.protocols={versions}");
+        let security = Security::from_properties(&text).unwrap();
+        assert!(format!("{:?}", security.tls()).contains(&format!("needs_tls13: {expected}")), "{versions}");
+    }
+}

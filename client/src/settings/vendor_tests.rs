@@ -1,6 +1,6 @@
 //! Tests with files in the forms that vendors hand out.
 
-use crate::{ClientError, Properties};
+use crate::{ClientError, Properties, Security};
 
 /// `|` ends a line.
 fn of(text: &str) -> Properties {
@@ -63,4 +63,32 @@ fn all_bad_keys_are_reported_at_once_and_can_be_removed() {
     assert!(all.admin().is_ok());
     assert_eq!(of("acks=2|linger.ms=x|lingr.ms=1").producer().unwrap_err().to_string().lines().count(), 3);
     assert!(of("bootstrap.servers=SSL://a:1").admin().is_err(), "it would connect in plaintext");
+}
+
+#[test]
+fn a_key_that_would_weaken_security_stops_every_reader() {
+    let alone = r#"securty.protocol=SSL|SECURITY_PROTOCOL=SSL|export KAFKA_SECURITY_PROTOCOL=SSL|tls:|use_tls=true|
+        {"security.protocol": "SSL"}|{"a": 1, "SecurityProtocol": "SaslSsl"}|spring.kafka.security.protocol=SSL"#;
+    let with_tls =
+        "ssl.ca.locaton=a|sl.truststore.location=a|ssl.enabled.protocol=TLSv1.3|ssl.crl.location=a|ssl.pin=a";
+    for (protocol, lines) in [("", alone), ("SSL", with_tls)] {
+        for line in lines.split('|') {
+            let all = of(line).with("security.protocol", protocol);
+            assert!(errors(&all).iter().all(Option::is_some) && Security::try_from(&all).is_err(), "{line}");
+            assert!(all.warnings().is_empty(), "{line}");
+        }
+    }
+}
+
+#[test]
+fn any_other_key_is_only_a_warning_for_a_reader_of_security() {
+    let alone = "lingr.ms=1|partitioner.class=a.B|producer.security.protocol=PLAINTEXT|server.ssl.port=1|tls=false";
+    let with_tls = "ssl.endpoint.identification.algorithm=none|enable.ssl.certificate.verification=false|ssl.pin=|\
+        ssl.cipher.suites=a|ssl.provider=SunJSSE|ssl.truststore.typ=JKS|sasl.pasword=a|producer.ssl.ca.location=a";
+    for (protocol, lines) in [("", alone), ("SSL", with_tls), ("PLAINTEXT", "ssl.crl.location=a")] {
+        for line in lines.split('|') {
+            let all = of(line).with("security.protocol", protocol);
+            assert!(Security::try_from(&all).is_ok() && all.warnings().len() == 1, "{line}");
+        }
+    }
 }

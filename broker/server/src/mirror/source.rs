@@ -91,7 +91,8 @@ impl Source {
         }
         let properties = Properties::read(&self.file)?;
         // An administrator of the cluster chooses the addresses, but need not be allowed to learn the password.
-        if let Some(allowed) = properties.get("bootstrap.servers").map(|list| ClientConfig::new(list).bootstrap)
+        if properties.get("bootstrap.servers").is_some()
+            && let Some(allowed) = properties.bootstrap_servers().map(|list| ClientConfig::new(&list).bootstrap)
             && let Some(other) =
                 self.config.bootstrap.iter().find(|one| !allowed.iter().any(|ok| ok.eq_ignore_ascii_case(one)))
         {

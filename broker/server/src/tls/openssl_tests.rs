@@ -305,3 +305,22 @@ fn jks_stores_work() {
     let Some(folder) = Folder::with(script) else { return };
     check_java_stores(&folder);
 }
+
+#[test]
+fn a_client_decrypts_its_pem_key() {
+    let script =
+        "for c in aes256 des3; do openssl pkcs8 -topk8 -in usual.key -v2 $c -passout pass:hunter1 -out $c; done";
+    let Some(folder) = Folder::with(script) else { return };
+    let client = |key: &str, password: &str| {
+        let [ca, own, key] = ["ca.crt", "usual.crt", key].map(|name| folder.path(name));
+        let file = format!(
+            "security.protocol=SSL\nssl.ca.location={ca}\nssl.certificate.location={own}\n\
+             ssl.key.location={key}\nssl.key.password={password}"
+        );
+        Security::from_properties(&file).unwrap().tls().unwrap().rustls_config().map_err(|error| error.to_string())
+    };
+    let tls = folder.listener("usual.pem", "ca.crt", "TLSv1.3").unwrap();
+    assert!(connect(&tls, client("aes256", "hunter1").unwrap()).is_ok());
+    assert!(client("aes256", "hunter2").unwrap_err().contains("ssl.key.password"));
+    assert!(client("des3", "hunter1").unwrap_err().contains("openssl pkey"));
+}
