@@ -19,6 +19,9 @@ from typing import Any
 GENERAL = """allow cache-control connection content-length content-security-policy content-type date referrer-policy
     cross-origin-resource-policy transfer-encoding x-accel-buffering x-content-type-options x-frame-options
     millrace-ignored-parameters"""
+# The keywords that are checked, and from `default` on those that only annotate.
+KEYWORDS = """$ref additionalProperties allOf enum items minimum oneOf properties propertyNames required type
+    default description format"""
 TYPES = {type(None): "null", bool: "boolean", int: "integer number", float: "number", str: "string", list: "array"}
 
 
@@ -70,6 +73,12 @@ def check(document: Any, method: str, target: str, answer: Answer) -> None:
             collected.write(lines)
 
 
+def check_line(document: Any, line: str) -> None:
+    """Validates a line of a transcript, which a broker or the check of the console has written."""
+    method, path, status, media, text = json.loads(line)
+    check(document, method, path, Answer(status, {"content-type": media}, text))
+
+
 def _compare(document: Any, declared: Any, answer: Answer) -> Iterator[str]:
     known = GENERAL.split() + [name.lower() for name in declared.get("headers", {})]
     yield from (f"the header {name} is not declared" for name in answer.headers if name not in known)
@@ -84,6 +93,8 @@ def _compare(document: Any, declared: Any, answer: Answer) -> Iterator[str]:
 
 
 def _parts(document: Any, schema: Any) -> Iterator[Any]:
+    unknown = schema.keys() - KEYWORDS.split()
+    assert not unknown, f"the validator lacks the keywords {unknown}"
     yield schema
     if "$ref" in schema:
         yield from _parts(document, document["components"]["schemas"][schema["$ref"].split("/")[-1]])
@@ -99,6 +110,10 @@ def _mismatches(document: Any, schema: Any, value: Any, at: str) -> Iterator[str
             return
         if value not in part.get("enum", [value]):
             yield f"{at} has the undeclared value {value}"
+        if type(value) in (int, float) and value < part.get("minimum", value):
+            yield f"{at} is below its minimum"
+        for key in value if isinstance(value, dict) else []:
+            yield from _mismatches(document, part.get("propertyNames", True), key, f"a key of {at}")
         tried = [list(_mismatches(document, one, value, at)) for one in part.get("oneOf", [])]
         if tried and tried.count([]) != 1:
             yield f"{at} must fit one alternative: {tried}"

@@ -2,7 +2,7 @@
 
 As a program, `brokers.py BINARY [--brokers N] [--secure] [--set KEY=VALUE]...` prints the addresses as one line of
 JSON. It then obeys the lines `kill N` and `start N` (from 0) on standard input, answers each with `ok`, and stops the
-brokers at the end of the input.
+brokers at the end of the input. A line of JSON is a response, which it validates at the end.
 """
 
 from __future__ import annotations
@@ -81,6 +81,8 @@ class Broker:
         self.url = f"{'https' if secure else 'http'}://127.0.0.1:{admin}"
         self.peer = f"127.0.0.1:{peer}"
         self.log = folder / "log"
+        self.transcript = folder / "transcript"
+        self.transcript.touch()
         self.binary = binary
         # A program that runs the broker under its own process id.
         self.wrapper: list[str] = []
@@ -97,9 +99,10 @@ class Broker:
     def start(self) -> None:
         """Starts the process, and does not wait for it."""
         self.document = answers.document_of(self.binary)
+        environment = clean_environment() | {"TEST_MILLRACE_TRANSCRIPT": str(self.transcript)}
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(
-                self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=clean_environment()
+                self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
             )
 
     def kill(self) -> None:
@@ -154,7 +157,11 @@ class Cluster:
     def __exit__(self, *_: object) -> None:
         for broker in self.brokers:
             broker.kill()
-        self._temporary.cleanup()
+        with self._temporary:
+            for broker in self.brokers:
+                # A broker that is killed can leave half a line.
+                for line in broker.transcript.read_bytes().split(b"\n")[:-1] if broker.document else []:
+                    answers.check_line(broker.document, line.decode())
 
     def start(self, broker: Broker) -> None:
         """Starts a broker, and waits until it is ready."""
@@ -230,10 +237,16 @@ def main() -> None:
             "librdkafka": cluster.librdkafka,
         }
         print(json.dumps(facts, default=str), flush=True)
+        responses = set()
         for line in sys.stdin:
+            if line.startswith("["):
+                responses.add(line)
+                continue
             verb, number = line.split()
             {"kill": Broker.kill, "start": cluster.start}[verb](cluster.brokers[int(number)])
             print("ok", flush=True)
+    for line in sorted(responses):
+        answers.check_line(cluster.brokers[0].document, line)
 
 
 if __name__ == "__main__":

@@ -195,7 +195,7 @@ def groups_and_backups(api: Api) -> None:
     api("post_topics_name_restore", "orders", body={"point": "first", "new_name": "copy"})
     until("the restore", lambda: api("get_topics_name_restore", "copy")["state"] == "done")
     api("post_groups_id_restore", "readers", body={"point": "first"})
-    api("post_restore", body={"survey": None})
+    api("post_restore", body={"survey": {}})
     api("delete_groups_id_offsets", "readers", topic="orders")
     api("patch_groups_id_offsets", "others", body={"to": "end", "topics": ["orders"]})
     api("delete_groups_id", "others")

@@ -76,8 +76,23 @@ async fn take_restore_point(caller: Caller, order: Body<PointOrder>) -> Result<J
 #[post("/api/v1/restore")]
 async fn restore_step(caller: Caller, request: HttpRequest, payload: Payload) -> Result<Json<StepResult>, ApiError> {
     let text = body::json(&request, payload.into_inner(), STEP_MAX).await?;
-    let step: Step = serde_json::from_slice(&text).map_err(|error| ApiError::bad(&error))?;
+    let step = read_step(&text).map_err(|error| ApiError::bad(&error))?;
     Ok(Json(backup::restore_step(caller.user, step).await?))
+}
+
+/// Also takes a step without fields as an empty object, since generated clients confuse `null` with an unset field.
+pub(crate) fn read_step(text: &[u8]) -> serde_json::Result<Step> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "snake_case", deny_unknown_fields)]
+    enum Empty {
+        Survey {},
+        End {},
+    }
+    match serde_json::from_slice::<Empty>(text) {
+        Ok(Empty::Survey {}) => Ok(Step::Survey),
+        Ok(Empty::End {}) => Ok(Step::End),
+        Err(_) => serde_json::from_slice(text),
+    }
 }
 
 /// The topics and groups of a restore point.
@@ -130,7 +145,7 @@ async fn restore_progress(
 
 /// Whether, and until when, the deletion of a topic can be undone.
 #[utoipa::path(tag = "topics", params(("name", description = "The topic's name"), OfFolder),
-    responses((status = 200, body = UndoOutlook), (status = "default", body = ErrorBody)))]
+    responses((status = 200, body = Option<UndoOutlook>), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/topics/{name}/undo")]
 async fn undo_outlook(caller: Caller, name: Path<String>, of: Query<OfFolder>) -> Json<Option<UndoOutlook>> {
     let loss = if of.tiering_off == Some(true) { Loss::RemoteRecords } else { Loss::Topic };

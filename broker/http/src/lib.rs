@@ -52,6 +52,7 @@ mod status;
 mod tests;
 mod topic_list;
 mod topics;
+mod transcript;
 mod verdict;
 pub mod waiting;
 

@@ -102,10 +102,11 @@ pub(super) fn behind_gate(config: &mut ServiceConfig, routes: Vec<Route>) {
         .wrap(from_fn(gate::admit))
         .wrap(from_fn(crate::registry::translate))
         .wrap(from_fn(head::as_get))
+        .wrap(from_fn(crate::transcript::record))
         .wrap(HEADERS.into_iter().fold(DefaultHeaders::new(), DefaultHeaders::add))
         .app_data(PayloadConfig::new(session::LOGIN_MAX))
         .app_data(PathConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
-        .app_data(QueryConfig::default().error_handler(|error, _| ApiError::bad(&error).into()))
+        .app_data(QueryConfig::default().error_handler(|error, _| parameters::query::refusal(&error).into()))
         .configure(|config| handlers.into_iter().for_each(|register| register(config)))
         .default_service(web::to(fallback::not_served));
     // A request target that is not a path, as in `OPTIONS *`, matches no scope and needs this fallback.

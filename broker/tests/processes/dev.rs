@@ -6,6 +6,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
+use millrace_kit::openapi::Transcript;
 use millrace_kit::{DEADLINE, Signal, binary, http, program, signal, until, wait};
 use rustix::process::{Pid, kill_process_group};
 use serde_json::Value;
@@ -14,14 +15,20 @@ struct Dev {
     child: Child,
     addresses: Value,
     output: BufReader<std::io::PipeReader>,
+    _transcript: Transcript,
 }
 
 impl Dev {
     fn start(command: &mut Command) -> Self {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         command.process_group(0).stdout(writer.try_clone().expect("a descriptor")).stderr(writer);
-        let mut dev =
-            Self { child: command.spawn().expect("it runs"), addresses: Value::Null, output: BufReader::new(reader) };
+        let transcript = Transcript::of(command);
+        let mut dev = Self {
+            child: command.spawn().expect("it runs"),
+            addresses: Value::Null,
+            output: BufReader::new(reader),
+            _transcript: transcript,
+        };
         // The command holds the pipe open until it gets other outputs.
         command.stdout(Stdio::null()).stderr(Stdio::null());
         dev.addresses = serde_json::from_str(&dev.line("{")).expect("JSON");
@@ -42,9 +49,13 @@ impl Dev {
     }
 
     fn http(&self, field: &str, method: &str, path: &str, body: &str) -> (u16, String) {
-        // The control port belongs to no broker, so the OpenAPI document lacks its routes.
-        let request = if field == "control" { http::request } else { http::checked_request };
-        request(self.connect(field), DEADLINE, method, path, body).expect("a response")
+        if field != "control" {
+            return http::checked_request(self.connect(field), DEADLINE, method, path, body).expect("a response");
+        }
+        let (_, text) =
+            http::request(self.connect(field), DEADLINE, "GET", "/dev/openapi.json", "").expect("a response");
+        let document: Value = serde_json::from_str(&text).expect("JSON");
+        http::request_against(&document, self.connect(field), method, path, body).expect("a response")
     }
 
     /// Runs a script in which `$0` is the binary, and returns its output.

@@ -55,11 +55,12 @@ fn walk(http: &Http, method: &str, path: &str, operation: &Value) {
     if method == "GET" {
         return;
     }
-    for name in ["If-Match", "If-None-Match", "If-Unmodified-Since", "Idempotency-Key", "X-Dry-Run"] {
+    for name in ["If-Match", "If-None-Match", "If-Unmodified-Since", "Idempotency-Key", "X-Dry-Run", "Dry_Run"] {
         if parameters.iter().all(|it| it["name"] != name) {
             refused(&http.with(name, "1"), "", &Value::Null, &name.to_lowercase());
         }
     }
+    refused(&http.with("Prefer", "wait=5, Dry-Run"), "", &Value::Null, "prefer");
     let body = &operation["requestBody"];
     if body.is_null() {
         refused(http, "", &json!({"dry_run": true}), "takes no body");
@@ -92,6 +93,7 @@ fn usual_values_are_taken_and_ambiguous_ones_are_refused() {
         ("POST", "restore-points", json!({"since": 1_700_000_000}), "like seconds"),
         ("PATCH", "topics/s", json!({"configs": {"retention.ms": []}}), "configs.retention.ms: "),
         ("DELETE", "topics/s/records?before=end&partition=", Value::Null, "partition: "),
+        ("DELETE", "topics/s/records", Value::Null, "the parameter `before`"),
         ("GET", "groups?state=idle", Value::Null, "Stable"),
         ("DELETE", "/registry/subjects/s/", Value::Null, "is empty"),
         ("GET", "cluster/may-stop?brokr=2", Value::Null, "brokr"),
@@ -125,4 +127,17 @@ fn usual_values_are_taken_and_ambiguous_ones_are_refused() {
         }
     }
     assert_eq!(http.send("DELETE", "topics/s", &Value::Null).status, 204);
+}
+
+#[test]
+#[cfg(debug_assertions)]
+fn the_responses_to_the_command_line_are_validated() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let broker = Broker::start(folder.path(), &[]);
+    for (flag, address) in [("--bootstrap", broker.address), ("--admin", broker.admin)] {
+        let before = broker.transcript.check();
+        let output = millrace_kit::program().args(["cluster", "status", flag, &address.to_string()]).output();
+        // A named binary may be a release build.
+        assert!(broker.transcript.check() > before || std::env::var_os("MILLRACE_BINARY").is_some(), "{output:?}");
+    }
 }

@@ -48,8 +48,19 @@ export class Cluster {
     const headers = { connection: "close" };
     const response = await this.api.fetch(path, { method, data, headers, timeout: DEADLINE_MS });
     const text = await response.text();
+    await this.validate(method, response);
     assert(response.ok(), `${method} ${path}: ${response.status()} ${text}`);
     return text ? JSON.parse(text) : null;
+  }
+
+  /** Hands a response to brokers.py, which compares it with the OpenAPI document when the cluster stops. */
+  async validate(method, response) {
+    const { pathname } = new URL(response.url());
+    if (!/^\/(api|registry)\//.test(pathname)) return;
+    // The browser keeps no body of a request that the page has cancelled.
+    const text = response.status() === 204 ? "" : await response.text().catch(() => null);
+    const line = [method, pathname, response.status(), response.headers()["content-type"] ?? "", text];
+    if (text !== null && this.host?.stdin.writable) this.host.stdin.write(`${JSON.stringify(line)}\n`);
   }
 
   get environment() {
@@ -90,6 +101,7 @@ export class Cluster {
     await this.api.dispose();
     if (this.host?.exitCode !== null) return;
     this.host.stdin.end();
-    await once(this.host, "exit");
+    const [code] = await once(this.host, "exit");
+    if (code !== 0) process.exitCode = 1;
   }
 }

@@ -73,6 +73,8 @@ try {
     const cluster = await Cluster.start(resolve(positionals[0]), mode === "secured", 3, settings);
     try {
       const visit = await Visit.begin(browser, cluster.url, options);
+      // Fetching the bodies would distort the times of the large cluster.
+      if (!options.large) visit.page.on("response", (one) => cluster.validate(one.request().method(), one));
       await visit.open("");
       if (cluster.login) {
         await visit.step("axe, login", () => look(visit, "login", options.screenshots));

@@ -11,6 +11,7 @@ use rustix::process::Signal;
 
 use crate::binary::command_at;
 use crate::client::Client;
+use crate::openapi::Transcript;
 use crate::process::Process;
 use crate::waiting::{DEADLINE, until};
 
@@ -25,6 +26,8 @@ pub struct Broker {
     pub admin: SocketAddr,
     /// The output of the broker before it was ready.
     pub banner: Vec<String>,
+    /// The responses that the command line has got.
+    pub transcript: Transcript,
     output: Mutex<mpsc::Receiver<String>>,
     log: Arc<Mutex<Vec<String>>>,
 }
@@ -148,6 +151,7 @@ impl Starting {
 
     /// Starts a broker by this command.
     pub fn run(mut command: Command) -> Self {
+        let transcript = Transcript::of(&mut command);
         let started = Process::start(command.stdout(Stdio::piped()).stderr(Stdio::piped()));
         let mut process = started.unwrap_or_else(|error| panic!("{:?} does not run: {error}", command.get_program()));
         let (_, Some(stdout), Some(stderr)) = process.pipes() else { unreachable!("both are piped") };
@@ -162,7 +166,15 @@ impl Starting {
                 kept.lock().expect("no panic").push(line);
             }
         });
-        Self(Broker { process, address: NOWHERE, admin: NOWHERE, banner: Vec::new(), output: Mutex::new(lines), log })
+        Self(Broker {
+            process,
+            address: NOWHERE,
+            admin: NOWHERE,
+            banner: Vec::new(),
+            transcript,
+            output: Mutex::new(lines),
+            log,
+        })
     }
 
     /// Waits until the broker is ready.

@@ -28,6 +28,19 @@ pub fn checked_request(
     status_and_body(&response)
 }
 
+/// Like [`checked_request`], for a port with a `document` of its own.
+pub fn request_against(
+    document: &serde_json::Value,
+    stream: TcpStream,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> io::Result<(u16, String)> {
+    let response = exchange(stream, crate::waiting::DEADLINE, method, path, body)?;
+    crate::openapi::check_against(document, method, path, &response);
+    status_and_body(&response)
+}
+
 fn exchange(mut stream: TcpStream, timeout: Duration, method: &str, path: &str, body: &str) -> io::Result<String> {
     stream.set_read_timeout(Some(timeout))?;
     stream.set_write_timeout(Some(timeout))?;

@@ -78,6 +78,9 @@ async fn answer(
     let path: Vec<&str> = request.path().split('/').filter(|part| !part.is_empty()).collect();
     let body = checked_body(&request, &path, payload).await?;
     match (request.method().as_str(), path.as_slice()) {
+        ("GET", ["dev", "openapi.json"]) => {
+            return Ok(HttpResponse::Ok().content_type("application/json").body(include_str!("openapi.json")));
+        }
         ("GET", ["dev", "faults"]) => {}
         ("DELETE", ["dev", "faults"]) => faults.clear(),
         ("DELETE", ["dev", "faults", id]) => {

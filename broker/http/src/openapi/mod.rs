@@ -14,7 +14,12 @@ use utoipa::OpenApi;
 use crate::route::{Description, Route, RouteAccess, Rule};
 
 /// Describes the bodies that have no Rust type, as merge patches (RFC 7396) of the derived document.
-const PATCHES: [&str; 3] = [include_str!("general.json"), include_str!("records.json"), include_str!("registry.json")];
+const PATCHES: [&str; 4] = [
+    include_str!("general.json"),
+    include_str!("records.json"),
+    include_str!("registry.json"),
+    include_str!("restore.json"),
+];
 
 #[derive(OpenApi)]
 #[openapi(

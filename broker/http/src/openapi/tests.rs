@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::{PATCHES, describe};
+use crate::backup::read_step;
 use crate::routes;
 
 fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
@@ -65,4 +66,31 @@ fn the_keys_of_every_map_are_strings() {
         let schema = rest.split('}').next().unwrap_or_default();
         assert!(schema.contains(r#""type":"string""#), "{schema}");
     }
+}
+
+/// Returns a value with all fields of `schema`.
+fn example(document: &Value, schema: &Value) -> Value {
+    if let Some(target) = schema["$ref"].as_str() {
+        return example(document, document.pointer(&target[1..]).expect("a target"));
+    }
+    match schema["type"].as_str() {
+        Some("object") => members(&schema["properties"]).map(|(name, it)| (name, example(document, it))).collect(),
+        Some("array") => json!([]),
+        Some("integer") => json!(1),
+        Some("boolean") => json!(true),
+        _ => json!("a"),
+    }
+}
+
+#[test]
+fn the_declared_steps_of_a_restore_are_those_that_the_route_takes() {
+    let document = describe(routes::all());
+    let steps = example(&document, &document["components"]["schemas"]["RestoreStep"]);
+    for (name, fields) in members(&steps) {
+        read_step(json!({name: fields}).to_string().as_bytes()).expect(name);
+    }
+    // The error quotes the unknown step, and then all known ones.
+    let error = read_step(br#""other""#).unwrap_err().to_string();
+    assert_eq!(error.matches('`').count() / 2, 1 + members(&steps).count(), "{error}");
+    assert!(read_step(br#"{"end":{"dry_run":true}}"#).is_err());
 }

@@ -176,8 +176,13 @@ impl Declared {
     }
 
     fn check_headers(&self, request: &HttpRequest) -> Result<(), ApiError> {
+        let limits = |word: &str| {
+            LIMITING_HEADERS.contains(&word.trim().to_ascii_lowercase().replace('_', "-").trim_start_matches("x-"))
+        };
+        let preferences = request.headers().get_all("prefer").filter_map(|value| value.to_str().ok());
+        let prefers_limit = preferences.flat_map(|text| text.split([',', ';', '='])).any(limits);
         let is_ignored = |name: &&str| {
-            LIMITING_HEADERS.contains(&name.trim_start_matches("x-"))
+            (limits(name) || (prefers_limit && *name == "prefer"))
                 && !self.headers.iter().any(|known| known.eq_ignore_ascii_case(name))
         };
         let names = request.headers().keys().map(actix_web::http::header::HeaderName::as_str);

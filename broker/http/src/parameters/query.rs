@@ -1,5 +1,6 @@
 //! Splits and decodes a query. The values are bytes, which the HTTP library would turn into text.
 
+use actix_web::error::QueryPayloadError;
 use bytes::Bytes;
 
 use crate::error::ApiError;
@@ -27,4 +28,11 @@ pub(crate) fn decode(text: &str) -> Result<Bytes, ApiError> {
         bytes.extend(rest.bytes());
     }
     Ok(bytes.into())
+}
+
+/// Rewords the library's error, whose "field" would send the user to the body.
+pub(crate) fn refusal(error: &QueryPayloadError) -> ApiError {
+    let text = error.to_string();
+    let cause = text.trim_start_matches("Query deserialize error: ");
+    ApiError::bad(&cause.replace("missing field", "the URL is missing the parameter"))
 }

@@ -1,5 +1,7 @@
 //! The parts of a request to the registry: path, parameters and body.
 
+use std::collections::BTreeMap;
+
 use actix_web::web::{self, Payload};
 use actix_web::{HttpMessage, HttpRequest};
 use bytes::Bytes;
@@ -12,7 +14,7 @@ use millrace_services::registry::Refusal;
 use millrace_types::schema::{Part, SchemaId};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use super::dialect::InContext;
 use crate::parameters::body;
@@ -35,6 +37,10 @@ struct Path {
     id: Option<String>,
     guid: Option<String>,
 }
+
+/// The fields of a change. Unlike a `Map`, it refuses a name that is given twice.
+#[derive(Deserialize)]
+struct Fields(#[serde(deserialize_with = "millrace_services::input::map")] BTreeMap<String, Value>);
 
 pub(super) struct RegistryRequest {
     path: Path,
@@ -200,8 +206,8 @@ impl RegistryRequest {
     }
 
     /// Returns the fields of a change. An unknown field passes only if it is unset, as newer clients send theirs.
-    fn fields(&self, known: &str) -> Result<Map<String, Value>, Refusal> {
-        let fields: Map<String, Value> = self.json()?;
+    fn fields(&self, known: &str) -> Result<BTreeMap<String, Value>, Refusal> {
+        let Fields(fields) = self.json()?;
         for (name, value) in &fields {
             let is_unset =
                 value.is_null() || *value == false || *value == "" || value.as_array().is_some_and(Vec::is_empty);
@@ -214,7 +220,7 @@ impl RegistryRequest {
     }
 
     pub(super) fn settings(&self) -> Result<Settings, Refusal> {
-        Ok(registry::read_settings(self.json()?)?)
+        Ok(registry::read_settings(self.json::<Fields>()?.0.into_iter().collect())?)
     }
 
     pub(super) fn mode(&self) -> Result<Mode, Refusal> {
@@ -238,6 +244,10 @@ mod tests {
         };
         let is_taken = |body: &str| asked(body.to_owned()).registration().is_ok();
         assert!(is_taken(r#"{"subject":"s","newer":null}"#) && !is_taken(r#"{"dryRun":true}"#));
+        let twice = asked(r#"{"mode":"IMPORT","mode":"READONLY"}"#.to_owned());
+        for refusal in [twice.registration().err(), twice.settings().err(), twice.mode().err()] {
+            assert!(format!("{refusal:?}").contains("given twice"), "{refusal:?}");
+        }
         let dense = asked(format!(r#"{{"metadata":[{}0]}}"#, r#"{"":0},"#.repeat(VALUES_MAX)));
         for refusal in [dense.draft().err(), dense.settings().err(), dense.mode().err()] {
             assert!(format!("{refusal:?}").contains("JSON values"), "{refusal:?}");

@@ -131,6 +131,11 @@ fn next_version(cx: &Asking<'_>, subject: &str) -> Result<i32, RegistryError> {
 }
 
 fn check_new(cx: &Asking<'_>, subject: &str, sought: &mut SchemaLookup<'_>) -> Result<(), RegistryError> {
+    // A client that shortens `/config/.` would change the settings of all subjects instead of this one's.
+    if matches!(split(subject).1, "." | "..") && cx.catalog.versions(subject, DeletedFilter::With).is_empty() {
+        return Code::InvalidSubject
+            .refuse(format!("HTTP clients remove '.' and '..' from a path. Choose another name than '{subject}'."));
+    }
     for version_key in sought.definition.references.iter().map(|reference| reference.version_key(split(subject).0)) {
         if cx.catalog.version(&version_key).is_none_or(|found| found.is_deleted) {
             return parsed::no_reference(&version_key);

@@ -11,9 +11,11 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
+use std::process::Command;
 use std::sync::LazyLock;
 
 use serde_json::Value;
+use tempfile::{NamedTempFile, TempPath};
 
 /// The document comes from a command, since a request for it would need a login, and would show in the audit log.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| {
@@ -34,6 +36,40 @@ pub fn check_against(document: &Value, method: &str, target: &str, response: &st
 /// Validates a server-sent event of the stream at `target`.
 pub fn check_event(target: &str, name: &str, data: &str) {
     report(response::event_mismatches(&DOCUMENT, target, name, data), data);
+}
+
+/// The responses of a debug build to the command line. They are validated when the value is dropped.
+pub struct Transcript(TempPath);
+
+impl Transcript {
+    /// Lets the brokers of `command` record their responses.
+    pub fn of(command: &mut Command) -> Self {
+        let path = NamedTempFile::new().expect("a temporary file").into_temp_path();
+        command.env("TEST_MILLRACE_TRANSCRIPT", &path);
+        Self(path)
+    }
+
+    /// Validates the responses so far, and returns their number.
+    pub fn check(&self) -> usize {
+        let text = std::fs::read(&self.0).expect("the transcript");
+        // A broker that is killed can leave half a line.
+        let lines = text.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+        let lines: Vec<&[u8]> = lines.collect();
+        for line in &lines {
+            let (method, path, status, media, body): (String, String, u16, String, String) =
+                serde_json::from_slice(line).expect("a line of the transcript");
+            check(&method, &path, &format!("HTTP/1.1 {status} \r\ncontent-type: {media}\r\n\r\n{body}"));
+        }
+        lines.len()
+    }
+}
+
+impl Drop for Transcript {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            let _count = self.check();
+        }
+    }
 }
 
 fn report(mismatches: Vec<String>, response: &str) {

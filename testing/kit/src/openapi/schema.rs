@@ -4,6 +4,10 @@
 
 use serde_json::Value;
 
+/// The keywords that are checked, and from `default` on those that only annotate.
+const KEYWORDS: &str = "$ref additionalProperties allOf enum items minimum oneOf properties propertyNames required \
+    type default description format";
+
 /// Returns the mismatches of `value`, whose place is `at`. References point into `document`.
 pub(super) fn mismatches(document: &Value, schema: &Value, value: &Value, at: &str) -> Vec<String> {
     let (parts, mut found) = (parts(document, schema), Vec::new());
@@ -17,6 +21,14 @@ pub(super) fn mismatches(document: &Value, schema: &Value, value: &Value, at: &s
         }
         if part["enum"].as_array().is_some_and(|allowed| !allowed.contains(value)) {
             found.push(format!("{at} has the undeclared value {value}"));
+        }
+        if value.as_f64().zip(part["minimum"].as_f64()).is_some_and(|(number, least)| number < least) {
+            found.push(format!("{at} is below its minimum"));
+        }
+        if let Some(allowed) = part.get("propertyNames") {
+            found.extend(
+                names(value).flat_map(|it| mismatches(document, allowed, &it.into(), &format!("a key of {at}"))),
+            );
         }
         let tried: Vec<_> = list(&part["oneOf"]).iter().map(|one| mismatches(document, one, value, at)).collect();
         if !tried.is_empty() && tried.iter().filter(|faults| faults.is_empty()).count() != 1 {
@@ -34,7 +46,7 @@ pub(super) fn mismatches(document: &Value, schema: &Value, value: &Value, at: &s
     for (name, field) in value.as_object().into_iter().flatten() {
         if let Some(schema) = parts.iter().find_map(|part| part["properties"].get(name)).or(others) {
             found.extend(mismatches(document, schema, field, &format!("{at}.{name}")));
-        } else if parts.iter().any(|part| part["properties"].is_object()) {
+        } else if parts.iter().any(|part| part["properties"].is_object() || part["additionalProperties"].is_boolean()) {
             found.push(format!("{at}.{name} is not declared"));
         }
     }
@@ -43,9 +55,17 @@ pub(super) fn mismatches(document: &Value, schema: &Value, value: &Value, at: &s
 
 /// Returns a schema and all that it includes by `$ref` and `allOf`.
 fn parts<'a>(document: &'a Value, schema: &'a Value) -> Vec<&'a Value> {
+    // As a mismatch, this could hide in an alternative of `oneOf`.
+    for keyword in names(schema) {
+        assert!(KEYWORDS.split(' ').any(|known| known == keyword), "the validator lacks the keyword {keyword}");
+    }
     let name = schema["$ref"].as_str().and_then(|path| path.rsplit('/').next());
     let included = list(&schema["allOf"]).iter().chain(name.map(|name| &document["components"]["schemas"][name]));
     included.flat_map(|part| parts(document, part)).chain([schema]).collect()
+}
+
+fn names(value: &Value) -> impl Iterator<Item = &str> {
+    value.as_object().into_iter().flatten().map(|(name, _)| name.as_str())
 }
 
 fn list(value: &Value) -> &[Value] {

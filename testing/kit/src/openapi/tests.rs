@@ -32,3 +32,20 @@ fn each_kind_of_mismatch_is_found() {
         assert!(found.contains(expected), "{from} -> {to}: {found}");
     }
 }
+
+#[test]
+fn bounds_and_the_keys_of_maps_are_checked() {
+    for (schema, good, bad) in [
+        (json!({"minimum": 0}), json!(0), json!(-1)),
+        (json!({"propertyNames": {"enum": ["a"]}}), json!({"a": 1}), json!({"b": 1})),
+        (json!({"additionalProperties": false}), json!({}), json!({"a": 1})),
+    ] {
+        assert_eq!([good, bad].map(|it| super::schema::mismatches(&json!({}), &schema, &it, "").len()), [0, 1]);
+    }
+}
+
+#[test]
+#[should_panic(expected = "lacks the keyword maxLength")]
+fn an_unknown_keyword_fails() {
+    super::schema::mismatches(&json!({}), &json!({"oneOf": [{}, {"type": "string", "maxLength": 1}]}), &json!(1), "");
+}

@@ -142,3 +142,15 @@ fn bad_input_is_refused_by_name() {
     assert!(["", ":.staging:", "a\n", &"x".repeat(256)].into_iter().all(|name| subject(name).is_err()));
     assert!(["0", "-2", "x", "2147483648"].into_iter().all(|text| Selector::parse(text).is_err()));
 }
+
+#[test]
+fn no_new_subject_is_named_like_a_dot_segment() {
+    let mut fixture = Fixture::default();
+    for subject in [".", "..", ":.eu:."] {
+        assert!(format!("{:?}", fixture.register(subject, record("a"))).contains("another name"), "{subject}");
+    }
+    fixture.copy([json!({"subject": ".", "version": 1, "id": 1, "schema": record("a").schema, "deleted": false})]);
+    for subject in [".", "..."] {
+        fixture.register(subject, record("a b?")).unwrap();
+    }
+}
