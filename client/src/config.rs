@@ -330,7 +330,10 @@ pub struct ConsumerConfig {
     /// Limit on the memory for records: responses, waiting and decompressed batches, and the records of `run`. However
     /// low it is, each broker may send a batch, one batch is decompressed, and each partition has its next records.
     ///
-    /// Raise it if the batches that are read side by side exceed a quarter of it: they are then decompressed repeatedly.
+    /// A record that a handler or the application still has can keep its batch alive beyond the limit.
+    ///
+    /// If slow partitions fill the memory, they drop records and fetch them again later. To avoid that traffic, allow
+    /// four decompressed batches for each partition.
     pub prefetch_max_bytes: usize,
     /// `check.crcs`: whether to verify the checksum of each fetched batch.
     pub check_crcs: bool,

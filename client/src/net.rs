@@ -107,7 +107,7 @@ impl Clock {
         Now { instant: self.instant(), wall: i64::try_from(wall).unwrap_or(i64::MAX) }
     }
 
-    fn instant(self) -> Instant {
+    pub(crate) fn instant(self) -> Instant {
         Instant::from_micros(u64::try_from(self.start.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
 

@@ -94,11 +94,13 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
         let mut stop = pin!(async { _ = stop.await }.fuse());
         let (woken, mut turn_ends) = (Arc::clone(&self.woken), self.now().after(TURN));
         loop {
-            if self.now() >= turn_ends {
+            let mut now = self.now();
+            if now >= turn_ends {
                 tokio::task::yield_now().await;
-                turn_ends = self.now().after(TURN);
+                now = self.now();
+                turn_ends = now.after(TURN);
             }
-            let (changed, now) = (changed.notified(), self.now());
+            let changed = changed.notified();
             self.scheduler.advance(now);
             if stop.as_mut().now_or_never().is_some() {
                 self.scheduler.stop();
@@ -118,7 +120,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
                 () = woken.notified() => {}
                 () = changed => {}
                 () = &mut stop => {
-                    self.scheduler.advance(self.clock.now().instant);
+                    self.scheduler.advance(self.clock.instant());
                     self.scheduler.stop();
                 }
                 () = tokio::time::sleep(pause) => {}
@@ -127,7 +129,7 @@ impl<T: Item, S: Source<T>, F: Future<Output = Outcome>> Runner<T, S, F> {
     }
 
     fn now(&self) -> Instant {
-        self.clock.now().instant
+        self.clock.instant()
     }
 
     fn exchange(&mut self) -> Duration {

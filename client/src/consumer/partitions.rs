@@ -38,7 +38,7 @@ impl Consumer {
     /// its own, so that partitions are handled side by side, and each in order.
     ///
     /// Keep taking from this stream: it has the errors of all partitions. It ends like [`Consumer::records`]. A
-    /// partition whose handler is slow holds up no other, until such partitions fill 3/8 of `prefetch_max_bytes`.
+    /// partition whose handler is slow does not stop the others.
     pub fn partitions(&self) -> impl Stream<Item = Result<PartitionRecords>> + Send + Unpin + use<> {
         self.stream_of(PollKind::Poll, |core| Ok(core.split()), Self::split_off)
     }

@@ -88,7 +88,8 @@ impl Batch {
     /// # Errors
     /// The codec is unknown, the bytes are malformed, or the records exceed the limit.
     pub fn records(&self, limit: usize) -> Result<Records, RecordError> {
-        RecordIter::with_limit(&self.bytes, limit).map(Records).map_err(RecordError::of_batch)
+        let rest = RecordIter::with_limit(&self.bytes, limit).map_err(RecordError::of_batch)?;
+        Ok(Records { rest, names: Vec::new() })
     }
 
     /// Returns the transaction marker of a control batch: true for commit, false for abort. Returns `None` for other
@@ -127,12 +128,16 @@ pub struct Record {
 
 /// The records of one batch.
 #[derive(Debug, Clone)]
-pub struct Records(RecordIter);
+pub struct Records {
+    rest: RecordIter,
+    /// The last name of a header at each index. Records mostly repeat them, which saves an allocation for each.
+    names: Vec<Arc<str>>,
+}
 
 impl Records {
     /// The size of the remaining records after decompression.
     pub(crate) fn unread_bytes(&self) -> usize {
-        self.0.clone().read_next(|_, _, memory| Ok(memory.len())).and_then(Result::ok).unwrap_or(0)
+        self.rest.clone().read_next(|_, _, memory| Ok(memory.len())).and_then(Result::ok).unwrap_or(0)
     }
 }
 
@@ -140,27 +145,45 @@ impl Iterator for Records {
     type Item = Result<Record, RecordError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let record = self.0.read_next(|header, record, memory| {
+        let record = self.rest.read_next(|header, record, memory| {
             Ok(Record {
                 offset: header.offset_of(record),
                 timestamp: header.timestamp_of(record),
                 key: record.key.map(|key| memory.slice_ref(key)),
                 value: record.value.map(|value| memory.slice_ref(value)),
-                headers: headers(record, memory)?,
+                headers: headers(record, memory, &mut self.names)?,
             })
         })?;
         Some(record.map_err(RecordError::of_field))
     }
 }
 
-fn headers(record: &RawRecord<'_>, memory: &Bytes) -> Result<Vec<RecordHeader>, FieldError> {
+/// Copies the fields of a record, so that they keep no batch alive. Returns their size.
+pub(crate) fn detach(key: &mut Option<Bytes>, value: &mut Option<Bytes>, headers: &mut [Header]) -> usize {
+    let mut bytes: usize = headers.iter().map(|header| size_of::<Header>() + header.key.len()).sum();
+    for field in headers.iter_mut().map(|header| &mut header.value).chain([key, value]).flatten() {
+        bytes += field.len();
+        *field = Bytes::copy_from_slice(field);
+    }
+    bytes
+}
+
+fn headers(record: &RawRecord<'_>, memory: &Bytes, names: &mut Vec<Arc<str>>) -> Result<Vec<RecordHeader>, FieldError> {
     let raw = record.headers()?;
     let mut headers = Vec::with_capacity(raw.at_most());
     for header in raw {
         // Brokers accept any bytes as the key of a header. As in the Java client, invalid UTF-8 is replaced by U+FFFD,
         // so that the record can still be read.
         let (key, value) = header?;
-        let key = Arc::from(String::from_utf8_lossy(key.unwrap_or_default()));
+        let key = key.unwrap_or_default();
+        let key = if let Some(name) = names.get(headers.len()).filter(|name| name.as_bytes() == key) {
+            Arc::clone(name)
+        } else {
+            let name: Arc<str> = Arc::from(String::from_utf8_lossy(key));
+            names.truncate(headers.len());
+            names.push(Arc::clone(&name));
+            name
+        };
         headers.push(Header { key, value: value.map(|value| memory.slice_ref(value)) });
     }
     Ok(headers)

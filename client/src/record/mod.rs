@@ -11,6 +11,7 @@ mod error;
 mod header;
 
 pub use codec::Codec;
+pub(crate) use decode::detach;
 pub use decode::{Batch, Batches, Record, RecordHeader, Records};
 pub use encode::{BatchBuilder, ProducerStamp, RecordFields, SealedBatch};
 pub use error::RecordError;

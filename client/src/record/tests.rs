@@ -144,3 +144,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn records_share_the_names_of_headers_only_if_they_are_equal() {
+    let headers =
+        [["a", "b"], ["a", "c"], ["c", "a"]].map(|keys| keys.map(|key| Header { key: key.into(), value: None }));
+    let mut builder = BatchBuilder::with_capacity(0);
+    for headers in &headers {
+        builder.append(5, &RecordFields { headers, ..RecordFields::default() });
+    }
+    let bytes = builder.seal(Codec::None).unwrap().stamp(ProducerStamp::NONE).to_vec();
+    let batch = Batches::new(bytes.into()).next().unwrap().unwrap();
+    let read: Vec<_> = batch.records(1000).unwrap().map(|record| record.unwrap().headers).collect();
+    assert_eq!(read, headers);
+    assert!(Arc::ptr_eq(&read[0][0].key, &read[1][0].key));
+}

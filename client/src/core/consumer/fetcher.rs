@@ -78,7 +78,7 @@ impl ConsumerCore {
     /// Sends a fetch to each broker that has none in flight.
     pub(super) fn fetch(&mut self, now: Instant) {
         self.leave_silent_followers(now);
-        self.readers.make_room();
+        self.make_room(now);
         self.review(now);
         if self.readers.is_full() {
             return;
@@ -127,7 +127,7 @@ impl ConsumerCore {
                 .with_partition(partition.partition)
                 .with_current_leader_epoch(epoch)
                 .with_fetch_offset(reader.next_fetch)
-                .with_partition_max_bytes(self.config.max_partition_fetch_bytes);
+                .with_partition_max_bytes(reader.fetch_bytes(&self.config));
             let at = *places.entry(Arc::clone(&partition.topic)).or_insert_with(|| {
                 session.topics.insert(reader.topic_id, Arc::clone(&partition.topic));
                 let topic = FetchTopic::default().with_topic(TopicName(text(&partition.topic)));
@@ -249,6 +249,9 @@ impl ConsumerCore {
         let records = row.records.unwrap_or_default();
         self.counts.bytes += records.len() as u64;
         self.changed = true;
+        if !records.is_empty() {
+            reader.raise_allowance(now, &self.config);
+        }
         match reader.fetched(records, aborted) {
             Ok(()) => reader.fetch_succeeded(),
             Err(error) => {

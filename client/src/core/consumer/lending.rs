@@ -13,6 +13,7 @@ use crate::config::AUTO_COMMIT_INTERVAL;
 use crate::core::run::Scheduler;
 use crate::error::{ClientError, Result};
 use crate::model::ConsumerRecord;
+use crate::record::detach;
 
 /// The records of one exchange. They are few enough to stay in the processor's cache until they are handled.
 const BATCH: usize = 256;
@@ -137,6 +138,13 @@ impl ConsumerCore {
         let has_gone_back = window.last().is_some_and(|last| reader.position <= last.offset);
         // A full window waits until a quarter is free, so that it is filled in batches.
         let has_room = window.is_below(records - records / 4, bytes - bytes / 4);
+        if std::mem::take(&mut reader.receipts.must_detach) {
+            scheduler.change(*id, |window| {
+                for record in window.items_mut() {
+                    detach(&mut record.key, &mut record.value, &mut record.headers);
+                }
+            });
+        }
         scheduler.pause(*id, reader.paused);
         if reader.is_closing {
             scheduler.close(*id);

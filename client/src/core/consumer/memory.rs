@@ -1,16 +1,13 @@
 //! Divides `prefetch_max_bytes` among all that holds records.
 //!
-//! The parts are fixed, so that none can use up the room that another needs to drain it. No partition waits for room to
-//! decompress, since the application may need its record before it takes those of the others.
+//! The parts are fixed, so that none can use up the room that another needs to drain it.
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use millrace_types::Offset;
 
 use crate::config::ConsumerConfig;
-use crate::model::Header;
-use crate::record::{Record, RecordError, Records};
+use crate::record::{Record, RecordError, Records, detach};
 
 /// Smaller responses would save little memory, and cost many requests.
 const RESPONSE_BYTES_MIN: i32 = 64 << 10;
@@ -44,14 +41,6 @@ impl Budget {
     pub(super) fn response(self, brokers: usize, config: &ConsumerConfig) -> i32 {
         i32::try_from(self.share(brokers)).unwrap_or(i32::MAX).max(RESPONSE_BYTES_MIN).max(config.fetch_min_bytes)
     }
-}
-
-/// The memory in which a reader may open a batch.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
-    /// What the other readers have left of [`Budget::expanded`].
-    pub(super) expanded: usize,
-    pub(super) excerpt: usize,
 }
 
 /// The bytes of batches, by their part of the budget.
@@ -97,36 +86,28 @@ impl Pinned {
 #[derive(Debug)]
 pub(super) enum Opened {
     Whole(Records),
-    /// Copies from a batch that has no room. It is decompressed again for its further records.
+    /// Copies from an evicted batch.
     Excerpt(std::vec::IntoIter<Record>),
 }
 
 impl Opened {
-    /// Copies about `room` bytes from `position` on, and one record at least. Also returns the last copied offset, if
-    /// further records follow.
-    pub(super) fn excerpt(
-        records: Records,
-        position: Offset,
-        room: usize,
-    ) -> Result<(Self, Option<Offset>), RecordError> {
-        let (mut copies, mut bytes, mut cut) = (Vec::<Record>::new(), 0, None);
-        for record in records.filter(|record| !record.as_ref().is_ok_and(|record| record.offset < position)) {
-            cut = copies.last().map(|last| last.offset).filter(|_| bytes >= room || record.is_err());
-            if cut.is_some() {
-                break;
+    /// Copies about `room` bytes from `position` on. If records remain, it also returns the offset before them. An
+    /// unreadable record remains, so that the reader reports it in its turn.
+    pub(super) fn excerpt(mut self, position: Offset, room: usize) -> (Self, Option<Offset>) {
+        let (mut copies, mut bytes) = (Vec::<Record>::new(), 0);
+        let cut = loop {
+            match self.next_record() {
+                Some(Ok(record)) if record.offset < position => {}
+                Some(Ok(mut record)) if bytes <= room => {
+                    bytes += size_of::<Record>() + detach(&mut record.key, &mut record.value, &mut record.headers);
+                    copies.push(record);
+                }
+                Some(_) => break Some(copies.last().map_or(position - 1, |last| last.offset)),
+                None => break None,
             }
-            let mut record = record?;
-            bytes += size_of::<Record>();
-            bytes += record.headers.iter().map(|header| size_of::<Header>() + header.key.len()).sum::<usize>();
-            let values = record.headers.iter_mut().map(|header| &mut header.value);
-            for field in values.chain([&mut record.key, &mut record.value]).flatten() {
-                bytes += field.len();
-                *field = Bytes::copy_from_slice(field);
-            }
-            copies.push(record);
-        }
+        };
         copies.shrink_to_fit();
-        Ok((Self::Excerpt(copies.into_iter()), cut))
+        (Self::Excerpt(copies.into_iter()), cut)
     }
 
     pub(super) fn next_record(&mut self) -> Option<Result<Record, RecordError>> {

@@ -53,7 +53,8 @@ impl ConsumerCore {
     ///
     /// Otherwise the transaction would have results without their offsets, and the records would be processed again.
     pub(crate) fn cover_by_transaction(&mut self) -> Result<GroupOffsets> {
-        self.is_transactional = true;
+        // A clone must not end the commits of `run`.
+        self.is_transactional |= self.readers.touched.is_none();
         let offsets = self.group_offsets()?;
         let reason = "a partition was revoked or deleted after records of this transaction were read from it";
         let torn = std::mem::take(&mut self.readers.is_torn).then_some(ClientError::State { reason });

@@ -1,5 +1,6 @@
 //! Reads one partition: its position, the fetched batches, and their records.
 
+mod eviction;
 mod opening;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use millrace_types::{Instant, LeaderEpoch, Offset, ProducerId, Random};
 use uuid::Uuid;
 
-use super::memory::{Budget, Held, Opened, Room};
+use super::memory::{Budget, Held, Opened};
 use super::receipts::Receipts;
 use super::reports::ResetCause;
 use crate::config::{ClientConfig, ConsumerConfig};
@@ -117,6 +118,12 @@ pub(super) struct Reader {
     batches: usize,
     /// Bytes of the batch that is being read, after decompression.
     pub(super) open: Held,
+    /// Whether the next batch waits for room to be decompressed.
+    pub(super) lacks_room: bool,
+    /// After an eviction: the size of a fetch, and the time of the last response with records.
+    allowance: Option<(usize, Instant)>,
+    /// The size of the largest batch in the last response.
+    largest_batch: usize,
     chunks: VecDeque<Chunk>,
     records: Option<(Opened, LeaderEpoch, Offset)>,
 }
@@ -154,6 +161,9 @@ impl Reader {
             buffered: 0,
             batches: 0,
             open: Held::default(),
+            lacks_room: false,
+            allowance: None,
+            largest_batch: 0,
             chunks: VecDeque::new(),
             records: None,
         }
@@ -202,7 +212,7 @@ impl Reader {
     pub(super) fn refetch(&mut self) {
         self.chunks.clear();
         self.close_batch();
-        (self.buffered, self.batches) = (0, 0);
+        (self.buffered, self.batches, self.lacks_room) = (0, 0, false);
         (self.next_fetch, self.fetching) = (self.position, None);
     }
 
@@ -210,6 +220,7 @@ impl Reader {
     pub(super) fn has_fetched_later_epoch(&self) -> bool {
         let last = self.chunks.back().and_then(|chunk| chunk.batches.back());
         last.is_some_and(|batch| batch.header.leader_epoch > self.leader_epoch)
+            || self.records.as_ref().is_some_and(|(_, epoch, _)| *epoch > self.leader_epoch)
     }
 
     /// Resets the reader to `stage` because its topic was recreated with the id `topic_id`.
@@ -282,10 +293,12 @@ impl Reader {
         self.is_active() && self.retry_at <= now && !self.is_full(config)
     }
 
-    /// Whether more than one response is buffered, or so much that a slow partition would stop the others.
+    /// Whether more than one response is buffered, or so much that a slow partition would stop the others. A reader
+    /// with an allowance does not prefetch.
     pub(super) fn is_full(&self, config: &ConsumerConfig) -> bool {
         self.buffered > usize::try_from(config.max_partition_fetch_bytes).unwrap_or(0)
             || self.held().fetched > Budget::new(config.prefetch_max_bytes).share(1)
+            || (self.allowance.is_some() && self.is_ahead())
     }
 
     /// The memory that the fetched records take.
@@ -294,12 +307,17 @@ impl Reader {
         waiting.plus(self.open).plus(self.receipts.pinned.held)
     }
 
-    const fn is_active(&self) -> bool {
+    /// The last offset of the batch that is being read.
+    pub(super) fn open_until(&self) -> Option<Offset> {
+        self.records.as_ref().map(|(_, _, last)| *last)
+    }
+
+    pub(super) const fn is_active(&self) -> bool {
         !self.paused && !self.is_closing && matches!(self.stage, Stage::Reading)
     }
 
     pub(super) fn has_records(&self) -> bool {
-        self.is_active() && self.is_ahead() && !self.receipts.is_window_full
+        self.is_active() && self.is_ahead() && !self.receipts.is_window_full && !self.lacks_room
     }
 
     /// Whether the reader has buffered records that the application has not taken yet.
@@ -349,6 +367,7 @@ impl Reader {
         aborted.sort_unstable();
         batches.shrink_to_fit();
         self.batches += batches.len();
+        self.largest_batch = batches.iter().map(|batch| batch.header.total_bytes()).max().unwrap_or(0);
         self.buffered += batches.iter().map(|batch| batch.header.total_bytes()).sum::<usize>();
         self.chunks.push_back(Chunk { batches, aborted: aborted.into(), open_aborted: BTreeSet::new() });
         Ok(())
@@ -376,11 +395,11 @@ impl Reader {
         &mut self,
         partition: &TopicPartition,
         config: &ConsumerConfig,
-        room: Room,
+        may_expand: bool,
     ) -> Result<Option<ConsumerRecord>> {
         loop {
             if self.records.is_none()
-                && !self.next_batch(config, room).map_err(|error| self.corrupt(partition, &error))?
+                && !self.next_batch(config, may_expand).map_err(|error| self.corrupt(partition, &error))?
             {
                 return Ok(None);
             }

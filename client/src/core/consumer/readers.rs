@@ -3,11 +3,14 @@
 //! Mutable access to a reader marks it as dirty, and only dirty readers are filed into the sets anew. So the cost of a
 //! record or a response does not depend on the number of partitions.
 
+mod room;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use millrace_types::Instant;
 
-use super::memory::{Budget, Held, Room};
+use self::room::Shortage;
+use super::memory::{Budget, Held};
 use super::reader::{Reader, Stage};
 use crate::config::ConsumerConfig;
 use crate::error::Result;
@@ -38,6 +41,7 @@ pub(super) struct Entry {
 pub(super) struct SetMembership {
     is_dirty: bool,
     is_ready: bool,
+    is_waiting: bool,
     held: Held,
     timer: Option<Instant>,
     pub(super) is_pausing: bool,
@@ -85,6 +89,9 @@ struct Sets {
     timers: BTreeSet<(Instant, Slot)>,
     /// The paused readers that hold records.
     paused: BTreeSet<Slot>,
+    /// The readers that wait for room to decompress a batch, in the order of their turns.
+    waiting: VecDeque<Slot>,
+    shortage: Option<Shortage>,
     /// The bytes that all readers hold.
     held: Held,
 }
@@ -266,6 +273,9 @@ impl Readers {
         } else if reader.has_records() && !std::mem::replace(&mut filed.is_ready, true) {
             sets.ready.push_back(slot);
         }
+        if reader.lacks_room && !std::mem::replace(&mut filed.is_waiting, true) {
+            sets.waiting.push_back(slot);
+        }
         put(&mut sets.failed, slot, matches!(reader.stage, Stage::Failed(_)));
         put(&mut sets.draining, slot, reader.is_closing && reader.receipts.has_unfinished());
         let held = reader.held();
@@ -274,7 +284,8 @@ impl Readers {
     }
 
     pub(super) fn deadline(&self) -> Instant {
-        self.sets.timers.first().map_or(Instant::NEVER, |(at, _)| *at)
+        let check_at = self.sets.shortage.map_or(Instant::NEVER, |shortage| shortage.check_at);
+        self.sets.timers.first().map_or(check_at, |(at, _)| check_at.min(*at))
     }
 
     pub(super) const fn buffered(&self) -> usize {
@@ -285,14 +296,8 @@ impl Readers {
         self.sets.held.fetched >= self.budget.fetched()
     }
 
-    /// Drops records of paused partitions while the limit is reached. They do not drain, and would block all others.
-    pub(super) fn make_room(&mut self) {
-        while self.is_full()
-            && let Some(slot) = self.sets.paused.pop_first()
-        {
-            self.at_mut(slot).into_iter().for_each(|entry| entry.reader.refetch());
-            self.file(slot);
-        }
+    const fn can_expand(&self) -> bool {
+        self.sets.held.expanded < self.budget.expanded()
     }
 
     pub(super) fn unsettled(&self) -> Vec<Slot> {
@@ -342,7 +347,7 @@ impl Readers {
         }
     }
 
-    /// Counts the memory of a reader anew. That makes it dirty only if a fetch may have become possible.
+    /// Counts the memory of a reader anew. That makes it dirty only if a fetch or a waiting batch may have got room.
     pub(super) fn recount(&mut self, slot: Slot) {
         let Some(Entry { reader, filed, .. }) = self.entries.get_mut(slot) else { return };
         let held = reader.held();
@@ -352,23 +357,27 @@ impl Readers {
         let (before, most) = (std::mem::replace(&mut filed.held, held), self.budget.share(1));
         let was_full = self.is_full();
         self.sets.held = self.sets.held.plus(held).minus(before);
-        if (was_full && !self.is_full()) || (held.fetched..before.fetched).contains(&most) {
+        let ends_wait = self.can_expand() && !self.sets.waiting.is_empty();
+        if ends_wait || (was_full && !self.is_full()) || (held.fetched..before.fetched).contains(&most) {
             self.at_mut(slot);
         }
     }
 
     /// Takes the next record of a reader. That makes it dirty only if a fetch may have become possible.
     pub(super) fn take(&mut self, slot: Slot, config: &ConsumerConfig) -> Result<Option<ConsumerRecord>> {
+        let may_expand = self.can_expand() && self.sets.waiting.is_empty();
         let Some(entry) = self.entries.get_mut(slot) else { return Ok(None) };
         if !std::mem::replace(&mut entry.has_moved, true) {
             self.sets.moved.push(slot);
         }
-        let was_full = entry.reader.is_full(config);
-        let others = self.sets.held.expanded - entry.filed.held.expanded;
-        let room = Room { expanded: self.budget.expanded().saturating_sub(others), excerpt: self.share };
-        let record = entry.reader.next(&entry.partition, config, room);
+        let (was_full, open_until) = (entry.reader.is_full(config), entry.reader.open_until());
+        let record = entry.reader.next(&entry.partition, config, may_expand);
         entry.is_uncovered |= matches!(record, Ok(Some(_)));
-        if record.is_err() || was_full != entry.reader.is_full(config) {
+        // The memory changes only between batches.
+        if matches!(&record, Ok(Some(record)) if Some(record.offset) < open_until) {
+            return record;
+        }
+        if record.is_err() || entry.reader.lacks_room || was_full != entry.reader.is_full(config) {
             self.at_mut(slot);
         }
         self.recount(slot);

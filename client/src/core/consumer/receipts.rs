@@ -41,6 +41,8 @@ pub(super) struct Receipts {
     /// The position before the first unfinished record that `run` has.
     pub(super) lent: Option<Position>,
     pub(super) pinned: Pinned,
+    /// Whether the window has to copy its records, since their batches are evicted.
+    pub(super) must_detach: bool,
     /// Whether `run` has no room for further records.
     pub(super) is_window_full: bool,
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use millrace_types::{Instant, Random};
 
 use super::Item;
-use super::window::Window;
+use super::window::{Entry, Window};
 use crate::config::{DRAIN_TIMEOUT, Order, RunConfig};
 use crate::core::backoff::Backoff;
 
@@ -39,6 +39,8 @@ pub(crate) struct Scheduler<T> {
     random: Random,
     now: Instant,
     windows: BTreeMap<u64, Window<T>>,
+    /// The empty list of the last finished window. Quick handlers finish a window in each exchange.
+    spare: VecDeque<Entry<T>>,
     turns: VecDeque<u64>,
     running: usize,
     retries: BTreeSet<(Instant, Task)>,
@@ -61,6 +63,7 @@ impl<T: Item> Scheduler<T> {
             random,
             now: Instant::ZERO,
             windows: BTreeMap::new(),
+            spare: VecDeque::new(),
             turns: VecDeque::new(),
             running: 0,
             retries: BTreeSet::new(),
@@ -102,7 +105,7 @@ impl<T: Item> Scheduler<T> {
     /// Changes the window `id`, which is created if it does not exist.
     pub(crate) fn change<R>(&mut self, id: u64, change: impl FnOnce(&mut Window<T>) -> R) -> R {
         let order = self.config.order.unwrap_or(Order::Partition);
-        let window = self.windows.entry(id).or_insert_with(|| Window::new(order));
+        let window = self.windows.entry(id).or_insert_with(|| Window::new(order, std::mem::take(&mut self.spare)));
         let result = change(window);
         window.line_up(id, &mut self.turns);
         result
@@ -166,6 +169,11 @@ impl<T: Item> Scheduler<T> {
         self.resting.insert(id, self.now.after(pause));
     }
 
+    /// The number of failed records that wait for the end of a backoff.
+    pub(crate) fn backing_off(&self) -> usize {
+        self.resting.len() + self.retries.len()
+    }
+
     /// Returns the windows that have finished records since the last call, and the closing ones.
     pub(crate) fn take_changed(&mut self) -> Vec<u64> {
         let mut ids = std::mem::take(&mut self.changed);
@@ -214,6 +222,10 @@ impl<T: Item> Scheduler<T> {
         self.resting.remove(&id);
         if window.has_turn {
             self.turns.retain(|other| *other != id);
+        }
+        if window.entries.is_empty() {
+            self.spare = window.entries;
+            return;
         }
         let Some(first) = window.first().map(Item::record) else { return };
         self.retries.retain(|(_, task)| task.window != id);

@@ -22,7 +22,7 @@ pub(super) struct Entry<T> {
 /// Records are numbered in the order of their arrival.
 pub(crate) struct Window<T> {
     order: Order,
-    entries: VecDeque<Entry<T>>,
+    pub(super) entries: VecDeque<Entry<T>>,
     /// The number of the first entry.
     base: u64,
     /// The records that wait for no other. The lowest starts first, so that commits advance.
@@ -45,10 +45,10 @@ fn key_hash(item: &impl Item) -> u64 {
 }
 
 impl<T: Item> Window<T> {
-    pub(super) const fn new(order: Order) -> Self {
+    pub(super) const fn new(order: Order, entries: VecDeque<Entry<T>>) -> Self {
         Self {
             order,
-            entries: VecDeque::new(),
+            entries,
             base: 0,
             ready: BinaryHeap::new(),
             tails: BTreeMap::new(),
@@ -69,6 +69,10 @@ impl<T: Item> Window<T> {
 
     pub(crate) fn last(&self) -> Option<&T> {
         self.entries.back().map(|entry| &entry.item)
+    }
+
+    pub(crate) fn items_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        self.entries.iter_mut().map(|entry| &mut entry.item)
     }
 
     /// Whether the window has less than both amounts. An empty one takes a record of any size.

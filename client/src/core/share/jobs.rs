@@ -37,7 +37,7 @@ impl ShareCore {
 
     /// The number of further records that the application may have.
     pub(super) fn room(&self) -> usize {
-        self.config.max_poll_records.saturating_sub(self.jobs.len())
+        self.config.max_poll_records.saturating_sub(self.jobs.len().saturating_sub(self.resting))
     }
 
     pub(crate) fn has_jobs(&self) -> bool {

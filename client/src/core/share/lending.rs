@@ -10,6 +10,9 @@ use crate::core::run::Scheduler;
 use crate::error::Result;
 use crate::model::share::{Acknowledgement, ShareRecord};
 
+/// Further failed jobs count as running, so that a worker whose jobs all fail does not acquire the whole queue.
+const RESTING_MAX: usize = 256;
+
 impl ShareCore {
     /// Begins a run, and returns `max_poll_interval`. A job without a free handler is left to other members.
     pub(crate) fn begin_lending(&mut self, config: &RunConfig) -> Duration {
@@ -36,6 +39,7 @@ impl ShareCore {
                 scheduler.remove(ticket);
             }
         }
+        self.resting = scheduler.backing_off().min(RESTING_MAX);
     }
 
     /// Gives the scheduler a job for each free handler. Returns the time at which the first lock ends.

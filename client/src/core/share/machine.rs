@@ -37,6 +37,8 @@ pub struct ShareCore {
     pub(super) handed: BTreeMap<u64, DeliveredRecord>,
     /// The jobs on which the application has not decided, by ticket.
     pub(super) jobs: BTreeMap<u64, DeliveredRecord>,
+    /// The number of those jobs that leave their handler to another job during a backoff.
+    pub(super) resting: usize,
     pub(super) outcomes: Outcomes,
     /// The last number that was given to a session or to a delivery.
     pub(super) last_number: u64,
@@ -109,6 +111,7 @@ impl ShareCore {
             buffered: VecDeque::new(),
             handed: BTreeMap::new(),
             jobs: BTreeMap::new(),
+            resting: 0,
             outcomes: Outcomes::default(),
             last_number: 0,
             empty_polls: 0,

@@ -9,7 +9,8 @@ use kafka_protocol::messages::{
 use millrace_types::ErrorCode;
 
 use super::*;
-use crate::config::{AcknowledgementMode, ShareConfig};
+use crate::config::{AcknowledgementMode, RunConfig, ShareConfig};
+use crate::core::run::Scheduler;
 use crate::core::testing::{Net, Sent, batch};
 use crate::core::{Machine, Random};
 use crate::error::ClientError;
@@ -317,5 +318,24 @@ fn a_lost_lock_is_left_to_the_commit_and_only_a_refusal_ends_the_jobs() {
         assert_eq!(stage.core.next_job(stage.net.now).is_err(), ends, "{code}");
         stage.core.commit();
         assert_eq!(stage.committed().concat().contains(&Some(code)), !ends, "{code}");
+    }
+}
+
+#[test]
+fn a_failed_job_leaves_its_handler_to_the_next_one() {
+    for attempts in [1, 2] {
+        let (mut stage, config) = (Stage::joined(Explicit), RunConfig::default().concurrency(1).attempts(attempts));
+        let (mut scheduler, now) = (Scheduler::new(config, Random::new(1)), stage.net.now);
+        stage.core.begin_lending(&config);
+        stage.fetched(three());
+        for offset in 0..3 {
+            stage.core.review_loans(now, &mut scheduler, false);
+            stage.core.lend(now, &mut scheduler).unwrap();
+            let (task, job) = scheduler.start().unwrap();
+            assert_eq!((job.offset, stage.core.room()), (offset, 0));
+            if !scheduler.failed(now.instant, task, false).unwrap().is_retried {
+                scheduler.rest(task.window, 1);
+            }
+        }
     }
 }

@@ -2,19 +2,39 @@
 
 use super::{Chunk, Reader};
 use crate::config::{ConsumerConfig, Isolation};
-use crate::core::consumer::memory::{Held, Opened, Room};
-use crate::record::{Batch, RecordError, Records};
+use crate::core::consumer::memory::{Held, Opened};
+use crate::error::ClientError;
+use crate::model::TopicPartition;
+use crate::record::{Batch, Codec, RecordError, Records};
 
 impl Reader {
+    /// Ends the wait for room, and opens the next batch unless one is open.
+    pub(in crate::core::consumer) fn open_ahead(
+        &mut self,
+        partition: &TopicPartition,
+        config: &ConsumerConfig,
+    ) -> Result<(), ClientError> {
+        self.lacks_room = false;
+        if self.is_active() && self.records.is_none() {
+            self.next_batch(config, true).map_err(|error| self.corrupt(partition, &error))?;
+        }
+        Ok(())
+    }
+
     /// Makes the next buffered batch the current one, skipping batches that the application must not see. Returns
-    /// `false` if no batch is left.
-    pub(super) fn next_batch(&mut self, config: &ConsumerConfig, room: Room) -> Result<bool, RecordError> {
+    /// `false` if no batch is left, or if it has to wait for room.
+    pub(super) fn next_batch(&mut self, config: &ConsumerConfig, may_expand: bool) -> Result<bool, RecordError> {
         loop {
             let Some(chunk) = self.chunks.front_mut() else { return Ok(false) };
             let Some(batch) = chunk.batches.pop_front() else {
                 self.chunks.pop_front();
                 continue;
             };
+            if !may_expand && batch.header.codec() != Ok(Codec::None) {
+                chunk.batches.push_front(batch);
+                self.lacks_room = true;
+                return Ok(false);
+            }
             let (size, epoch, last) =
                 (batch.header.total_bytes(), batch.header.leader_epoch, batch.header.last_offset());
             self.buffered = self.buffered.saturating_sub(size);
@@ -25,21 +45,9 @@ impl Reader {
             };
             self.has_read_transaction |= batch.header.is_transactional();
             let expanded = records.unread_bytes();
-            let (opened, cut) = if expanded <= size {
-                self.open.fetched = size;
-                (Opened::Whole(records), None)
-            } else if self.receipts.pinned.held.expanded < room.expanded {
-                self.open.expanded = expanded;
-                (Opened::Whole(records), None)
-            } else {
-                Opened::excerpt(records, self.position, room.excerpt)?
-            };
-            if cut.is_some() {
-                chunk.batches.push_front(batch);
-                self.buffered += size;
-                self.batches += 1;
-            }
-            self.records = Some((opened, epoch, cut.unwrap_or(last)));
+            self.open =
+                if expanded <= size { Held { fetched: size, expanded: 0 } } else { Held { fetched: 0, expanded } };
+            self.records = Some((Opened::Whole(records), epoch, last));
             return Ok(true);
         }
     }

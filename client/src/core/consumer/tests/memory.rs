@@ -1,75 +1,190 @@
 //! Tests of the memory limit and of codecs.
 
+use bytes::Bytes;
+
 use super::*;
 use crate::config::RunConfig;
 use crate::core::run::Scheduler;
 use crate::record::RecordError;
 
 const LIMIT: usize = 400_000;
-const PARTITIONS: usize = 20;
+const PARTITIONS: usize = 30;
+/// The records of each partition, in batches of ten. A batch takes a quarter of the limit without compression.
+const RECORDS: i64 = 20;
 
-/// Each partition has a batch of ten records, which takes a quarter of the limit without compression.
-fn loaded(codec: Codec) -> ConsumerCore {
-    let mut builder = BatchBuilder::with_capacity(0);
-    for _ in 0..10 {
-        builder.append(5, &RecordFields { value: Some(&[0; 10_000]), ..RecordFields::default() });
-    }
-    let response = bytes::Bytes::from(builder.seal(codec).expect("seal").stamp(ProducerStamp::NONE).to_vec());
-    let mut config = config();
-    config.prefetch_max_bytes = LIMIT;
-    let mut core = ConsumerCore::new(config, Random::new(1)).expect("valid");
-    core.readers.add((0..).take(PARTITIONS).map(partition).collect());
-    core.readers.for_each(|entry| {
-        entry.reader.start_at(0, -1);
-        entry.reader.fetched(response.clone(), Vec::new()).expect("intact");
-    });
-    assert!(response.is_unique(), "no reader keeps the response alive");
-    core.readers.file_dirty();
-    core
+/// A consumer, and a broker that answers each fetch with one batch. The partitions take turns.
+struct Backlog {
+    core: ConsumerCore,
+    net: Net,
+    loans: Loans,
+    scheduler: Scheduler<ConsumerRecord>,
+    batch: Vec<u8>,
+    last_served: i32,
+    served: usize,
+    /// The next offset that the application expects of each partition.
+    next: [i64; PARTITIONS],
 }
 
-#[test]
-#[cfg(feature = "gzip")]
-fn partitions_that_are_read_in_step_stay_within_the_limit() {
-    let mut core = loaded(Codec::Gzip);
-    for offset in (0..10).map(Some).chain([None]) {
-        for slot in 0..PARTITIONS {
-            assert_eq!(core.readers.take(slot, &core.config).expect("intact").map(|it| it.offset), offset);
-            assert!(core.readers.buffered() <= LIMIT);
+fn backlogs() -> impl Iterator<Item = Backlog> {
+    [Codec::None, Codec::Zstd].into_iter().filter(|codec| codec.is_built_in()).map(Backlog::new)
+}
+
+impl Backlog {
+    fn new(codec: Codec) -> Self {
+        let mut builder = BatchBuilder::with_capacity(0);
+        for _ in 0..10 {
+            builder.append(5, &RecordFields { value: Some(&[0; 10_000]), ..RecordFields::default() });
         }
+        let batch = builder.seal(codec).expect("seal").stamp(ProducerStamp::NONE).to_vec();
+        let mut net = Net::new(&[("t", &[(1, 1); PARTITIONS])]);
+        let config = ConsumerConfig { prefetch_max_bytes: LIMIT, check_crcs: false, ..config() };
+        let mut core = ConsumerCore::new(config, Random::new(1)).expect("valid");
+        core.assign(net.now, &(0..PARTITIONS as i32).map(partition).collect::<Vec<_>>()).expect("no subscription");
+        net.run(&mut core);
+        answer_lookups(&mut core, &mut net, 0);
+        let scheduler = Scheduler::new(RunConfig::default().concurrency(PARTITIONS), Random::new(1));
+        Self { core, net, loans: Loans::default(), scheduler, batch, last_served: -1, served: 0, next: [0; PARTITIONS] }
     }
-    assert_eq!(core.readers.buffered(), 0);
-}
 
-#[test]
-fn a_hung_handler_counts_with_its_batch_and_stops_no_other_partition() {
-    for codec in [Codec::None, Codec::Gzip].into_iter().filter(|codec| codec.is_built_in()) {
-        let (mut core, mut loans, mut done) = (loaded(codec), Loans::default(), 0);
-        let mut scheduler = Scheduler::new(RunConfig::default(), Random::new(1));
-        for _ in 0..20 {
-            core.review_loans(&mut loans, &mut scheduler);
-            core.readers.file_dirty();
-            core.lend(&mut loans, &mut scheduler).expect("intact");
-            while let Some((task, record)) = scheduler.start() {
-                if (record.partition, record.offset) != (0, 9) {
-                    scheduler.succeeded(task);
-                    done += 1;
-                }
+    fn serve(&mut self, time: Duration) {
+        if let Some(sent) = self.net.next_of(ApiKey::Fetch) {
+            let asked = fetch_offsets(&sent).into_iter().filter(|(_, offset)| *offset < RECORDS);
+            let mut response = ResponseKind::Fetch(m::FetchResponse::default());
+            if let Some((number, offset)) = asked.min_by_key(|(number, _)| (*number <= self.last_served, *number)) {
+                self.batch[..8].copy_from_slice(&(offset - offset % 10).to_be_bytes());
+                response = fetched(1, number, ErrorCode::None, self.batch.clone());
+                (self.last_served, self.served) = (number, self.served + 1);
+            }
+            self.net.answer(&mut self.core, &sent, response);
+        }
+        self.net.pass(&mut self.core, time);
+        assert!(self.core.readers.buffered() <= LIMIT);
+    }
+
+    fn note(&mut self, record: &ConsumerRecord) {
+        let next = &mut self.next[record.partition as usize];
+        assert_eq!(record.offset, *next);
+        *next += 1;
+    }
+
+    /// One round of `run`, in which the handlers of the first `stuck` partitions never end.
+    fn handle(&mut self, stuck: usize) {
+        self.core.review_loans(&mut self.loans, &mut self.scheduler);
+        self.core.readers.file_dirty();
+        self.core.lend(&mut self.loans, &mut self.scheduler).expect("intact");
+        while let Some((task, record)) = self.scheduler.start() {
+            self.note(&record);
+            if record.partition as usize >= stuck {
+                self.scheduler.succeeded(task);
             }
         }
-        assert_eq!((done, core.readers.buffered() / 10_000), (10 * PARTITIONS - 1, 10));
-        core.end_lending(&mut loans, &mut scheduler);
-        assert_eq!(core.readers.buffered(), 0);
+    }
+
+    fn streams(&mut self) -> Vec<AssignmentId> {
+        std::iter::from_fn(|| self.core.split()).map(|(_, stream)| stream).collect()
+    }
+
+    fn receive(&mut self, stream: &mut AssignmentId) -> bool {
+        let Some((record, ticket)) = self.core.next_of(stream) else { return false };
+        self.note(&record);
+        self.core.finish(&ticket, true);
+        true
+    }
+}
+
+#[test]
+fn stuck_handlers_stop_no_other_partition_and_their_windows_keep_no_batch() {
+    for mut backlog in backlogs() {
+        for _ in 0..500 {
+            backlog.serve(50 * MILLI);
+            backlog.handle(PARTITIONS - 1);
+        }
+        assert_eq!(backlog.next[PARTITIONS - 1], RECORDS);
+        assert!(backlog.served <= 3 * PARTITIONS, "{} batches", backlog.served);
+        let first = backlog.scheduler.window(1).and_then(|window| window.first()).expect("stuck");
+        assert!(first.value.as_ref().is_some_and(Bytes::is_unique));
+    }
+}
+
+#[test]
+fn slow_and_unread_streams_stop_no_other_partition_and_lose_no_record() {
+    for period in [100, usize::MAX] {
+        for mut backlog in backlogs() {
+            let mut streams = backlog.streams();
+            for step in 1..1000_usize {
+                backlog.serve(50 * MILLI);
+                for (at, stream) in streams.iter_mut().enumerate() {
+                    if at == PARTITIONS - 1 || (step + at).is_multiple_of(period) {
+                        backlog.receive(stream);
+                    }
+                }
+            }
+            assert_eq!(backlog.next[PARTITIONS - 1], RECORDS);
+            for _ in 0..300 {
+                backlog.serve(MILLI);
+                for stream in &mut streams {
+                    while backlog.receive(stream) {}
+                }
+            }
+            assert_eq!(backlog.next, [RECORDS; PARTITIONS]);
+        }
+    }
+}
+
+#[test]
+fn partitions_can_be_read_in_step() {
+    for mut backlog in backlogs() {
+        for mut stream in backlog.streams().repeat(3) {
+            assert!((0..500).any(|_| {
+                backlog.serve(100 * MILLI);
+                backlog.receive(&mut stream)
+            }));
+        }
+    }
+}
+
+/// A batch is decompressed once for each time that it is fetched.
+#[test]
+fn quick_handlers_and_slow_polls_need_each_batch_once() {
+    for polls in [false, true] {
+        for mut backlog in backlogs() {
+            for _ in 0..1000 {
+                backlog.serve(if polls { 250 * MILLI } else { MILLI });
+                if !polls {
+                    backlog.handle(0);
+                } else if let Some(record) = backlog.core.next_record(1).expect("intact") {
+                    backlog.note(&record);
+                }
+            }
+            assert_eq!((backlog.next, backlog.served), ([RECORDS; PARTITIONS], 2 * PARTITIONS));
+            assert_eq!(backlog.core.readers.buffered(), 0);
+        }
+    }
+}
+
+#[test]
+fn fetches_stay_small_after_an_eviction_until_the_reader_keeps_up() {
+    let (mut reader, mut now) = (reader::Reader::new(reader::Stage::Reading), millrace_types::Instant::ZERO);
+    let response = Bytes::from(batch(0, &["a"]));
+    reader.fetched(response.clone(), Vec::new()).expect("intact");
+    assert!(response.is_unique(), "no reader keeps its response alive");
+    let config = ConsumerConfig { max_partition_fetch_bytes: 4000, ..config() };
+    reader.evict(now, &partition(0), &config, 1000).expect("intact");
+    for (millis, bytes, is_full) in [(5000, 1000, true), (1, 2000, true), (1, 4000, true), (1, 4000, false)] {
+        now = now.after(MILLI * millis);
+        reader.raise_allowance(now, &config);
+        assert_eq!((reader.fetch_bytes(&config), reader.is_full(&config)), (bytes, is_full));
     }
 }
 
 #[test]
 fn a_partition_that_is_parked_with_a_window_returns_to_its_first_record() {
-    let mut core = loaded(Codec::None);
-    core.lend(&mut Loans::default(), &mut Scheduler::new(RunConfig::default(), Random::new(1))).expect("intact");
-    core.readers.for_each(|entry| entry.may_return = true);
-    core.park(&[partition(0)]);
-    assert_eq!(core.readers.parked[&partition(0)].reader.position, 0);
+    let mut backlog = Backlog::new(Codec::None);
+    backlog.serve(MILLI);
+    backlog.handle(1);
+    backlog.core.readers.for_each(|entry| entry.may_return = true);
+    backlog.core.park(&[partition(0)]);
+    assert_eq!((backlog.next[0], backlog.core.readers.parked[&partition(0)].reader.position), (1, 0));
 }
 
 #[test]

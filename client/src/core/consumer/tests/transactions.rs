@@ -95,3 +95,11 @@ fn batches_without_records_are_stepped_over() {
     assert_eq!(poll(&mut core, &mut net), Ok(Polled::Nothing));
     assert_eq!((core.position(&partition(0)), fetch_offsets(&net.next())), (Ok(Some(21)), vec![(0, 21)]));
 }
+
+#[test]
+fn a_refused_transaction_does_not_end_the_commits_of_run() {
+    let (mut core, net) = super::parking::stocked();
+    core.begin_lending().expect("subscribed");
+    core.set_auto_commit(net.now, true);
+    assert!(core.cover_by_transaction().is_err() && core.commits_at_close());
+}
