@@ -61,18 +61,28 @@ pub(crate) fn run(compare: &Compare) -> Result<Vec<RunResult>, BenchError> {
     let targets = compare.rounds.targets(&compare.a, Some(&compare.b));
     // A wrong file of the second cluster must not cost a run of the first.
     targets.iter().try_for_each(run::Target::select)?;
-    alternate(&targets, &compare.rounds, |target| run::run(target, &compare.workload, compare.output.quiet))
+    alternate(&targets, &compare.rounds, warn_of_faults, |target| {
+        run::run(target, &compare.workload, compare.output.quiet)
+    })
+}
+
+/// Prints the faults of a warm-up run, which is in no report.
+pub(crate) fn warn_of_faults(run: &RunResult) {
+    for (name, count) in &run.errors {
+        eprintln!("warning: a warm-up run of {} had a fault: {name}: {count}", run.label);
+    }
 }
 
 /// Calls `run` for each target in each round, and reverses the order in every other round. The results of a round are
-/// in the order of `targets`.
+/// in the order of `targets`. Those of the warm-up go to `discard`.
 pub(crate) fn alternate<T, R>(
     targets: &[T],
     rounds: &Rounds,
+    mut discard: impl FnMut(&R),
     mut run: impl FnMut(&T) -> Result<R, BenchError>,
 ) -> Result<Vec<R>, BenchError> {
     for target in (0..rounds.warm_runs).flat_map(|_| targets) {
-        run(target)?;
+        discard(&run(target)?);
     }
     let mut runs = Vec::new();
     for round in 0..rounds.reps {
@@ -136,12 +146,14 @@ mod tests {
     fn rounds_alternate() {
         let cli = Cli::parse_from(["millrace-bench", "compare", "a:1", "b:1", "produce"]);
         let Command::Compare(compare) = cli.command else { panic!("no comparison") };
-        let mut order = String::new();
-        let runs = alternate(&compare.rounds.targets("a:1", Some("b:1")), &compare.rounds, |target| {
+        let (mut order, mut discarded) = (String::new(), String::new());
+        let discard = |run: &String| discarded.push_str(run);
+        let runs = alternate(&compare.rounds.targets("a:1", Some("b:1")), &compare.rounds, discard, |target| {
             order.push_str(&target.label);
             Ok(format!("{}{}", target.label, order.len()))
         });
         assert_eq!(order, "ABABBAAB");
+        assert_eq!(discarded, "A1B2");
         assert_eq!(runs.unwrap(), ["A3", "B4", "A6", "B5", "A7", "B8"], "the warm-up runs are discarded");
     }
 

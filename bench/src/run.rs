@@ -27,6 +27,8 @@ pub(crate) use options::{Invocation, Single, Target};
 
 /// Time for the workers to connect before the load starts, in nanoseconds.
 const LEAD_NS: u64 = 200_000_000;
+/// A throughput below this share of the requested rate gets a warning.
+const RATE_KEPT: f64 = 0.9;
 
 /// The result of a run. Byte counts cover only record values. The exception is `consume` with `--client raw`, which
 /// counts whole batches.
@@ -146,11 +148,6 @@ pub(crate) fn run_killing(
     Ok(result(target, workload, started_unix_ms, &tally, outcome, resources))
 }
 
-/// The process ids of the brokers whose resources are measured.
-fn pids(target: &Target) -> Vec<u32> {
-    if target.pids.is_empty() { process::listening(&target.bootstrap) } else { target.pids.clone() }
-}
-
 /// Runs a scenario. The CPU time of the load generator includes the scenario's preparation and checks.
 fn play(
     target: &Target,
@@ -161,7 +158,8 @@ fn play(
     let partitions = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum::<usize>() as i32;
     let (bootstrap, topic) = (target.bootstrap.clone(), bench_topic.topic.clone());
     let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
-    let measured = scenario::run(scenario, &Stage { bootstrap, topic, partitions, pids: pids(target) }, brokers)?;
+    let pids = target.processes()?;
+    let measured = scenario::run(scenario, &Stage { bootstrap, topic, partitions, pids }, brokers)?;
     Ok((Arc::new(measured.tally), measured.outcome, Resources::since(measured.broker, client, stolen)))
 }
 
@@ -172,7 +170,7 @@ fn play_file(
     prefix: &str,
     quiet: bool,
 ) -> Result<(Tally, Outcome, Resources), BenchError> {
-    let (pids, title) = (pids(target), (!quiet).then_some(target.label.as_str()));
+    let (pids, title) = (target.processes()?, (!quiet).then_some(target.label.as_str()));
     let site = Site { bootstrap: &target.bootstrap, prefix, pids: &pids, data_dirs: &target.data_dirs, title };
     let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
     let (measured, disk) = openmessaging::run(options, &site)?;
@@ -190,7 +188,7 @@ fn measure(
     workload::prepare(workload, bench_topic, is_new)?;
     let writes = !matches!(workload, Workload::Consume(_));
     let stored = writes.then(|| Stored::from_now(&target.bootstrap, &bench_topic.topic)).transpose()?;
-    let pids = pids(target);
+    let pids = target.processes()?;
     let disks = DiskMeter::start(&target.data_dirs)?;
     let window = Window::new(now_ns() + LEAD_NS, warm_up, duration);
     let tally = Arc::new(Tally::new(window));
@@ -239,6 +237,11 @@ fn result(
     let latencies: BTreeMap<_, _> = outcome.latencies.iter().map(|(what, all)| (*what, all.summary())).collect();
     let sparse = latencies.iter().filter(|(what, latency)| **what != SEND_LAG && !latency.supports(99.0));
     outcome.warnings.extend(sparse.map(|(what, _)| format!("`{what}` has too few samples for a p99: run longer")));
+    // Requests can leave on time while the cluster stalls, so the send lag alone does not show a missed rate.
+    if let Some(rate) = workload.rate().filter(|rate| (records as f64) < (RATE_KEPT * rate * seconds).floor()) {
+        let share = 100.0 * records as f64 / (rate * seconds);
+        outcome.warnings.insert(format!("the throughput is only {share:.0} % of the requested rate"));
+    }
     RunResult {
         label: target.label.clone(),
         bootstrap: target.bootstrap.clone(),

@@ -10,10 +10,10 @@ use millrace_driver::generator::Generator;
 use millrace_driver::process::{BrokerUse, Meter};
 use millrace_driver::raw::Cluster;
 use millrace_driver::stage::{Measured, runtime};
-use millrace_driver::stored::Stored;
+use millrace_driver::stored::{Stored, UNVERIFIED};
 use rustix::process::{Resource, getrlimit};
 
-use super::options::{OpenMessaging, Pace, Plan};
+use super::options::{OpenMessaging, Plan};
 use super::produce::{self, Sender};
 use super::shared::Shared;
 use super::{backlog, consume};
@@ -38,9 +38,11 @@ type Results = (Measured, Option<DiskUse>);
 pub(crate) fn run(options: &OpenMessaging, site: &Site<'_>) -> Result<Results, BenchError> {
     let (plan, mut topics) = (options.plan()?, Vec::new());
     let results = create(options, &plan, site, &mut topics).and_then(|()| measure(options, plan, site, &topics));
-    if !options.keep_topic {
-        for topic in &topics {
-            Cluster::delete_after_run(site.bootstrap, topic);
+    if !options.keep_topic && !topics.is_empty() {
+        // The first error ends the deletion, because a stalled broker would cost a timeout for each topic.
+        let delete = |mut cluster: Cluster| topics.iter().try_for_each(|topic| cluster.delete_topic(topic));
+        if let Err(error) = Cluster::open(site.bootstrap).and_then(delete) {
+            eprintln!("millrace-bench: cannot delete the topics {}-* after the run: {error}", site.prefix);
         }
     }
     results
@@ -123,16 +125,20 @@ fn observe(shared: &Shared, site: &Site<'_>) -> Option<BrokerUse> {
 fn audit(shared: &Shared, bootstrap: &str, topics: &[String], sent: &[u64]) {
     let mut outcome = shared.outcome(0);
     for (index, topic) in topics.iter().enumerate() {
+        // A stalled broker would cost a timeout for each further topic.
+        if let Some((_, count)) = outcome.errors.iter_mut().find(|(fault, _)| fault.starts_with(UNVERIFIED)) {
+            *count += 1;
+            continue;
+        }
         let expected = shared.ledger.acknowledged(index)..=sent[index];
         let missing = Stored::from_start(bootstrap, topic).check(expected, &mut outcome);
         shared.tally.withdraw(missing, missing * shared.plan.file.record_size as u64);
     }
     let sent: u64 = sent.iter().sum();
     outcome.fault("no record was sent", u64::from(sent == 0));
-    if let Pace::Rate(rate) = shared.plan.pace {
-        let due = ((shared.until() - shared.tally.window.start) as f64 / 1e9 * rate) as u64;
-        if sent < due {
-            outcome.warnings.insert(format!("only {sent} of {due} due records were sent: lower --rate-scale"));
-        }
+    let due = shared.due();
+    if sent < due {
+        let text = format!("only {sent} of {due} due records were sent, so latencies are lower bounds");
+        outcome.warnings.insert(text + ": lower --rate-scale");
     }
 }

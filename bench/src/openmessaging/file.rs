@@ -5,6 +5,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use millrace_client::properties::decode;
 use millrace_driver::values::STAMP_BYTES;
 use serde::Serialize;
 
@@ -59,22 +60,27 @@ impl WorkloadFile {
     /// Reads and checks a file and its payload.
     pub(super) fn load(path: &Path) -> Result<Self, String> {
         let bytes = read(path, FILE_BYTES_MAX).map_err(|error| format!("cannot read the file: {error}"))?;
-        let text = String::from_utf8(bytes).ok().filter(|text| text.len() <= FILE_BYTES_MAX);
-        Self::parse(&text.ok_or("expected YAML in UTF-8, of at most 32 KiB")?, path)
+        if bytes.len() > FILE_BYTES_MAX {
+            return Err("expected YAML of at most 32 KiB".into());
+        }
+        Self::parse(&decode(&bytes, |_| true).map_err(|error| format!("cannot read the file: {error}"))?, path)
     }
 
     /// Checks the `text` of the file at `path`, and reads its payload.
     pub(super) fn parse(text: &str, path: &Path) -> Result<Self, String> {
         let mut settings = Settings::parse(text)?;
         let is_randomized = settings.choice("useRandomizedPayloads", BOOLEANS);
+        let groups_per_topic: usize = settings.number("subscriptionsPerTopic", Some(0), 0..=100_000);
+        // A forgotten number of members must not remove the groups from the load.
+        let members = (groups_per_topic == 0).then_some(0);
         let mut file = Self {
             path: path.display().to_string(),
             name: settings.text("name"),
             topics: settings.number("topics", None, 1..=10_000_000),
             partitions_per_topic: settings.number("partitionsPerTopic", None, 1..=100_000),
             producers_per_topic: settings.number("producersPerTopic", None, 1..=100_000),
-            groups_per_topic: settings.number("subscriptionsPerTopic", Some(0), 0..=100_000),
-            members_per_group: settings.number("consumerPerSubscription", Some(0), 0..=100_000),
+            groups_per_topic,
+            members_per_group: settings.number("consumerPerSubscription", members, 0..=100_000),
             keys: settings.choice("keyDistributor", KEYS),
             record_size: settings.number("messageSize", None, STAMP_BYTES..=64 << 20),
             rate: settings.number("producerRate", Some(0.0), 0.0..=1e10),

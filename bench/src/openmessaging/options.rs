@@ -100,6 +100,11 @@ impl OpenMessaging {
         self.plan().map(drop)
     }
 
+    /// The scaled records per second, if the rate is fixed.
+    pub(crate) fn rate(&self) -> Option<f64> {
+        if let Pace::Rate(rate) = self.plan().ok()?.pace { Some(rate) } else { None }
+    }
+
     pub(super) fn plan(&self) -> Result<Plan, BenchError> {
         let topics = ((self.file.topics as f64 * self.topic_scale).round() as usize).max(1);
         let file = WorkloadFile { topics, ..self.file.clone() };

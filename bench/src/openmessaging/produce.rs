@@ -100,6 +100,7 @@ impl Sender {
             self.shared.latency(self.index, "ack", stamp.due, now_ns());
         }
         self.shared.outcome(self.index).fault(UNANSWERED, self.pending.len() as u64);
+        self.shared.abandon(self.index, self.sent, now_ns());
         self.sent
     }
 
@@ -153,7 +154,7 @@ impl Sender {
                 shared.tally.add(if now < shared.until() { now } else { u64::MAX }, 1, file.record_size as u64)
             }
             Ok(Err(fault)) => shared.outcome(self.index).fault(fault, 1),
-            Err(error) => shared.outcome(self.index).fault(&error.to_string(), 1),
+            Err(error) => shared.outcome(self.index).undelivered(&error),
         }
     }
 }

@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use millrace_driver::clock::{Window, now_ns};
+use millrace_driver::generator::SEND_LAG;
 use millrace_driver::tally::{Outcome, Tally};
 
 use super::ledger::{Ledger, lock};
-use super::options::Plan;
+use super::options::{Pace, Plan};
 use super::records::Records;
 
 /// Clients share this many outcomes, because each histogram takes 200 kB.
@@ -67,6 +68,32 @@ impl Shared {
         if self.tally.window.overlaps(due, now) {
             self.outcome(client).latency(what, now.saturating_sub(due));
         }
+    }
+
+    /// Gives each due record after the first `sent` of a producer its wait until `now` as latency. Otherwise a stall
+    /// would hide the records that it has held back.
+    pub(super) fn abandon(&self, producer: usize, sent: u64, now: u64) {
+        let Pace::Rate(rate) = self.plan.pace else { return };
+        let (start, file) = (self.tally.window.start, &self.plan.file);
+        let (producers, index) = (file.producers() as u64, producer as u64);
+        let end = self.due().saturating_sub(index).div_ceil(producers);
+        // There may be billions, so neighbours share a latency.
+        let step = end.saturating_sub(sent).div_ceil(1_000).max(1);
+        let series = [(SEND_LAG, 1), ("ack", 1), ("end to end", file.groups_per_topic as u64)];
+        let mut outcome = self.outcome(producer);
+        for first in (sent..end).step_by(step as usize) {
+            let due = start.saturating_add(((first * producers + index) as f64 * 1e9 / rate) as u64);
+            for (what, times) in series.into_iter().filter(|(_, times)| *times > 0) {
+                let count = step.min(end - first).saturating_mul(times);
+                outcome.latencies.entry(what).or_default().record_many_ns(now.saturating_sub(due), count);
+            }
+        }
+    }
+
+    /// The number of records that are due until the end of the load, or 0 without a fixed rate.
+    pub(super) fn due(&self) -> u64 {
+        let Pace::Rate(rate) = self.plan.pace else { return 0 };
+        ((self.until() - self.tally.window.start) as f64 / 1e9 * rate) as u64
     }
 
     /// Merges the outcomes so far into the first, and returns that.

@@ -87,6 +87,7 @@ fn a_bad_file_gets_an_error_with_its_cause() {
         (yaml("") + "topics: 2", "topics is set twice"),
         (yaml("topics: 1.5, rate: 1"), "an integer from 1 to 10000000; unknown keys rate"),
         (yaml("producerRate: nan"), "producerRate is nan"),
+        (yaml("consumerPerSubscription: ~"), "consumerPerSubscription is missing"),
         (yaml("messageSize: 15"), "from 16"),
         (yaml("keyDistributor: ZIPF"), "KEY_ROUND_ROBIN"),
         (yaml("randomizedPayloadPoolSize: 0"), "randomizedPayloadPoolSize from 1"),
@@ -221,4 +222,29 @@ fn unanswered_records_are_counted_and_have_a_latency() {
     broker.with(|kafka| kafka.holds_produce = true);
     let result = run(&address, "", "--timeout 0.1");
     assert_eq!((result.records, result.errors[produce::UNANSWERED]), (0, result.latencies["ack"].count));
+}
+
+#[test]
+fn due_records_that_were_never_sent_have_a_latency() {
+    let shared = Shared::start(plan("testDurationMinutes: 1, subscriptionsPerTopic: 2", "").unwrap());
+    // Each producer has 15,000 records, and the second has sent all of them.
+    shared.abandon(0, 7_500, shared.until());
+    shared.abandon(1, 15_000, shared.until());
+    let latencies = shared.finish().1.latencies;
+    for (what, count) in [("send lag", 7_500), ("ack", 7_500), ("end to end", 15_000)] {
+        let summary = latencies[what].summary();
+        assert_eq!((summary.count, summary.max_us / 1_000_000), (count, 30), "{what}");
+    }
+}
+
+#[test]
+fn files_in_the_encodings_of_windows_load() {
+    let (folder, text) = (folder(), yaml("name: café").replace('\n', "\r\n"));
+    let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let latin: Vec<u8> = text.chars().map(|letter| u8::try_from(letter).unwrap()).collect();
+    let path = folder.path().join("a.yaml");
+    for bytes in [utf16, latin] {
+        std::fs::write(&path, bytes).unwrap();
+        assert_eq!(WorkloadFile::load(&path).unwrap().name.as_deref(), Some("café"));
+    }
 }

@@ -54,18 +54,18 @@ impl Report {
 }
 
 /// Writes the JSON and HTML reports that `output` requests. Also prints the text summary, unless the JSON goes to
-/// standard output.
+/// standard output. The summary comes first, so that an unwritable file does not cost the result.
 pub(crate) fn publish(report: &Report, output: &Output) -> Result<(), BenchError> {
     let to_stdout = output.json.as_deref() == Some(Path::new("-"));
+    if !to_stdout {
+        print!("{}", text::render(report));
+    }
     if let Some(path) = &output.json {
         let text = json::render(report);
         if to_stdout { println!("{text}") } else { write(path, &text)? }
     }
     if let Some(path) = &output.html {
         write(path, &html::render(report))?;
-    }
-    if !to_stdout {
-        print!("{}", text::render(report));
     }
     Ok(())
 }
@@ -74,14 +74,14 @@ pub(crate) fn publish(report: &Report, output: &Output) -> Result<(), BenchError
 /// standard output.
 pub(crate) fn show(result: &impl Serialize, to: Option<&Path>, print_text: impl FnOnce()) -> Result<(), BenchError> {
     let to_stdout = to == Some(Path::new("-"));
+    if !to_stdout {
+        print_text();
+    }
     if let Some(path) = to {
         let failed =
             |error: serde_json::Error| BenchError::Report { path: path.display().to_string(), source: error.into() };
         let text = serde_json::to_string_pretty(result).map_err(failed)?;
         if to_stdout { println!("{text}") } else { write(path, &(text + "\n"))? }
-    }
-    if !to_stdout {
-        print_text();
     }
     Ok(())
 }

@@ -36,9 +36,9 @@ fn describe(out: &mut String, run: &RunResult) {
         );
     }
     if let Some(used) = &run.broker {
-        let per_gb = run.broker_cpu_s_per_gb.unwrap_or(0.0);
-        let per_record = run.broker_cpu_us_per_record.unwrap_or(0.0);
-        let cpu = format!("{:.2} CPU s, {per_gb:.2} s/GB, {per_record:.2} us/record", used.cpu_s);
+        let [per_gb, per_record] = [run.broker_cpu_s_per_gb, run.broker_cpu_us_per_record]
+            .map(|cost| cost.map_or_else(|| "-".to_owned(), |cost| format!("{cost:.2}")));
+        let cpu = format!("{:.2} CPU s, {per_gb} s/GB, {per_record} us/record", used.cpu_s);
         let memory =
             format!("{:.0} MiB without mapped files, {:.0} MiB resident", used.anonymous_mib, used.resident_mib);
         line(out, format_args!("  broker: {cpu}; {memory}"));

@@ -1,9 +1,12 @@
 //! The options of the commands that run one workload against one cluster.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use clap::Args;
 use millrace_driver::error::BenchError;
+use millrace_driver::process;
+use millrace_driver::raw::Cluster;
 
 use crate::output::Output;
 use crate::workload::Workload;
@@ -56,8 +59,7 @@ pub(crate) struct Target {
     pub(crate) label: String,
     /// Bootstrap addresses, separated by commas.
     pub(crate) bootstrap: String,
-    /// Process ids of the cluster's brokers on this machine. If empty, the tool looks for the process that listens on
-    /// the bootstrap port.
+    /// Process ids of the cluster's brokers on this machine. If empty, [`Self::processes`] looks for them.
     pub(crate) pids: Vec<u32>,
     /// Directories on the disks whose writes are counted.
     pub(crate) data_dirs: Vec<PathBuf>,
@@ -66,10 +68,28 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// Makes all later connections use this cluster's security settings.
+    /// Makes all later connections use this cluster's security settings, and checks that the cluster responds.
     pub(crate) fn select(&self) -> Result<(), BenchError> {
         let selected = millrace_driver::security::select(self.client_config.as_deref(), &self.bootstrap);
-        selected.map_err(|error| BenchError::Options(format!("cluster {}: {error}", self.label)))
+        selected.and_then(|()| self.addresses()).map(drop).map_err(|error| {
+            let is_closed = matches!(&error, BenchError::Io { operation: "receive", source, .. }
+                if source.kind() != ErrorKind::TimedOut);
+            let hint = if is_closed { "; if it needs TLS or a login, set them with --client-config" } else { "" };
+            BenchError::Options(format!("cluster {}: {error}{hint}", self.label))
+        })
+    }
+
+    /// The addresses of all brokers.
+    pub(crate) fn addresses(&self) -> Result<Vec<String>, BenchError> {
+        Cluster::open(&self.bootstrap)?.addresses()
+    }
+
+    /// The processes whose resources are measured. The bootstrap addresses may name only some of the brokers.
+    pub(crate) fn processes(&self) -> Result<Vec<u32>, BenchError> {
+        if !self.pids.is_empty() {
+            return Ok(self.pids.clone());
+        }
+        Ok(process::listening(&format!("{},{}", self.bootstrap, self.addresses()?.join(","))))
     }
 }
 
@@ -78,8 +98,8 @@ struct ClusterOptions {
     /// Bootstrap addresses of the cluster, separated by commas.
     #[arg(long, short, env = "BOOTSTRAP", default_value = "127.0.0.1:9092")]
     bootstrap: String,
-    /// Process ids of the brokers, to measure their CPU and memory. By default, the process that listens on the
-    /// bootstrap port.
+    /// Process ids of the brokers, to measure their CPU and memory. By default, the processes that listen on the
+    /// brokers' loopback addresses.
     #[arg(long, value_delimiter = ',')]
     pid: Vec<u32>,
     /// A properties file with the settings of TLS and SASL, in the names of Java or librdkafka.

@@ -7,7 +7,7 @@ use kafka_protocol::messages::RequestKind;
 use millrace_client::record::{Batch, Batches};
 use millrace_driver::stored::MISSING;
 use millrace_driver::tally::UNANSWERED;
-use millrace_fake::Kafka;
+use millrace_fake::{Kafka, TopicAcl};
 
 use super::*;
 use crate::cli::{Cli, Command};
@@ -222,6 +222,8 @@ fn errors_are_counted_by_name() {
     let result = run_against(&address, "produce --in-flight 2").unwrap();
     assert_eq!(result.records, 0);
     assert_eq!(result.errors.keys().collect::<Vec<_>>(), ["KafkaStorageError"]);
+    let paced = run_against(&address, "produce --rate 100").unwrap();
+    assert!(paced.warnings.contains("the throughput is only 0 % of the requested rate"), "{:?}", paced.warnings);
 }
 
 #[test]
@@ -232,4 +234,25 @@ fn an_existing_topic_is_not_deleted() {
     let kept = broker.with(|kafka| kafka.topics[0].name.clone());
     run_against(&address, &format!("produce --topic {kept}")).unwrap();
     assert_eq!(broker.with(|kafka| kafka.topic_changes), (1, 0));
+}
+
+#[test]
+fn a_missing_permission_is_named() {
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| {
+        kafka.allows_everyone = true;
+        kafka.acls.insert(("hidden".to_owned(), TopicAcl::DenyWrite));
+    });
+    let error = run_against(&address, "produce --topic hidden").unwrap_err().to_string();
+    assert!(error.contains("describing topic hidden failed: TopicAuthorizationFailed"), "{error}");
+}
+
+#[test]
+fn a_listener_that_hangs_up_gets_a_hint_or_is_passed_over() {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (closing, (_broker, address)) = (listener.local_addr().unwrap().to_string(), fake_broker());
+    std::thread::spawn(move || listener.incoming().take(2).for_each(drop));
+    let error = run_against(&closing, "produce --rate 1").unwrap_err().to_string();
+    assert!(error.contains("--client-config"), "{error}");
+    Cluster::open(&format!("{closing},{address}")).unwrap();
 }

@@ -10,10 +10,9 @@ mod shapes;
 use std::path::Path;
 
 use millrace_driver::error::BenchError;
-use millrace_driver::process::{self, Meter};
-use millrace_driver::raw::Cluster;
+use millrace_driver::process::Meter;
 
-use crate::compare::alternate;
+use crate::compare::{alternate, warn_of_faults};
 use crate::disk::DiskMeter;
 use crate::report::{self, Report};
 use crate::run::{self, Target};
@@ -41,6 +40,9 @@ pub(crate) fn run(suite: &Suite) -> Result<(), BenchError> {
         report::write(path, &plot::render(&results, name).ok_or_else(empty)?)?;
     }
     match results.shapes.iter().filter(|shape| !shape.faults.is_empty()).count() {
+        0 if results.shapes.iter().all(|shape| shape.skipped.is_some()) => {
+            Err(BenchError::Options("every shape was skipped: add brokers, or choose others with --shape".to_owned()))
+        }
         0 => Ok(()),
         faulty => Err(BenchError::Faults(faulty)),
     }
@@ -63,18 +65,14 @@ fn measure(suite: &Suite, show: &dyn Fn(&str)) -> Result<Results, BenchError> {
     Ok(Results { setup, reps: suite.rounds.reps, clusters, shapes })
 }
 
-/// Fails before the first run if a cluster or its disks cannot be reached. Without process ids, it looks for those
-/// of all brokers, because the bootstrap addresses may name only one.
+/// Fails before the first run if a cluster or its disks cannot be reached.
 fn inspect(target: &mut Target) -> Result<Measured, BenchError> {
     target.select()?;
     DiskMeter::start(&target.data_dirs)?;
-    let addresses = Cluster::open(&target.bootstrap)?.addresses()?;
-    if target.pids.is_empty() {
-        target.pids = process::listening(&addresses.join(","));
-    }
+    target.pids = target.processes()?;
     Ok(Measured {
         label: target.label.clone(),
-        brokers: addresses.len(),
+        brokers: target.addresses()?.len(),
         processes: Meter::start(&target.pids).stop().map_or(0, |used| used.pids.len()),
         has_disks: !target.data_dirs.is_empty(),
     })
@@ -100,7 +98,7 @@ fn run_shape(
         result.commands.push(line);
     }
     result.commands.dedup();
-    let runs = alternate(&loads, &suite.rounds, |(target, workload)| {
+    let runs = alternate(&loads, &suite.rounds, warn_of_faults, |(target, workload)| {
         let run = run::run(target, workload, suite.output.quiet);
         run.inspect_err(|error| result.faults.push(format!("{}: {error}", target.label)))
     });

@@ -132,3 +132,10 @@ fn shapes_are_selected_and_skipped_and_a_fault_is_no_result() {
     run.errors.insert("lost".to_owned(), 1);
     assert_eq!(self::results(&["a"], &[run]).figures().count(), 0);
 }
+
+#[test]
+fn a_suite_that_measures_nothing_fails() {
+    let (_broker, address) = fake_broker();
+    let error = super::run(&parse(&format!("{address} --shape lone-default")).unwrap()).unwrap_err();
+    assert!(error.to_string().contains("every shape was skipped"), "{error}");
+}

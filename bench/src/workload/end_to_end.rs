@@ -108,7 +108,8 @@ impl Producer<'_> {
             if due >= tally.window.until {
                 return outcome;
             }
-            let records = ((tick * gap * rate / 1e9) as u64).saturating_sub(records_sent);
+            // Without the margin, a rounding error would put a record off until the next tick.
+            let records = ((tick * gap * rate / 1e9 + 1e-6) as u64).saturating_sub(records_sent);
             if records == 0 {
                 continue;
             }

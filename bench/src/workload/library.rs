@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use millrace_client::{Consumer, ConsumerConfig, Delivery, OffsetSpec, Producer, ProducerConfig};
+use futures_util::StreamExt;
+use futures_util::future::{self, Join, Ready};
+use futures_util::stream::FuturesUnordered;
+use millrace_client::{ClientError, Consumer, ConsumerConfig, OffsetSpec, Producer, ProducerConfig};
 use millrace_client::{ProducerRecord, TopicPartition};
 use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
@@ -24,6 +27,8 @@ use crate::load::{Acks, Load};
 /// The maximum number of records awaiting their delivery result. The producer's buffer separately limits unsent
 /// records.
 const DELIVERIES_MAX: usize = 100_000;
+/// The maximum number of records on their way to the task that awaits the results.
+const HANDOVER_MAX: usize = 4_096;
 const POLL: Duration = Duration::from_millis(100);
 
 /// Runs a workload.
@@ -70,7 +75,7 @@ async fn produce(
     let (size, is_stamped) = (load.record_size as usize, account.is_some());
     let (mut values, mut outcome) = (Values::new(1), Outcome::default());
     let empty = ProducerRecord::to(bench_topic.topic.as_str());
-    let (sent, deliveries) = mpsc::channel(DELIVERIES_MAX);
+    let (sent, deliveries) = mpsc::channel(HANDOVER_MAX);
     let awaiting = tokio::spawn(acknowledge(deliveries, size as u64, Arc::clone(&tally), account.unwrap_or_default()));
     let partitions: Vec<i32> = bench_topic.leaders.iter().flat_map(|led| &led.partitions).copied().collect();
     let (start, until) = (tally.window.start, tally.window.until);
@@ -112,23 +117,34 @@ async fn produce(
     Ok(outcome)
 }
 
-/// Awaits the delivery of each record, in send order.
-async fn acknowledge(
-    mut deliveries: mpsc::Receiver<(Since, Delivery)>,
+/// Awaits the delivery of each record. In send order, a slow partition would add to the latencies of the others.
+async fn acknowledge<T, D: Future<Output = Result<T, ClientError>>>(
+    mut deliveries: mpsc::Receiver<(Since, D)>,
     bytes: u64,
     tally: Arc<Tally>,
     account: Arc<Account>,
 ) -> Outcome {
     let mut outcome = Outcome::default();
-    while let Some((since, delivery)) = deliveries.recv().await {
-        match delivery.await {
+    let mut pending = FuturesUnordered::<Join<Ready<Since>, D>>::new();
+    loop {
+        let has_room = pending.len() < DELIVERIES_MAX;
+        let (since, result) = tokio::select! {
+            biased;
+            Some(answer) = pending.next() => answer,
+            Some((since, delivery)) = deliveries.recv(), if has_room => {
+                pending.push(future::join(future::ready(since), delivery));
+                continue;
+            }
+            else => break,
+        };
+        match result {
             Ok(_) => {
                 tally.acknowledged(since, now_ns(), 1, bytes, &mut outcome);
                 account.acknowledged.fetch_add(1, Ordering::SeqCst);
             }
             Err(error) => {
                 tally.waited(since, now_ns(), &mut outcome);
-                outcome.fault(&error.to_string(), 1);
+                outcome.undelivered(&error);
             }
         }
     }
@@ -242,4 +258,27 @@ async fn read(consumer: Consumer, tally: &Tally, account: &Account) -> Result<Ou
     }
     consumer.close().await?;
     Ok(arrivals.outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use millrace_driver::clock::Window;
+
+    use super::*;
+
+    #[test]
+    fn an_acknowledgement_counts_while_an_earlier_record_waits() {
+        let tally = Arc::new(Tally::new(Window { start: 0, from: 0, until: 1 }));
+        let (sent, deliveries) = mpsc::channel(2);
+        for delivery in [future::pending::<Result<(), ClientError>>().boxed(), future::ready(Ok(())).boxed()] {
+            assert!(sent.try_send((Since::Sent(0), delivery)).is_ok());
+        }
+        let mut awaiting = Box::pin(acknowledge(deliveries, 7, Arc::clone(&tally), Arc::default()));
+        // A set of futures may yield before it has polled all of them.
+        for _ in 0..3 {
+            assert!(awaiting.as_mut().now_or_never().is_none());
+        }
+        assert_eq!(tally.total(), (1, 7));
+    }
 }

@@ -62,6 +62,16 @@ impl Workload {
         }
     }
 
+    /// The requested records per second, if the load has a fixed rate.
+    pub(crate) fn rate(&self) -> Option<f64> {
+        match self {
+            Self::Produce(produce) => produce.rate,
+            Self::EndToEnd(end_to_end) => Some(end_to_end.rate),
+            Self::OpenMessaging(options) => options.rate(),
+            Self::Consume(_) | Self::Scenario(_) => None,
+        }
+    }
+
     /// Checks rules that involve several options.
     pub(crate) fn validate(&self) -> Result<(), BenchError> {
         let refuse = |message: &str| Err(BenchError::Options(message.to_owned()));

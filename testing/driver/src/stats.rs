@@ -28,6 +28,11 @@ impl Latencies {
         self.0.saturating_record(nanos / 1_000);
     }
 
+    /// Records the same latency `count` times.
+    pub fn record_many_ns(&mut self, nanos: u64, count: u64) {
+        self.0.saturating_record_n(nanos / 1_000, count);
+    }
+
     /// Adds another distribution.
     pub fn merge(&mut self, other: &Self) {
         // Adding histograms with equal bounds cannot fail.

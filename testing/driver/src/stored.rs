@@ -14,6 +14,8 @@ use crate::tally::Outcome;
 pub const MISSING: &str = "records missing in the topic";
 /// The fault of records that the topic has beyond those that were sent.
 pub const SURPLUS: &str = "records in the topic beyond those sent";
+/// The start of the fault of a topic whose end offsets are unknown.
+pub const UNVERIFIED: &str = "topics that could not be verified";
 
 /// Time without growth after which records count as missing. Without `acks=all`, the end offsets follow the load.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -49,7 +51,7 @@ impl Stored {
                 least.saturating_sub(gain)
             }
             Err(error) => {
-                outcome.fault(&format!("records that could not be verified ({error})"), least);
+                outcome.fault(&format!("{UNVERIFIED} ({error})"), 1);
                 0
             }
         }

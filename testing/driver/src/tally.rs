@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use millrace_client::ClientError;
 use millrace_types::ErrorCode;
 use serde::Serialize;
 
@@ -152,6 +153,12 @@ impl Outcome {
         self.fault(&format!("{:?}", ErrorCode::from_code(code)), 1);
     }
 
+    /// Counts a failed delivery by its code, if it has one. The text names the key, so each record would get a line.
+    pub fn undelivered(&mut self, error: &ClientError) {
+        let name = error.code().map_or_else(|| error.to_string(), |code| format!("record not acknowledged: {code}"));
+        self.fault(&name, 1);
+    }
+
     /// Counts errors that have no Kafka error code, under `name`.
     pub fn fault(&mut self, name: &str, count: u64) {
         if count > 0 {
@@ -212,6 +219,15 @@ mod tests {
         assert_eq!([counts(Since::Due(5), 15), counts(Since::Due(15), 25)], [(2, false), (0, true)]);
         assert_eq!([counts(Since::Sent(5), 15), counts(Since::Sent(15), 25)], [(2, true), (0, true)]);
         assert_eq!([counts(Since::Sent(5), 9), counts(Since::Sent(5), 25)], [(0, false), (0, true)]);
+    }
+
+    #[test]
+    fn refused_records_with_different_keys_share_a_fault() {
+        let (mut outcome, code) = (Outcome::default(), ErrorCode::InvalidRecord);
+        for key in ["a", "b"] {
+            outcome.undelivered(&ClientError::Broker { api: "Produce", code, message: Some(key.into()) });
+        }
+        assert_eq!(outcome.errors.into_values().collect::<Vec<_>>(), [2]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use millrace_driver::clock::now_ns;
 use millrace_driver::error::BenchError;
 use millrace_driver::generator::Generator;
 use millrace_driver::process::Meter;
+use millrace_driver::raw::Cluster;
 use millrace_driver::stage::{Killable, Measured, Stage};
 use millrace_driver::stored::Stored;
 use millrace_driver::tally::Outcome;
@@ -23,6 +24,7 @@ use self::contents::Contents;
 use self::probe::Probe;
 use self::watch::watch;
 use super::{Compaction, admin, tally_of};
+use crate::raw::log_dirs::partition_sizes;
 
 pub(super) fn run(
     options: &Compaction,
@@ -32,7 +34,10 @@ pub(super) fn run(
     brokers: Option<&mut dyn Killable>,
 ) -> Result<Measured, BenchError> {
     let mut outcome = Outcome::default();
-    let (contents, addresses) = runtime.block_on(prepare(options, stage))?;
+    let addresses = Cluster::open(&stage.bootstrap)?.addresses()?;
+    // `watch` ignores errors, because brokers may be killed. So a missing permission must show here.
+    addresses.iter().try_for_each(|address| partition_sizes(address, &stage.topic, stage.partitions).map(drop))?;
+    let contents = runtime.block_on(prepare(options, stage))?;
     let probe = runtime.block_on(Probe::start(&stage.bootstrap, probe_topic))?;
     let (meter, idle_from) = (Meter::start(&stage.pids), now_ns());
     let generator = Generator::watch(idle_from..u64::MAX);
@@ -53,10 +58,12 @@ pub(super) fn run(
     let broker = course.broker.filter(|_| course.kills == 0);
     if let (Some(idle), Some(used)) = (idle, &broker) {
         let baseline = idle.cpu_s * seconds / ((from - idle_from) as f64 / 1e9);
-        outcome.lower_is_better(
-            "compaction CPU beyond the baseline, s/GB",
-            (used.cpu_s - baseline) / (bytes as f64 / 1e9),
-        );
+        if used.cpu_s > baseline {
+            let per_gb = (used.cpu_s - baseline) / (bytes as f64 / 1e9);
+            outcome.lower_is_better("compaction CPU beyond the baseline, s/GB", per_gb);
+        } else {
+            outcome.warnings.insert("the compaction's CPU time is too small to measure: raise --gigabytes".to_owned());
+        }
         outcome.lower_is_better("memory beyond the baseline, MiB", course.peak_mib - idle.anonymous_mib);
     }
     if course.kills > 0 {
@@ -65,8 +72,8 @@ pub(super) fn run(
     Ok(Measured { tally: tally_of(from, course.ended, records, bytes), outcome, broker })
 }
 
-/// Fills the topic, and closes its segments so that all records can be compacted. Also returns the brokers' addresses.
-async fn prepare(options: &Compaction, stage: &Stage) -> Result<(Contents, Vec<String>), BenchError> {
+/// Fills the topic, and closes its segments so that all records can be compacted.
+async fn prepare(options: &Compaction, stage: &Stage) -> Result<Contents, BenchError> {
     let segment_bytes = options.segment_bytes.to_string();
     let settings =
         [("cleanup.policy", "delete"), ("segment.bytes", &segment_bytes), ("min.cleanable.dirty.ratio", "0")];
@@ -76,12 +83,7 @@ async fn prepare(options: &Compaction, stage: &Stage) -> Result<(Contents, Vec<S
     configure(stage, &[("segment.ms", "1000")]).await?;
     tokio::time::sleep(Duration::from_secs(2)).await;
     Contents::append_end_records(stage).await?;
-    let cluster = admin(stage).await?.describe_cluster().await?;
-    let address = |broker: &millrace_client::Broker| match broker.host.contains(':') {
-        true => format!("[{}]:{}", broker.host, broker.port),
-        false => format!("{}:{}", broker.host, broker.port),
-    };
-    Ok((contents, cluster.brokers.iter().map(address).collect()))
+    Ok(contents)
 }
 
 async fn configure(stage: &Stage, settings: &[(&str, &str)]) -> Result<(), BenchError> {

@@ -51,17 +51,13 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Connects to the first address in `bootstrap` that accepts the connection, and checks that the broker supports
-    /// the required versions.
+    /// Connects to the first address in `bootstrap` whose broker responds and supports the required versions.
     pub fn open(bootstrap: &str) -> Result<Self, BenchError> {
         let mut last = BenchError::Options("no bootstrap address".to_owned());
         for address in bootstrap.split(',').map(str::trim).filter(|address| !address.is_empty()) {
-            match Connection::open(address) {
-                Ok(connection) => {
-                    let mut cluster = Self { connection };
-                    cluster.check_versions()?;
-                    return Ok(cluster);
-                }
+            let opened = Connection::open(address).map(|connection| Self { connection });
+            match opened.and_then(|mut cluster| cluster.check_versions().map(|()| cluster)) {
+                Ok(cluster) => return Ok(cluster),
                 Err(error) => last = error,
             }
         }
@@ -129,7 +125,9 @@ impl Cluster {
         if ErrorCode::from_code(code) == ErrorCode::TopicAlreadyExists {
             return Ok(());
         }
-        check_code(&format!("creating topic {name}"), code)
+        let reason = response.topics.first().and_then(|topic| topic.error_message.as_ref());
+        let reason = reason.map(|reason| format!(" ({})", reason.as_str())).unwrap_or_default();
+        check_code(&format!("creating topic {name}{reason}"), code)
     }
 
     /// Deletes a topic.
@@ -238,7 +236,14 @@ impl Cluster {
     fn metadata(&mut self, name: &str) -> Result<MetadataResponse, BenchError> {
         let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(name))));
         let request = MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
-        self.connection.call(&request, METADATA)
+        let response = self.connection.call(&request, METADATA)?;
+        // Callers wait for other errors to pass, and would report these two as a missing leader.
+        match response.topics.first().map(|topic| ErrorCode::from_code(topic.error_code)) {
+            Some(code @ (ErrorCode::TopicAuthorizationFailed | ErrorCode::InvalidTopicException)) => {
+                Err(BenchError::Refused { operation: format!("describing topic {name}"), code })
+            }
+            _ => Ok(response),
+        }
     }
 }
 

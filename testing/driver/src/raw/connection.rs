@@ -56,7 +56,7 @@ impl Connection {
 
     /// Connects to `address` with other settings than those of `--client-config`.
     pub fn open_with(address: &str, security: &Settings) -> Result<Self, BenchError> {
-        let io = |operation| move |source| BenchError::Io { address: address.to_owned(), operation, source };
+        let io = |operation| move |source| failure(address, operation, source);
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");
         for socket in address.to_socket_addrs().map_err(io("resolve"))? {
             let stream = match TcpStream::connect_timeout(&socket, CONNECT_TIMEOUT) {
@@ -103,11 +103,7 @@ impl Connection {
 impl Sender {
     /// Writes one frame, which consists of `head` followed by `tail`.
     pub fn send(&mut self, head: &[u8], tail: &[u8]) -> Result<(), BenchError> {
-        write_both(&mut self.stream, head, tail).map_err(|source| BenchError::Io {
-            address: self.address.clone(),
-            operation: "send",
-            source,
-        })
+        write_both(&mut self.stream, head, tail).map_err(|source| failure(&self.address, "send", source))
     }
 }
 
@@ -129,11 +125,7 @@ impl Receiver {
     /// Reads the next response, checks that its correlation id is `correlation`, and returns the bytes after that id.
     pub fn receive(&mut self, correlation: i32) -> Result<&[u8], BenchError> {
         let Self { address, stream, buffer } = self;
-        let io = |source: io::Error| {
-            let is_closed = source.kind() == io::ErrorKind::UnexpectedEof;
-            let source = if is_closed { io::Error::other("the broker closed the connection") } else { source };
-            BenchError::Io { address: address.clone(), operation: "receive", source }
-        };
+        let io = |source| failure(address, "receive", source);
         let mut head = [0; 8];
         stream.read_exact(&mut head).map_err(io)?;
         let [l0, l1, l2, l3, c0, c1, c2, c3] = head;
@@ -160,6 +152,19 @@ impl Receiver {
     pub fn malformed(&self, what: &str) -> BenchError {
         protocol(&self.address, format!("a malformed response to {what}"))
     }
+}
+
+/// Returns the error of a socket. The system's own words for a timeout or an early end do not name the cause.
+fn failure(address: &str, operation: &'static str, source: io::Error) -> BenchError {
+    let source = match source.kind() {
+        io::ErrorKind::UnexpectedEof => io::Error::other("the broker closed the connection"),
+        io::ErrorKind::WouldBlock => {
+            let text = format!("the broker has not responded for {} s", RESPONSE_TIMEOUT.as_secs());
+            io::Error::new(io::ErrorKind::TimedOut, text)
+        }
+        _ => source,
+    };
+    BenchError::Io { address: address.to_owned(), operation, source }
 }
 
 /// Returns an error about a response of a broker.
@@ -204,6 +209,12 @@ mod tests {
         fn flush(&mut self) -> io::Result<()> {
             Ok(())
         }
+    }
+
+    #[test]
+    fn a_timeout_names_its_cause() {
+        let error = failure("a:1", "receive", io::ErrorKind::WouldBlock.into());
+        assert_eq!(error.to_string(), "a:1: receive: the broker has not responded for 60 s");
     }
 
     #[test]
