@@ -11,8 +11,9 @@ use crate::common::cluster::{Cluster, SharedTopic};
 use crate::common::proxy::Proxy;
 use crate::common::{Broker, DEADLINE, commit, program, signal, text, until, wait};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use kafka_protocol::messages::elect_leaders_request::TopicPartitions;
 use kafka_protocol::messages::{
-    BrokerId, CreateTopicsRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,
+    BrokerId, CreateTopicsRequest, ElectLeadersRequest, FindCoordinatorRequest, TopicName, UnregisterBrokerRequest,
 };
 use millrace_metadata::membership::FEATURE_LEVEL;
 use rustix::process::Signal;
@@ -40,6 +41,19 @@ fn coordinator(cluster: &Cluster, group: &str) -> usize {
         let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(group)]);
         let found = cluster.broker(1).connect().call(&request, 4).coordinators.into_iter().next()?;
         usize::try_from(found.node_id.0).ok().filter(|_| found.error_code == 0)
+    })
+}
+
+/// Returns a group that broker `id` coordinates. A slow broker can lose the first election of its partition, so the
+/// preferred leaders are elected.
+fn group_on(cluster: &Cluster, id: usize) -> String {
+    let offsets = TopicPartitions::default().with_topic(TopicName(text("__consumer_offsets")));
+    let election =
+        ElectLeadersRequest::default().with_topic_partitions(Some(vec![offsets.with_partitions((0..4).collect())]));
+    coordinator(cluster, "g0");
+    until("the preferred coordinators", || {
+        cluster.broker(1).connect().call(&election, 2);
+        (0..20).map(|number| format!("g{number}")).find(|group| coordinator(cluster, group) == id)
     })
 }
 
@@ -103,11 +117,7 @@ fn groups_of_a_paused_broker_are_reported_as_unknown() {
     let cluster = cluster(&["peer.session.timeout.ms=5000"]);
     let halted = cluster.leader("t", 0, None);
     let asked = halted % 3 + 1;
-    let group = |of: &dyn Fn(usize) -> bool| {
-        let mut names = (0..100).map(|number| format!("g{number}"));
-        names.find(|group| of(coordinator(&cluster, group))).expect("three brokers coordinate")
-    };
-    let (its, other) = (group(&|id| id == halted), group(&|id| id != halted));
+    let (its, other) = (group_on(&cluster, halted), group_on(&cluster, asked));
     read_two(&cluster, &its, 0);
     read_two(&cluster, &other, 0);
     let (its, other) = (format!("groups/{its}"), format!("groups/{other}"));
@@ -275,8 +285,7 @@ fn a_broker_without_a_majority_refuses_administration_clearly_and_serves_clients
     cluster.create(1, &SharedTopic { name: "single", partitions: 3, configs: &[] }, 1);
     let own = (0..3).find(|partition| cluster.leader("single", *partition, None) == 1).expect("one on each broker");
     let own = i32::try_from(own).expect("small");
-    let mut names = (0..100).map(|number| format!("g{number}"));
-    let group = names.find(|group| coordinator(&cluster, group) == 1).expect("three brokers coordinate");
+    let group = group_on(&cluster, 1);
     cluster.await_in_sync(1, "t", 3);
 
     cluster.kill(3);
@@ -317,8 +326,7 @@ fn partitions_elect_and_members_join_groups_without_a_majority_of_acceptors() {
         .with_assignments(vec![CreatableReplicaAssignment::default().with_broker_ids(brokers)]);
     let request = CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
     assert_eq!(cluster.broker(other).connect().call(&request, 7).topics[0].error_code, 0);
-    let mut names = (0..100).map(|number| format!("g{number}"));
-    let group = names.find(|group| coordinator(&cluster, group) == other).expect("four brokers coordinate");
+    let group = group_on(&cluster, other);
     until("the preferred leader", || cluster.broker(first).connect().produce("t", 0, &["before"]).ok());
     cluster.await_in_sync(other, "t", 3);
 
