@@ -10,8 +10,11 @@ use millrace_types::Instant;
 use super::{Entry, Readers};
 use crate::core::consumer::ConsumerCore;
 
-/// How long a shortage may last while the application takes no record.
+/// How long a shortage may last while the application takes hardly any records.
 const IDLE_SHORTAGE_MAX: Duration = Duration::from_millis(200);
+
+/// The most records in that time that count as hardly any. Slow handlers take a few, but free no batch with them.
+const IDLE_RECORDS_MAX: u64 = 16;
 
 /// How long any shortage may last.
 const SHORTAGE_MAX: Duration = Duration::from_secs(3);
@@ -35,7 +38,7 @@ impl Readers {
         let fresh = Shortage { since: now, check_at: now.after(IDLE_SHORTAGE_MAX), records };
         self.sets.shortage = self.is_short().then_some(self.sets.shortage.unwrap_or(fresh));
         let Some(last) = self.sets.shortage.filter(|last| last.check_at <= now) else { return false };
-        let is_overdue = last.records == records || now.since(last.since) >= SHORTAGE_MAX;
+        let is_overdue = records <= last.records + IDLE_RECORDS_MAX || now.since(last.since) >= SHORTAGE_MAX;
         self.sets.shortage = Some(if is_overdue { fresh } else { Shortage { since: last.since, ..fresh } });
         is_overdue
     }

@@ -132,6 +132,22 @@ fn slow_and_unread_streams_stop_no_other_partition_and_lose_no_record() {
 }
 
 #[test]
+fn streams_that_trickle_stop_no_other_partition() {
+    for mut backlog in backlogs() {
+        let mut streams = backlog.streams();
+        for step in 0..200_usize {
+            backlog.serve(50 * MILLI);
+            // One record in each check of the shortage.
+            let first = if step.is_multiple_of(4) { 0 } else { PARTITIONS - 1 };
+            for stream in &mut streams[first..] {
+                backlog.receive(stream);
+            }
+        }
+        assert!(backlog.next.iter().all(|next| *next > 0), "{:?}", backlog.next);
+    }
+}
+
+#[test]
 fn partitions_can_be_read_in_step() {
     for mut backlog in backlogs() {
         for mut stream in backlog.streams().repeat(3) {
