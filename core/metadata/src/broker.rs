@@ -58,6 +58,15 @@ fn is_data(role: &BrokerRole) -> bool {
 }
 
 impl Broker {
+    /// The entry of [`Self::policy`] with the names in the broker's JAAS settings, between commas.
+    pub const JAAS_USERS: &str = "jaas.users";
+
+    /// Whether the broker's JAAS settings list the user `name`.
+    #[must_use]
+    pub fn lists_user(&self, name: &str) -> bool {
+        self.policy.get(Self::JAAS_USERS).is_some_and(|names| names.split(',').any(|one| one == name))
+    }
+
     /// Whether the process has `feature`. It may be used only once the cluster supports it.
     #[must_use]
     pub const fn supports(&self, feature: Feature) -> bool {

@@ -103,6 +103,8 @@ features! {
     GivingUpRecords = 4,
     /// Restore points pin their objects, a restore copies them, and one setting backs up all topics.
     Undo = 4,
+    /// A user is deleted when the JAAS settings of no broker list it.
+    JaasUsers = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

@@ -36,9 +36,6 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 /// The part of `TIMEOUT` for which a new cluster may lack brokers, or not be finalized.
 const BROKERS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The entry of a broker's registration with the names in its JAAS settings, between commas.
-const LISTED_USERS: &str = "jaas.users";
-
 const OWN_USERS: &str = "the JAAS settings have no effect, since the cluster got its users in another way: remove them";
 
 /// The users and topics that this start has not created or found yet.
@@ -52,11 +49,7 @@ struct Pending {
 /// The entry for this broker's registration, by which the others know whom it still lists.
 pub(super) fn registration(config: &Config) -> Option<(String, String)> {
     let names: Vec<_> = config.jaas.users.keys().map(String::as_str).collect();
-    (!names.is_empty()).then(|| (LISTED_USERS.to_owned(), names.join(",")))
-}
-
-fn registered_users(broker: &Broker) -> impl Iterator<Item = &str> {
-    broker.policy.get(LISTED_USERS).into_iter().flat_map(|names| names.split(','))
+    (!names.is_empty()).then(|| (Broker::JAAS_USERS.to_owned(), names.join(",")))
 }
 
 /// Drops JAAS settings that would stop a working broker or lock its users out. Release 0.1.3 ignored them.
@@ -86,7 +79,7 @@ pub(super) fn settle_users(
 fn check_empty_list(config: &Config, image: &Image, own: Option<DirectoryId>) -> Result<(), StartError> {
     // A broker that has never had a list may serve the users that another broker lists.
     let had_list =
-        image.brokers().values().any(|one| Some(one.directory) == own && one.policy.contains_key(LISTED_USERS));
+        image.brokers().values().any(|one| Some(one.directory) == own && one.policy.contains_key(Broker::JAAS_USERS));
     let is_emptied =
         config.jaas.lacks_users && (had_list || image.brokers().len() <= 1 || !config.jaas.keys.is_empty());
     let security = image.security();
@@ -94,9 +87,10 @@ fn check_empty_list(config: &Config, image: &Image, own: Option<DirectoryId>) ->
         return Ok(());
     };
     let name = &user.name;
+    // The other brokers may have lost their lists too, which the stored metadata do not show.
     Err(StartError::Contradiction(format!(
-        "the JAAS settings list no user any more, but {name} could still log in: list at least one user, or start \
-         with the former settings and run `millrace user delete {name}` first"
+        "the JAAS settings list no user any more, but {name} could still log in here: list at least one user. If no \
+         broker needs {name}, start with the former settings and run `millrace user delete {name}` first"
     )))
 }
 
@@ -105,9 +99,9 @@ pub(super) async fn create(shared: &Arc<ServerState>, config: &Config) {
     let topics = initial_topics(&config.broker).unwrap_or_default();
     let (image, listed) = (shared.node.directory.image(), config.jaas.users.keys().cloned().collect::<BTreeSet<_>>());
     if listed.is_empty()
-        && let Some(user) = unlisted(&image, &listed).next()
+        && let Some(user) = unlisted(&image).pop_first()
     {
-        tracing::warn!(user = %user.name, "no JAAS settings apply, so their users stay until you delete them");
+        tracing::warn!(user, "no JAAS settings apply, so their users stay until you delete them");
     }
     if topics.is_empty() && config.jaas.users.is_empty() {
         return;
@@ -246,28 +240,24 @@ fn credentials(security: &Security, name: &str, password: &Secret) -> Vec<UserCr
     ScramMechanism::EVERY.iter().copied().map(credential).collect()
 }
 
-/// The credentials from JAAS settings that neither these settings nor those of another broker list any more.
-fn unlisted<'a>(image: &'a Image, listed: &'a BTreeSet<String>) -> impl Iterator<Item = &'a UserCredential> {
-    let others = image.brokers().values().filter(|broker| Some(broker.id) != image.local().broker);
-    let elsewhere: BTreeSet<_> = others.flat_map(registered_users).collect();
-    image.security().credentials().filter(move |user| {
-        !listed.contains(&user.name) && !elsewhere.contains(user.name.as_str()) && is_declared(image.security(), user)
-    })
+/// The users from JAAS settings that no broker lists any more.
+fn unlisted(image: &Image) -> BTreeSet<&str> {
+    let declared = image.security().credentials().filter(|user| is_declared(image.security(), user));
+    let names = declared.map(|user| user.name.as_str());
+    names.filter(|name| !image.brokers().values().any(|broker| broker.lists_user(name))).collect()
 }
 
 async fn remove_unlisted(shared: &ServerState, listed: &BTreeSet<String>) -> Result<(), String> {
     let image = shared.node.directory.image();
     // A forgotten mount must not delete all users.
-    for user in unlisted(&image, listed).filter(|_| !listed.is_empty()) {
-        // A broker of an earlier release drops the lists from the registrations.
-        if image.brokers().len() > 1 && !image.membership().supports(Feature::SharedDefaults) {
-            return Err(format!("user {} can log in until the upgrade is finalized", user.name));
+    for name in unlisted(&image).into_iter().filter(|name| !listed.is_empty() && !listed.contains(*name)) {
+        // A broker of an earlier release registers no list, and does not know the command.
+        if image.brokers().len() > 1 && !image.membership().supports(Feature::JaasUsers) {
+            return Err(format!("user {name} can log in until the upgrade is finalized"));
         }
-        let change = UserChange { name: user.name.clone(), credentials: vec![(user.mechanism, None)] };
-        if let Some(error) =
-            error_of(submit(shared, Command::Security(SecurityCommand::AlterUsers(vec![change]))).await)
-        {
-            return Err(format!("user {} is not deleted yet: {}", user.name, error.message));
+        let command = Command::Security(SecurityCommand::DeleteUnlistedUser(name.to_owned()));
+        if let Some(error) = error_of(submit(shared, command).await) {
+            return Err(format!("user {name} is not deleted yet: {}", error.message));
         }
     }
     Ok(())

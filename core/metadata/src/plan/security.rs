@@ -38,6 +38,7 @@ pub(super) fn plan(image: &Image, ids: &TopicIds, command: SecurityCommand) -> C
         SecurityCommand::CreateAcls(created) => acls::create(security, created),
         SecurityCommand::DeleteAcls(filters) => acls::delete(security.acls(), filters),
         SecurityCommand::AlterUsers(changed) => users::alter(security, ids, &changed),
+        SecurityCommand::DeleteUnlistedUser(name) => users::delete_unlisted(image, &name),
         SecurityCommand::AlterQuotas { entities, validate_only } => quotas::alter(security, entities, validate_only),
         SecurityCommand::CreateInitialUsers(initial) => match initial.check() {
             Ok(()) => users::create_initial(security, ids, initial),
@@ -64,6 +65,7 @@ fn items(command: &SecurityCommand) -> usize {
         SecurityCommand::AlterUsers(users) => users.len(),
         SecurityCommand::AlterQuotas { entities, .. } => entities.len(),
         SecurityCommand::CreateInitialUsers(initial) => initial.users.len(),
+        SecurityCommand::DeleteUnlistedUser(_) => 1,
     }
 }
 

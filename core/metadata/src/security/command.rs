@@ -29,6 +29,8 @@ pub enum SecurityCommand {
     },
     /// Create all of these users, unless the cluster has ever had a user.
     CreateInitialUsers(InitialUsers),
+    /// Delete this user, unless the JAAS settings of a broker list it.
+    DeleteUnlistedUser(String),
 }
 
 /// The changes of one user's credentials. Either all of them take effect, or none.

@@ -4,6 +4,7 @@ use millrace_mutation::mutation;
 use millrace_types::ErrorCode;
 
 use super::{Plan, change, over_limit};
+use crate::image::Image;
 use crate::outcome::{ItemError, Outcome};
 use crate::plan::duplicates;
 use crate::security::{
@@ -13,6 +14,15 @@ use crate::topic_ids::TopicIds;
 
 /// The most credentials of a cluster.
 const MAX_CREDENTIALS: usize = 50_000;
+
+/// The sender has checked the lists too, but another broker may have registered its own since.
+pub(super) fn delete_unlisted(image: &Image, name: &str) -> Plan {
+    let is_listed = image.brokers().values().any(|broker| broker.lists_user(name));
+    let own = image.security().credentials().filter(|user| !is_listed && user.name == name);
+    let removal = change(own.map(|user| (user.name.clone(), user.mechanism)), SecurityChange::RemoveCredentials);
+    let result = SecurityResult::Altered(vec![Ok(removal.is_some())]);
+    (Vec::from_iter(removal), result)
+}
 
 pub(super) fn alter(security: &Security, ids: &TopicIds, users: &[UserChange]) -> Plan {
     let twice = duplicates(users.iter().map(|user| &user.name));

@@ -12,7 +12,7 @@ use crate::security::{
     Authorizer, Credential, InitialUsers, MAX_ITEMS, QuotaChange, Rate, SecurityCommand, SecurityResult, UserChange,
 };
 use crate::{
-    Change, Command, CommandResult, Entry, Image, LocalState, Replay, TopicIds, apply, plan, snapshot_records,
+    Broker, Change, Command, CommandResult, Entry, Image, LocalState, Replay, TopicIds, apply, plan, snapshot_records,
 };
 
 fn finalized() -> Image {
@@ -72,6 +72,19 @@ pub(super) fn nothing_is_written_before_the_upgrade_is_finalized() {
     let CommandResult::Failed(error) = result else { panic!("{result:?}") };
     assert!(error.code == ErrorCode::UnsupportedVersion && error.message.contains("`millrace cluster finalize`"));
     assert!(!String::from_utf8(snapshot_records(&image).unwrap().concat()).unwrap().contains("Security"));
+}
+
+#[test]
+fn a_user_stays_if_a_broker_has_listed_it_before_the_deletion_is_decided() {
+    let mut image = finalized();
+    run(&mut image, SecurityCommand::CreateInitialUsers(initial("a", 1)));
+    for (names, stays) in [("b,a", true), ("b,aa", false)] {
+        let policy = [(Broker::JAAS_USERS.to_owned(), names.to_owned())].into();
+        let broker = Broker { policy, ..crate::image::tests::broker(2) };
+        apply(&mut image, &Entry::new(vec![Change::RegisterBroker(broker)])).unwrap();
+        assert_eq!(codes(&mut image, SecurityCommand::DeleteUnlistedUser("a".to_owned())), [0]);
+        assert_eq!(image.security().credentials().next().is_some(), stays);
+    }
 }
 
 #[test]
