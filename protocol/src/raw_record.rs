@@ -43,6 +43,7 @@ impl<'a> RawRecord<'a> {
     ///
     /// # Errors
     /// The number of headers is malformed.
+    #[inline]
     pub fn headers(&self) -> Result<RawHeaders<'a>, FieldError> {
         let mut rest = self.headers;
         let left = take_length(&mut rest, "header count")?.ok_or(FieldError::Invalid("header count"))?;
@@ -95,6 +96,7 @@ impl RawHeaders<'_> {
 impl<'a> Iterator for RawHeaders<'a> {
     type Item = Result<HeaderFields<'a>, FieldError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
         let name = take_field(&mut self.rest, "header key");
@@ -107,7 +109,8 @@ impl<'a> Iterator for RawHeaders<'a> {
 }
 
 /// Reads a length-prefixed field from the start of `bytes`. Returns `None` for null.
-#[inline]
+#[inline(always)]
+#[allow(clippy::inline_always, reason = "a call returns its result through memory, several times for each record")]
 pub(crate) fn take_field<'a>(bytes: &mut &'a [u8], name: &'static str) -> Result<Option<&'a [u8]>, FieldError> {
     let Some(length) = take_length(bytes, name)? else { return Ok(None) };
     let (field, rest) = bytes.split_at_checked(length).ok_or(FieldError::Truncated(name))?;

@@ -18,13 +18,18 @@ pub enum FieldError {
 ///
 /// # Errors
 /// The integer is incomplete, or does not fit 64 bits.
-#[inline]
+#[inline(always)]
+#[allow(clippy::inline_always, reason = "a call returns its result through memory, several times for each record")]
 pub(crate) fn take_varint(bytes: &mut &[u8]) -> Result<i64, FieldError> {
-    // Most lengths and deltas of a record take one byte.
-    match bytes.split_first() {
-        Some((&byte, rest)) if byte < 0x80 => {
+    // Most lengths and deltas of a record take one or two bytes.
+    match **bytes {
+        [byte, ref rest @ ..] if byte < 0x80 => {
             *bytes = rest;
             Ok(unzigzag(u64::from(byte)))
+        }
+        [low, high, ref rest @ ..] if high < 0x80 => {
+            *bytes = rest;
+            Ok(unzigzag(u64::from(low & 0x7f) | (u64::from(high) << 7)))
         }
         _ => take_long_varint(bytes),
     }
@@ -50,7 +55,8 @@ fn take_long_varint(bytes: &mut &[u8]) -> Result<i64, FieldError> {
 ///
 /// # Errors
 /// The length is malformed, is below -1, or exceeds the number of remaining bytes.
-#[inline]
+#[inline(always)]
+#[allow(clippy::inline_always, reason = "a call returns its result through memory, several times for each record")]
 pub(crate) fn take_length(bytes: &mut &[u8], name: &'static str) -> Result<Option<usize>, FieldError> {
     match take_varint(bytes)? {
         -1 => Ok(None),

@@ -144,6 +144,7 @@ impl Records {
 impl Iterator for Records {
     type Item = Result<Record, RecordError>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let record = self.rest.read_next(|header, record, memory| {
             Ok(Record {

@@ -116,6 +116,7 @@ impl<T: Item> Scheduler<T> {
     }
 
     /// Returns the next call of the handler. The windows take turns.
+    #[inline]
     pub(crate) fn start(&mut self) -> Option<(Task, T)> {
         let all = self.config.concurrency;
         let share = if self.is_shared { (all - all.div_ceil(4)).max(1) } else { all };

@@ -125,9 +125,11 @@ impl<T: Item> Window<T> {
             let hash = key_hash(&entry.item);
             self.tails.remove(&hash);
         }
-        while let Some(entry) = self.entries.pop_front_if(|entry| entry.is_done) {
+        while let Some(entry) = self.entries.front().filter(|entry| entry.is_done) {
             self.base += 1;
             self.bytes -= entry.bytes;
+            // Unlike a pop, this drops the large entry without a copy.
+            self.entries.drain(..1);
         }
     }
 }
