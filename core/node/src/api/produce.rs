@@ -31,6 +31,7 @@ use self::verify::Verifier;
 use self::waiting::PendingProduce;
 use super::access::Resource;
 use super::{Api, Context, Step, adopted, lookup};
+use crate::connection_state::Sequenced;
 use crate::deadline;
 use crate::partition_counts::min_in_sync;
 use crate::wire::{self, WireError};
@@ -81,6 +82,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                 cx.topic_for(Operation::Write, &image, &topic.name)
             }
         });
+        let hash = millrace_protocol::crc32c(topic.name.as_bytes()) ^ topic.topic_id.as_fields().0;
         producing.topic(topic.name, topic.topic_id);
         for data in topic.partition_data {
             // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
@@ -94,14 +96,42 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                     may_be_outdated,
                 })
             });
-            let number = data.index;
-            match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
-                Ok((append, check)) => producing.take(cx, append, check),
-                Err(result) => producing.record_result(cx.version, number, result),
-            }
+            submit(cx, &mut producing, target, hash, data);
         }
     }
     producing.begin(cx)
+}
+
+/// Passes the batch of a partition on, or records its refusal. `hash` stands for its topic.
+fn submit(
+    cx: &mut Context<'_>,
+    producing: &mut PendingProduce,
+    target: Result<Target<'_>, ErrorCode>,
+    hash: u32,
+    data: PartitionProduceData,
+) {
+    let (number, topic) = (data.index, target.as_ref().ok().map(|target| target.topic));
+    let batch = data.records.as_ref().and_then(|records| Sequenced::of(hash, number, records));
+    let earlier = batch.and_then(|batch| cx.connection.refused.take_before(batch));
+    let refusal = match (target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)), earlier)
+    {
+        (Ok((append, check)), None) => {
+            // A replica that is about to lead may refuse this batch and take the next, if it does not know the producer.
+            if let Some((batch, topic)) = batch.zip(topic)
+                && (batch.sequence == 0 || topic.first_generation > 0)
+                && lookup::hosted(cx.directory, topic, number).is_ok_and(|view| view.leader_epoch().is_none())
+            {
+                producing.hold_until_answered(append.partition, batch);
+            }
+            return producing.take(cx, append, check);
+        }
+        (Ok((append, _)), Some(error)) => PartitionResult::refused(error).at(append.partition),
+        (Err(refusal), _) => refusal,
+    };
+    if let Some(batch) = batch {
+        cx.connection.refused.note(batch, refusal.error());
+    }
+    producing.record_result(cx.version, number, refusal);
 }
 
 /// The acks, deadline and topic for the records of a partition.

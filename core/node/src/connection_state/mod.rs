@@ -2,6 +2,7 @@
 
 mod decisions;
 mod first_batches;
+mod refused_batches;
 mod share_sessions;
 mod watches;
 
@@ -15,6 +16,8 @@ use decisions::Decisions;
 pub(crate) use decisions::Viewer;
 pub(crate) use first_batches::BatchId;
 use first_batches::{ConfirmedTransactions, FirstBatches};
+use refused_batches::RefusedBatches;
+pub(crate) use refused_batches::Sequenced;
 pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
 
@@ -71,6 +74,8 @@ pub struct ConnectionState {
     pub(crate) watches: Watches,
     /// The first batches of transactions that their partitions have not acknowledged yet.
     pub(crate) first_batches: FirstBatches,
+    /// The refused batches, which no later batch may overtake.
+    pub(crate) refused: RefusedBatches,
     /// The transactions of earlier leaders that the connection may continue.
     pub(crate) confirmed: ConfirmedTransactions,
     /// When this broker first lacked a leader for the client that other brokers may know (rule V8).
@@ -99,6 +104,7 @@ impl ConnectionState {
             throttle: Throttle::default(),
             watches: Watches::default(),
             first_batches: FirstBatches::default(),
+            refused: RefusedBatches::default(),
             confirmed: ConfirmedTransactions::default(),
             stranded_since: None,
             first_metadata_at: None,

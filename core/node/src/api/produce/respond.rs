@@ -110,6 +110,10 @@ impl PartitionResult {
         }
     }
 
+    pub(super) const fn error(&self) -> ErrorCode {
+        self.error
+    }
+
     pub(super) const fn is_error(&self) -> bool {
         !matches!(self.error, ErrorCode::None)
     }

@@ -17,7 +17,7 @@ use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
 use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
-use crate::connection_state::BatchId;
+use crate::connection_state::{BatchId, Sequenced};
 use crate::wire::{self, WireError};
 
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
@@ -51,6 +51,8 @@ pub(super) struct PendingProduce {
     failed: bool,
     /// The calls to replicas, in ascending token order.
     slots: Vec<Slot>,
+    /// The batches for whose answers the connection's later requests wait.
+    held: Vec<(TopicPartition, Sequenced)>,
     /// Batches queued for validation on a worker thread. They are validated one at a time, so that a connection
     /// occupies at most one worker thread.
     slow: VecDeque<(Append, ResponseIndex, CheckJob)>,
@@ -75,6 +77,7 @@ impl PendingProduce {
             silent,
             failed: false,
             slots: Vec::new(),
+            held: Vec::new(),
             slow: VecDeque::new(),
             checking: None,
             validation: Validation::default(),
@@ -108,6 +111,11 @@ impl PendingProduce {
             }
             Err(error) => self.record_result(cx.version, number, PartitionResult::bad_batch(&error)),
         }
+    }
+
+    /// Lets no later request begin until `batch` has its result.
+    pub(super) fn hold_until_answered(&mut self, partition: TopicPartition, batch: Sequenced) {
+        self.held.push((partition, batch));
     }
 
     /// Passes a well-formed batch on, to the validation of its schemas if its topic has one.
@@ -242,6 +250,7 @@ impl PendingProduce {
         result: PartitionResult,
     ) {
         let result = result.at(partition);
+        self.held.retain(|(own, _)| *own != partition);
         self.failed |= result.is_error();
         self.led_elsewhere.extend(result.led_elsewhere().map(|partition| (partition, response_index)));
         let response = result.response(version, partition.partition, &mut self.named);
@@ -279,6 +288,9 @@ impl Waiting for PendingProduce {
         let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
         let Some(&Slot { partition, response_index, first, .. }) = slot else { return Ok(Resume::Wait) };
         let result = PartitionResult::of(answer);
+        if let Some((_, batch)) = self.held.iter().find(|(own, _)| *own == partition) {
+            cx.connection.refused.note(*batch, result.error());
+        }
         if let Some(first) = first.filter(|_| !result.is_error()) {
             cx.connection.first_batches.acknowledge(partition, first);
         }
@@ -316,7 +328,7 @@ impl Waiting for PendingProduce {
     }
 
     fn holds_records(&self) -> bool {
-        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting()
+        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting() || !self.held.is_empty()
     }
 
     fn lets_others_begin(&self) -> bool {

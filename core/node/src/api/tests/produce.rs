@@ -356,3 +356,20 @@ fn min_insync_replicas_is_capped_at_the_replication_factor() {
     let response = one(&mut world, connection, 9, &produce(-1, "t", &[(0, batch(&["a"]))]));
     assert_eq!(code(&response), ErrorCode::None, "as in Kafka since 3.7");
 }
+
+#[test]
+fn no_batch_overtakes_one_that_was_refused_before_its_topic_existed() {
+    for first in [0, 17] {
+        let (mut world, connection) = fixture(&[]);
+        let send = |world: &mut World, step: i32| {
+            let request = produce(-1, "late", &[(0, sequenced(5, 0, first + 2 * step, &["a", "b"]))]);
+            let response = one(world, connection, 9, &request);
+            (code(&response), response.base_offset)
+        };
+        let refused = (ErrorCode::UnknownTopicOrPartition, -1);
+        assert_eq!(send(&mut world, 0), refused);
+        world.topic("late", 1, &[]);
+        assert_eq!([1, 2].map(|step| send(&mut world, step)), [refused; 2]);
+        assert_eq!([0, 1, 2].map(|step| send(&mut world, step)), [0, 2, 4].map(|offset| (ErrorCode::None, offset)));
+    }
+}
