@@ -121,7 +121,12 @@ fn others_are_served_during_a_flood_of_wrong_passwords() {
     let tasks = || std::fs::read_dir(format!("/proc/{}/task", broker.id())).expect("it runs").flatten();
     until("the broker is paused", || tasks().all(is_stopped).then_some(()));
     impatient.send(&authenticate("\0alice\0guess"), 2);
-    drop(impatient);
+    // A drop sends no FIN while a process that another test is starting has a copy of the descriptor.
+    impatient.stream.shutdown(std::net::Shutdown::Both).expect("shut down");
+    let ends =
+        [broker.address, impatient.stream.local_addr().expect("bound")].map(|end| format!(":{:04X} ", end.port()));
+    let is_close_wait = |line: &str| line.contains(&ends[0]) && line.contains(&format!("{}08 ", ends[1]));
+    until("the FIN", || std::fs::read_to_string("/proc/net/tcp").ok()?.lines().any(is_close_wait).then_some(()));
     broker.resume();
     until("the password of a client that has left is not checked", || (checks("undecided") > undecided).then_some(()));
 
