@@ -16,6 +16,8 @@ pub struct FlushWork {
     pub files: SmallVec<[FileRef; 2]>,
     /// A copy of all those bytes, if they are few. The shared journal can then make them durable in place of `files`.
     pub entry: Option<JournalEntry>,
+    /// The number of those bytes, by which the cost of flushes is measured.
+    pub bytes: usize,
     /// The log end offset when the flush was requested.
     pub upto: Offset,
     /// The leader epoch when the flush was requested.
@@ -36,7 +38,7 @@ impl FlushWork {
     /// The work that flushes `file` up to the offset `upto` of epoch 1. It is for tools and tests that have no log.
     #[must_use]
     pub fn of_file(file: FileRef, upto: Offset) -> Self {
-        Self { files: smallvec![file], entry: None, upto, epoch: 1, rewritten: false, follows: false }
+        Self { files: smallvec![file], entry: None, bytes: 0, upto, epoch: 1, rewritten: false, follows: false }
     }
 
     /// Takes over `later`, the next flush of the same log.
@@ -47,7 +49,7 @@ impl FlushWork {
                 self.files.push(file);
             }
         }
-        (self.upto, self.epoch) = (later.upto, later.epoch);
+        (self.bytes, self.upto, self.epoch) = (self.bytes + later.bytes, later.upto, later.epoch);
     }
 
     /// Flushes each file.

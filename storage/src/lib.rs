@@ -36,6 +36,7 @@ mod shared_journal;
 mod swap;
 mod view;
 pub mod wal;
+mod write_behind;
 
 pub use aborted::AbortedTransaction;
 pub use check::{Finding, LogCheck, Severity, check_log};
@@ -74,3 +75,4 @@ pub use segment::{OpenSegments, Walk, WalkedBatch, intact_prefix, search_batches
 pub use shared_journal::{JOURNAL_DIR, Replayed, SharedJournal, SharedJournalOptions};
 pub use swap::Swap;
 pub use view::{ByTime, LogView, ReadError, Slice, Unverified, WarmJob, leading_empty};
+pub use write_behind::BufferOptions;

@@ -118,6 +118,14 @@ pub enum Mutation {
     NoReplay,
     /// A start accepts a file of the shared journal that is left over from other data (rule F6).
     ReplayForeignFile,
+    /// A flush leaves the write buffer in memory (rule F8).
+    FlushWithoutBuffer,
+    /// A log is released with its write buffer (rule F8).
+    ReleaseWithBuffer,
+    /// A sealed segment keeps its write buffer (rule F9).
+    SealWithBuffer,
+    /// A log keeps its write buffer when it begins to acknowledge from the page cache (rule F9).
+    KeepBufferWithoutFlushes,
     /// The work that makes room or starts the broker gets nothing from the reserve (rule H1).
     ReserveServesNobody,
     /// The reserve does not survive a power loss (rule H2).

@@ -163,6 +163,8 @@ fn sample_storage(storage: &StorageState) {
     let (journaled, checkpoints) = storage.threads.journal().counts();
     counter!(names::STORAGE_JOURNAL_BYTES).absolute(journaled);
     counter!(names::STORAGE_CHECKPOINTS).absolute(checkpoints);
+    gauge!(names::STORAGE_BUFFERED).set(gauge_value(storage.threads.journal().buffered_bytes()));
+    gauge!(names::STORAGE_ENTRY_LIMIT).set(gauge_value(storage.threads.journal().max_entry()));
     counter!(names::STORAGE_FLUSHES).absolute(stats.grouped_jobs);
 }
 

@@ -81,6 +81,8 @@ rows! {
         "Connections served by an arbiter.";
     ARBITER_EVENTS = "millrace_arbiter_events", Gauge, Count, "arbiter",
         "Events that wait for the actors of an arbiter.";
+    ARBITER_LONGEST_TURN = "millrace_arbiter_longest_turn_seconds", Gauge, Seconds, "arbiter",
+        "The longest turn of an actor in the last one to two minutes. The arbiter's other actors wait meanwhile.";
     ARBITER_MESSAGES = "millrace_arbiter_parcels", Gauge, Count, "arbiter",
         "Calls from other arbiters that wait for an arbiter.";
     ARBITER_MESSAGES_BOUND = "millrace_arbiter_parcels_bound", Gauge, Count, "",
@@ -293,6 +295,8 @@ rows! {
         "Files with committed records that their partition has lost. `millrace restore` gets them back.";
     SHARE_SESSIONS = "millrace_share_sessions", Gauge, Count, "",
         "Share sessions of clients on this broker. At group.share.max.share.sessions, further ones are refused.";
+    STORAGE_BUFFERED = "millrace_storage_buffered_bytes", Gauge, Bytes, "",
+        "Memory of the segments' write buffers, and of readers' copies of them.";
     STORAGE_CHECKPOINTS = "millrace_storage_checkpoints_total", Counter, Count, "",
         "Checkpoints of the shared journal.";
     STORAGE_COMMITS = "millrace_storage_commits_total", Counter, Count, "",
@@ -309,6 +313,8 @@ rows! {
         "Flushes requested by replicas.";
     STORAGE_JOURNAL_BYTES = "millrace_storage_journal_bytes_total", Counter, Bytes, "",
         "Bytes written to the shared journal.";
+    STORAGE_ENTRY_LIMIT = "millrace_storage_journal_entry_limit_bytes", Gauge, Bytes, "",
+        "The measured size above which a log flushes its own file, and not the shared journal.";
     STORAGE_PARKED = "millrace_storage_parked", Gauge, Count, "",
         "Jobs that wait for room in a queue of the storage threads.";
     STORAGE_QUEUE = "millrace_storage_queue", Gauge, Count, "queue",

@@ -13,6 +13,7 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use millrace_types::TopicPartition;
 use parking_lot::Mutex;
 
+use super::cost::Costs;
 use super::handle::Gate;
 use super::job::JobCallback;
 use super::stats::StorageStats;
@@ -44,6 +45,7 @@ pub(super) struct GroupCommit {
     pub(super) stats: Arc<StorageStats>,
     pub(super) helpers: Helpers,
     pub(super) journal: SharedJournal,
+    pub(super) costs: Arc<Mutex<Costs>>,
     /// Wakes the thread of the checkpoints; holds at most one wake-up.
     pub(super) checkpoint: Sender<()>,
 }
@@ -73,11 +75,17 @@ impl GroupCommit {
     fn commit(&self, group: Vec<(TopicPartition, FlushWork, (JobCallback, u64))>) {
         let start = Instant::now();
         let works: Vec<_> = group.iter().map(|(tp, work, _)| (*tp, work)).collect();
+        let mut own_files = 0;
         let result = self.journal.flush_group(&works, |files| {
+            own_files = files.len();
             StorageStats::add(&self.stats.grouped_files, files.len());
             self.helpers.flush(files)
         });
         StorageStats::add(&self.stats.flush_micros, usize::try_from(start.elapsed().as_micros()).unwrap_or(usize::MAX));
+        let bytes = works.iter().map(|(_, work)| work.bytes as u64).sum();
+        if let Some(size) = self.costs.lock().note(start.elapsed(), own_files, bytes) {
+            self.journal.set_max_entry(size);
+        }
         StorageStats::add(&self.stats.groups, 1);
         StorageStats::add(&self.stats.grouped_jobs, group.len());
         self.stats.largest_group.fetch_max(group.len() as u64, Ordering::Relaxed);

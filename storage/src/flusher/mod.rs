@@ -3,7 +3,7 @@
 //! | thread | does | queue |
 //! |---|---|---|
 //! | `flush` and its helpers | group commit: flushes the files of many partitions together | [`StorageHandle::flush`] |
-//! | `checkpoint` | flushes the segments that the shared journal has stood in for | woken by `flush` |
+//! | `checkpoint` | flushes the segments that the shared journal has stood in for; writes idle write buffers | woken by `flush` |
 //! | `wal` | writes and flushes the write-ahead log | [`StorageHandle::write_wal`] |
 //! | `disk` | slow work that something waits for: preallocation, reads of uncached data | [`StorageHandle::run`] |
 //! | `background` | work that nothing waits for: finishing sealed segments, removal of files | the same, by the kind of the job |
@@ -12,6 +12,7 @@
 //! (rule W7). After a group flush, the new flushed offsets are appended to the WAL and become durable with
 //! the next WAL flush. Acknowledgements do not wait for that WAL flush.
 
+mod cost;
 mod group;
 mod handle;
 mod job;

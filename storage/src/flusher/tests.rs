@@ -421,7 +421,8 @@ fn a_stop_finishes_waiting_jobs_and_refuses_later_ones() {
     let outcomes: Vec<_> = stage.outcomes.try_iter().collect();
     assert_eq!(outcomes.len(), 61, "everything that was accepted was finished");
     assert!(outcomes.iter().all(|(_, result)| result.is_ok()));
-    let work = FlushWork { files: smallvec![], entry: None, upto: 0, epoch: 0, rewritten: false, follows: false };
+    let work =
+        FlushWork { files: smallvec![], entry: None, bytes: 0, upto: 0, epoch: 0, rewritten: false, follows: false };
     let late = stage.handle.flush(FlushJob { tp: tp(0), work, done: stage.done(0) });
     assert_eq!(late, Err(QueueFull::Stopped));
     assert_eq!(stage.handle.write_wal(Vec::new(), stage.done(0)), Err(QueueFull::Stopped));

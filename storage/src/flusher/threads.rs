@@ -5,10 +5,12 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{Builder, JoinHandle};
+use std::time::{Duration, Instant};
 
-use crossbeam_channel::{Receiver, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use parking_lot::Mutex;
 
+use super::cost::Costs;
 use super::group::{FlushMessage, GroupCommit, Helpers};
 use super::handle::{Gate, JobMessage, Queues, StorageHandle};
 use super::job::StorageJob;
@@ -17,10 +19,14 @@ use super::wal::{SharedWal, WalMessage};
 use crate::disk::DiskError;
 use crate::shared_journal::SharedJournal;
 use crate::wal::Wal;
+use crate::write_behind::WriteBuffers;
 
 /// Number of threads for background jobs. Shrinking a file can block a thread for seconds on a busy disk. Meanwhile the
 /// second thread can preallocate the next segment of a fast-growing log.
 pub(super) const BACKGROUND_THREADS: usize = 2;
+
+/// The time between two searches for write buffers that have had no append.
+const BUFFER_IDLE: Duration = Duration::from_secs(1);
 
 /// Settings of the storage threads.
 #[derive(Debug, Clone)]
@@ -82,7 +88,9 @@ impl StorageThreads {
             flush.push(spawn(&format!("flush-{}", number + 1), worker)?);
         }
         let ((checkpoint, due), journal) = (bounded(1), options.journal.clone());
-        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal))?);
+        let costs = Arc::<Mutex<Costs>>::default();
+        let shared_costs = Arc::clone(&costs);
+        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal, &shared_costs))?);
         let group = GroupCommit {
             queue: flush_queue,
             gate: Arc::clone(&gate),
@@ -91,6 +99,7 @@ impl StorageThreads {
             helpers,
             journal: options.journal.clone(),
             checkpoint,
+            costs,
         };
         // Put the group commit's thread first in the join order: the others exit only after it has ended.
         flush.insert(0, spawn("flush-0", move || group.run())?);
@@ -150,11 +159,27 @@ impl RunningThreads {
     }
 }
 
-fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal) {
-    // A wake-up may be older than the last checkpoint.
-    for () in due.iter().filter(|()| journal.is_checkpoint_due()) {
-        if let Err(error) = journal.checkpoint() {
-            tracing::error!(%error, "cannot empty the shared journal; will retry");
+fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal, costs: &Mutex<Costs>) {
+    let mut idle_at = Instant::now() + BUFFER_IDLE;
+    loop {
+        match due.recv_deadline(idle_at) {
+            // A wake-up may be older than the last checkpoint.
+            Ok(()) if journal.is_checkpoint_due() => {
+                let ((files, bytes), start) = (journal.backlog(), Instant::now());
+                if let Err(error) = journal.checkpoint() {
+                    tracing::error!(%error, "cannot empty the shared journal; will retry");
+                } else if files > 0
+                    && let Some(size) = costs.lock().note(start.elapsed(), files, bytes)
+                {
+                    journal.set_max_entry(size);
+                }
+            }
+            Ok(()) | Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+        if idle_at <= Instant::now() {
+            journal.buffers().into_iter().for_each(WriteBuffers::free_idle);
+            idle_at = Instant::now() + BUFFER_IDLE;
         }
     }
 }

@@ -12,7 +12,7 @@ use millrace_types::{LeaderEpoch, Now, Offset, Timestamp, VerificationToken};
 use super::Log;
 use crate::config::LogConfig;
 use crate::corruption::Corruption;
-use crate::disk::DiskError;
+use crate::disk::{DiskError, File};
 use crate::error::AppendError;
 use crate::failure::Activity;
 use crate::producer_state::{ProducerLimits, Sequence};
@@ -33,7 +33,7 @@ pub struct Appended {
 
 impl Log {
     /// Appends a producer's batch as the leader of `epoch`. Assigns the offsets and the epoch, and sets the timestamp
-    /// if the topic uses LogAppendTime. The batch is written to the page cache, completely or not at all.
+    /// if the topic uses LogAppendTime. The batch is appended completely or not at all.
     ///
     /// # Errors
     /// See [`AppendError`]. After [`AppendError::Full`] the log is as before.
@@ -105,7 +105,7 @@ impl Log {
         self.make_room(batches.header(), size, now)?;
         let base_offset = self.log_end();
         let header = BatchHeader { base_offset, leader_epoch: epoch, ..*batches.header() };
-        self.write(&[&header.to_bytes(), batches.payload()], size)?;
+        self.write(&[&header.to_bytes(), batches.payload()], size, now)?;
         self.publish_appended(&header, batches.payload(), now);
         let log_append_time = if batches.is_stamped() { now.wall } else { -1 };
         Ok(Appended { base_offset, last_offset: header.last_offset(), log_append_time, duplicate: false })
@@ -133,14 +133,14 @@ impl Log {
         let together = batches.len() as u64 <= limit && span <= i64::from(i32::MAX);
         if together {
             self.make_room(first, batches.len() as u64, now)?;
-            self.write(&[batches], batches.len() as u64)?;
+            self.write(&[batches], batches.len() as u64, now)?;
         }
         let mut last_offset = base_offset - 1;
         for (header, batch) in &checked {
             let size = batch.len() as u64;
             if !together {
                 self.make_room(header, size, now)?;
-                self.write(&[batch], size)?;
+                self.write(&[batch], size, now)?;
             }
             self.publish_appended(header, batch.get(HEADER_LEN..).unwrap_or_default(), now);
             last_offset = header.last_offset();
@@ -207,11 +207,16 @@ impl Log {
     ///
     /// The log stays usable in two cases: the file could not be opened, or the disk was full and zeroing the partial
     /// write succeeded.
-    fn write(&mut self, parts: &[&[u8]], size: u64) -> Result<(), AppendError> {
+    fn write(&mut self, parts: &[&[u8]], size: u64, now: Now) -> Result<(), AppendError> {
         let position = self.active.used();
-        let file = self.active.file().map_err(AppendError::disk)?;
-        let Err(error) = file.write_at(position, parts) else {
-            self.flush.wrote(self.active.base(), position, self.log_end(), parts, self.config.journal_limit());
+        let (file, limit) = (self.active.buffered_file().map_err(AppendError::disk)?, self.config.journal_limit());
+        let buffers = self.home.journal.buffers().filter(|all| size <= limit as u64 && all.is_busy(now.instant));
+        let written = match buffers {
+            Some(buffers) => file.append(position, parts, buffers, (self.partition, self.active.base())),
+            None => file.write_at(position, parts),
+        };
+        let Err(error) = written else {
+            self.flush.wrote(self.active.base(), position, self.log_end(), parts, limit);
             return Ok(());
         };
         if matches!(error, DiskError::NoDescriptor { .. } | DiskError::Io { operation: "open", .. }) {

@@ -37,6 +37,8 @@ pub(super) struct FlushState {
     ended: Vec<Range<Offset>>,
     /// A copy of all records from `taken` on, for the shared journal; `None` if they must be flushed in their files.
     tail: Option<Tail>,
+    /// The bytes that were appended since the last flush began.
+    bytes: usize,
 }
 
 impl FlushState {
@@ -51,6 +53,7 @@ impl FlushState {
             unnamed: BTreeMap::new(),
             ended: Vec::new(),
             tail: None,
+            bytes: 0,
         }
     }
 
@@ -79,6 +82,7 @@ impl FlushState {
     /// Keeps a copy of `parts`, which were just written to `position` of the segment `base`, while the copy stays below
     /// `most` bytes. `end` is the log end offset before them.
     pub(super) fn wrote(&mut self, base: Offset, position: u64, end: Offset, parts: &[&[u8]], most: usize) {
+        self.bytes += parts.iter().map(|part| part.len()).sum::<usize>();
         let tail = self.tail.take().or_else(|| self.is_all_taken(end).then(|| Tail::new(base, position, most)));
         self.tail = tail.and_then(|tail| tail.extend(base, parts));
     }
@@ -153,7 +157,8 @@ impl FlushState {
         if self.dirty.last().is_none_or(|last| last.next() <= end) {
             self.since_take = None;
         }
-        Ok(Some(FlushWork { files, entry, upto: end, epoch, rewritten: false, follows }))
+        let bytes = std::mem::take(&mut self.bytes);
+        Ok(Some(FlushWork { files, entry, bytes, upto: end, epoch, rewritten: false, follows }))
     }
 
     fn done(&mut self, upto: Offset) {
@@ -225,6 +230,16 @@ impl Log {
         match activity {
             Activity::Flush => self.poison(why),
             _ => self.poison.fail(activity, why),
+        }
+    }
+
+    /// Records that are acknowledged without a flush must be in the page cache (rule F9).
+    #[mutation(KeepBufferWithoutFlushes)]
+    pub(super) fn end_buffering(&self) {
+        if self.config.journal_limit() == 0
+            && let Err(error) = self.active.write_out()
+        {
+            self.poison.fail(Activity::Append, &error);
         }
     }
 

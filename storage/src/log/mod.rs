@@ -1,6 +1,6 @@
 //! The log of one partition. One owner appends, rolls, flushes, deletes and truncates; any number of views read.
 //!
-//! Writes go into the page cache. Flushes and work on files are returned as jobs for the storage threads. So only the
+//! Writes go into the page cache, or a write buffer. Flushes and work on files are returned as jobs for the storage threads. So only the
 //! first write to a file, an append that finds no space allocated, and [`Log::apply_truncation`] block here.
 
 mod allocation;
@@ -137,6 +137,7 @@ impl Log {
         self.published.set_max_message_bytes(config.batch_limit());
         let LogConfig { journal, tier_sizes, open_segments, integrity, restored_below, .. } = self.config.clone();
         self.config = LogConfig { journal, tier_sizes, open_segments, integrity, restored_below, ..config };
+        self.end_buffering();
     }
 
     fn segments(&self) -> Vec<Arc<Segment>> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, crc32c};
 use millrace_types::{Now, Timestamp, TopicPartition};
 
@@ -10,6 +11,7 @@ use super::allocation::{remove_spare, room};
 use crate::config::LogConfig;
 use crate::disk::{DiskError, FileRef};
 use crate::error::AppendError;
+use crate::failure::Activity;
 use crate::segment::{Content, Segment, SegmentDirectory};
 
 /// Maximum number of bytes by which a segment file grows in one step.
@@ -79,6 +81,7 @@ impl Log {
 
     /// Seals the active segment and begins the next one with space for `size` bytes.
     fn roll(&mut self, size: u64, now: Now) -> Result<(), DiskError> {
+        self.write_out_active()?;
         let next = self.next_segment(now);
         self.create(&next, size)?;
         self.enter(next);
@@ -90,6 +93,12 @@ impl Log {
         self.enter(self.next_segment(now));
     }
 
+    /// A crash of the process must leave no gap before the next segment (rule F9).
+    #[mutation(SealWithBuffer => Ok(()))]
+    fn write_out_active(&self) -> Result<(), DiskError> {
+        self.active.write_out()
+    }
+
     /// An empty segment at the log end offset.
     fn next_segment(&self, now: Now) -> Arc<Segment> {
         let content = Content::new(self.log_end(), self.config.index_interval_bytes);
@@ -98,6 +107,9 @@ impl Log {
 
     /// Seals the active segment and makes `next` the active one.
     pub(super) fn enter(&mut self, next: Arc<Segment>) {
+        if let Err(error) = self.write_out_active() {
+            self.poison.fail(Activity::Append, &error);
+        }
         self.active.set_sealed(true);
         self.ahead.seal(self.active.clone(), self.log_end(), &self.producers);
         self.published.push_segment(&next);

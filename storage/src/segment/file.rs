@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use super::{FileKind, SPARE, Segment, file_name};
 use crate::disk::{DiskError, FileRef};
+use crate::write_behind::BufferedFile;
 
 impl Segment {
     pub(crate) fn is_created(&self) -> bool {
@@ -26,6 +27,17 @@ impl Segment {
     /// # Errors
     /// When the file cannot be opened.
     pub(crate) fn file(self: &Arc<Self>) -> Result<FileRef, DiskError> {
+        Ok(self.buffered_file()?)
+    }
+
+    /// Writes the file's write buffer. A file that has one is open.
+    pub(crate) fn write_out(&self) -> Result<(), DiskError> {
+        let file = self.slot.lock().clone();
+        file.map_or(Ok(()), |file| file.write_out())
+    }
+
+    /// As [`Segment::file`], for an append.
+    pub(crate) fn buffered_file(self: &Arc<Self>) -> Result<Arc<BufferedFile>, DiskError> {
         self.touched.store(true, Ordering::Relaxed);
         let mut slot = self.slot.lock();
         if let Some(file) = &*slot {
@@ -34,6 +46,7 @@ impl Segment {
         let map_len = if self.is_sealed() { 0 } else { self.limit() };
         let file = self.disk.open(&self.path, map_len)?;
         file.allow_closing();
+        let file = BufferedFile::new(file);
         *slot = Some(file.clone());
         drop(slot);
         self.pool.opened(self);
@@ -47,6 +60,7 @@ impl Segment {
     pub(crate) fn create(self: &Arc<Self>, len: u64) -> Result<FileRef, DiskError> {
         let file = self.disk.create(&self.path, len, self.limit())?;
         file.allow_closing();
+        let file = BufferedFile::new(file);
         *self.slot.lock() = Some(file.clone());
         self.created.store(true, Ordering::Release);
         self.pool.opened(self);

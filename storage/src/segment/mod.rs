@@ -1,5 +1,4 @@
-//! One segment of a log: a file of record batches and its index. Also the limit on open segment files, which all logs
-//! share.
+//! One segment of a log: a file of record batches and its index. Also the shared limit on open segment files.
 
 mod aborted;
 mod content;
@@ -25,8 +24,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use millrace_types::{Offset, Timestamp};
 use parking_lot::{Mutex, RwLock};
 
-use crate::disk::{Disk, DiskError, FileRef};
+use crate::disk::{Disk, DiskError};
 use crate::poison::Poison;
+use crate::write_behind::BufferedFile;
 
 pub(crate) use content::Content;
 pub(crate) use durable::DurableName;
@@ -58,7 +58,7 @@ pub(crate) struct Segment {
     pool: OpenSegments,
     /// The poison of the log.
     poison: Poison,
-    slot: Mutex<Option<FileRef>>,
+    slot: Mutex<Option<Arc<BufferedFile>>>,
     /// Whether the file was used since the last eviction pass over the open segments.
     touched: AtomicBool,
     /// Whether the segment has unflushed bytes. If so, its file stays open: closing it could lose a write-back error.

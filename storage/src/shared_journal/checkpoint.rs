@@ -62,6 +62,7 @@ impl SharedJournal {
     pub fn release(&self, partition: TopicPartition, below: Offset) -> Result<(), DiskError> {
         let Some(inner) = &self.0 else { return Ok(()) };
         inner.resume_replay(|file| file.logs.contains(&partition))?;
+        inner.buffers.release(partition, below)?;
         let has_entries = || inner.held.lock().has(partition, below);
         if has_entries() {
             let mut spare = inner.spare.lock();

@@ -11,6 +11,7 @@
 //! | `commit.rs` | makes a group of flushes durable |
 //! | `checkpoint.rs` | switches between the two files, and empties the full one |
 //! | `replay.rs` | the start |
+//! | `status.rs` | limit, counts and failures |
 //! | `unfinished.rs` | a replay that waits for space |
 //!
 //! Entries name positions in files, so they are right only while those files merely grow. A log calls
@@ -22,6 +23,7 @@ mod entry;
 pub(crate) mod examine;
 mod replay;
 mod rescue;
+mod status;
 #[cfg(test)]
 mod tests;
 mod unfinished;
@@ -29,13 +31,14 @@ mod unfinished;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 
 use millrace_types::{Incarnation, Offset, TopicPartition};
 use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::poison::Poison;
+use crate::write_behind::{BufferOptions, WriteBuffers};
 
 pub use replay::Replayed;
 pub(crate) use rescue::rescue;
@@ -54,12 +57,21 @@ pub struct SharedJournalOptions {
     /// size.
     pub per_log: u64,
     /// The most that a log may have appended since its last flush. More is cheaper to write once, to its own file.
+    /// The storage threads replace it by a measured value.
     pub max_entry: usize,
+    /// The write buffers of the segments.
+    pub buffers: BufferOptions,
 }
 
 impl Default for SharedJournalOptions {
     fn default() -> Self {
-        Self { max_bytes: 256 << 20, least: 4 << 20, per_log: 256 << 10, max_entry: 32 << 10 }
+        Self {
+            max_bytes: 256 << 20,
+            least: 4 << 20,
+            per_log: 256 << 10,
+            max_entry: 32 << 10,
+            buffers: BufferOptions::default(),
+        }
     }
 }
 
@@ -90,6 +102,8 @@ struct Inner {
     held: Mutex<JournaledSegments>,
     bytes: AtomicU64,
     checkpoints: AtomicU64,
+    max_entry: AtomicUsize,
+    buffers: WriteBuffers,
 }
 
 /// Segments by partition and base offset, each with its file and the poison of its log.
@@ -115,30 +129,5 @@ impl JournaledSegments {
     fn has(&self, partition: TopicPartition, below: Offset) -> bool {
         let range = (partition, Offset::MIN)..(partition, below);
         [&self.current, &self.closed].iter().any(|segments| segments.range(range.clone()).next().is_some())
-    }
-}
-
-impl SharedJournal {
-    /// The most bytes that one entry takes; 0 if the journal takes none.
-    pub(crate) fn max_entry(&self) -> usize {
-        self.0.as_ref().filter(|inner| inner.options.max_bytes > 0).map_or(0, |inner| inner.options.max_entry)
-    }
-
-    /// The bytes of all entries so far, and the number of checkpoints.
-    #[must_use]
-    pub fn counts(&self) -> (u64, u64) {
-        let count =
-            |inner: &Arc<Inner>| (inner.bytes.load(Ordering::Relaxed), inner.checkpoints.load(Ordering::Relaxed));
-        self.0.as_ref().map_or((0, 0), count)
-    }
-
-    /// The logs whose files could not be written back. They take no more writes until the next start, or until their
-    /// replay has found space.
-    #[must_use]
-    pub fn failed(&self) -> Vec<TopicPartition> {
-        let Some(inner) = &self.0 else { return Vec::new() };
-        let mut logs: BTreeSet<_> = inner.unfinished.lock().iter().flat_map(|file| file.logs.clone()).collect();
-        logs.extend(inner.held.lock().failed.keys());
-        logs.into_iter().collect()
     }
 }

@@ -18,6 +18,7 @@ use super::unfinished::Unfinished;
 use super::{Inner, JOURNAL_DIR, JournalContext, SharedJournal, SharedJournalOptions};
 use crate::disk::{Disk, DiskError, FileRef};
 use crate::journal::{JournalError, Soundness, read_reused};
+use crate::write_behind::WriteBuffers;
 
 /// The result of a replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -54,6 +55,8 @@ impl SharedJournal {
             held: Mutex::default(),
             bytes: 0.into(),
             checkpoints: 0.into(),
+            max_entry: options.max_entry.into(),
+            buffers: WriteBuffers::new(options.buffers),
         };
         let (dir, mut replayed) = (Path::new(JOURNAL_DIR), Replayed::default());
         match disk.list(dir) {

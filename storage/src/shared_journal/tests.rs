@@ -1,9 +1,10 @@
 //! Tests of single rules. `storage/tests/storage/crash/` mixes the journal with all other work on a log.
 
+mod buffers;
 mod full_disk;
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use millrace_protocol::HEADER_LEN;
@@ -19,8 +20,13 @@ use crate::{
 };
 use crate::{partition_dir, remove_partition_dir};
 
-const OPTIONS: SharedJournalOptions =
-    SharedJournalOptions { max_bytes: 1 << 20, least: 32 << 10, per_log: 1 << 10, max_entry: 2_000 };
+const OPTIONS: SharedJournalOptions = SharedJournalOptions {
+    max_bytes: 1 << 20,
+    least: 32 << 10,
+    per_log: 1 << 10,
+    max_entry: 2_000,
+    buffers: BufferOptions { budget: 1 << 20, largest: 4_096, burst: 0 },
+};
 /// Each power loss keeps other pages, so a story is checked against several.
 const POWER_LOSSES: usize = 20;
 
@@ -464,6 +470,10 @@ fn a_broken_rule_of_the_shared_journal_is_noticed() {
     assert_noticed(
         "a_broken_rule_of_the_shared_journal_is_noticed",
         &[
+            (Mutation::FlushWithoutBuffer, buffers::a_log_that_flushes_its_own_file_writes_its_buffer),
+            (Mutation::ReleaseWithBuffer, buffers::each_end_of_buffering_reaches_the_page_cache),
+            (Mutation::SealWithBuffer, buffers::each_end_of_buffering_reaches_the_page_cache),
+            (Mutation::KeepBufferWithoutFlushes, buffers::each_end_of_buffering_reaches_the_page_cache),
             (Mutation::DropFailedEntries, a_failed_write_back_stops_one_log_and_keeps_its_entries),
             (Mutation::KeepFailureToItself, a_checkpoint_and_a_flush_do_not_hide_a_failure_from_each_other),
             (Mutation::ReplayForeignFile, only_a_file_of_another_history_is_foreign),

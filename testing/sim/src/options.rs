@@ -231,7 +231,9 @@ impl Options {
     #[must_use]
     pub fn shared_journal(&self) -> SharedJournalOptions {
         let (least, max_entry) = (4_096 + 4 * self.journal_room, [0, 150, 500, 4_000][self.safety_ms as usize % 4]);
-        SharedJournalOptions { max_bytes: 4 * least, least, per_log: 2_048, max_entry }
+        let budget = [0, 0, 2_048, 1 << 20][self.safety_ms as usize / 4 % 4];
+        let buffers = millrace_storage::BufferOptions { budget, largest: 2_048, burst: 0 };
+        SharedJournalOptions { max_bytes: 4 * least, least, per_log: 2_048, max_entry, buffers }
     }
 
     /// Picks random options for a run. When adding an option, draw it last, so that existing seeds keep their values

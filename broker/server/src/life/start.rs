@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_cluster::{Contact, Directory};
-use millrace_metadata::config::{STORAGE_FLUSH_THREADS, STORAGE_JOURNAL_MAX_BYTES};
+use millrace_metadata::config::{STORAGE_FLUSH_THREADS, STORAGE_JOURNAL_MAX_BYTES, Share};
 use millrace_metadata::{Image, LocalState, PeerAddress};
 use millrace_node::host::{HostedMetadata, StoredHardState};
 use millrace_node::login::TokenVerifier;
@@ -23,8 +23,8 @@ use millrace_node::{FrontState, Settings};
 use millrace_raft::ReplicaKey;
 use millrace_storage::wal::Wal;
 use millrace_storage::{
-    DataDir, JournalOptions, LockedDir, OpenSegments, Reserve, Scrubber, SharedJournalOptions, StorageOptions,
-    StorageThreads,
+    BufferOptions, DataDir, JournalOptions, LockedDir, OpenSegments, Reserve, Scrubber, SharedJournalOptions,
+    StorageOptions, StorageThreads,
 };
 use millrace_stores::DataDisk;
 use millrace_types::{Incarnation, TopicPartition};
@@ -275,7 +275,9 @@ async fn led(
 /// Replays the shared journal, and returns it with the other options of the storage threads.
 fn storage_options(config: &Config, data_dir: &DataDir, wal: &Wal) -> Result<StorageOptions, StartError> {
     let max_bytes = u64::try_from(config.broker.get(STORAGE_JOURNAL_MAX_BYTES)).unwrap_or(0);
-    let opened = data_dir.open_journal(SharedJournalOptions { max_bytes, ..SharedJournalOptions::default() }, wal);
+    let buffers = BufferOptions::within(config.broker.memory(Share::WriteBuffers));
+    let opened =
+        data_dir.open_journal(SharedJournalOptions { max_bytes, buffers, ..SharedJournalOptions::default() }, wal);
     let (journal, replayed) = opened.map_err(StartError::SharedJournal)?;
     if replayed.bytes > 0 {
         tracing::info!(bytes = replayed.bytes, "replayed the shared journal");

@@ -39,6 +39,8 @@ pub enum Share {
     ResponseCache,
     /// Records that leaders have streamed, and their followers have not appended yet.
     Streams,
+    /// The newest bytes of segments, and the copies that their readers hold.
+    WriteBuffers,
 }
 
 /// The shares that have a key of their own.
@@ -50,15 +52,16 @@ const KEYED: [(Share, BrokerKey<i64>); 4] = [
 ];
 
 impl Share {
-    /// The share in 32nds. One more is left for the rest of the process.
+    /// The share in 64ths. Two more are left for the rest of the process.
     const fn parts(self) -> i64 {
         match self {
-            Self::Connections => 7,
-            Self::Requests => 6,
-            Self::Keys => 4,
-            Self::Searches => 3,
-            Self::Responses | Self::RemoteCache | Self::Schemas => 2,
-            Self::Compaction | Self::Delayed | Self::FetchSessions | Self::ResponseCache | Self::Streams => 1,
+            Self::Connections => 14,
+            Self::Requests => 12,
+            Self::Keys => 8,
+            Self::Searches => 6,
+            Self::Responses | Self::RemoteCache | Self::Schemas => 4,
+            Self::Compaction | Self::Delayed | Self::FetchSessions | Self::Streams => 2,
+            Self::ResponseCache | Self::WriteBuffers => 1,
         }
     }
 }
@@ -68,7 +71,7 @@ impl BrokerConfig {
     #[must_use]
     pub fn memory(&self, share: Share) -> usize {
         let budget = self.get(MEMORY_BUDGET_BYTES).unwrap_or(i64::MAX);
-        usize::try_from(budget / 32 * share.parts()).unwrap_or(usize::MAX)
+        usize::try_from(budget / 64 * share.parts()).unwrap_or(usize::MAX)
     }
 
     /// Decides the budget of a process that may use `available` bytes, and lowers the default of each key to its share.

@@ -39,7 +39,7 @@ impl Log {
             self.make_room(first, size, now)?;
             let headers: Vec<_> = run.iter().map(|(header, _)| header.to_bytes()).collect();
             let parts = headers.iter().zip(run).flat_map(|(header, (_, payload))| [&header[..], *payload]);
-            self.write(&parts.collect::<Vec<_>>(), size)?;
+            self.write(&parts.collect::<Vec<_>>(), size, now)?;
             run.iter().for_each(|(header, payload)| self.publish_appended(header, payload, now));
             rest = later;
         }

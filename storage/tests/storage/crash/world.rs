@@ -113,7 +113,17 @@ pub(crate) fn run_seed(seed: u64, broken: Break) -> Result<(), String> {
         model: Model::default(),
         now: Now { instant: Instant::from_micros(1), wall: WALL },
         follows: false,
-        journal: SharedJournalOptions { max_bytes: (seed % 2) << 20, least: 16 << 10, per_log: 0, max_entry: 4_000 },
+        journal: SharedJournalOptions {
+            max_bytes: (seed % 2) << 20,
+            least: 16 << 10,
+            per_log: 0,
+            max_entry: 4_000,
+            buffers: millrace_storage::BufferOptions {
+                budget: [0, 8 << 10, 1 << 20][(seed % 3) as usize],
+                largest: 8 << 10,
+                burst: 0,
+            },
+        },
         config,
         chance,
         broken,

@@ -1,0 +1,215 @@
+//! A file whose newest bytes may be in memory. Only a crash of the process shows the difference.
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use millrace_mutation::mutation;
+use millrace_types::{Offset, TopicPartition};
+use parking_lot::{RwLock, RwLockUpgradableReadGuard as Writing};
+use smallvec::SmallVec;
+
+use super::buffers::{Memory, WriteBuffers};
+use crate::disk::{DiskError, File, FileRef};
+
+type Parts<'a> = SmallVec<[&'a [u8]; 3]>;
+
+/// The open file of a segment.
+#[derive(Debug)]
+pub(crate) struct BufferedFile {
+    file: FileRef,
+    /// A writer upgrades its lock only after the system call, so no reader waits for the disk.
+    buffer: RwLock<Option<Buffer>>,
+    is_appended: AtomicBool,
+}
+
+/// The bytes from `start` on, which the file lacks. They end before the next multiple of the memory's size.
+#[derive(Debug)]
+struct Buffer {
+    start: u64,
+    memory: Memory,
+}
+
+impl Buffer {
+    fn end(&self) -> u64 {
+        self.start + self.memory.bytes.len() as u64
+    }
+
+    fn has_room(&self, size: usize) -> bool {
+        (self.start % self.memory.size as u64) as usize + self.memory.bytes.len() + size < self.memory.size
+    }
+
+    fn push(&mut self, parts: &[&[u8]]) {
+        parts.iter().for_each(|part| self.memory.bytes.extend_from_slice(part));
+    }
+}
+
+/// Splits `parts` after `len` bytes.
+fn split<'a>(parts: impl Iterator<Item = &'a [u8]>, mut len: usize) -> (Parts<'a>, Parts<'a>) {
+    let halves = |part: &'a [u8]| {
+        let halves = part.split_at(len.min(part.len()));
+        len -= halves.0.len();
+        halves
+    };
+    parts.map(halves).unzip()
+}
+
+impl BufferedFile {
+    pub(crate) fn new(file: FileRef) -> Arc<Self> {
+        Arc::new(Self { file, buffer: RwLock::default(), is_appended: AtomicBool::new(false) })
+    }
+
+    /// As [`File::write_at`], for bytes that follow all earlier ones. They may stay in one of `buffers`. After an error
+    /// the buffer is as before.
+    pub(crate) fn append(
+        self: &Arc<Self>,
+        pos: u64,
+        parts: &[&[u8]],
+        buffers: &WriteBuffers,
+        key: (TopicPartition, Offset),
+    ) -> Result<(), DiskError> {
+        let (size, held) = (parts.iter().map(|part| part.len()).sum::<usize>(), self.buffer.upgradable_read());
+        let end = pos + size as u64;
+        if end > self.len() || held.as_ref().is_some_and(|buffer| buffer.end() != pos) {
+            drop(held);
+            return self.write_at(pos, parts);
+        }
+        self.is_appended.store(true, Ordering::Relaxed);
+        if held.as_ref().is_some_and(|buffer| buffer.has_room(size)) {
+            Writing::upgrade(held).iter_mut().for_each(|buffer| buffer.push(parts));
+            return Ok(());
+        }
+        // Each piece gets new memory, whose size follows the number of buffers.
+        let memory = buffers.lend(key, self, size);
+        let (from, earlier) = held.as_ref().map_or((pos, &[][..]), |buffer| (buffer.start, &buffer.memory.bytes[..]));
+        let start = memory.as_ref().map_or(end, |memory| end - end % memory.size as u64).max(from);
+        let mut next = memory.map(|memory| Buffer { start, memory });
+        {
+            let (written, kept) = split([earlier].into_iter().chain(parts.iter().copied()), (start - from) as usize);
+            if start > from {
+                self.file.write_at(from, &written)?;
+            }
+            next.iter_mut().for_each(|buffer| buffer.push(&kept));
+        }
+        *Writing::upgrade(held) = next;
+        Ok(())
+    }
+
+    /// Writes the buffer, and frees it. After an error it stays, so a later call can succeed.
+    pub(crate) fn write_out(&self) -> Result<(), DiskError> {
+        self.write_out_and(|| ())
+    }
+
+    /// As [`Self::write_out`], and calls `then` before the next append.
+    pub(super) fn write_out_and(&self, then: impl FnOnce()) -> Result<(), DiskError> {
+        let held = self.buffer.upgradable_read();
+        if let Some(buffer) = &*held {
+            self.file.write_at(buffer.start, &[&buffer.memory.bytes])?;
+        }
+        then();
+        *Writing::upgrade(held) = None;
+        Ok(())
+    }
+
+    /// Whether there was an append since the last call.
+    pub(super) fn take_appended(&self) -> bool {
+        self.is_appended.swap(false, Ordering::Relaxed)
+    }
+
+    fn write_out_from(&self, pos: u64) -> Result<(), DiskError> {
+        let is_hit = self.buffer.read().as_ref().is_some_and(|buffer| pos < buffer.end());
+        if is_hit { self.write_out() } else { Ok(()) }
+    }
+
+    /// The part of `range` before the buffer.
+    fn written(&self, range: Range<u64>) -> Range<u64> {
+        let end = self.buffer.read().as_ref().map_or(range.end, |buffer| buffer.start.min(range.end));
+        range.start.min(end)..end
+    }
+}
+
+impl File for BufferedFile {
+    fn path(&self) -> &Path {
+        self.file.path()
+    }
+
+    fn len(&self) -> u64 {
+        self.file.len()
+    }
+
+    fn is_sparse(&self) -> bool {
+        self.file.is_sparse()
+    }
+
+    fn allocate(&self, len: u64) -> Result<(), DiskError> {
+        self.file.allocate(len)
+    }
+
+    fn write_at(&self, pos: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
+        self.write_out()?;
+        self.file.write_at(pos, parts)
+    }
+
+    /// A short read that reaches the buffer gets a copy. For a long one, a write is cheaper.
+    fn read(&self, pos: u64, len: usize) -> Result<Bytes, DiskError> {
+        let (end, held) = (pos.saturating_add(len as u64), self.buffer.read());
+        let Some(buffer) = held.as_ref().filter(|buffer| end > buffer.start) else {
+            drop(held);
+            return self.file.read(pos, len);
+        };
+        let is_short = end <= buffer.end() && len <= buffer.memory.size;
+        let Some(mut copy) = is_short.then(|| buffer.memory.another(len)).flatten() else {
+            drop(held);
+            self.write_out()?;
+            return self.file.read(pos, len);
+        };
+        let (before, skipped) = (buffer.start.saturating_sub(pos) as usize, pos.saturating_sub(buffer.start) as usize);
+        copy.bytes.resize(before, 0);
+        copy.bytes.extend_from_slice(&buffer.memory.bytes[skipped..skipped + len - before]);
+        drop(held);
+        if before > 0 {
+            copy.bytes[..before].copy_from_slice(&self.file.read(pos, before)?);
+        }
+        Ok(Bytes::from_owner(copy))
+    }
+
+    fn copy(&self, range: Range<u64>) -> Result<Bytes, DiskError> {
+        self.write_out_from(range.start)?;
+        self.file.copy(range)
+    }
+
+    fn zero(&self, range: Range<u64>) -> Result<(), DiskError> {
+        self.write_out_from(range.start)?;
+        self.file.zero(range)
+    }
+
+    fn truncate(&self, len: u64) -> Result<(), DiskError> {
+        self.write_out_from(len)?;
+        self.file.truncate(len)
+    }
+
+    #[mutation(FlushWithoutBuffer => self.file.flush())]
+    fn flush(&self) -> Result<(), DiskError> {
+        self.write_out()?;
+        self.file.flush()
+    }
+
+    fn allow_closing(&self) {
+        self.file.allow_closing();
+    }
+
+    fn write_back(&self, range: Range<u64>) {
+        let _reported_by_the_flush = self.write_out();
+        self.file.write_back(range);
+    }
+
+    fn warm(&self, range: Range<u64>) -> Result<(), DiskError> {
+        self.file.warm(self.written(range))
+    }
+
+    fn is_resident(&self, range: Range<u64>) -> bool {
+        self.file.is_resident(self.written(range))
+    }
+}
