@@ -128,6 +128,7 @@ fn health_metrics_and_the_document_are_served() {
         let shown = metrics.contains("millrace_request_seconds_count{api=\"Produce\"} 1")
             && metrics.contains("millrace_replicas 1\n")
             && metrics.contains("millrace_storage_queue{queue=\"flush\"} 0\n")
+            && metrics.contains("millrace_arbiter_longest_turn_seconds{arbiter=\"0\"}")
             && metrics.contains("millrace_arbiter_timers{arbiter=\"0\"}")
             && metrics.contains("millrace_requests_in_flight 0\n")
             && metrics.contains("millrace_produce_waiting_bytes 0\n")

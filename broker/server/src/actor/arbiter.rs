@@ -22,13 +22,14 @@ use super::connections::Connections;
 use super::forcing::ForceRequests;
 use super::journal_thread::JournalThread;
 use super::mailbox::Mailbox;
-use super::pace::ConnectionScheduler;
+use super::pace::Pace;
 use super::run_queue::RunQueue;
 use super::sessions_handle::SessionsHandle;
 use super::storage_queue::StorageQueue;
 use super::timers::Timers;
 use crate::inbox::countdown::Countdown;
 use crate::inbox::message::ArbiterMessage;
+use crate::metrics::ARBITER_LONGEST_TURN;
 use crate::state::ServerState;
 
 /// New calls (requests from another core) are refused while a core's event queue holds at least this many events.
@@ -47,8 +48,8 @@ pub(super) struct ArbiterState {
     pub(super) timers: Rc<Timers>,
     /// The timers of the partitions. They have a queue of their own, so that no other timer waits behind thousands.
     pub(super) replica_timers: Rc<Timers>,
-    /// Keeps busy connections from starving the other actors of this arbiter.
-    pub(super) pace: Rc<ConnectionScheduler>,
+    /// Keeps bulk work from delaying the other actors of this arbiter.
+    pub(super) pace: Rc<Pace>,
     /// Keeps thousands of partitions from doing the same.
     pub(super) run_queue: Rc<RunQueue>,
     pub(super) storage: Rc<StorageQueue>,
@@ -94,8 +95,8 @@ impl ArbiterState {
             context,
             timers: Timers::new(),
             replica_timers: Timers::new(),
-            pace: Rc::default(),
-            run_queue: Rc::default(),
+            pace: Pace::new(shared.clock),
+            run_queue: RunQueue::timed(shared.clock),
             storage: StorageQueue::new(shared.storage.threads.clone(), inbox, parked),
             connections: Connections::new(shared.node.settings.connections_max_idle),
             replicas: RefCell::default(),
@@ -245,7 +246,7 @@ impl ArbiterState {
         self.supervise(|supervisor, host| supervisor.begin(stage, host));
     }
 
-    /// Publishes the lengths of the queues, for `/metrics`.
+    /// Publishes the lengths of the queues and the longest turn, for `/metrics`.
     pub(super) fn count(&self) {
         let replicas: usize = self.replicas.borrow().values().map(|mailbox| mailbox.len()).sum();
         let coordinators: usize = self.coordinators.borrow().values().map(|mailbox| mailbox.len()).sum();
@@ -261,6 +262,8 @@ impl ArbiterState {
         counted.produces.store(load.produces, Ordering::Relaxed);
         counted.produce_bytes.store(load.produce_bytes, Ordering::Relaxed);
         counted.fetches.store(load.fetches, Ordering::Relaxed);
+        let longest = self.pace.longest_turn(self.shared.clock.instant());
+        metrics::gauge!(ARBITER_LONGEST_TURN, "arbiter" => self.number.to_string()).set(longest.as_secs_f64());
     }
 
     /// Returns the id for a new connection of this arbiter.

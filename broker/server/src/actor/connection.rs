@@ -94,7 +94,7 @@ struct ConnectionActor {
 
 impl Behaviour for ConnectionActor {
     type Event = ConnectionEvent;
-    const IS_PACED: bool = true;
+    const IS_CONNECTION: bool = true;
 
     fn pull(&mut self, _local: &ArbiterState) -> Option<ConnectionEvent> {
         self.client.pull(self.hosted.core())
@@ -171,7 +171,7 @@ impl Client {
     fn receive(&mut self, core: &Connection) -> Option<ConnectionEvent> {
         let meters = &self.local.shared.meters;
         self.has_more = false;
-        match self.socket.receive() {
+        match self.socket.receive(self.local.pace.turn_end()) {
             ReadOutcome::Frame(frame) => {
                 self.unauthenticated_client.iter_mut().for_each(UnauthenticatedGuard::progress);
                 if !core.expects_bare_token() {
@@ -241,7 +241,7 @@ impl Client {
         if self.listed.is_none() {
             self.listed = core.client_name().map(|name| self.local.shared.clients.client_counts.add(name));
         }
-        self.socket.flush();
+        self.socket.flush(self.local.pace.turn_end());
         self.sweep(core);
         let load = core.load();
         let settled = self.socket.settle(&ConnectionLoad {
@@ -270,7 +270,7 @@ impl Client {
         }
         match self.end {
             CloseState::Open if has_more || uncongested => TurnOutcome::Again,
-            // TLS encrypts only a part of a large response in one turn.
+            // A turn writes only a part of a large response.
             CloseState::Open | CloseState::Ended | CloseState::Closing { drain: true }
                 if !drained && self.socket.can_write() =>
             {

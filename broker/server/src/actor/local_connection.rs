@@ -76,7 +76,7 @@ struct LocalActor {
 
 impl Behaviour for LocalActor {
     type Event = ConnectionEvent;
-    const IS_PACED: bool = true;
+    const IS_CONNECTION: bool = true;
 
     fn pull(&mut self, local: &ArbiterState) -> Option<ConnectionEvent> {
         // Once the response is sent or the caller has given up, tell the connection's state machine that the connection

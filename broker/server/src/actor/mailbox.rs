@@ -60,6 +60,11 @@ impl<E> Mailbox<E> {
         self.queue.borrow_mut().pop_front()
     }
 
+    /// Whether the oldest queued event passes `test`.
+    pub(crate) fn is_next(&self, test: impl FnOnce(&E) -> bool) -> bool {
+        self.queue.borrow().front().is_some_and(test)
+    }
+
     /// Returns the number of queued events.
     pub(crate) fn len(&self) -> usize {
         self.queue.borrow().len()
@@ -76,12 +81,6 @@ impl<E> Mailbox<E> {
         if queue.is_empty() {
             *queue = VecDeque::new();
         }
-    }
-
-    /// Wakes an actor that has postponed its turn.
-    pub(crate) fn wake_again(&self) {
-        self.woken();
-        self.schedule();
     }
 
     /// Wakes the actor unless a wake-up is on its way.

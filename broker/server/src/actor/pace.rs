@@ -1,141 +1,236 @@
-//! Keeps connections with expensive requests from starving the timers, sockets and replicas of their arbiter.
+//! Bounds the turns of an arbiter's actors, and lets small work go before bulk work.
 //!
-//! The async runtime polls timers and sockets only after a fixed number of actor turns, about sixty, however long they
-//! take. With requests for thousands of partitions, that many turns take seconds. Meanwhile no heartbeat is sent and no
-//! producer is answered.
-//!
-//! So once connections have run for a total of [`TURN_BUDGET`], they all wait until the runtime has polled. Connections
-//! whose last turn was long are queued, and only one of them runs between two polls.
+//! An actor that cannot finish in one turn waits here for a *slice*. Between two slices the runtime polls the sockets
+//! and timers, and the actors that are ready run. By itself, it would poll only after about sixty turns of any length.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-/// The time budget of one actor's turn. It is also the combined budget of all connections before they must yield to
-/// other tasks.
-pub(crate) const TURN_BUDGET: Duration = Duration::from_millis(10);
+use millrace_types::Instant;
+use tokio::task::yield_now;
 
-/// A connection's turn of at least this duration counts as long, and the connection's next turn is throttled.
-const LONG_TURN: Duration = Duration::from_millis(5);
+use crate::clock::Clock;
 
-/// Wakes the connection whose turn was postponed.
+/// The time after which a turn begins no further step, read or write. It is also the shortest slice.
+const TURN_BUDGET: Duration = Duration::from_micros(200);
+
+/// The longest slice, and the time of other turns between two slices from which the arbiter counts as crowded.
+const MAX_SLICE: Duration = Duration::from_millis(10);
+
+/// Wakes an actor for its turn in a slice.
 type Wake = Box<dyn FnOnce()>;
 
-/// Schedules the connections of one arbiter so that they do not starve its other tasks.
-#[derive(Default)]
-pub(crate) struct ConnectionScheduler {
-    /// Time that long turns have taken since the runtime last polled timers and sockets.
+/// Shares the time of one arbiter between small work and bulk work.
+pub(super) struct Pace {
+    clock: Clock,
+    /// The postponed actors, by their places and then by arrival. Each actor waits at most once.
+    waiting: RefCell<BTreeMap<(Duration, u64), Wake>>,
+    arrivals: Cell<u64>,
+    /// The place of the last woken actor. Another one waits as far behind it as its last turn was long, so that the
+    /// actors get equal time.
+    place: Cell<Duration>,
+    /// Whether [`Pace::run`] runs. Invariant: it does while an actor waits or `spent` is above 0.
+    is_running: Cell<bool>,
+    /// The time of the turns outside slices, since the last slice began.
     spent: Cell<Duration>,
-    /// Whether the [`rest`] task, which resets `spent` and wakes postponed connections, is running. Invariant: it runs
-    /// while `spent` is above 0 or a turn is postponed.
-    resting: Cell<bool>,
-    short: RefCell<Vec<Wake>>,
-    long: RefCell<VecDeque<Wake>>,
+    slice_end: Cell<Instant>,
+    turn_end: Cell<Instant>,
+    /// A minute of the clock, and the longest turns of the minute before it and of that one.
+    longest: Cell<(u64, [Duration; 2])>,
 }
 
-impl ConnectionScheduler {
-    /// Whether a turn of duration `took` is long enough for the connection's next turn to be throttled.
-    pub(crate) fn is_long(took: Duration) -> bool {
-        took >= LONG_TURN
+impl Pace {
+    pub(super) fn new(clock: Clock) -> Rc<Self> {
+        Rc::new(Self {
+            clock,
+            waiting: RefCell::default(),
+            arrivals: Cell::default(),
+            place: Cell::default(),
+            is_running: Cell::default(),
+            spent: Cell::default(),
+            slice_end: Cell::default(),
+            turn_end: Cell::default(),
+            longest: Cell::default(),
+        })
     }
 
-    /// Returns whether a connection may take its turn now. `long` says that its last turn was long. On `false`, the
-    /// caller must call [`Self::postpone`].
-    pub(crate) fn admits(&self, long: bool) -> bool {
-        if long { !self.resting.get() } else { self.spent.get() < TURN_BUDGET }
+    /// Begins a turn. It is `in_slice` if the actor was postponed and has been woken.
+    pub(super) fn begin_turn(&self, now: Instant, in_slice: bool) {
+        let least = now.after(TURN_BUDGET);
+        self.turn_end.set(if in_slice { least.max(self.slice_end.get()) } else { least });
     }
 
-    /// Postpones a connection's turn, and calls `wake` later. `long` says that its last turn was long: such a
-    /// connection may run as soon as it is woken. Any other connection must check `admits` again.
-    pub(crate) fn postpone(&self, long: bool, wake: Wake) {
-        debug_assert!(self.resting.get(), "a turn is postponed only while others have taken the time");
-        if long {
-            self.long.borrow_mut().push_back(wake);
-        } else {
-            self.short.borrow_mut().push(wake);
+    /// The time at which the running turn should end.
+    pub(super) fn turn_end(&self) -> Instant {
+        self.turn_end.get()
+    }
+
+    /// Counts a turn that ends `now`, and passes the rest of its slice on.
+    pub(super) fn end_turn(&self, now: Instant, took: Duration, in_slice: bool) {
+        let (minute, [before, current]) = self.longest_at(now);
+        self.longest.set((minute, [before, current.max(took)]));
+        if in_slice && now < self.slice_end.get() {
+            self.wake_next();
+        } else if !in_slice && self.is_running.get() {
+            self.spent.update(|spent| spent + took);
         }
     }
 
-    /// Charges a connection's turn to the shared time budget. Short turns are not charged.
-    pub(crate) fn took(self: &Rc<Self>, took: Duration) {
-        if !Self::is_long(took) {
-            return;
-        }
-        self.spent.set(self.spent.get() + took);
-        if !self.resting.replace(true) {
-            actix_rt::spawn(Rc::clone(self).rest());
+    /// Whether even new requests must wait for a slice. Their cost is unknown, and sixty of them can take seconds.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.spent.get() >= MAX_SLICE
+    }
+
+    /// Calls `wake` in a slice. `used` is the time that the actor has just had in one.
+    pub(super) fn postpone(self: &Rc<Self>, used: Duration, wake: Wake) {
+        self.arrivals.update(|arrivals| arrivals + 1);
+        let place = self.place.get() + used.clamp(TURN_BUDGET, MAX_SLICE);
+        self.waiting.borrow_mut().insert((place, self.arrivals.get()), wake);
+        if !self.is_running.replace(true) {
+            actix_rt::spawn(Rc::clone(self).run());
         }
     }
 
-    /// Lets the runtime poll timers and sockets between long turns, and returns when no long or postponed turns remain.
-    async fn rest(self: Rc<Self>) {
+    /// The longest turn of this minute and the one before it.
+    pub(super) fn longest_turn(&self, now: Instant) -> Duration {
+        let (_, [before, current]) = self.longest_at(now);
+        before.max(current)
+    }
+
+    fn longest_at(&self, now: Instant) -> (u64, [Duration; 2]) {
+        let (minute, (last, turns)) = (now.as_micros() / 60_000_000, self.longest.get());
+        match minute.saturating_sub(last) {
+            0 => (last, turns),
+            1 => (minute, [turns[1], Duration::ZERO]),
+            _ => (minute, [Duration::ZERO; 2]),
+        }
+    }
+
+    /// Returns false if no actor waits.
+    fn wake_next(&self) -> bool {
+        let Some(((place, _), wake)) = self.waiting.borrow_mut().pop_first() else { return false };
+        self.place.set(place);
+        wake();
+        true
+    }
+
+    /// Begins slices until no actor waits.
+    async fn run(self: Rc<Self>) {
         loop {
-            tokio::task::yield_now().await;
-            let is_over = self.short.borrow().is_empty() && self.long.borrow().is_empty();
-            if self.spent.replace(Duration::ZERO) == Duration::ZERO && is_over {
-                return self.resting.set(false);
+            // A yield returns after the next poll, right behind the tasks that the poll has woken. The second yield
+            // waits for the actors that those tasks wake in turn, and for wake-ups from other threads.
+            yield_now().await;
+            yield_now().await;
+            // The slice grows with the other work, so bulk work keeps a third of a saturated arbiter.
+            let slice = (self.spent.take() / 2).clamp(TURN_BUDGET, MAX_SLICE);
+            self.slice_end.set(self.clock.instant().after(slice));
+            if !self.wake_next() {
+                return self.is_running.set(false);
             }
-            self.short.take().into_iter().for_each(|wake| wake());
-            let next = self.long.borrow_mut().pop_front();
-            next.into_iter().for_each(|wake| wake());
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
+    use std::io::Write;
+    use std::os::unix::net::UnixStream;
 
     use super::*;
 
-    /// A connection that keeps the arbiter busy for 10 ms in each of its turns.
-    async fn long_turns(pace: Rc<ConnectionScheduler>, turns: u32) {
-        let mut long = false;
-        for _ in 0..turns {
-            while !pace.admits(long) {
-                let woken = Rc::new(tokio::sync::Notify::new());
-                let wake = Rc::clone(&woken);
-                pace.postpone(long, Box::new(move || wake.notify_one()));
-                woken.notified().await;
-                if long {
-                    break;
-                }
+    type Order = Rc<RefCell<String>>;
+
+    fn note(order: &Order, name: char) -> Wake {
+        let order = Rc::clone(order);
+        Box::new(move || order.borrow_mut().push(name))
+    }
+
+    /// Runs `test` and then all slices. Returns the noted names.
+    fn order_of(test: impl FnOnce(&Rc<Pace>, &Order)) -> String {
+        let (pace, order) = (Pace::new(Clock::start()), Order::default());
+        actix_rt::System::new().block_on(async {
+            test(&pace, &order);
+            while pace.is_running.get() {
+                yield_now().await;
             }
-            let begun = Instant::now();
-            while begun.elapsed() < TURN_BUDGET {
-                std::hint::spin_loop();
-            }
-            pace.took(begun.elapsed());
-            long = true;
+        });
+        assert!(!pace.is_crowded());
+        order.take()
+    }
+
+    async fn after_hops(done: Wake) {
+        for _ in 0..5 {
+            actix_rt::spawn(async {}).await.unwrap();
         }
+        done();
     }
 
     #[test]
-    fn timers_fire_between_long_turns() {
-        let system = actix_rt::System::new();
-        system.block_on(async {
-            let pace = Rc::<ConnectionScheduler>::default();
-            let run_queue: Vec<_> = (0..40).map(|_| actix_rt::spawn(long_turns(Rc::clone(&pace), 2))).collect();
-            let ticks = Rc::new(Cell::new(0));
-            let counted = Rc::clone(&ticks);
-            let clock = actix_rt::spawn(async move {
-                loop {
-                    tokio::time::sleep(Duration::from_millis(1)).await;
-                    counted.set(counted.get() + 1);
-                }
+    fn work_from_a_socket_or_a_thread_makes_all_its_hops_before_the_next_slice() {
+        let order = order_of(|pace, order| {
+            let (mut client, server) = UnixStream::pair().unwrap();
+            server.set_nonblocking(true).unwrap();
+            let (server, request) = (tokio::net::UnixStream::from_std(server).unwrap(), note(order, 'r'));
+            actix_rt::spawn(async move {
+                server.readable().await.unwrap();
+                after_hops(request).await;
             });
-            for connection in run_queue {
-                connection.await.expect("it ends");
-            }
-            clock.abort();
-            // The 40 connections take 2 long turns each. Without pacing, the 1 ms timer would fire only twice in that
-            // time.
-            assert!(ticks.get() >= 30, "{} times", ticks.get());
-            while pace.resting.get() {
-                tokio::task::yield_now().await;
-            }
-            assert!(pace.admits(true) && pace.admits(false));
+            let ((complete, completed), flush) = (tokio::sync::oneshot::channel::<()>(), note(order, 'f'));
+            actix_rt::spawn(async move {
+                completed.await.unwrap();
+                after_hops(flush).await;
+            });
+            let slices: [Wake; 4] = [
+                Box::new(move || client.write_all(b"x").unwrap()),
+                note(order, '1'),
+                Box::new(move || std::thread::spawn(move || complete.send(()).unwrap()).join().unwrap()),
+                note(order, '2'),
+            ];
+            slices.into_iter().for_each(|wake| pace.postpone(Duration::ZERO, wake));
         });
+        assert_eq!(order, "r1f2");
+    }
+
+    #[test]
+    fn short_turns_overtake_long_ones_and_get_the_rest_of_a_slice() {
+        let order = order_of(|pace, order| {
+            for (used, name) in [(MAX_SLICE, 'c'), (TURN_BUDGET, 'a'), (Duration::ZERO, 'b')] {
+                pace.postpone(used, note(order, name));
+            }
+            pace.slice_end.set(Instant::from_micros(10));
+            for (now, in_slice, woken) in [(9, false, ""), (9, true, "a"), (10, true, "a")] {
+                pace.end_turn(Instant::from_micros(now), Duration::ZERO, in_slice);
+                assert_eq!(*order.borrow(), woken);
+            }
+        });
+        assert_eq!(order, "abc");
+    }
+
+    #[test]
+    fn a_slice_grows_with_the_other_work() {
+        let order = order_of(|pace, order| {
+            let (own, grown, begun) = (Rc::clone(pace), note(order, 'g'), pace.clock.instant());
+            let turn = move || {
+                own.begin_turn(begun, true);
+                if own.turn_end().since(begun) >= MAX_SLICE / 2 {
+                    grown();
+                }
+            };
+            pace.postpone(Duration::ZERO, Box::new(turn));
+            pace.end_turn(begun, MAX_SLICE, false);
+            assert!(pace.is_crowded());
+        });
+        assert_eq!(order, "g");
+    }
+
+    #[test]
+    fn the_longest_turn_is_shown_for_one_to_two_minutes() {
+        let (pace, at) = (Pace::new(Clock::start()), |seconds| Instant::ZERO.after(Duration::from_secs(seconds)));
+        for (second, millis) in [(58, 7), (59, 1), (61, 3)] {
+            pace.end_turn(at(second), Duration::from_millis(millis), false);
+        }
+        assert_eq!([119, 120, 180].map(|second| pace.longest_turn(at(second)).as_millis()), [7, 3, 0]);
     }
 }

@@ -4,12 +4,15 @@ use std::rc::Rc;
 
 use millrace_node::host::{HostedPartition, Message, Undeliverable};
 use millrace_raft::Counters;
-use millrace_replica::ReplicaEvent;
+use millrace_replica::{PartitionOp, ReplicaEvent};
 use millrace_types::Now;
 
 use super::arbiter::{ArbiterHost, ArbiterState};
 use super::mailbox::Mailbox;
 use super::turn::{self, Behaviour, TurnOutcome};
+
+/// An append of this many bytes is bulk work.
+const BULK_BYTES: usize = 128 << 10;
 
 /// Starts the actor on the calling thread's arbiter.
 pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedPartition) {
@@ -51,6 +54,14 @@ impl Behaviour for PartitionActor {
     type Event = ReplicaEvent;
 
     const IS_IN_RUN_QUEUE: bool = true;
+
+    fn is_bulk(event: &ReplicaEvent) -> bool {
+        match event {
+            ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. }, .. } => batches.size() >= BULK_BYTES,
+            ReplicaEvent::Peer { records, .. } => records.len() >= BULK_BYTES,
+            _ => false,
+        }
+    }
 
     fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<ArbiterState>) {
         self.hosted.step(now, event, &mut ArbiterHost(local));

@@ -7,14 +7,19 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{HashMap, VecDeque};
 use std::rc::{Rc, Weak};
+use std::time::Duration;
 
 use actix::{Actor, Recipient, Running};
 use tokio::task::yield_now;
 
 use super::wake::{AnyActor, Wake, after_others};
+use crate::clock::Clock;
 
 /// The number of turns in a round.
 const TURNS_PER_ROUND: usize = 256;
+
+/// The time after which a round begins no further turn.
+const ROUND_BUDGET: Duration = Duration::from_millis(2);
 
 /// Takes one turn of a partition's actor.
 type Turn = RefCell<dyn FnMut() -> Running>;
@@ -49,6 +54,8 @@ pub(crate) struct RunQueue {
     /// Whether a round is running or will begin.
     is_woken: Cell<bool>,
     rounds: OnceCell<Recipient<Wake>>,
+    /// Without a clock, only the number of turns ends a round.
+    clock: Option<Clock>,
 }
 
 /// Drops the members when the arbiter ends. They refer to the run queue, so nothing else would.
@@ -61,6 +68,10 @@ impl Drop for Rounds {
 }
 
 impl RunQueue {
+    pub(super) fn timed(clock: Clock) -> Rc<Self> {
+        Rc::new(Self { clock: Some(clock), ..Self::default() })
+    }
+
     /// Starts an actor on the calling thread's arbiter.
     pub(super) fn join(self: &Rc<Self>, turn: impl FnMut() -> Running + 'static) -> RunQueueEntry {
         self.rounds.get_or_init(|| {
@@ -79,11 +90,15 @@ impl RunQueue {
     }
 
     fn round(Rounds(run_queue): &Rounds) -> Running {
+        let limit = run_queue.clock.map(|clock| (clock, clock.instant().after(ROUND_BUDGET)));
         for _ in 0..TURNS_PER_ROUND {
             let Some(turn) = run_queue.waiting.borrow_mut().pop_front() else { break };
             run_queue.left.update(|left| left + 1);
             if let Some(turn) = turn.upgrade().filter(|turn| turn.borrow_mut()() == Running::Stop) {
                 run_queue.members.borrow_mut().remove(&Rc::as_ptr(&turn).addr());
+            }
+            if limit.is_some_and(|(clock, end)| clock.instant() >= end) {
+                break;
             }
         }
         if run_queue.waiting.borrow().is_empty() {
@@ -137,6 +152,23 @@ mod tests {
         let mut turns = turns.take();
         assert_eq!(turns.remove(TURNS_PER_ROUND), SIZE);
         assert!(turns.into_iter().eq(0..SIZE));
+    }
+
+    #[test]
+    fn a_round_ends_when_its_time_is_over() {
+        let run_queue = RunQueue::timed(Clock::start());
+        actix_rt::System::new().block_on(async {
+            let slow = || {
+                let clock = Clock::start();
+                while clock.instant().since(millrace_types::Instant::ZERO) < ROUND_BUDGET {
+                    std::hint::spin_loop();
+                }
+                Running::Continue
+            };
+            assert!([slow; 2].map(|turn| run_queue.join(turn)).iter().all(RunQueueEntry::wake));
+            RunQueue::round(&Rounds(Rc::clone(&run_queue)));
+            assert_eq!(run_queue.left.get(), 1);
+        });
     }
 
     #[test]

@@ -12,11 +12,10 @@ use millrace_types::Now;
 
 use super::arbiter::ArbiterState;
 use super::mailbox::{ActorWaker, Mailbox};
-use super::pace::{ConnectionScheduler, TURN_BUDGET};
 use super::timers::TimerOwner;
 use super::wake::{AnyActor, after_others};
 
-/// The maximum number of events in a turn. Then the actor yields to the timers and sockets of its arbiter.
+/// The maximum number of events in a turn. Then the actor sends its output.
 const EVENTS_PER_TURN: usize = 128;
 
 /// The next step of an actor after a turn.
@@ -35,15 +34,21 @@ pub(super) enum TurnOutcome {
 pub(super) trait Behaviour: 'static {
     type Event: 'static;
 
-    /// Whether [`ConnectionScheduler`] may postpone the actor's turns.
-    const IS_PACED: bool = false;
+    /// Whether the actor serves a client. It then pulls events, and waits for a slice while the arbiter is crowded.
+    const IS_CONNECTION: bool = false;
 
     /// Whether a turn takes all events that wait at its beginning, however long that lasts. An actor that all others
     /// feed would otherwise fall behind for good when thousands of them run between two of its turns.
+    /// It never waits for a slice.
     const TAKES_BACKLOG: bool = false;
 
     /// Whether the actor takes its turns in the rounds of its arbiter's [`RunQueue`](super::run_queue::RunQueue).
     const IS_IN_RUN_QUEUE: bool = false;
+
+    /// Whether `event` is known to be bulk work, which runs only in a slice.
+    fn is_bulk(_event: &Self::Event) -> bool {
+        false
+    }
 
     /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
     /// empty.
@@ -64,13 +69,8 @@ pub(super) trait Behaviour: 'static {
 
 /// Starts an actor on the arbiter of the calling thread.
 pub(super) fn start<B: Behaviour>(behaviour: B, mailbox: Rc<Mailbox<B::Event>>, local: &Rc<ArbiterState>) {
-    let mut actor = CoreActor {
-        behaviour,
-        mailbox: Rc::clone(&mailbox),
-        local: Rc::clone(local),
-        long: false,
-        granted: Rc::default(),
-    };
+    let mut actor =
+        CoreActor { behaviour, mailbox: Rc::clone(&mailbox), local: Rc::clone(local), slice: Rc::default() };
     let turn = move || actor.wake();
     mailbox.bind(if B::IS_IN_RUN_QUEUE {
         ActorWaker::Shared(local.run_queue.join(turn))
@@ -79,79 +79,91 @@ pub(super) fn start<B: Behaviour>(behaviour: B, mailbox: Rc<Mailbox<B::Event>>, 
     });
 }
 
+/// The state of an actor in the queue of [`Pace`](super::pace::Pace).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+enum Slice {
+    #[default]
+    Unneeded,
+    /// New events cause no turn, not even those that the actor has sent to itself.
+    Awaited,
+    Granted,
+}
+
 struct CoreActor<B: Behaviour> {
     behaviour: B,
     mailbox: Rc<Mailbox<B::Event>>,
     local: Rc<ArbiterState>,
-    /// Whether the actor's last turn ran long enough for its next one to be throttled.
-    long: bool,
-    /// Set when `ConnectionScheduler` wakes this actor after postponing it because its last turn was long. The next
-    /// turn then runs without asking `ConnectionScheduler` again.
-    granted: Rc<Cell<bool>>,
+    slice: Rc<Cell<Slice>>,
 }
 
 impl<B: Behaviour> CoreActor<B> {
-    fn turn(&mut self) -> TurnOutcome {
-        let now = self.local.shared.clock.now();
+    /// Handles events. Returns whether the budget has run out.
+    fn steps(&mut self, now: Now, in_slice: bool) -> bool {
         if B::TAKES_BACKLOG {
             let backlog = std::iter::from_fn(|| self.mailbox.pop()).take(self.mailbox.len());
             backlog.for_each(|event| self.behaviour.step(now, event, &self.local));
         }
-        let mut budget = EVENTS_PER_TURN;
-        let mut took = Duration::ZERO;
-        while budget > 0 && took < TURN_BUDGET {
-            let Some(event) = self.mailbox.pop().or_else(|| self.behaviour.pull(&self.local)) else { break };
+        for _ in 0..EVENTS_PER_TURN {
+            if !in_slice && self.mailbox.is_next(B::is_bulk) {
+                break;
+            }
+            let Some(event) = self.mailbox.pop().or_else(|| self.behaviour.pull(&self.local)) else { return false };
             self.behaviour.step(now, event, &self.local);
-            budget -= 1;
-            took = self.local.shared.clock.instant().since(now.instant);
+            if self.local.shared.clock.instant() >= self.local.pace.turn_end() {
+                break;
+            }
         }
+        true
+    }
+
+    fn turn(&mut self, now: Now, in_slice: bool) -> TurnOutcome {
+        let may_pull_more = self.steps(now, in_slice) && B::IS_CONNECTION;
         let mut after = self.behaviour.end_turn(now, &self.local);
         if after == TurnOutcome::Stop {
             while let Some(event) = self.mailbox.pop() {
                 self.behaviour.discard(event, &self.local);
             }
-        } else if budget == 0 || took >= TURN_BUDGET || self.mailbox.len() > 0 {
+        } else if may_pull_more || self.mailbox.len() > 0 {
             after = TurnOutcome::Again;
         }
         self.local.send_later();
-        if B::IS_PACED {
-            self.long = ConnectionScheduler::is_long(took);
-            self.local.pace.took(took);
-        }
         after
     }
 
-    /// Postpones the turn if connections have used up their time budget on this arbiter; returns whether it did.
-    fn postpone(&self) -> bool {
-        let pace = &self.local.pace;
-        if !B::IS_PACED || self.granted.replace(false) || pace.admits(self.long) {
-            return false;
+    fn postpone(&self, used: Duration) {
+        let (mailbox, slice) = (Rc::clone(&self.mailbox), Rc::clone(&self.slice));
+        if B::TAKES_BACKLOG {
+            return after_others(Box::new(move || mailbox.schedule()));
         }
-        let (mailbox, granted, long) = (Rc::clone(&self.mailbox), Rc::clone(&self.granted), self.long);
+        slice.set(Slice::Awaited);
         let wake = move || {
-            granted.set(long);
-            mailbox.wake_again();
+            slice.set(Slice::Granted);
+            mailbox.schedule();
         };
-        pace.postpone(long, Box::new(wake));
-        true
+        self.local.pace.postpone(used, Box::new(wake));
     }
 
     fn wake(&mut self) -> Running {
-        if self.postpone() {
+        self.mailbox.woken();
+        let must_wait = (B::IS_CONNECTION && self.local.pace.is_crowded()) || self.mailbox.is_next(B::is_bulk);
+        if must_wait && self.slice.get() == Slice::Unneeded {
+            self.postpone(Duration::ZERO);
+        }
+        if self.slice.get() == Slice::Awaited {
             return Running::Continue;
         }
-        self.mailbox.woken();
-        match self.turn() {
+        let (now, in_slice) = (self.local.shared.clock.now(), self.slice.take() == Slice::Granted);
+        self.local.pace.begin_turn(now.instant, in_slice);
+        let after = self.turn(now, in_slice);
+        let end = self.local.shared.clock.instant();
+        let took = end.since(now.instant);
+        match after {
             TurnOutcome::Wait => self.mailbox.shrink(),
-            TurnOutcome::Again => {
-                let mailbox = Rc::clone(&self.mailbox);
-                after_others(Box::new(move || mailbox.schedule()));
-            }
-            TurnOutcome::Stop => {
-                self.mailbox.slot().forget();
-                return Running::Stop;
-            }
+            // A turn outside a slice is not charged, since small work may merely have lost the processor.
+            TurnOutcome::Again => self.postpone(if in_slice { took } else { Duration::ZERO }),
+            TurnOutcome::Stop => self.mailbox.slot().forget(),
         }
-        Running::Continue
+        self.local.pace.end_turn(end, took, in_slice);
+        if after == TurnOutcome::Stop { Running::Stop } else { Running::Continue }
     }
 }

@@ -14,9 +14,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::OptionFuture;
 use millrace_node::wire::Frame;
+use millrace_types::Instant;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -33,10 +34,13 @@ use reserved::SocketMemory;
 /// The limit on a connection's unsent response bytes. Above it, the broker reads no further requests from the client.
 const WRITE_BOUND: usize = 4 << 20;
 
-/// The maximum number of bytes read in one turn, so that other actors of the arbiter can run.
-const READ_PER_TURN: usize = 4 << 20;
+/// The most bytes of one read. With TLS, they stay in the CPU's cache between the kernel and the cipher.
+const READ_SIZE: usize = 256 << 10;
 
-/// The same for a client that has not logged in. Its memory is checked only between turns.
+/// The most bytes of one write. The kernel would go on for as long as a fast client reads. Smaller writes cost more.
+const WRITE_SIZE: usize = 512 << 10;
+
+/// The most bytes read in one turn of a client that has not logged in. Its memory is checked only between turns.
 const RESTRICTED_READ_PER_TURN: usize = 64 * 1024;
 
 /// The maximum number of chunks in one write.
@@ -201,8 +205,8 @@ impl Socket {
         IdleClientState::of(&*self.stream, self.reader.borrow().progress().0)
     }
 
-    /// Reads the next frame.
-    pub(crate) fn receive(self: &Rc<Self>) -> ReadOutcome {
+    /// Reads the next frame, in a turn that should end at `turn_end`.
+    pub(crate) fn receive(self: &Rc<Self>, turn_end: Instant) -> ReadOutcome {
         let (mut reader, mut reserved) = (self.reader.borrow_mut(), self.reserved.borrow_mut());
         let mut tls = self.tls.get().map(|tls| tls.borrow_mut());
         if self.has_left.get() {
@@ -226,8 +230,9 @@ impl Socket {
             if self.starved.get() {
                 return ReadOutcome::Nothing;
             }
-            if self.read_this_turn.get() > if self.restricted.get() { RESTRICTED_READ_PER_TURN } else { READ_PER_TURN }
-            {
+            let read = self.read_this_turn.get();
+            let is_late = read >= READ_SIZE && self.clock.instant() >= turn_end;
+            if is_late || (self.restricted.get() && read > RESTRICTED_READ_PER_TURN) {
                 return ReadOutcome::Enough;
             }
             let room = match self.make_room(&mut reader, &mut reserved) {
@@ -235,7 +240,8 @@ impl Socket {
                 Ok(false) => return ReadOutcome::Nothing,
                 Err(error) => return ReadOutcome::Invalid(error),
             };
-            match if tls.is_some() { self.read_encrypted(room) } else { self.stream.try_read_buf(room) } {
+            let result = self.stream.try_read_buf(&mut room.limit(READ_SIZE));
+            match result {
                 Ok(0) => return ReadOutcome::Ended,
                 Ok(count) => {
                     let overhead = tls.as_mut().map_or(0, |tls| tls.decrypt(&mut reader, count));
@@ -260,29 +266,48 @@ impl Socket {
         self.reserved.borrow_mut().queued = None;
     }
 
-    /// Writes queued responses until the kernel's buffer is full, and resets the read budget. Called after each turn.
-    pub(crate) fn flush(&self) {
+    /// Writes one piece of the queued responses, and more until `turn_end`. Resets the read budget. Called after each
+    /// turn.
+    pub(crate) fn flush(&self, mut turn_end: Instant) {
         self.read_this_turn.set(0);
-        if let Some(tls) = self.tls.get() {
-            return self.flush_encrypted(&mut tls.borrow_mut());
-        }
-        let mut out = self.out.borrow_mut();
-        while !out.is_empty() && self.can_write() {
-            let mut slices = [IoSlice::new(&[]); CHUNKS_PER_WRITE];
-            let count = out
-                .iter()
-                .take(CHUNKS_PER_WRITE)
-                .zip(&mut slices)
-                .map(|(chunk, slice)| *slice = IoSlice::new(chunk))
-                .count();
-            match self.stream.try_write_vectored(slices.get(..count).unwrap_or(&[])) {
-                Ok(written) => {
-                    self.count_sent(written);
-                    self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
-                    discard(&mut out, written);
-                }
-                Err(error) => self.write_failed(&error),
+        loop {
+            match self.tls.get() {
+                Some(tls) => self.flush_encrypted(&mut tls.borrow_mut()),
+                None => self.flush_plain(),
             }
+            if self.is_drained() || !self.can_write() {
+                return;
+            }
+            if self.clock.instant() >= turn_end {
+                if self.keep_responses() {
+                    return;
+                }
+                turn_end = Instant::NEVER;
+            }
+        }
+    }
+
+    fn flush_plain(&self) {
+        let mut out = self.out.borrow_mut();
+        if out.is_empty() || !self.can_write() {
+            return;
+        }
+        let (mut slices, mut count, mut room) = ([IoSlice::new(&[]); CHUNKS_PER_WRITE], 0, WRITE_SIZE);
+        for (chunk, slice) in out.iter().zip(&mut slices) {
+            let length = chunk.len().min(room);
+            *slice = IoSlice::new(&chunk[..length]);
+            (count, room) = (count + 1, room - length);
+            if room == 0 {
+                break;
+            }
+        }
+        match self.stream.try_write_vectored(&slices[..count]) {
+            Ok(written) => {
+                self.count_sent(written);
+                self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
+                discard(&mut out, written);
+            }
+            Err(error) => self.write_failed(&error),
         }
     }
 
@@ -382,3 +407,6 @@ fn discard(out: &mut VecDeque<Bytes>, mut written: usize) {
         out.pop_front();
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -44,9 +44,9 @@ const UNSENT_BYTES: u32 = 256 << 10;
 /// The writer checks for a due keepalive after this many bytes, or after one longer frame.
 const KEEPALIVE_BYTES: usize = 256 << 10;
 
-/// A TLS connection lets the other connections run after it has encrypted or decrypted this many bytes. Otherwise one
-/// long frame could delay their keepalives.
-const TLS_TURN_BYTES: usize = 256 << 10;
+/// A connection lets the other connections run after it has read or written this many bytes. Otherwise a broker that
+/// catches up could delay their records and keepalives.
+const TURN_BYTES: usize = 256 << 10;
 
 /// The maximum number of buffers in one vectored write.
 const CHUNKS_PER_WRITE: usize = 64;
@@ -147,14 +147,14 @@ impl Link {
                 self.watch(common, &stream);
                 let plain = metrics::gauge!(PEER_PLAIN_CONNECTIONS);
                 plain.increment(1);
-                self.serve(common, stream.split(), TurnBudget::new(usize::MAX), forget).await;
+                self.serve(common, stream.split(), forget).await;
                 plain.decrement(1);
             }
             PeerStream::Tls(secured) => {
                 let (socket, certified) = *secured;
                 self.watch(common, socket.get_ref().0.get_ref());
                 self.certified.replace(Some(certified));
-                self.serve(common, tokio::io::split(socket), TurnBudget::new(TLS_TURN_BYTES), forget).await;
+                self.serve(common, tokio::io::split(socket), forget).await;
             }
         }
     }
@@ -169,15 +169,14 @@ impl Link {
         &self,
         common: &PeerContext,
         halves: (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
-        turn: TurnBudget,
         forget: impl FnOnce(),
     ) {
         let (read, write) = halves;
         let ended = {
-            let mut writing = pin!(self.writing(common, write, turn));
+            let mut writing = pin!(self.writing(common, write));
             let (ended, wrote) = tokio::select! {
                 () = self.ended.notified() => (Ok(()), false),
-                ended = self.reading(common, read, turn) => (ended, false),
+                ended = self.reading(common, read) => (ended, false),
                 ended = &mut writing => (ended, true),
             };
             if self.end.get() == CloseRequest::Drain && !wrote {
@@ -219,12 +218,8 @@ impl Link {
     ///
     /// A keepalive is passed on only if it is the connection's first frame. The actor does not need the others: every
     /// read is already reported to it as a sign of life, even in the middle of a long frame.
-    async fn reading(
-        &self,
-        common: &PeerContext,
-        mut read: impl AsyncRead + Unpin,
-        mut turn: TurnBudget,
-    ) -> io::Result<()> {
+    async fn reading(&self, common: &PeerContext, mut read: impl AsyncRead + Unpin) -> io::Result<()> {
+        let mut turn = TurnBudget::default();
         let mut reader = FrameReader::new(MAX_FRAME);
         reader.trust();
         let mut greeted = false;
@@ -250,12 +245,8 @@ impl Link {
     }
 
     /// Writes frames and keepalives until a close has been requested and all queued frames are sent.
-    async fn writing(
-        &self,
-        common: &PeerContext,
-        mut write: impl AsyncWrite + Unpin,
-        mut turn: TurnBudget,
-    ) -> io::Result<()> {
+    async fn writing(&self, common: &PeerContext, mut write: impl AsyncWrite + Unpin) -> io::Result<()> {
+        let mut turn = TurnBudget::default();
         let mut chunks: VecDeque<Bytes> = VecDeque::new();
         let mut beat: Option<Interval> = None;
         let (mut tick, mut unreported, mut due) = (0, 0, false);
@@ -300,20 +291,15 @@ impl Link {
 }
 
 /// Counts the bytes that one direction of a connection has handled since it last let the other connections run.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 struct TurnBudget {
     bytes: usize,
-    limit: usize,
 }
 
 impl TurnBudget {
-    const fn new(limit: usize) -> Self {
-        Self { bytes: 0, limit }
-    }
-
     async fn spend(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
-        if self.bytes >= self.limit {
+        if self.bytes >= TURN_BYTES {
             self.bytes = 0;
             yield_now().await;
         }

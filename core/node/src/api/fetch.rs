@@ -24,6 +24,7 @@ use self::open::{OpenedFetch, Target};
 use self::read::Outcome;
 use self::waiting::PendingFetch;
 use super::access::Resource;
+use super::step::STEP_BYTES;
 use super::{Api, Context, Resume, Step};
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
 use crate::wire::{self, WireError};
@@ -59,7 +60,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         Err(error) => return Ok(Step::Reply(respond::refusal(cx, error)?)),
     };
     let mut fetching = Box::new(PendingFetch::new(cx, &request, opened));
-    match fetching.begin(cx)? {
+    match fetching.read_on(cx, STEP_BYTES)? {
         Resume::Wait => Ok(Step::Wait(fetching)),
         Resume::Become(waiting) => Ok(Step::Wait(waiting)),
         Resume::Reply(frame) => Ok(Step::Reply(frame)),

@@ -34,6 +34,8 @@ pub(crate) struct Outbox {
     pub(crate) commands: Vec<(u64, ServiceCall)>,
     /// Events for the audit log.
     pub(crate) audits: Vec<AuditEvent>,
+    /// Whether the request has left work to another step.
+    pub(crate) continues: bool,
     last_token: u64,
 }
 

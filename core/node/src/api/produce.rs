@@ -83,7 +83,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             }
         });
         let hash = millrace_protocol::crc32c(topic.name.as_bytes()) ^ topic.topic_id.as_fields().0;
-        producing.topic(topic.name, topic.topic_id);
+        producing.topic(topic.name, topic.topic_id, topic.partition_data.len());
         for data in topic.partition_data {
             // The checks are in Kafka's order: permission, the topic exists, the acks are valid, it is not internal.
             let target = found.and_then(|topic| {
@@ -112,6 +112,7 @@ fn submit(
 ) {
     let (number, topic) = (data.index, target.as_ref().ok().map(|target| target.topic));
     let batch = data.records.as_ref().and_then(|records| Sequenced::of(hash, number, records));
+    let size = data.records.as_ref().map_or(0, Bytes::len);
     let earlier = batch.and_then(|batch| cx.connection.refused.take_before(batch));
     let refusal = match (target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)), earlier)
     {
@@ -123,7 +124,7 @@ fn submit(
             {
                 producing.hold_until_answered(append.partition, batch);
             }
-            return producing.take(cx, append, check);
+            return producing.take(cx, append, check, size);
         }
         (Ok((append, _)), Some(error)) => PartitionResult::refused(error).at(append.partition),
         (Err(refusal), _) => refusal,

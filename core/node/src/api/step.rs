@@ -7,6 +7,10 @@ use crate::call::Answer;
 use crate::wire::{Frame, WireError};
 use millrace_protocol::{BatchError, ValidBatches};
 
+/// A request that has read or checked this many bytes of records leaves its other partitions to another step. Its host
+/// can serve other clients in between.
+pub(super) const STEP_BYTES: usize = 512 << 10;
+
 /// The next step of a request.
 pub enum Step {
     /// The response is ready.
@@ -44,6 +48,15 @@ pub trait Waiting: Send {
     /// When the response cannot be encoded at the request's version.
     fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Result<Resume, WireError> {
         let _ = (cx, token);
+        Ok(Resume::Wait)
+    }
+
+    /// Goes on with the work that the request has left to another step.
+    ///
+    /// # Errors
+    /// When the response cannot be encoded at the request's version.
+    fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        let _ = cx;
         Ok(Resume::Wait)
     }
 

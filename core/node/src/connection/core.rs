@@ -307,6 +307,7 @@ impl Connection {
             self.tokens.insert(token, number);
             out.push(ConnectionEffect::Warm { token, job });
         }
+        out.extend(std::mem::take(&mut self.outbox.continues).then_some(ConnectionEffect::Continue(number)));
         out.extend(self.outbox.downloads.awaited.take().map(ConnectionEffect::Download));
         for (token, job) in self.outbox.checks.drain(..) {
             self.tokens.insert(token, number);
@@ -424,6 +425,7 @@ impl Core for Connection {
                 Some(number) => self.resume(now, number, out, |waiting, cx| waiting.checked(cx, checked)),
                 None => Ok(()),
             },
+            ConnectionEvent::Continue(number) => self.resume(now, number, out, |waiting, cx| waiting.continued(cx)),
             ConnectionEvent::Downloaded => self.downloaded(now, out),
             ConnectionEvent::Built { token, body } => self.built(token, body),
             ConnectionEvent::Verified(decision) => {

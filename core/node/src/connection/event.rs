@@ -33,6 +33,8 @@ pub enum ConnectionEvent {
         /// The token of the `Warm` effect.
         token: u64,
     },
+    /// The request of a `Continue` effect gets its next step.
+    Continue(u64),
     /// One of the downloads of a `Download` effect has ended.
     Downloaded,
     /// A worker thread has validated the records of a Produce request.
@@ -88,6 +90,8 @@ pub enum ConnectionEffect {
         /// The read to run on a storage thread.
         job: WarmJob,
     },
+    /// Deliver [`ConnectionEvent::Continue`] with this number of a request. Other cores may run first.
+    Continue(u64),
     /// Make the calls of the broker's remote reader, and deliver [`ConnectionEvent::Downloaded`] when the first of
     /// these downloads has ended.
     Download(Vec<PartId>),

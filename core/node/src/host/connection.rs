@@ -51,6 +51,9 @@ impl HostedConnection {
                 ConnectionEffect::Warm { token, job } => {
                     warm(job, Message::Connection(id, ConnectionEvent::Warmed { token }), host);
                 }
+                ConnectionEffect::Continue(number) => {
+                    host.send(Message::Connection(id, ConnectionEvent::Continue(number)))
+                }
                 ConnectionEffect::Download(awaited) => {
                     let (reader, complete) = (host.context().front.remote.clone(), host.completer());
                     let done = move || Message::Connection(id, ConnectionEvent::Downloaded);

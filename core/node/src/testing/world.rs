@@ -47,6 +47,8 @@ enum Job {
     Warm(WarmJob),
     Check(CheckJob),
     Build(BuildJob),
+    /// The next step of a request, which a test can hold back like a job.
+    Continue,
 }
 
 impl Job {
@@ -57,6 +59,7 @@ impl Job {
                 job.run();
                 ConnectionEvent::Warmed { token }
             }
+            Self::Continue => ConnectionEvent::Continue(token),
             Self::Check(job) => ConnectionEvent::Checked { token, checked: job.run() },
             Self::Build(job) => ConnectionEvent::Built { token, body: job.run() },
         }
@@ -328,6 +331,7 @@ impl World {
                     let from = ReplyTo { caller: Caller::Connection(id), token };
                     self.messages.push_back(Message::Replica(partition, ReplicaEvent::Cancel { from }));
                 }
+                ConnectionEffect::Continue(number) => self.ask(id, number, Job::Continue),
                 ConnectionEffect::Warm { token, job } => self.ask(id, token, Job::Warm(job)),
                 ConnectionEffect::Download(awaited) => {
                     let woken = Arc::clone(&self.woken);

@@ -4,26 +4,19 @@
 //! until the kernel has room, so a slow client holds no second copy of them.
 
 use std::cell::RefCell;
-use std::io;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use millrace_client::certificates::in_words;
 
-use super::{ReadOutcome, Socket};
+use super::{ReadOutcome, Socket, WRITE_SIZE};
 use crate::net::frame::{FrameError, FrameReader};
 use crate::net::records::{MAX_RECORD, ReadEnd, Records};
 
-/// The bytes that are read at a time. They stay in the CPU's cache between the kernel and the cipher.
-const READ_SIZE: usize = 256 * 1024;
-
-/// The fewest bytes that a turn may encrypt.
+/// The fewest bytes that a write may encrypt.
 const MIN_WRITE: usize = 64 * 1024;
 
-/// The most bytes that a turn encrypts, so that a large response does not delay the arbiter's other actors.
-///
-/// A response with the 1 MiB that clients fetch of a partition by default fits. While the cipher works, the kernel's
-/// queue runs empty, so each further write would have to start the transmission and wake the reader again.
-const MAX_WRITE: usize = 1024 * 1024 + MIN_WRITE;
+/// The most bytes that a write encrypts. It then takes about as long as one without TLS.
+const MAX_WRITE: usize = WRITE_SIZE / 2;
 
 /// Each byte of record headers and tags counts this many times against the read budget of a turn. A tiny record costs
 /// as much as several hundred bytes in a full one.
@@ -40,7 +33,7 @@ pub(super) struct TlsState {
     records: Records,
     /// Encrypted bytes that the kernel has not taken yet. They precede all queued responses.
     unsent: Bytes,
-    /// The bytes that the next turn may encrypt.
+    /// The bytes that the next write may encrypt.
     write_size: usize,
 }
 
@@ -75,11 +68,7 @@ impl Socket {
         self.tls.get().map_or(0, |tls| tls.borrow().unsent.len())
     }
 
-    pub(super) fn read_encrypted(&self, room: &mut BytesMut) -> io::Result<usize> {
-        self.stream.try_read_buf(&mut room.limit(READ_SIZE))
-    }
-
-    /// Encrypts one turn's share of the queued responses, and writes it with one system call if the kernel has room.
+    /// Encrypts one piece of the queued responses, and writes it with one system call if the kernel has room.
     pub(super) fn flush_encrypted(&self, tls: &mut TlsState) {
         // Requests from before a fatal alert are still handled, but their responses may not be sent.
         if matches!(tls.records.end(), Some(ReadEnd::Aborted(_))) {

@@ -278,12 +278,30 @@ impl Socket {
         MemoryActions { may_read, ends_fetch }
     }
 
+    /// The memory of the unsent responses, if they need a reservation.
+    fn unsent_memory(&self, own: &mut SocketMemory) -> Option<usize> {
+        let queued = || self.out.borrow().iter().map(owned_bytes).sum();
+        Some(*own.queued.get_or_insert_with(queued) + self.unsent_records()).filter(|bytes| *bytes > FREE_BYTES)
+    }
+
+    /// Reserves spare memory for responses that wait for another turn. Returns false if there is none. They must then
+    /// go to the kernel at once, since their client has given no reason to close it.
+    pub(super) fn keep_responses(&self) -> bool {
+        let own = &mut *self.reserved.borrow_mut();
+        let Some(needed) = self.unsent_memory(own).filter(|_| !self.restricted.get()) else { return true };
+        if own.responses.as_ref().map(Reservation::bytes) != Some(needed) {
+            own.responses = None;
+            own.responses = own.all.responses.try_spare(needed);
+        }
+        if own.responses.is_none() {
+            own.queued = None;
+        }
+        own.responses.is_some()
+    }
+
     /// Returns the reason to close the connection, if there is one.
     fn reserve_responses(&self, own: &mut SocketMemory) -> Option<&'static str> {
-        let is_blocked = self.blocked.get() && !self.is_drained();
-        let queued = || self.out.borrow().iter().map(owned_bytes).sum();
-        let unsent = if is_blocked { *own.queued.get_or_insert_with(queued) + self.unsent_records() } else { 0 };
-        let needed = Some(unsent).filter(|bytes| *bytes > FREE_BYTES);
+        let needed = if self.is_drained() || self.broken.get() { None } else { self.unsent_memory(own) };
         if needed != own.responses.as_ref().map(Reservation::bytes) {
             own.responses = None;
             own.responses = needed.and_then(|bytes| own.all.responses.try_reserve(bytes));
@@ -291,7 +309,7 @@ impl Socket {
         match &own.responses {
             None if needed.is_some() => Some("its responses do not fit"),
             Some(held) => {
-                let is_behind = own.sent.is_behind(own.all.pace(held), self.clock.instant());
+                let is_behind = self.blocked.get() && own.sent.is_behind(own.all.pace(held), self.clock.instant());
                 (is_behind && held.pool().is_crowded()).then_some("it reads its responses too slowly")
             }
             None => {

@@ -19,6 +19,7 @@ use millrace_types::{ErrorCode, Instant, Timestamp, TopicPartition};
 use super::read::{self, Budget, Consumer, Outcome};
 use super::{FOLLOWERS_FROM, OpenedFetch, READ_COMMITTED, Target, respond};
 use crate::api::elections::Wait;
+use crate::api::step::STEP_BYTES;
 use crate::api::{Context, Resume, Waiting};
 use crate::call::Answer;
 use crate::deadline;
@@ -78,10 +79,21 @@ impl PendingFetch {
         }
     }
 
-    /// Reads every target.
-    pub(super) fn begin(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        let image = cx.image();
-        for (at, target) in self.opened.targets.iter().enumerate() {
+    /// Whether targets are left for another step.
+    fn is_reading(&self) -> bool {
+        self.outcomes.len() < self.opened.targets.len()
+    }
+
+    /// Reads the targets that have no outcome yet, and leaves the rest to another step after `step_bytes`.
+    ///
+    /// Only a fetch that has its `min_bytes` pauses. It will not wait for records, so it may miss their notifications.
+    pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Result<Resume, WireError> {
+        let (image, pause_at) = (cx.image(), self.bytes.saturating_add(step_bytes).max(self.min_bytes));
+        for (at, target) in self.opened.targets.iter().enumerate().skip(self.outcomes.len()) {
+            if self.bytes >= pause_at {
+                (self.deadline, cx.out.continues) = (Instant::NEVER, true);
+                return Ok(Resume::Wait);
+            }
             let outcome = read::read(cx, &image, target, &self.consumer, &mut self.budget);
             self.bytes += outcome.records.len();
             if let Some(partition) = outcome.partition {
@@ -269,7 +281,7 @@ impl Waiting for PendingFetch {
     }
 
     fn advanced(&mut self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<Resume, WireError> {
-        if !self.warming.is_empty() {
+        if self.is_reading() || !self.warming.is_empty() {
             return Ok(Resume::Wait);
         }
         let Some(at) = self.position(partition) else {
@@ -286,6 +298,10 @@ impl Waiting for PendingFetch {
         Ok(Resume::Wait)
     }
 
+    fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        if self.is_reading() { self.read_on(cx, STEP_BYTES) } else { Ok(Resume::Wait) }
+    }
+
     fn warmed(&mut self, cx: &mut Context<'_>, token: u64) -> Result<Resume, WireError> {
         let Some(at) = self.warming.remove(&token) else {
             return Ok(Resume::Wait);
@@ -297,7 +313,7 @@ impl Waiting for PendingFetch {
     fn downloaded(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         let outcomes = self.outcomes.iter().enumerate();
         let again: Vec<usize> = outcomes.filter(|(_, outcome)| outcome.awaits_store).map(|(at, _)| at).collect();
-        if again.is_empty() || !self.warming.is_empty() {
+        if again.is_empty() || self.is_reading() || !self.warming.is_empty() {
             return Ok(Resume::Wait);
         }
         for at in again {
@@ -322,6 +338,9 @@ impl Waiting for PendingFetch {
     }
 
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        if self.is_reading() {
+            return self.read_on(cx, usize::MAX);
+        }
         if self.election.is_some() && cx.now.instant < self.deadline {
             return self.elected(cx);
         }

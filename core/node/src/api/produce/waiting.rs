@@ -15,6 +15,7 @@ use super::schemas::{ValidatedBatch, Validation};
 use super::verify::{Admission, Batch, Verifier};
 use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
+use crate::api::step::STEP_BYTES;
 use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::connection_state::{BatchId, Sequenced};
@@ -58,6 +59,10 @@ pub(super) struct PendingProduce {
     slow: VecDeque<(Append, ResponseIndex, CheckJob)>,
     /// The append whose batch a worker thread is validating.
     checking: Option<(Append, ResponseIndex)>,
+    /// The bytes that this step has validated.
+    step_bytes: usize,
+    /// The batches that are left to later steps, with their sizes.
+    later: VecDeque<(Append, ResponseIndex, CheckJob, usize)>,
     validation: Validation,
     verifier: Verifier,
     /// The number of partitions without a result.
@@ -80,6 +85,8 @@ impl PendingProduce {
             held: Vec::new(),
             slow: VecDeque::new(),
             checking: None,
+            step_bytes: 0,
+            later: VecDeque::new(),
             validation: Validation::default(),
             verifier,
             left: 0,
@@ -90,26 +97,35 @@ impl PendingProduce {
 
     /// Starts a new topic in the response, with the name or id from the request. Partitions added afterwards belong to
     /// this topic.
-    pub(super) fn topic(&mut self, name: TopicName, id: Uuid) {
-        self.response.responses.push(TopicProduceResponse::default().with_name(name).with_topic_id(id));
+    pub(super) fn topic(&mut self, name: TopicName, id: Uuid, partitions: usize) {
+        let topic = TopicProduceResponse::default().with_name(name).with_topic_id(id);
+        self.response.responses.push(topic.with_partition_responses(Vec::with_capacity(partitions)));
+        self.slots.reserve(partitions);
     }
 
     /// Validates a partition's records and sends them to its replica. If validation is expensive, queues them for a
-    /// worker thread instead.
-    pub(super) fn take(&mut self, cx: &mut Context<'_>, append: Append, check: CheckJob) {
+    /// worker thread instead. Records beyond the bytes of one step wait for another.
+    pub(super) fn take(&mut self, cx: &mut Context<'_>, append: Append, check: CheckJob, size: usize) {
         let number = append.partition.partition;
+        let response_index = self.push(PartitionProduceResponse::default().with_index(number));
+        self.left += 1;
         if check.is_slow() {
-            let response_index = self.push(PartitionProduceResponse::default().with_index(number));
-            self.left += 1;
-            return self.slow.push_back((append, response_index, check));
+            self.slow.push_back((append, response_index, check));
+        } else if self.step_bytes >= STEP_BYTES {
+            self.later.push_back((append, response_index, check, size));
+            cx.out.continues = true;
+        } else {
+            self.step_bytes += size;
+            self.check_now(cx, append, response_index, check);
         }
+    }
+
+    fn check_now(&mut self, cx: &mut Context<'_>, append: Append, response_index: ResponseIndex, check: CheckJob) {
         match check.run() {
-            Ok(batches) => {
-                let response_index = self.push(PartitionProduceResponse::default().with_index(number));
-                self.left += 1;
-                self.admit(cx, Batch { append, response_index, batches });
+            Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
+            Err(error) => {
+                self.conclude(cx.version, append.partition, response_index, PartitionResult::bad_batch(&error))
             }
-            Err(error) => self.record_result(cx.version, number, PartitionResult::bad_batch(&error)),
         }
     }
 
@@ -298,6 +314,18 @@ impl Waiting for PendingProduce {
         self.finish_if_complete(cx)
     }
 
+    fn continued(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        self.step_bytes = 0;
+        while self.step_bytes < STEP_BYTES
+            && let Some((append, response_index, check, size)) = self.later.pop_front()
+        {
+            self.step_bytes += size;
+            self.check_now(cx, append, response_index, check);
+        }
+        cx.out.continues = !self.later.is_empty();
+        self.finish_if_complete(cx)
+    }
+
     fn checked(
         &mut self,
         cx: &mut Context<'_>,
@@ -328,7 +356,11 @@ impl Waiting for PendingProduce {
     }
 
     fn holds_records(&self) -> bool {
-        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting() || !self.held.is_empty()
+        self.checking.is_some()
+            || self.validation.is_waiting()
+            || self.verifier.is_waiting()
+            || !self.held.is_empty()
+            || !self.later.is_empty()
     }
 
     fn lets_others_begin(&self) -> bool {

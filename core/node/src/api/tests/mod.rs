@@ -18,4 +18,5 @@ mod remote;
 mod replaced;
 mod schemas;
 mod share;
+mod steps;
 mod transactions;

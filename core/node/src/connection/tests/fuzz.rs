@@ -51,6 +51,7 @@ fn deliver(shared: &Arc<FrontState>, frame: Bytes) -> Fate {
                 ConnectionEffect::Build { token, job } => {
                     events.push(ConnectionEvent::Built { token, body: job.run() });
                 }
+                ConnectionEffect::Continue(number) => events.push(ConnectionEvent::Continue(number)),
                 ConnectionEffect::Warm { token, .. } => events.push(ConnectionEvent::Warmed { token }),
                 ConnectionEffect::Verify(_) | ConnectionEffect::LoginEnded(..) => panic!("the listener has no SASL"),
                 ConnectionEffect::Timer(_) => events.insert(0, ConnectionEvent::Timer),

@@ -1,0 +1,51 @@
+//! Tests of requests whose records take several steps.
+
+use kafka_protocol::messages::{FetchRequest, ProduceRequest};
+use millrace_replica::{ConnectionId, Core};
+
+use crate::api::step::STEP_BYTES;
+use crate::connection::{ConnectionEffect, ConnectionEvent};
+use crate::testing::{World, batch, fetch, produce};
+
+/// Sends a Produce that has a step's bytes for each of three partitions.
+fn fixture(hold: bool) -> (World, ConnectionId) {
+    let mut world = World::new(1);
+    world.topic("t", 3, &[]);
+    let (connection, large) = (world.connect(), batch(&[&"x".repeat(STEP_BYTES)]));
+    world.hold = hold;
+    world.send(connection, 9, 1, &produce(-1, "t", &[0, 1, 2].map(|partition| (partition, large.clone()))));
+    (world, connection)
+}
+
+#[test]
+fn a_large_produce_takes_steps_and_is_not_overtaken() {
+    let (mut world, connection) = fixture(true);
+    world.send(connection, 9, 2, &produce(-1, "t", &[(2, batch(&["a"]))]));
+    assert_eq!(world.take_log(), ["produce 0"]);
+    world.hold = false;
+    world.run();
+    for expected in [vec![0, 0, 0], vec![1]] {
+        let (_, response) = world.receive::<ProduceRequest>(connection, 9).unwrap();
+        let offsets: Vec<_> = response.responses[0].partition_responses.iter().map(|one| one.base_offset).collect();
+        assert_eq!(offsets, expected);
+    }
+}
+
+#[test]
+fn a_large_fetch_takes_steps_and_returns_every_partition() {
+    let (mut world, _) = fixture(false);
+    let (connection, request) = (world.connect(), fetch("t", &[(0, 0), (1, 0), (2, 0)]));
+    let response = world.request(connection, 12, &request);
+    let sizes = response.responses[0].partitions.iter().map(|one| one.records.as_ref().unwrap().len() / STEP_BYTES);
+    assert_eq!(sizes.collect::<Vec<_>>(), [1; 3]);
+
+    world.hold = true;
+    world.send(connection, 12, 2, &request);
+    assert!(world.receive::<FetchRequest>(connection, 12).is_none());
+    let (now, mut effects) = (world.now, Vec::new());
+    world.connection_mut(connection).step(now, ConnectionEvent::EndFetch, &mut effects);
+    assert!(matches!(&effects[..], [ConnectionEffect::Send(frame)] if frame.len() > 3 * STEP_BYTES));
+    world.hold = false;
+    world.run();
+    assert!(world.receive::<FetchRequest>(connection, 12).is_none(), "the late step answers nothing");
+}
