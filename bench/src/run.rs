@@ -1,6 +1,7 @@
 //! One run: creates the topic, applies the load, and measures the resources used.
 
 mod options;
+mod replay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,6 +25,8 @@ use crate::scenario::{self, Scenario};
 use crate::workload::{self, BenchTopic, Workload};
 
 pub(crate) use options::{Invocation, Single, Target};
+pub(crate) use replay::REPLAY_RATE;
+use replay::Replay;
 
 /// Time for the workers to connect before the load starts, in nanoseconds.
 const LEAD_NS: u64 = 200_000_000;
@@ -155,6 +158,8 @@ fn play(
     bench_topic: &BenchTopic,
     brokers: Option<&mut dyn Killable>,
 ) -> Result<(Arc<Tally>, Outcome, Resources), BenchError> {
+    // The write-back of an earlier run would stall a broker that flushes, and one stall decides the p99.9.
+    DiskMeter::start(&target.data_dirs)?;
     let partitions = bench_topic.leaders.iter().map(|led| led.partitions.len()).sum::<usize>() as i32;
     let (bootstrap, topic) = (target.bootstrap.clone(), bench_topic.topic.clone());
     let (client, stolen) = (process::own_cpu_seconds(), machine::stolen_seconds());
@@ -186,6 +191,7 @@ fn measure(
 ) -> Result<(Arc<Tally>, Outcome, Resources), BenchError> {
     let (warm_up, duration) = workload.load().map(|load| (load.warm_up, load.duration)).unwrap_or_default();
     workload::prepare(workload, bench_topic, is_new)?;
+    let replay = Replay::prepare(workload, &target.bootstrap)?;
     let writes = !matches!(workload, Workload::Consume(_));
     let stored = writes.then(|| Stored::from_now(&target.bootstrap, &bench_topic.topic)).transpose()?;
     let pids = target.processes()?;
@@ -196,14 +202,19 @@ fn measure(
     std::thread::scope(|scope| {
         let generator = Generator::watch(window.from..window.until);
         let driving = scope.spawn(|| workload::drive(workload, bench_topic, &tally));
+        let replaying = replay.as_ref().map(|replay| scope.spawn(move || replay.run(window)));
         let is_done = || driving.is_finished();
         progress::watch(&tally, window.from, &title, quiet, &is_done);
         let (meter, client, stolen) = (Meter::start(&pids), process::own_cpu_seconds(), machine::stolen_seconds());
         progress::watch(&tally, window.until, &title, quiet, &is_done);
-        let resources = Resources::since(meter.stop(), client, stolen);
+        // The cost of a replay would count as that of the few live records.
+        let resources = Resources::since(meter.stop().filter(|_| replay.is_none()), client, stolen);
         let mut outcome = driving.join().map_err(|_| BenchError::Worker)??;
         let disk = disks.stop(tally.total(), now_ns().saturating_sub(window.start) as f64 / 1e9)?;
         verify(stored.as_ref(), is_new, &tally, &mut outcome);
+        if let Some(replaying) = replaying {
+            outcome.merge(replaying.join().map_err(|_| BenchError::Worker)??);
+        }
         generator.judge(&mut outcome);
         Ok((Arc::clone(&tally), outcome, Resources { disk, ..resources }))
     })

@@ -92,6 +92,33 @@ fn every_load_compresses_like_events() {
 }
 
 #[test]
+fn a_replay_has_its_own_figure_and_its_topic_is_always_deleted() {
+    let (broker, address) = fake_broker();
+    broker.with(|kafka| kafka.has_sessions = false);
+    let line = "end-to-end --rate 20 --replay-mib 1 --batch-size 16384";
+    let result = run_against(&address, line).unwrap();
+    assert_eq!(result.errors, BTreeMap::new());
+    assert!(result.figures.contains_key(REPLAY_RATE) && result.broker.is_none());
+    assert!(result.records <= 10 && !result.latencies.contains_key("fetch"), "only live records count");
+    assert_eq!(broker.with(|kafka| kafka.topic_changes), (2, 2));
+
+    broker.with(|kafka| kafka.produce_error = 56);
+    assert!(run_against(&address, line).unwrap_err().to_string().starts_with("filling"));
+    assert_eq!(broker.with(|kafka| kafka.topic_changes), (4, 4));
+}
+
+#[test]
+fn loads_and_scenarios_begin_with_a_flush_of_the_data_directories() {
+    let (_broker, address) = fake_broker();
+    for line in ["produce -q", "consume --fill-mib 1", "end-to-end -q", "commits -q", "transactions -q"] {
+        let single = single(&address, line);
+        let target = Target { data_dirs: vec!["no/such/directory".into()], ..single.target() };
+        let error = run(&target, &single.workload, true).unwrap_err();
+        assert!(matches!(error, BenchError::Io { operation: "open", .. }), "{line}: {error}");
+    }
+}
+
+#[test]
 fn a_low_rate_sends_single_records() {
     let counts: Vec<_> = batches("produce --rate 10").iter().map(|(_, batch)| batch.header.count).collect();
     assert_eq!(counts, [1; 5]);

@@ -3,7 +3,7 @@
 use millrace_driver::stats::{LatencySummary, Spread, ratio};
 use serde::Serialize;
 
-use crate::run::RunResult;
+use crate::run::{REPLAY_RATE, RunResult};
 use crate::workload::Workload;
 
 /// Medians that differ by less than this factor count as equal, even if every run agrees.
@@ -11,7 +11,7 @@ const MARGIN: f64 = 1.05;
 /// With fewer runs per cluster, their range says too little about the noise for a verdict.
 const VERDICT_RUNS_MIN: usize = 3;
 
-/// A measurement that every shape reports.
+/// A measurement that shapes report.
 #[derive(Debug)]
 pub(super) struct Measure {
     /// The name in the summary, and of the plot.
@@ -32,6 +32,10 @@ pub(super) const MEASURES: &[Measure] = &[
     Measure { lower_is_better: Some(false), ..cost("throughput", "throughput, MB/s", |run| Some(run.mb_per_s)) },
     cost("p50", "latency p50, ms", |run| Some(latency(run)?.1.p50_us as f64 / 1e3)),
     cost("p99", "latency p99, ms", |run| Some(latency(run)?.1.p99_us as f64 / 1e3)),
+    Measure {
+        lower_is_better: Some(false),
+        ..cost("replay", REPLAY_RATE, |run| Some(run.figures.get(REPLAY_RATE)?.value))
+    },
     cost("cpu", "broker CPU, s/GB", |run| run.broker_cpu_s_per_gb),
     // At full speed, the faster cluster writes more often.
     Measure {

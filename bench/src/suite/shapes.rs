@@ -90,15 +90,27 @@ const FETCH: Traffic = Traffic {
     replicas: 1,
     line: "consume --partitions 1 --fill-mib 256",
 };
+/// The latencies of [`REPLAY`] compare with these.
+const LIVE: Traffic = Traffic {
+    about: "1,000 records/s into one partition, end to end",
+    replicas: 1,
+    line: "end-to-end --rate 1000 --partitions 1",
+};
+const REPLAY: Traffic = Traffic {
+    about: "1,000 records/s into one partition, end to end, beside a replay of 30 partitions",
+    replicas: 1,
+    line: "end-to-end --rate 1000 --partitions 1 --replay-mib 480",
+};
 
 /// All shapes, in the order in which they run.
-pub(super) const SHAPES: [Shape; 23] = [
+pub(super) const SHAPES: [Shape; 26] = [
     Shape::flushed("spread-flush", SPREAD),
     Shape::cached("spread-cache", SPREAD),
     Shape::flushed("spread-library-flush", SPREAD).through_library(),
     Shape::cached("spread-library-cache", SPREAD).through_library(),
     Shape::flushed("small-flush", SMALL),
     Shape::cached("small-cache", SMALL),
+    Shape::by_default("small-default", SMALL),
     Shape::flushed("16k-flush", JAVA),
     Shape::cached("16k-cache", JAVA),
     Shape::by_default("16k-default", JAVA),
@@ -116,6 +128,8 @@ pub(super) const SHAPES: [Shape; 23] = [
     Shape::cached("1m-cache", LARGE),
     Shape::cached("fetch", FETCH),
     Shape::cached("fetch-library", FETCH).through_library(),
+    Shape::by_default("live-default", LIVE),
+    Shape::by_default("replay-default", REPLAY),
 ];
 
 impl Shape {

@@ -144,4 +144,7 @@ pub(crate) struct EndToEnd {
     /// Records per second over all partitions.
     #[arg(long, default_value_t = 1000.0)]
     pub(crate) rate: f64,
+    /// Meanwhile, read a second topic with 30 partitions and so many MiB repeatedly, at full speed.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1 << 20))]
+    pub(crate) replay_mib: Option<u32>,
 }
