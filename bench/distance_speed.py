@@ -52,7 +52,10 @@ def apart(stack: ExitStack, bench: Path, binary: Path, trip: int, flush: int) ->
         broker.flags += ["--set", f"advertised.peer.listener={advertised}"]
         if flush:
             broker.wrapper = ["strace", "-D", "-f", "-qq", "--seccomp-bpf", "-o", "/dev/null"]
-            broker.wrapper += ["-e", "trace=fsync,fdatasync", "-e", f"inject=fsync,fdatasync:delay_enter={flush}ms"]
+            # strace stops a new thread at every system call until its first traced one, and arbiters never flush.
+            # Each thread begins by setting its name with prctl.
+            broker.wrapper += ["-e", "trace=fsync,fdatasync,prctl"]
+            broker.wrapper += ["-e", f"inject=fsync,fdatasync:delay_enter={flush}ms"]
     stack.enter_context(relay(bench, trip, routes))
     return cluster
 
