@@ -261,7 +261,9 @@ impl PartitionView {
     }
 
     pub(crate) fn set_key_bytes(&self, bytes: u64) {
-        self.key_bytes.store(bytes, Ordering::Relaxed);
+        if self.key_bytes.load(Ordering::Relaxed) != bytes {
+            self.key_bytes.store(bytes, Ordering::Relaxed);
+        }
     }
 
     /// Whether this replica leads, and its coordinator or its key index cannot be loaded from the log.
@@ -272,14 +274,11 @@ impl PartitionView {
 
     /// Publishes whether a load is stuck at records that cannot be read. The one who loads calls this.
     pub fn set_load_refused(&self, is_refused: bool) {
-        if self.load_refused.load(Ordering::Relaxed) != is_refused {
-            self.load_refused.store(is_refused, Ordering::Relaxed);
-        }
+        set_flag(&self.load_refused, is_refused);
     }
 
     /// Publishes the results of [`Self::compacts`] and [`Self::removals`].
     pub(crate) fn set_compaction(&self, compacts: bool, removals: u64) {
-        // This runs after every event, and a store would take the cache line away from the threads that read the view.
         if (self.compacts(), self.removals()) != (compacts, removals) {
             self.compacts.store(compacts, Ordering::Release);
             self.removals.store(removals, Ordering::Release);
@@ -299,9 +298,7 @@ impl PartitionView {
     }
 
     pub(crate) fn set_has_cut(&self, has_cut: bool) {
-        if self.has_cut() != has_cut {
-            self.has_cut.store(has_cut, Ordering::Release);
-        }
+        set_flag(&self.has_cut, has_cut);
     }
 
     pub(crate) fn set_cut(&self, cut: Option<Offset>) {
@@ -354,8 +351,8 @@ impl PartitionView {
     /// Publishes whether the disk hangs, and whether it is full. Only the replica's own state machine calls this and
     /// the other setters.
     pub fn set_disk(&self, hung: bool, full: bool) {
-        self.hung.store(hung, Ordering::Relaxed);
-        self.full.store(full, Ordering::Relaxed);
+        set_flag(&self.hung, hung);
+        set_flag(&self.full, full);
     }
 
     /// Publishes that the records from `end` on are lost to corruption.
@@ -378,11 +375,12 @@ impl PartitionView {
     /// Publishes the leader.
     pub fn set_leadership(&self, leadership: Leadership) {
         debug_assert!(leadership.epoch > 0 || leadership.leader.is_none(), "epochs start at 1");
-        if leadership.is_own {
+        if leadership.is_own && self.led_epoch() != leadership.epoch {
             self.led_epoch.store(leadership.epoch, Ordering::Release);
         }
-        let before = self.leadership.swap(leadership.packed(), Ordering::AcqRel);
-        if before != leadership.packed() {
+        let packed = leadership.packed();
+        if self.leadership.load(Ordering::Acquire) != packed {
+            self.leadership.swap(packed, Ordering::AcqRel);
             self.changed();
         }
     }
@@ -394,13 +392,16 @@ impl PartitionView {
 
     /// Publishes whether this leader may report its latest offset to clients; see [`Self::reports_latest`].
     pub fn set_reports_latest(&self, reports: bool) {
-        self.reports_latest.store(reports, Ordering::Release);
+        set_flag(&self.reports_latest, reports);
     }
 
     /// Publishes the lowest offset that this leader's followers have acknowledged, or `None` if no follower has
     /// reported.
     pub fn set_held_by_all(&self, upto: Option<Offset>) {
-        self.held_by_all.store(upto.unwrap_or(Offset::MAX), Ordering::Relaxed);
+        let upto = upto.unwrap_or(Offset::MAX);
+        if self.held_by_all.load(Ordering::Relaxed) != upto {
+            self.held_by_all.store(upto, Ordering::Relaxed);
+        }
     }
 
     /// Publishes the in-sync set. `brokers` is empty when this replica stops leading; the previous list is then kept.
@@ -443,6 +444,14 @@ impl Leadership {
             leader: (id >= 0).then_some(BrokerId(id)),
             is_own: packed & Self::OWN != 0,
         }
+    }
+}
+
+/// Stores only a change, as all setters do that run after every event. A store takes the cache line away from the
+/// threads that read the view.
+fn set_flag(flag: &AtomicBool, value: bool) {
+    if flag.load(Ordering::Relaxed) != value {
+        flag.store(value, Ordering::Release);
     }
 }
 
