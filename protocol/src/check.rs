@@ -45,6 +45,7 @@ pub struct ValidBatches {
     /// uses this value to update the batch's checksum without reading the payload again.
     payload_crc: Option<u32>,
     contents: Option<Box<Contents>>,
+    is_pipelined: bool,
 }
 
 /// The things that only some topics need from the records.
@@ -105,7 +106,7 @@ impl ValidBatches {
         }
         let payload_crc = stamped.then(|| crc32c(&payload));
         let contents = (keyed.is_some() || schemas.is_some()).then(|| Box::new(Contents { keyed, schemas }));
-        Ok(Self { header, payload, payload_crc, contents })
+        Ok(Self { header, payload, payload_crc, contents, is_pipelined: false })
     }
 
     /// Checks the timestamps of a batch by its header alone.
@@ -121,13 +122,24 @@ impl ValidBatches {
             let codec = header.codec().unwrap_or_default();
             header = reseal(header, codec, latest, &payload, limits)?;
         }
-        Ok(Self { header, payload, payload_crc: None, contents: None })
+        Ok(Self { header, payload, payload_crc: None, contents: None, is_pipelined: false })
     }
 
     /// The header. Its base offset and leader epoch are still those that the producer has written.
     #[must_use]
     pub const fn header(&self) -> &BatchHeader {
         &self.header
+    }
+
+    /// Whether the producer's previous batch was unacknowledged when this one came. That one may have been refused.
+    #[must_use]
+    pub const fn is_pipelined(&self) -> bool {
+        self.is_pipelined
+    }
+
+    /// Sets [`Self::is_pipelined`].
+    pub const fn set_pipelined(&mut self, is_pipelined: bool) {
+        self.is_pipelined = is_pipelined;
     }
 
     /// Bytes the batch takes in the log.

@@ -56,6 +56,9 @@ pub enum AppendError {
     /// The batch would begin a transaction, but the coordinator's confirmation is missing or out of date.
     #[error("the transaction of producer {0} has changed while it was verified; send the batch again")]
     Unverified(ProducerId),
+    /// The batch follows an unacknowledged one, and the log has no batch of its producer.
+    #[error("an earlier batch of producer {0} is not in the partition; send both again")]
+    Overtaking(ProducerId),
     /// The batch would begin a transaction, but the partition has reached its limit of open ones.
     #[error("the partition has {0} open transactions already")]
     TooManyTransactions(usize),
@@ -121,7 +124,7 @@ impl AppendError {
             // The producer has done nothing wrong, and its abort also ends the earlier transaction.
             Self::EarlierTransactionOpen(_) => ErrorCode::TransactionAbortable,
             // Every client retries this code, and knows that nothing was appended.
-            Self::Unverified(_) | Self::TooManyTransactions(_) => ErrorCode::NotEnoughReplicas,
+            Self::Unverified(_) | Self::Overtaking(_) | Self::TooManyTransactions(_) => ErrorCode::NotEnoughReplicas,
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::FencedEpoch { .. } => ErrorCode::NotLeaderOrFollower,

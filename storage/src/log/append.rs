@@ -64,7 +64,10 @@ impl Log {
             Err(AppendError::OutOfOrderSequence { .. })
                 if self.config.restored_below > 0 && self.producers.follows_only_markers(batches.header(), token) =>
             {
-                Sequence::Due
+                return self.append_first(batches, epoch, now);
+            }
+            Ok(Sequence::Due) if self.producers.last_offset(batches.header().producer_id).is_none() => {
+                return self.append_first(batches, epoch, now);
             }
             checked => checked?,
         };
@@ -75,10 +78,20 @@ impl Log {
         self.append_checked(batches, epoch, now)
     }
 
+    /// Appends a batch whose sequence the log cannot check.
+    fn append_first(&mut self, batches: ValidBatches, epoch: LeaderEpoch, now: Now) -> Result<Appended, AppendError> {
+        if batches.is_pipelined() {
+            return Err(AppendError::Overtaking(batches.header().producer_id));
+        }
+        self.append_checked(batches, epoch, now)
+    }
+
     /// Whether a batch outside of a transaction continues the sequence of its producer, and repeats no earlier batch.
     #[must_use]
-    pub fn is_next_in_sequence(&self, header: &BatchHeader) -> bool {
-        matches!(self.producers.check(header, None, self.config.max_producers), Ok(Sequence::Due))
+    pub fn is_next_in_sequence(&self, batches: &ValidBatches) -> bool {
+        let header = batches.header();
+        (!batches.is_pipelined() || self.producers.last_offset(header.producer_id).is_some())
+            && matches!(self.producers.check(header, None, self.config.max_producers), Ok(Sequence::Due))
     }
 
     /// Checks that the log takes writes, and has no leader epoch after `epoch`.

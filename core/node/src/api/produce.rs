@@ -31,7 +31,7 @@ use self::verify::Verifier;
 use self::waiting::PendingProduce;
 use super::access::Resource;
 use super::{Api, Context, Step, adopted, lookup};
-use crate::connection_state::Sequenced;
+use crate::connection_state::BatchId;
 use crate::deadline;
 use crate::partition_counts::min_in_sync;
 use crate::wire::{self, WireError};
@@ -110,29 +110,16 @@ fn submit(
     hash: u32,
     data: PartitionProduceData,
 ) {
-    let (number, topic) = (data.index, target.as_ref().ok().map(|target| target.topic));
-    let batch = data.records.as_ref().and_then(|records| Sequenced::of(hash, number, records));
-    let size = data.records.as_ref().map_or(0, Bytes::len);
-    let earlier = batch.and_then(|batch| cx.connection.refused.take_before(batch));
-    let refusal = match (target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)), earlier)
-    {
-        (Ok((append, check)), None) => {
-            // A replica that is about to lead may refuse this batch and take the next, if it does not know the producer.
-            if let Some((batch, topic)) = batch.zip(topic)
-                && (batch.sequence == 0 || topic.first_generation > 0)
-                && lookup::hosted(cx.directory, topic, number).is_ok_and(|view| view.leader_epoch().is_none())
-            {
-                producing.hold_until_answered(append.partition, batch);
-            }
-            return producing.take(cx, append, check, size);
+    let (number, size) = (data.index, data.records.as_ref().map_or(0, Bytes::len));
+    let id = data.records.as_ref().and_then(|records| BatchId::of(hash, number, records));
+    let is_pipelined = id.is_some_and(|id| cx.connection.last_batches.receive(id));
+    match target.map_err(PartitionResult::refused).and_then(|target| accept(cx, target, data)) {
+        Ok((append, check)) => producing.take(cx, Append { id, is_pipelined, ..append }, check, size),
+        Err(refusal) => {
+            id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, is_pipelined, refusal.error()));
+            producing.record_result(cx.version, number, refusal);
         }
-        (Ok((append, _)), Some(error)) => PartitionResult::refused(error).at(append.partition),
-        (Err(refusal), _) => refusal,
-    };
-    if let Some(batch) = batch {
-        cx.connection.refused.note(batch, refusal.error());
     }
-    producing.record_result(cx.version, number, refusal);
 }
 
 /// The acks, deadline and topic for the records of a partition.
@@ -209,7 +196,7 @@ fn accept(
     let check = CheckJob::new(records, limits, cx.now.wall);
     let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();
     let check = if is_undecided { check.refusing_conditions() } else { check };
-    Ok((Append { partition, acks: target.acks, deadline: target.deadline, at }, check))
+    Ok((Append { partition, acks: target.acks, deadline: target.deadline, at, id: None, is_pipelined: false }, check))
 }
 
 /// Refuses the jobs for which a share group has no memory.

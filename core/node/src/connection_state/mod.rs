@@ -1,8 +1,8 @@
 //! The state of a connection between its requests.
 
+mod confirmed_transactions;
 mod decisions;
-mod first_batches;
-mod refused_batches;
+mod last_batches;
 mod share_sessions;
 mod watches;
 
@@ -12,12 +12,11 @@ use std::sync::Arc;
 use millrace_replica::ConnectionId;
 use millrace_types::{Instant, Principal, SecurityProtocol};
 
+use confirmed_transactions::ConfirmedTransactions;
 use decisions::Decisions;
 pub(crate) use decisions::Viewer;
-pub(crate) use first_batches::BatchId;
-use first_batches::{ConfirmedTransactions, FirstBatches};
-use refused_batches::RefusedBatches;
-pub(crate) use refused_batches::Sequenced;
+pub(crate) use last_batches::BatchId;
+use last_batches::LastBatches;
 pub(crate) use share_sessions::{ShareSession, ShareSessionKey, SharedPartition};
 use watches::Watches;
 
@@ -72,10 +71,8 @@ pub struct ConnectionState {
     pub(crate) throttle: Throttle,
     /// The connection's high watermark watches.
     pub(crate) watches: Watches,
-    /// The first batches of transactions that their partitions have not acknowledged yet.
-    pub(crate) first_batches: FirstBatches,
-    /// The refused batches, which no later batch may overtake.
-    pub(crate) refused: RefusedBatches,
+    /// The unacknowledged batches, which no later batch may overtake.
+    pub(crate) last_batches: LastBatches,
     /// The transactions of earlier leaders that the connection may continue.
     pub(crate) confirmed: ConfirmedTransactions,
     /// When this broker first lacked a leader for the client that other brokers may know (rule V8).
@@ -103,8 +100,7 @@ impl ConnectionState {
             decisions: Decisions::default(),
             throttle: Throttle::default(),
             watches: Watches::default(),
-            first_batches: FirstBatches::default(),
-            refused: RefusedBatches::default(),
+            last_batches: LastBatches::default(),
             confirmed: ConfirmedTransactions::default(),
             stranded_since: None,
             first_metadata_at: None,

@@ -328,7 +328,7 @@ fn committed(acks: Acks, deadline: Instant, now: Now) -> (Acks, Instant) {
 /// Whether the log would append the batch. A retry would be refused because of its own records (rule C2).
 #[mutation(CheckBeforeDuplicates => true)]
 fn is_new(batches: &ValidBatches, log: &Log) -> bool {
-    log.is_next_in_sequence(batches.header())
+    log.is_next_in_sequence(batches)
 }
 
 /// The key for whose deletion the batch may wait.

@@ -3,6 +3,8 @@
 use millrace_replica::Acks;
 use millrace_types::{Instant, Offset, TopicPartition};
 
+use crate::connection_state::BatchId;
+
 /// The partition, acks and deadline for an append.
 #[derive(Clone, Copy)]
 pub(super) struct Append {
@@ -11,6 +13,9 @@ pub(super) struct Append {
     pub(super) deadline: Instant,
     /// The offset that the batch must get, if it is one of the schema registry.
     pub(super) at: Option<Offset>,
+    pub(super) id: Option<BatchId>,
+    /// Whether the producer's previous batch is unacknowledged.
+    pub(super) is_pipelined: bool,
 }
 
 /// The topic index and partition index of an entry in the response.

@@ -18,7 +18,6 @@ use super::append::{Append, ResponseIndex};
 use super::respond::PartitionResult;
 use crate::api::Context;
 use crate::call::Call;
-use crate::connection_state::BatchId;
 
 /// First version in which the broker adds the partition to the transaction.
 const IMPLICIT_ADD_FROM: i16 = 12;
@@ -97,13 +96,12 @@ impl Verifier {
         let view = cx.directory.partition(&partition);
         let view = view.ok_or_else(|| PartitionResult::refused(ErrorCode::NotLeaderOrFollower))?;
         let open = view.log.open_transaction(header.producer_id);
-        let follows_first = cx.connection.first_batches.is_followed_by(cx.now.instant, partition, BatchId::of(header));
         let inherited = open.and_then(|open| view.inherited(open)).filter(|open| {
             !cx.connection.confirmed.contains(partition, open)
                 && cx.image().membership().supports(Feature::MarkerHistory)
         });
         let follows_open = open.is_some_and(|open| open.producer.epoch < header.producer_epoch);
-        if follows_first || (open.is_some() && !follows_open && inherited.is_none()) {
+        if inherited.is_none() && (batch.append.is_pipelined || (open.is_some() && !follows_open)) {
             return Ok(None);
         }
         let image = cx.image();
@@ -148,10 +146,6 @@ impl Verifier {
             RoutedAnswer::Failed(error) => error,
         };
         let code = client_code(error, cx.version);
-        if matches!(code, ErrorCode::NotEnoughReplicas | ErrorCode::ConcurrentTransactions) {
-            let id = BatchId::of(batch.batches.header());
-            cx.connection.first_batches.add(cx.now.instant, batch.append.partition, id);
-        }
         let why =
             format!("the transaction coordinator has not confirmed that the partition is in the transaction: {error}");
         Admission::Refuse(batch, PartitionResult::explained(code, why))

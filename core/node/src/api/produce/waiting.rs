@@ -18,7 +18,6 @@ use crate::api::leaders::Leaders;
 use crate::api::step::STEP_BYTES;
 use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
-use crate::connection_state::{BatchId, Sequenced};
 use crate::wire::{self, WireError};
 
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
@@ -31,10 +30,8 @@ const PARTITION_BYTES: usize = 600;
 /// A call to a replica, and the response entry that its answer fills in.
 struct Slot {
     token: u64,
-    partition: TopicPartition,
+    append: Append,
     response_index: ResponseIndex,
-    /// Set if the batch may begin a transaction.
-    first: Option<BatchId>,
     /// Whether the batch may wait for the deletion of a key.
     may_wait: bool,
 }
@@ -52,8 +49,6 @@ pub(super) struct PendingProduce {
     failed: bool,
     /// The calls to replicas, in ascending token order.
     slots: Vec<Slot>,
-    /// The batches for whose answers the connection's later requests wait.
-    held: Vec<(TopicPartition, Sequenced)>,
     /// Batches queued for validation on a worker thread. They are validated one at a time, so that a connection
     /// occupies at most one worker thread.
     slow: VecDeque<(Append, ResponseIndex, CheckJob)>,
@@ -82,7 +77,6 @@ impl PendingProduce {
             silent,
             failed: false,
             slots: Vec::new(),
-            held: Vec::new(),
             slow: VecDeque::new(),
             checking: None,
             step_bytes: 0,
@@ -123,15 +117,8 @@ impl PendingProduce {
     fn check_now(&mut self, cx: &mut Context<'_>, append: Append, response_index: ResponseIndex, check: CheckJob) {
         match check.run() {
             Ok(batches) => self.admit(cx, Batch { append, response_index, batches }),
-            Err(error) => {
-                self.conclude(cx.version, append.partition, response_index, PartitionResult::bad_batch(&error))
-            }
+            Err(error) => self.conclude(cx, append, response_index, PartitionResult::bad_batch(&error)),
         }
-    }
-
-    /// Lets no later request begin until `batch` has its result.
-    pub(super) fn hold_until_answered(&mut self, partition: TopicPartition, batch: Sequenced) {
-        self.held.push((partition, batch));
     }
 
     /// Passes a well-formed batch on, to the validation of its schemas if its topic has one.
@@ -160,27 +147,14 @@ impl PendingProduce {
     /// Sends a batch to its replica or stores its refusal, unless it waits for the transaction coordinator.
     fn proceed(&mut self, cx: &mut Context<'_>, admission: Admission) {
         match admission {
-            Admission::Send(
-                Batch { append: Append { partition, acks, deadline, at }, response_index, batches },
-                token,
-            ) => {
-                let first = token.map(|_| BatchId::of(batches.header()));
-                if let Some(first) = first {
-                    cx.connection.first_batches.add(cx.now.instant, partition, first);
-                }
+            Admission::Send(Batch { append, response_index, mut batches }, token) => {
+                let Append { partition, acks, deadline, at, .. } = append;
+                batches.set_pipelined(append.is_pipelined);
                 let may_wait = batches.keyed().is_some_and(|batch| !batch.wait().is_zero());
                 let op = PartitionOp::Produce { batches, token, at, acks, deadline };
-                self.slots.push(Slot {
-                    token: cx.call_partition(partition, op),
-                    partition,
-                    response_index,
-                    first,
-                    may_wait,
-                });
+                self.slots.push(Slot { token: cx.call_partition(partition, op), append, response_index, may_wait });
             }
-            Admission::Refuse(batch, result) => {
-                self.conclude(cx.version, batch.append.partition, batch.response_index, result)
-            }
+            Admission::Refuse(batch, result) => self.conclude(cx, batch.append, batch.response_index, result),
             Admission::Asked => {}
         }
     }
@@ -260,16 +234,16 @@ impl PendingProduce {
     /// Stores a partition's result at `response_index` in the response.
     fn conclude(
         &mut self,
-        version: i16,
-        partition: TopicPartition,
+        cx: &mut Context<'_>,
+        Append { partition, id, is_pipelined, .. }: Append,
         response_index: ResponseIndex,
         result: PartitionResult,
     ) {
         let result = result.at(partition);
-        self.held.retain(|(own, _)| *own != partition);
+        id.into_iter().for_each(|id| cx.connection.last_batches.answer(id, is_pipelined, result.error()));
         self.failed |= result.is_error();
         self.led_elsewhere.extend(result.led_elsewhere().map(|partition| (partition, response_index)));
-        let response = result.response(version, partition.partition, &mut self.named);
+        let response = result.response(cx.version, partition.partition, &mut self.named);
         if let Some(entry) = self.entry(response_index) {
             *entry = response;
         }
@@ -302,15 +276,8 @@ impl Waiting for PendingProduce {
             return self.finish_if_complete(cx);
         }
         let slot = self.slots.binary_search_by_key(&token, |slot| slot.token).ok().and_then(|at| self.slots.get(at));
-        let Some(&Slot { partition, response_index, first, .. }) = slot else { return Ok(Resume::Wait) };
-        let result = PartitionResult::of(answer);
-        if let Some((_, batch)) = self.held.iter().find(|(own, _)| *own == partition) {
-            cx.connection.refused.note(*batch, result.error());
-        }
-        if let Some(first) = first.filter(|_| !result.is_error()) {
-            cx.connection.first_batches.acknowledge(partition, first);
-        }
-        self.conclude(cx.version, partition, response_index, result);
+        let Some(&Slot { append, response_index, .. }) = slot else { return Ok(Resume::Wait) };
+        self.conclude(cx, append, response_index, PartitionResult::of(answer));
         self.finish_if_complete(cx)
     }
 
@@ -338,9 +305,7 @@ impl Waiting for PendingProduce {
                 self.memory += batches.memory();
                 self.admit(cx, Batch { append, response_index, batches });
             }
-            Err(error) => {
-                self.conclude(cx.version, append.partition, response_index, PartitionResult::bad_batch(&error))
-            }
+            Err(error) => self.conclude(cx, append, response_index, PartitionResult::bad_batch(&error)),
         }
         self.finish_if_complete(cx)
     }
@@ -352,15 +317,11 @@ impl Waiting for PendingProduce {
     /// A lock that went to a closed connection would be held for nobody until its lease ends.
     fn abandon(&mut self, cx: &mut Context<'_>) {
         let waiting = self.slots.iter().filter(|slot| slot.may_wait);
-        cx.out.cancelled.extend(waiting.map(|slot| (slot.token, slot.partition)));
+        cx.out.cancelled.extend(waiting.map(|slot| (slot.token, slot.append.partition)));
     }
 
     fn holds_records(&self) -> bool {
-        self.checking.is_some()
-            || self.validation.is_waiting()
-            || self.verifier.is_waiting()
-            || !self.held.is_empty()
-            || !self.later.is_empty()
+        self.checking.is_some() || self.validation.is_waiting() || self.verifier.is_waiting() || !self.later.is_empty()
     }
 
     fn lets_others_begin(&self) -> bool {

@@ -357,19 +357,44 @@ fn min_insync_replicas_is_capped_at_the_replication_factor() {
     assert_eq!(code(&response), ErrorCode::None, "as in Kafka since 3.7");
 }
 
+/// Sends batch number `step` of a producer that begins with the sequence `first`.
+fn nth_batch(world: &mut World, connection: ConnectionId, first: i32, step: i32) -> (ErrorCode, Offset) {
+    let records = sequenced(5, 0, first.wrapping_add(2 * step) & i32::MAX, &["a", "b"]);
+    let response = one(world, connection, 9, &produce(-1, "late", &[(0, records)]));
+    (code(&response), response.base_offset)
+}
+
 #[test]
-fn no_batch_overtakes_one_that_was_refused_before_its_topic_existed() {
-    for first in [0, 17] {
+fn no_batch_overtakes_a_refused_one_whoever_has_refused_it() {
+    use ErrorCode::{
+        KafkaStorageError as ByLog, NotLeaderOrFollower as ByHost, UnknownTopicOrPartition as ByConnection,
+    };
+    for (error, first) in
+        [ByConnection, ByHost, ByLog].into_iter().flat_map(|by| [0, 17, i32::MAX - 1].map(|n| (by, n)))
+    {
         let (mut world, connection) = fixture(&[]);
-        let send = |world: &mut World, step: i32| {
-            let request = produce(-1, "late", &[(0, sequenced(5, 0, first + 2 * step, &["a", "b"]))]);
-            let response = one(world, connection, 9, &request);
-            (code(&response), response.base_offset)
-        };
-        let refused = (ErrorCode::UnknownTopicOrPartition, -1);
-        assert_eq!(send(&mut world, 0), refused);
-        world.topic("late", 1, &[]);
-        assert_eq!([1, 2].map(|step| send(&mut world, step)), [refused; 2]);
-        assert_eq!([0, 1, 2].map(|step| send(&mut world, step)), [0, 2, 4].map(|offset| (ErrorCode::None, offset)));
+        if error != ByConnection {
+            world.topic("late", 1, &[]);
+        }
+        world.refuse_calls = error == ByHost;
+        world.storage.disk.set_capacity((error == ByLog).then_some(0));
+        assert_eq!(nth_batch(&mut world, connection, first, 0), (error, -1));
+        world.refuse_calls = false;
+        world.storage.disk.set_capacity(None);
+        if error == ByConnection {
+            world.topic("late", 1, &[]);
+        }
+        let mut send = |step| nth_batch(&mut world, connection, first, step);
+        assert_eq!([1, 2].map(&mut send), [(ErrorCode::NotEnoughReplicas, -1); 2], "{error} {first}");
+        assert_eq!([0, 1, 2].map(send), [0, 2, 4].map(|offset| (ErrorCode::None, offset)));
     }
+}
+
+#[test]
+fn a_client_that_gives_a_batch_up_is_refused_only_once() {
+    let (mut world, connection) = fixture(&[]);
+    nth_batch(&mut world, connection, 0, 0);
+    world.topic("late", 1, &[]);
+    let answers = [1, 1].map(|step| nth_batch(&mut world, connection, 0, step));
+    assert_eq!(answers, [(ErrorCode::NotEnoughReplicas, -1), (ErrorCode::None, 0)]);
 }
