@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
 use millrace_types::{LeaderEpoch, Offset};
 use smallvec::{SmallVec, smallvec};
 
@@ -43,7 +42,7 @@ impl FlushWork {
 
     /// Takes over `later`, the next flush of the same log.
     pub(crate) fn absorb(&mut self, later: Self) {
-        self.entry = self.entry.take().zip(later.entry).and_then(|(first, second)| first.join(&second));
+        self.entry = self.entry.take().zip(later.entry).and_then(|(first, second)| first.join(second));
         for file in later.files {
             if !self.files.iter().any(|own| Arc::ptr_eq(own, &file)) {
                 self.files.push(file);
@@ -61,6 +60,13 @@ impl FlushWork {
     }
 }
 
+/// The bytes of consecutive appends. Joining them would copy them once more.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Pieces {
+    pub(crate) each: SmallVec<[Box<[u8]>; 1]>,
+    pub(crate) len: usize,
+}
+
 /// A copy of the bytes that a log has appended to one segment since its last flush began.
 ///
 /// The journal does not read them from the page cache: after a failed write-back, the kernel may have dropped them.
@@ -68,25 +74,25 @@ impl FlushWork {
 pub(crate) struct Tail {
     base: Offset,
     position: u64,
-    bytes: Vec<u8>,
+    bytes: Pieces,
     most: usize,
 }
 
 impl Tail {
     /// An empty copy that begins at `position` of the segment `base`, and takes at most `most` bytes.
-    pub(crate) const fn new(base: Offset, position: u64, most: usize) -> Self {
-        Self { base, position, bytes: Vec::new(), most }
+    pub(crate) fn new(base: Offset, position: u64, most: usize) -> Self {
+        Self { base, position, bytes: Pieces::default(), most }
     }
 
     /// Adds `parts`, which were written to the segment `base`. Returns `None` if that is another segment, or if the copy
     /// would be too large.
     pub(crate) fn extend(mut self, base: Offset, parts: &[&[u8]]) -> Option<Self> {
         let added: usize = parts.iter().map(|part| part.len()).sum();
-        if base != self.base || self.bytes.len() + added > self.most {
+        if base != self.base || self.bytes.len + added > self.most {
             return None;
         }
-        self.bytes.reserve(added);
-        parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
+        self.bytes.len += added;
+        self.bytes.each.push(parts.concat().into());
         Some(self)
     }
 
@@ -96,7 +102,7 @@ impl Tail {
 
     pub(crate) fn into_entry(self, poison: &Poison) -> JournalEntry {
         let Self { base, position, bytes, most } = self;
-        JournalEntry { base, position, bytes: bytes.into(), most, poison: poison.clone() }
+        JournalEntry { base, position, bytes, most, poison: poison.clone() }
     }
 }
 
@@ -105,7 +111,7 @@ impl Tail {
 pub struct JournalEntry {
     pub(crate) base: Offset,
     pub(crate) position: u64,
-    pub(crate) bytes: Bytes,
+    pub(crate) bytes: Pieces,
     /// More bytes are cheaper to write once, to their own file.
     most: usize,
     /// Stops the log if its file cannot be written back.
@@ -114,12 +120,10 @@ pub struct JournalEntry {
 
 impl JournalEntry {
     /// One entry with the bytes of both, if `next` continues this one and they are few.
-    fn join(self, next: &Self) -> Option<Self> {
-        let is_next = (next.base, next.position) == (self.base, self.position + self.bytes.len() as u64);
-        (is_next && self.bytes.len() + next.bytes.len() <= self.most).then(|| {
-            let mut bytes = BytesMut::from(self.bytes);
-            bytes.extend_from_slice(&next.bytes);
-            Self { bytes: bytes.freeze(), ..self }
-        })
+    fn join(mut self, next: Self) -> Option<Self> {
+        let is_next = (next.base, next.position) == (self.base, self.position + self.bytes.len as u64);
+        self.bytes.len += next.bytes.len;
+        self.bytes.each.extend(next.bytes.each);
+        (is_next && self.bytes.len <= self.most).then_some(self)
     }
 }

@@ -151,7 +151,6 @@ pub enum ReplicaEvent {
 
 /// Everything that a replica asks of its host.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "a box would cost an allocation for each message")]
 pub enum ReplicaEffect {
     /// Write the records durably to the write-ahead log, in effect order; completes as [`ReplicaEvent::WriteDone`].
     ///

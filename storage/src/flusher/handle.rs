@@ -14,6 +14,7 @@ use super::threads::RunningThreads;
 use super::waiting::WaitingFlushes;
 use super::wal::WalMessage;
 use crate::disk::DiskError;
+use crate::flush_work::FlushWork;
 use crate::shared_journal::SharedJournal;
 use crate::wal;
 
@@ -63,15 +64,23 @@ impl StorageHandle {
     ///
     /// # Errors
     /// [`QueueFull`]: the job is dropped, `done` is not called.
-    pub fn flush(&self, FlushJob { tp, work, done }: FlushJob) -> Result<(), QueueFull> {
+    pub fn flush(&self, job: FlushJob) -> Result<(), QueueFull> {
+        self.offer_flush(job).map_err(|(error, _)| error)
+    }
+
+    /// Like [`StorageHandle::flush`], but returns the work to the caller if it cannot be queued.
+    ///
+    /// # Errors
+    /// [`QueueFull`], and the work.
+    pub fn offer_flush(&self, FlushJob { tp, work, done }: FlushJob) -> Result<(), (QueueFull, Box<FlushWork>)> {
         let (mut gate, capacity) = (self.0.gate.lock(), self.0.flush_capacity);
         let waiting = gate.flushes.flushes().len();
         if gate.closed {
-            return Err(QueueFull::Stopped);
+            return Err((QueueFull::Stopped, Box::new(work)));
         }
         // A job that follows adds at most one for each log of the running group. Refused, such jobs would pile up.
         if waiting >= capacity && !work.follows {
-            return Err(QueueFull::Full { queue: "flush", capacity });
+            return Err((QueueFull::Full { queue: "flush", capacity }, Box::new(work)));
         }
         gate.tickets += 1;
         let answer = (done, gate.tickets);

@@ -306,8 +306,13 @@ impl Log {
         let has_seals = self.ahead.finishing.strong_count() == 0 && !self.ahead.backlog.seals.lock().is_empty();
         let seals = has_seals.then(|| token(&mut self.ahead.finishing));
         let is_some = spare.is_some() || allocation.is_some() || seals.is_some();
-        let (home, backlog) = (self.home.clone(), self.ahead.backlog.clone());
-        is_some.then_some(PrepareJob { home, backlog, allocation, spare, seals })
+        is_some.then(|| PrepareJob {
+            home: self.home.clone(),
+            backlog: self.ahead.backlog.clone(),
+            allocation,
+            spare,
+            seals,
+        })
     }
 
     /// Applies the result of a prepare job. After this call, another job of the same kind can start.

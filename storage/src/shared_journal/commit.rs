@@ -96,14 +96,13 @@ impl Inner {
         let mut held = self.held.lock();
         let mut admits = |(partition, work): &Job<'_>| {
             let (Some(entry), [file]) = (&work.entry, &work.files[..]) else { return false };
-            let encoded = entry.of(*partition);
-            let fits = (buffer.len() + HEAD + encoded.bytes.len()) as u64 <= room.min(u32::MAX.into());
+            let fits = (buffer.len() + HEAD + entry.bytes.len) as u64 <= room.min(u32::MAX.into());
             let has_failed = held.failed.contains_key(partition) || held.unflushed.contains(partition);
             if !fits || held.current.len() >= 2 * MANY_SEGMENTS || has_failed {
                 return false;
             }
             held.current.entry((*partition, entry.base)).or_insert_with(|| (Arc::clone(file), entry.poison.clone()));
-            encoded.encode(buffer);
+            entry.encode(*partition, buffer);
             true
         };
         group.iter().filter(|job| !admits(job)).copied().collect()

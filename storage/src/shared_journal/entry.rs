@@ -17,8 +17,9 @@ use crate::flush_work::JournalEntry;
 pub(super) const HEAD: usize = 36;
 
 impl JournalEntry {
-    pub(super) fn of(&self, partition: TopicPartition) -> Entry<'_> {
-        Entry { partition, base: self.base, position: self.position, bytes: &self.bytes }
+    pub(super) fn encode(&self, partition: TopicPartition, out: &mut Vec<u8>) {
+        Entry { partition, base: self.base, position: self.position, bytes: &[] }.encode_head(self.bytes.len, out);
+        self.bytes.each.iter().for_each(|piece| out.extend_from_slice(piece));
     }
 }
 
@@ -33,8 +34,17 @@ pub(super) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        self.encode_head(self.bytes.len(), out);
+        out.extend_from_slice(self.bytes);
+    }
+
+    fn encode_head(&self, len: usize, out: &mut Vec<u8>) {
         // Positions in a segment fit into an `i32`.
-        Writer::<LittleEndian>(out).put(&self.partition).put(&self.base).put(&(self.position as u32)).bytes(self.bytes);
+        Writer::<LittleEndian>(out)
+            .put(&self.partition)
+            .put(&self.base)
+            .put(&(self.position as u32))
+            .put(&(len as u32));
     }
 
     /// Whether the entry would change only zeros in `file`, and begins at most `reach` bytes behind its end.

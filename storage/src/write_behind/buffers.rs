@@ -94,8 +94,11 @@ impl WriteBuffers {
     /// Counts a small append, and returns whether it should be buffered. Threads may overwrite each other's counts.
     pub(crate) fn is_busy(&self, now: Instant) -> bool {
         let (now, lead) = (now.as_micros(), self.options.burst * BUSY_SPACING);
-        let pace = (self.pace.load(Relaxed).max(now) + BUSY_SPACING).min(now + 2 * lead);
-        self.pace.store(pace, Relaxed);
+        let pace = self.pace.load(Relaxed).max(now) + BUSY_SPACING;
+        // Under load most appends only read the value, which spares the threads' caches.
+        if pace <= now + 2 * lead {
+            self.pace.store(pace, Relaxed);
+        }
         self.options.budget > 0 && pace >= now + lead
     }
 

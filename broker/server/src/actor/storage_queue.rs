@@ -108,7 +108,8 @@ impl StorageQueue {
             Work::Flush(tp, work) => {
                 let flushed = Message::flushed(tp, &work);
                 let done = Box::new(move |result| inbox.complete(flushed(result).into()));
-                (self.handle.flush(FlushJob { tp, work: work.clone(), done }).err()?, Work::Flush(tp, work))
+                let (error, work) = self.handle.offer_flush(FlushJob { tp, work, done }).err()?;
+                (error, Work::Flush(tp, *work))
             }
             Work::Wal(write) => {
                 let written = write.clone();

@@ -37,6 +37,7 @@ pub enum Work {
 }
 
 /// The result of finished work.
+#[expect(clippy::large_enum_variant, reason = "most work is a flush")]
 pub enum Done {
     /// A completion event for the replica that requested the work.
     Replica(TopicPartition, ReplicaEvent),
