@@ -53,6 +53,8 @@ pub enum ReplicaEvent {
         /// The operation.
         op: PartitionOp,
     },
+    /// Calls that have waited together. They share the work that follows each event, and one flush.
+    Calls(Vec<(ReplyTo, PartitionOp)>),
     /// The caller withdraws a `Watch`.
     Cancel {
         /// Identifies the watch to cancel.

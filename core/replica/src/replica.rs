@@ -246,6 +246,7 @@ impl Replica {
         match event {
             ReplicaEvent::Start => self.start(now, out),
             ReplicaEvent::Call { from, op } => self.call(now, from, op, out),
+            ReplicaEvent::Calls(calls) => calls.into_iter().for_each(|(from, op)| self.call(now, from, op, out)),
             ReplicaEvent::Cancel { from } => self.requests.cancel(from),
             ReplicaEvent::Flushed { upto, result, .. } => self.flushed(now, upto, result, out),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),

@@ -14,6 +14,26 @@ use super::turn::{self, Behaviour, TurnOutcome};
 /// An append of this many bytes is bulk work.
 const BULK_BYTES: usize = 128 << 10;
 
+/// The most appends of one step.
+const MAX_GATHERED: usize = 8;
+
+/// Joins a small append with those that wait right behind it. One with conditions needs a step of its own.
+fn gather(first: ReplicaEvent, mailbox: &Mailbox<ReplicaEvent>) -> ReplicaEvent {
+    let is_small = |event: &ReplicaEvent| {
+        let ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. }, .. } = event else { return false };
+        batches.size() <= 2 * BULK_BYTES / MAX_GATHERED && batches.keyed().is_none()
+    };
+    if !is_small(&first) || !mailbox.is_next(is_small) {
+        return first;
+    }
+    let (mut calls, mut next) = (Vec::with_capacity(MAX_GATHERED), Some(first));
+    while let Some(ReplicaEvent::Call { from, op }) = next {
+        calls.push((from, op));
+        next = if calls.len() < MAX_GATHERED && mailbox.is_next(is_small) { mailbox.pop() } else { None };
+    }
+    ReplicaEvent::Calls(calls)
+}
+
 /// Starts the actor on the calling thread's arbiter.
 pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedPartition) {
     let mailbox = Rc::new(Mailbox::new(local.replica_timers.slot(), || ReplicaEvent::Timer));
@@ -22,11 +42,12 @@ pub(super) fn start(local: &Rc<ArbiterState>, hosted: HostedPartition) {
         local.shared.meters.witnesses.increment(1);
     }
     let (counters, disk) = (Counters::default(), (false, false));
-    turn::start(PartitionActor { hosted, counters, disk }, mailbox, local);
+    turn::start(PartitionActor { hosted, mailbox: Rc::clone(&mailbox), counters, disk }, mailbox, local);
 }
 
 struct PartitionActor {
     hosted: HostedPartition,
+    mailbox: Rc<Mailbox<ReplicaEvent>>,
     /// The consensus counters as last reported to the metrics.
     counters: Counters,
     /// The last reported state of the replica's disk: whether it hangs, and whether it is full.
@@ -64,7 +85,7 @@ impl Behaviour for PartitionActor {
     }
 
     fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<ArbiterState>) {
-        self.hosted.step(now, event, &mut ArbiterHost(local));
+        self.hosted.step(now, gather(event, &self.mailbox), &mut ArbiterHost(local));
     }
 
     fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {

@@ -109,6 +109,9 @@ impl<B: Behaviour> CoreActor<B> {
             }
             let Some(event) = self.mailbox.pop().or_else(|| self.behaviour.pull(&self.local)) else { return false };
             self.behaviour.step(now, event, &self.local);
+            if !B::IS_CONNECTION && self.mailbox.len() == 0 {
+                return false;
+            }
             if self.local.shared.clock.instant() >= self.local.pace.turn_end() {
                 break;
             }

@@ -1,10 +1,13 @@
 //! When a record is committed, and which requests are answered then.
 
+use millrace_protocol::{BatchLimits, ValidBatches};
+use millrace_storage::{Fault, Operation};
 use millrace_types::{ErrorCode, Instant};
 
 use super::Fixture;
-use crate::call::{Acks, PartitionAnswer, PartitionOp};
-use crate::testing::{at_ms, batch, sequenced};
+use crate::call::{Acks, Caller, PartitionAnswer, PartitionOp, ReplyTo};
+use crate::event::ReplicaEvent;
+use crate::testing::{START_WALL, at_ms, batch, sequenced};
 
 const FROM_PAGE_CACHE: (&str, &str) = ("flush.messages", "1000");
 
@@ -42,6 +45,37 @@ fn one_flush_covers_all_that_came_during_the_one_before() {
         assert_eq!(fixture.acked(token), i64::try_from(offset).ok());
     }
     assert_eq!(fixture.world.storage.flushes, 2);
+}
+
+#[test]
+fn calls_of_one_step_get_the_answers_of_single_calls_and_share_a_flush() {
+    for failed_write in [None, Some(1), Some(2)] {
+        let [single, gathered] = [1, 5].map(|size| {
+            let mut fixture = Fixture::new(&[]);
+            fixture.produce("first");
+            fixture.world.hold = true;
+            failed_write
+                .into_iter()
+                .for_each(|nth| fixture.world.storage.disk.inject(Fault::new(Operation::Write, nth)));
+            let call = |(token, sequence)| {
+                let batches =
+                    ValidBatches::check(sequenced(5, 0, sequence, &["a"]), &BatchLimits::default(), START_WALL)
+                        .unwrap();
+                let op =
+                    PartitionOp::Produce { batches, token: None, at: None, acks: Acks::All, deadline: Instant::NEVER };
+                (ReplyTo { caller: Caller::Metadata, token }, op)
+            };
+            let mut calls = (10..).zip([0, 1, 1, 7, 2]).map(call);
+            for _ in 0..5 / size {
+                fixture.world.event(fixture.partition, ReplicaEvent::Calls(calls.by_ref().take(size).collect()));
+            }
+            fixture.work();
+            let answers: Vec<_> = (10..15).map(|token| format!("{:?}", fixture.answer(token).unwrap())).collect();
+            (answers, fixture.world.storage.flushes)
+        });
+        assert_eq!(single.0, gathered.0);
+        assert!(failed_write.is_some() || gathered.1 < single.1);
+    }
 }
 
 #[test]

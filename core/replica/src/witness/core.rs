@@ -248,15 +248,15 @@ impl Core for Witness {
 
     fn step(&mut self, now: Now, event: ReplicaEvent, out: &mut Vec<ReplicaEffect>) {
         let has_violation = self.raft.violation().is_some();
+        let refusal =
+            |to| ReplicaEffect::Answer { to, answer: PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower) };
         match event {
             ReplicaEvent::Start if self.phase == Phase::Opened => {
                 self.phase = Phase::Running;
                 self.deliver(now, Event::Start, out);
             }
-            ReplicaEvent::Call { from, .. } => {
-                let answer = PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower);
-                out.push(ReplicaEffect::Answer { to: from, answer });
-            }
+            ReplicaEvent::Call { from, .. } => out.push(refusal(from)),
+            ReplicaEvent::Calls(calls) => out.extend(calls.iter().map(|(from, _)| refusal(*from))),
             ReplicaEvent::WriteDone { token, result } => self.write_done(now, token, result, out),
             ReplicaEvent::HardStateRead(stored) => self.reopen(now, *stored, out),
             // Ignore peers once the witness has been removed from the partition. Its stored epochs and log end offset
