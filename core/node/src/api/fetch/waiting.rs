@@ -86,11 +86,12 @@ impl PendingFetch {
 
     /// Reads the targets that have no outcome yet, and leaves the rest to another step after `step_bytes`.
     ///
-    /// Only a fetch that has its `min_bytes` pauses. It will not wait for records, so it may miss their notifications.
+    /// Only a fetch that has enough pauses. It will not wait for records, so it may miss their notifications.
     pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Result<Resume, WireError> {
-        let (image, pause_at) = (cx.image(), self.bytes.saturating_add(step_bytes).max(self.min_bytes));
+        let (image, pause_at) = (cx.image(), self.bytes.saturating_add(step_bytes));
         for (at, target) in self.opened.targets.iter().enumerate().skip(self.outcomes.len()) {
-            if self.bytes >= pause_at {
+            let is_behind = self.outcomes.last().is_some_and(|outcome| outcome.has_more);
+            if self.bytes >= pause_at && (self.bytes >= self.min_bytes || is_behind) {
                 (self.deadline, cx.out.continues) = (Instant::NEVER, true);
                 return Ok(Resume::Wait);
             }
@@ -331,12 +332,12 @@ impl Waiting for PendingFetch {
         self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
     }
 
-    /// Called when the wait for records, or for an election, times out. No page-cache read can be in progress here,
-    /// because `finish` clears the deadline before it starts such a read.
     fn memory(&self) -> usize {
         self.outcomes.capacity() * size_of::<(Outcome, Target, TopicPartition, usize)>()
     }
 
+    /// Called when the wait for records, or for an election, times out. No page-cache read can be in progress here,
+    /// because `finish` clears the deadline before it starts such a read.
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
         if self.is_reading() {
             return self.read_on(cx, usize::MAX);

@@ -19,6 +19,8 @@ use crate::remote::{BothTiers, RemoteReadError};
 
 /// The most bytes that are read from one partition, unless a single batch is larger.
 pub(super) const MAX_PARTITION_BYTES: usize = 1 << 20;
+/// The same for all partitions of a call, which are read in one step.
+const MAX_CALL_BYTES: usize = 2 * MAX_PARTITION_BYTES;
 /// The most batches in the offers of one call.
 const MAX_BATCHES: usize = 4_096;
 /// No further batch is offered once this many bytes were decompressed for a call. Other requests wait meanwhile.
@@ -91,7 +93,7 @@ pub(super) struct Offers {
 
 impl Offers {
     pub(super) fn new(reading: ReadSettings, wanted: &Wanted) -> Self {
-        let (max_bytes, records) = (wanted.max_bytes, OFFER_FACTOR * i64::from(wanted.max_records));
+        let (max_bytes, records) = (wanted.max_bytes.min(MAX_CALL_BYTES), OFFER_FACTOR * i64::from(wanted.max_records));
         Self {
             reading,
             max_bytes,
