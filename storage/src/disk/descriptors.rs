@@ -228,6 +228,11 @@ impl Descriptor {
         }
     }
 
+    /// Returns the file if it is open, and waits for nothing.
+    pub(super) fn open_file(&self) -> Option<Arc<fs::File>> {
+        self.slot.try_lock()?.file.clone()
+    }
+
     /// Returns the open file, reopening it if the cache has closed it.
     pub(super) fn file(self: &Arc<Self>) -> io::Result<Arc<fs::File>> {
         self.touched.store(true, Ordering::Relaxed);

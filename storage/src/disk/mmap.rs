@@ -22,6 +22,8 @@ use bytes::Bytes;
 use memmap2::{MmapOptions, MmapRaw};
 use parking_lot::Mutex;
 
+use super::descriptors::Descriptor;
+use super::send;
 use crate::platform::is_linux;
 
 /// Number of mappings in the table: more than the default limit of Linux, 65,530 per process.
@@ -103,10 +105,11 @@ pub(crate) struct Mapping {
 impl Mapping {
     /// Maps the first `len` bytes of `file`. `len` may exceed the file's length, but bytes past the end of the file
     /// must not be read.
-    pub(crate) fn new(file: &fs::File, len: usize, path: &Path) -> io::Result<Arc<Self>> {
-        let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
+    pub(super) fn new(file: &Arc<Descriptor>, len: usize, path: &Path) -> io::Result<Arc<Self>> {
+        let raw = MmapOptions::new().len(len).map_raw_read_only(&*file.file()?)?;
         let start = raw.as_ptr() as usize;
         let slot = register(start..start + raw.len(), path);
+        send::mapped(start, raw.len(), Arc::downgrade(file));
         MAPPED.fetch_add(1, Ordering::Relaxed);
         Ok(Arc::new(Self { raw, slot }))
     }
@@ -165,6 +168,7 @@ impl Drop for Mapping {
         if let Some(slot) = self.slot {
             release(slot);
         }
+        send::unmapped(self.raw.as_ptr() as usize);
         MAPPED.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -27,6 +27,7 @@ mod read_ahead;
 mod real;
 mod real_file;
 pub(crate) mod reserve;
+mod send;
 mod sim;
 mod whole;
 
@@ -37,5 +38,6 @@ pub use overlay::OverlayDisk;
 pub(crate) use read_ahead::{ReadAhead, read_around_errors, unreadable_pages};
 pub use real::RealDisk;
 pub use reserve::{RESERVE_DIR, Reserve, STAGED_RECORDS};
+pub use send::send_mapped;
 pub use sim::{CrashKind, Fault, FaultPlan, Operation, SimDisk};
 pub(crate) use whole::write_durably;

@@ -63,8 +63,7 @@ impl RealFile {
         }
         let len = usize::try_from(self.map_len.max(self.len()))
             .map_err(|error| self.failed("mmap")(io::Error::new(io::ErrorKind::InvalidInput, error)))?;
-        let mapping = self.descriptor.file().and_then(|file| Mapping::new(&file, len, &self.path));
-        let mapping = mapping.map_err(self.failed("mmap"))?;
+        let mapping = Mapping::new(&self.descriptor, len, &self.path).map_err(self.failed("mmap"))?;
         *map = Some(Arc::clone(&mapping));
         Ok(mapping)
     }

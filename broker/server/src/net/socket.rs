@@ -10,6 +10,7 @@ mod reserved;
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::OptionFuture;
 use millrace_node::wire::Frame;
+use millrace_storage::send_mapped;
 use millrace_types::Instant;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -39,6 +41,9 @@ const READ_SIZE: usize = 256 << 10;
 
 /// The most bytes of one write. The kernel would go on for as long as a fast client reads. Smaller writes cost more.
 const WRITE_SIZE: usize = 512 << 10;
+
+/// From this size on, a copy costs more than a system call of its own.
+const LARGE_CHUNK: usize = 128 << 10;
 
 /// The most bytes read in one turn of a client that has not logged in. Its memory is checked only between turns.
 const RESTRICTED_READ_PER_TURN: usize = 64 * 1024;
@@ -292,16 +297,7 @@ impl Socket {
         if out.is_empty() || !self.can_write() {
             return;
         }
-        let (mut slices, mut count, mut room) = ([IoSlice::new(&[]); CHUNKS_PER_WRITE], 0, WRITE_SIZE);
-        for (chunk, slice) in out.iter().zip(&mut slices) {
-            let length = chunk.len().min(room);
-            *slice = IoSlice::new(&chunk[..length]);
-            (count, room) = (count + 1, room - length);
-            if room == 0 {
-                break;
-            }
-        }
-        match self.stream.try_write_vectored(&slices[..count]) {
+        match self.write_piece(&out) {
             Ok(written) => {
                 self.count_sent(written);
                 self.out_bytes.set(self.out_bytes.get().saturating_sub(written));
@@ -309,6 +305,27 @@ impl Socket {
             }
             Err(error) => self.write_failed(&error),
         }
+    }
+
+    /// Sends a large chunk from its file if it has one. Otherwise writes the chunks before the next large one.
+    fn write_piece(&self, out: &VecDeque<Bytes>) -> io::Result<usize> {
+        if let Some(chunk) = out.front().filter(|chunk| chunk.len() >= LARGE_CHUNK) {
+            let piece = &chunk[..chunk.len().div_ceil(chunk.len().div_ceil(WRITE_SIZE))];
+            let sent = self.stream.try_io(Interest::WRITABLE, || send_mapped(self.stream.as_fd(), piece))?;
+            if sent > 0 {
+                return Ok(sent);
+            }
+        }
+        let (mut slices, mut count, mut room) = ([IoSlice::new(&[]); CHUNKS_PER_WRITE], 0, WRITE_SIZE);
+        for (chunk, slice) in out.iter().zip(&mut slices) {
+            if room == 0 || (count > 0 && chunk.len() >= LARGE_CHUNK) {
+                break;
+            }
+            let length = chunk.len().min(room);
+            *slice = IoSlice::new(&chunk[..length]);
+            (count, room) = (count + 1, room - length);
+        }
+        self.stream.try_write_vectored(&slices[..count])
     }
 
     fn write_failed(&self, error: &io::Error) {
