@@ -10,7 +10,7 @@ use bytes::Bytes;
 use millrace_client::{ConsumerRecord, Header};
 use millrace_node::journals::preview;
 use millrace_protocol::{BatchHeader, HEADER_LEN, MarkerRecord, RecordIter};
-use millrace_storage::{Disk, METADATA_DIR, RealDisk, SetAside, parse_partition_dir};
+use millrace_storage::{Disk, JOURNAL_DIR, METADATA_DIR, RealDisk, SetAside, parse_partition_dir};
 use millrace_types::{Offset, ProducerId, TransactionOutcome};
 
 use crate::complain;
@@ -64,7 +64,19 @@ pub(super) fn print(path: &Path, undecided: bool, may_overwrite: bool) -> Result
     if left_out > 0 {
         complain(&format!("{left_out} records of undecided transactions are left out; --undecided prints them"));
     }
+    if as_segment(path).is_some() && has_journal(path) {
+        complain(
+            "the broker has not stopped cleanly, so the segment's last records may be only in the shared \
+             journal; a start writes them back",
+        );
+    }
     printed.map_err(failed)
+}
+
+/// Whether the data directory around `path` has files of the shared journal, which a clean stop removes.
+fn has_journal(path: &Path) -> bool {
+    let has_files = |dir: &Path| dir.join(JOURNAL_DIR).read_dir().is_ok_and(|mut files| files.next().is_some());
+    path.canonicalize().is_ok_and(|path| path.ancestors().skip(2).take(2).any(has_files))
 }
 
 /// Whether the metadata of the data directory around `path` fail to show that the topic keeps all its records.
