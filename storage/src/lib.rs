@@ -44,7 +44,9 @@ pub use cleaner::{Cleaner, CleanerStats, Ticket};
 pub use compaction::{Pass, PassEnd, PassResult};
 pub use config::{CompactionConfig, ConditionalConfig, LogConfig, TierSizes};
 pub use corruption::{CORRUPTION_ADVICE, Corruption, name_corruption};
-pub use disk::{CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, mapped_count, send_mapped};
+pub use disk::{
+    CrashKind, Fault, FaultPlan, Operation, OverlayDisk, RealDisk, SimDisk, WriteGuarantee, mapped_count, send_mapped,
+};
 pub use disk::{DirEntry, Disk, DiskError, File, FileRef, RESERVE_DIR, Reserve, STAGED_RECORDS, Space};
 pub use epoch_cache::EpochCache;
 pub use error::{AppendError, LogError};

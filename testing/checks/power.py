@@ -9,6 +9,7 @@ import argparse
 import contextlib
 import mmap
 import random
+import re
 import signal
 import struct
 import tempfile
@@ -92,6 +93,29 @@ def journal_records(path: Path) -> list[range]:
         found.append(range(at + 32, at + 32 + struct.unpack_from("<I", data, at + 8)[0]))
         at = (found[-1].stop + 7) // 8 * 8
     return found
+
+
+def cuts_with_write_buffers(binary: Path, kind: str) -> str:
+    """The journal has the only copy of the newest records, at a power cut and at a kill."""
+    with on_disks(binary, kind) as (cluster, disks):
+        broker, ledger = cluster.brokers[0], Ledger(cluster, "busy", 50)
+
+        def has_buffers() -> bool:
+            return bool(re.search(r"^millrace_storage_buffered_bytes [1-9]", cluster.http("GET", "/metrics")[1], re.M))
+
+        for has_power in (False, True) * 3:
+            writer = threading.Thread(target=ledger.write, args=(broker, 100_000, 30))
+            writer.start()
+            until("write buffers", has_buffers)
+            time.sleep(random.uniform(0, 0.5))
+            if has_power:
+                broker.kill()
+            else:
+                cut_all(cluster, disks)
+            writer.join()
+            start_all(cluster)
+            kept = ledger.check()
+    return f"3 power cuts and 3 kills with write buffers have lost none of {kept} records"
 
 
 def corrupt_journal(binary: Path, kind: str) -> str:
@@ -232,6 +256,7 @@ def full_filesystem(binary: Path, kind: str) -> str:
 
 CHECKS: list[Callable[[Path, str], str]] = [
     cuts_under_load,
+    cuts_with_write_buffers,
     corrupt_journal,
     remount_without_reboot,
     tokens_without_flushes,

@@ -12,6 +12,9 @@ use super::{DiskError, Reserve};
 /// [`Bytes`] read from it are dropped.
 pub type FileRef = Arc<dyn File>;
 
+/// The result of [`File::guarantee_writes`].
+pub type WriteGuarantee = Box<dyn std::fmt::Debug + Send + Sync>;
+
 /// An entry of a directory.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DirEntry {
@@ -185,6 +188,11 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// Allows the disk to close the file between operations to free a descriptor. The disk reopens the file by path, so
     /// the file must not be renamed while this handle is in use.
     fn allow_closing(&self) {}
+
+    /// While the result lives, a write fails only if the device does: it needs neither space nor a new descriptor.
+    fn guarantee_writes(&self) -> Option<WriteGuarantee> {
+        Some(Box::new(()))
+    }
 
     /// Asks the kernel to begin writing `range` to the device, so that a later flush has less to write. Nothing is
     /// durable after this call. It may block on a busy device, so call it on a storage thread only.

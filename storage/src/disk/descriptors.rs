@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 
+use super::WriteGuarantee;
 use super::mmap::OldDescription;
 
 /// An eviction pass examines at most `max(2 * files to close, CHECKS_MIN)` files. This limit keeps opening a file cheap
@@ -54,6 +55,8 @@ pub(super) struct Descriptors {
     spare: Mutex<Option<fs::File>>,
     /// Whether the lack of descriptors was logged.
     reported: AtomicBool,
+    /// Each [`WriteGuarantee`] has a clone. `None` if the filesystem may need space for a write into an allocated range.
+    guarantees: Option<Arc<()>>,
 }
 
 impl Descriptors {
@@ -65,6 +68,7 @@ impl Descriptors {
             capacity,
             open: Mutex::default(),
             count: AtomicUsize::new(0),
+            guarantees: crate::platform::writes_in_place(&spare).then(Arc::default),
             spare: Mutex::new(Some(spare)),
             reported: AtomicBool::new(false),
         })
@@ -226,6 +230,13 @@ impl Descriptor {
         if !self.closable.swap(true, Ordering::Relaxed) {
             self.all.opened(self);
         }
+    }
+
+    /// Keeps the file open while the result lives. At most half of the cache is kept so.
+    pub(super) fn keep_open(self: &Arc<Self>) -> Option<WriteGuarantee> {
+        let most = self.all.capacity.load(Ordering::Relaxed) / 2;
+        let counted = Arc::clone(self.all.guarantees.as_ref().filter(|all| Arc::strong_count(all) <= most)?);
+        Some(Box::new((counted, self.file().ok()?)))
     }
 
     /// Returns the file if it is open, and waits for nothing.

@@ -31,7 +31,7 @@ mod send;
 mod sim;
 mod whole;
 
-pub use contract::{DirEntry, Disk, File, FileRef, Space};
+pub use contract::{DirEntry, Disk, File, FileRef, Space, WriteGuarantee};
 pub use error::DiskError;
 pub use mmap::mapped_count;
 pub use overlay::OverlayDisk;

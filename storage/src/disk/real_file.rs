@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use super::descriptors::Descriptor;
 use super::mmap::{self, Mapping};
 use super::real::retry;
-use super::{DiskError, File};
+use super::{DiskError, File, WriteGuarantee};
 
 /// Maximum number of slices in one `pwritev` (`UIO_MAXIOV`).
 const MAX_PARTS: usize = 1024;
@@ -232,6 +232,10 @@ impl File for RealFile {
             pos += len as u64;
         }
         Ok(())
+    }
+
+    fn guarantee_writes(&self) -> Option<WriteGuarantee> {
+        self.descriptor.keep_open()
     }
 
     fn allow_closing(&self) {

@@ -73,6 +73,11 @@ pub(super) fn is_in_memory(root: &Path) -> bool {
     rustix::fs::statfs(root).is_ok_and(|filesystem| filesystem.f_type == TMPFS)
 }
 
+/// The numbers are those of ext4, XFS and tmpfs.
+pub(super) fn writes_in_place(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|filesystem| matches!(filesystem.f_type, 0xef53 | 0x5846_5342 | 0x0102_1994))
+}
+
 /// Judges one line of `mountinfo`. It ends with ` - `, the type of the filesystem, its source and its options.
 fn cause(line: &str) -> Option<&'static str> {
     let mut fields = line.split_once(" - ")?.1.split(' ');

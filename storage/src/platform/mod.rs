@@ -49,6 +49,8 @@ calls! {
     pub(crate) fn missing_durability(root: &Path) -> Option<&'static str>;
     /// Returns whether the files below `root` take memory instead of a disk.
     pub(crate) fn is_in_memory(root: &Path) -> bool;
+    /// Returns whether the filesystem of `file` is known to need no space for a write into an allocated range.
+    pub(crate) fn writes_in_place(file: &File) -> bool;
     /// Opens a file below `/proc`.
     pub fn open_proc(path: &str) -> io::Result<File>;
     /// Returns for each socket whether the other end has closed it. The portable form may miss a close behind unread bytes.

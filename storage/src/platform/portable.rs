@@ -73,3 +73,7 @@ pub(super) fn adopt_orphans() -> io::Result<()> {
 pub(super) fn unix_address(text: &OsStr) -> io::Result<SocketAddr> {
     SocketAddr::from_pathname(text)
 }
+
+pub(super) fn writes_in_place(_: &File) -> bool {
+    false
+}

@@ -12,7 +12,7 @@ use parking_lot::{RwLock, RwLockUpgradableReadGuard as Writing};
 use smallvec::SmallVec;
 
 use super::buffers::{Memory, WriteBuffers};
-use crate::disk::{DiskError, File, FileRef};
+use crate::disk::{DiskError, File, FileRef, WriteGuarantee};
 
 type Parts<'a> = SmallVec<[&'a [u8]; 3]>;
 
@@ -30,6 +30,7 @@ pub(crate) struct BufferedFile {
 struct Buffer {
     start: u64,
     memory: Memory,
+    _guarantee: WriteGuarantee,
 }
 
 impl Buffer {
@@ -82,10 +83,10 @@ impl BufferedFile {
             return Ok(());
         }
         // Each piece gets new memory, whose size follows the number of buffers.
-        let memory = buffers.lend(key, self, size);
+        let lent = self.file.guarantee_writes().and_then(|guarantee| Some((buffers.lend(key, self, size)?, guarantee)));
         let (from, earlier) = held.as_ref().map_or((pos, &[][..]), |buffer| (buffer.start, &buffer.memory.bytes[..]));
-        let start = memory.as_ref().map_or(end, |memory| end - end % memory.size as u64).max(from);
-        let mut next = memory.map(|memory| Buffer { start, memory });
+        let start = lent.as_ref().map_or(end, |(memory, _)| end - end % memory.size as u64).max(from);
+        let mut next = lent.map(|(memory, guarantee)| Buffer { start, memory, _guarantee: guarantee });
         {
             let (written, kept) = split([earlier].into_iter().chain(parts.iter().copied()), (start - from) as usize);
             if start > from {
@@ -121,6 +122,18 @@ impl BufferedFile {
     fn write_out_from(&self, pos: u64) -> Result<(), DiskError> {
         let is_hit = self.buffer.read().as_ref().is_some_and(|buffer| pos < buffer.end());
         if is_hit { self.write_out() } else { Ok(()) }
+    }
+
+    /// Copies `range`, although its last bytes are in a buffer that cannot be written.
+    fn read_unwritable(&self, range: Range<u64>) -> Result<Bytes, DiskError> {
+        let held = self.buffer.read();
+        let mut bytes = Vec::from(self.file.copy(range.clone())?);
+        if let Some(buffer) = &*held {
+            let own = buffer.memory.bytes.iter().skip(range.start.saturating_sub(buffer.start) as usize);
+            let places = bytes.iter_mut().skip(buffer.start.saturating_sub(range.start) as usize);
+            places.zip(own).for_each(|(place, byte)| *place = *byte);
+        }
+        Ok(bytes.into())
     }
 
     /// The part of `range` before the buffer.
@@ -162,8 +175,7 @@ impl File for BufferedFile {
         let is_short = end <= buffer.end() && len <= buffer.memory.size;
         let Some(mut copy) = is_short.then(|| buffer.memory.another(len)).flatten() else {
             drop(held);
-            self.write_out()?;
-            return self.file.read(pos, len);
+            return self.write_out().map_or_else(|_| self.read_unwritable(pos..end), |()| self.file.read(pos, len));
         };
         let (before, skipped) = (buffer.start.saturating_sub(pos) as usize, pos.saturating_sub(buffer.start) as usize);
         copy.bytes.resize(before, 0);

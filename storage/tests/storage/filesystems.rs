@@ -87,6 +87,16 @@ fn child_finds_that_flushes_reach_the_device() {
     let write_all =
         |page: usize| files.iter().for_each(|file| file.write_at((page * PAGE) as u64, &[&[7; PAGE]]).unwrap());
 
+    // A file whose writes are guaranteed is never opened again, so it needs no name.
+    let guarantees: Vec<_> = files.iter().map_while(|file| file.guarantee_writes()).collect();
+    if !guarantees.is_empty() {
+        assert_eq!(guarantees.len(), 8, "half of the smallest cache");
+        disk.rename(Path::new("0"), Path::new("away")).unwrap();
+        (0..3).for_each(|_| write_all(1));
+        disk.rename(Path::new("away"), Path::new("0")).unwrap();
+    }
+    drop(guarantees);
+
     // From the second round on, the writes change no metadata. The filesystem then has no journal to commit.
     for round in 0..10 {
         write_all(1);

@@ -128,6 +128,10 @@ impl File for GuardedFile {
         self.file.flush()
     }
 
+    fn guarantee_writes(&self) -> Option<crate::disk::WriteGuarantee> {
+        self.file.guarantee_writes()
+    }
+
     fn allow_closing(&self) {
         self.file.allow_closing();
     }

@@ -68,6 +68,18 @@ fn readers_that_keep_their_copies_stay_within_the_budget() {
 }
 
 #[test]
+fn a_buffer_that_cannot_be_written_is_still_read() {
+    let mut rig = Rig::new(1);
+    rig.write(1_000).unwrap();
+    let mut kept = vec![batches(&rig.logs[0])];
+    let before = rig.disk.calls(Operation::Write);
+    rig.disk.inject(Fault::new(Operation::Write, 1));
+    kept.extend((0..2_000).map(|_| batches(&rig.logs[0])));
+    assert_eq!(rig.disk.calls(Operation::Write), before + 2);
+    assert!(kept.iter().all(|one| *one == kept[0]));
+}
+
+#[test]
 fn only_a_busy_broker_buffers() {
     let (buffers, mut at) = (WriteBuffers::new(BufferOptions::within(1 << 20)), Instant::ZERO);
     for (spacing, expected) in [(1_000, false), (100, true), (1_000, false)] {
