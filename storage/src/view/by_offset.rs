@@ -14,6 +14,9 @@ use crate::segment::{ReadRange, ReadResult, Segment};
 /// How often a read loads the same pages before it gives up. They may be evicted again before they are read.
 const MAX_LOADS: usize = 8;
 
+/// The most bytes that a consumer's read verifies, unless one batch is larger. Other clients wait meanwhile.
+const MAX_VERIFIED: usize = 4 << 20;
+
 impl LogView {
     /// Reads complete batches from one segment, starting with the batch that contains `from` and ending at or below
     /// `upto`. Returns at most `max_bytes`, except that `at_least_one` allows an oversized first batch. The result is
@@ -28,7 +31,13 @@ impl LogView {
     }
 
     pub(super) fn read_range(&self, range: ReadRange, trust: Trust) -> Result<Slice, ReadError> {
-        self.verified(range.from, self.read_since(self.local_start(), range), trust)
+        let mut read = self.read_since(self.local_start(), range);
+        let is_long = |read: &Unverified| !read.is_cached && read.slice.bytes.len() > MAX_VERIFIED;
+        if trust == Trust::CachedPages && read.as_ref().is_ok_and(is_long) {
+            read =
+                self.read_since(self.local_start(), ReadRange { max_bytes: MAX_VERIFIED, at_least_one: true, ..range });
+        }
+        self.verified(range.from, read, trust)
     }
 
     /// As [`LogView::read`] with at least one batch, but loads cold pages itself. This blocks on disk I/O. The result is

@@ -34,6 +34,9 @@ const MAX_WARM_ROUNDS: u32 = 3;
 /// would repeat it in a tight loop. This is the default of Kafka's `remote.fetch.max.wait.ms`.
 const MIN_STORE_WAIT: Duration = Duration::from_millis(500);
 
+/// The partitions that a full fetch reads in one step.
+const STEP_PARTITIONS: usize = 512;
+
 /// A fetch in progress.
 ///
 /// Invariant: `outcomes[n]` is the result for `opened.targets[n]`, and `bytes` is the size of all their records.
@@ -86,7 +89,7 @@ impl PendingFetch {
 
     /// Reads the targets that have no outcome yet, and leaves the rest to another step after `step_bytes`.
     ///
-    /// Only a fetch that has enough pauses. It will not wait for records, so it may miss their notifications.
+    /// A fetch misses notifications while it pauses. So it must have enough, or watch all its partitions afterwards.
     pub(super) fn read_on(&mut self, cx: &mut Context<'_>, step_bytes: usize) -> Result<Resume, WireError> {
         let (image, pause_at) = (cx.image(), self.bytes.saturating_add(step_bytes));
         for (at, target) in self.opened.targets.iter().enumerate().skip(self.outcomes.len()) {
@@ -101,6 +104,11 @@ impl PendingFetch {
                 self.positions.insert(partition, at);
             }
             self.outcomes.push(outcome);
+            let is_long = step_bytes < usize::MAX && (at + 1) % STEP_PARTITIONS == 0 && self.is_reading();
+            if is_long && self.opened.full && !self.outcomes.iter().any(|outcome| outcome.awaits_store) {
+                cx.out.continues = true;
+                return Ok(Resume::Wait);
+            }
         }
         if self.bytes == 0 && self.outcomes.iter().any(|outcome| outcome.awaits_store) {
             self.deadline = self.deadline.max(cx.now.instant.after(MIN_STORE_WAIT));

@@ -49,3 +49,21 @@ fn a_large_fetch_takes_steps_and_returns_every_partition() {
     world.run();
     assert!(world.receive::<FetchRequest>(connection, 12).is_none(), "the late step answers nothing");
 }
+
+#[test]
+fn a_wide_fetch_takes_steps_and_misses_no_record_that_comes_between_them() {
+    let mut world = World::new(1);
+    world.topic("t", 520, &[("flush.messages", "1000")]);
+    let (producer, consumer, record) = (world.connect(), world.connect(), produce(1, "t", &[(0, batch(&["a"]))]));
+    world.request(producer, 9, &record);
+    let wanted: Vec<_> = (0..520).map(|number| (number, i64::from(number == 0))).collect();
+    world.take_log();
+    world.hold = true;
+    world.send(consumer, 12, 1, &fetch("t", &wanted).with_min_bytes(1).with_max_wait_ms(500));
+    world.request(producer, 9, &record);
+    assert_eq!(world.take_log(), ["produce 0"], "nothing is watched yet");
+    world.hold = false;
+    world.run();
+    let (_, response) = world.receive::<FetchRequest>(consumer, 12).unwrap();
+    assert!(!response.responses[0].partitions[0].records.as_ref().unwrap().is_empty());
+}
