@@ -65,6 +65,14 @@ impl<E> Mailbox<E> {
         self.queue.borrow().front().is_some_and(test)
     }
 
+    /// Moves the first event that is not `bulk` to the front, if it `overtakes` each of those before it.
+    pub(super) fn promote(&self, bulk: fn(&E) -> bool, overtakes: fn(&E, &E) -> bool) -> bool {
+        let mut queue = self.queue.borrow_mut();
+        let at = queue.iter().position(|event| !bulk(event));
+        let at = at.filter(|at| *at > 0 && queue.range(..*at).all(|earlier| overtakes(&queue[*at], earlier)));
+        at.and_then(|at| queue.remove(at)).map(|event| queue.push_front(event)).is_some()
+    }
+
     /// Returns the number of queued events.
     pub(crate) fn len(&self) -> usize {
         self.queue.borrow().len()
@@ -106,5 +114,24 @@ impl<E> TimerOwner for Mailbox<E> {
 
     fn fire(&self, _at: Instant) {
         self.push((self.timer_event)());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::actor::timers::Timers;
+
+    #[test]
+    fn an_event_overtakes_only_the_bulk_work_that_it_may() {
+        for (queued, expected) in [("AAfAf", "ffAAA"), ("ABf", "ABf"), ("Axf", "Axf"), ("xAf", "xfA")] {
+            let mailbox = Mailbox::new(Timers::new().slot(), || 't');
+            queued.chars().for_each(|event| mailbox.push(event));
+            let next = || {
+                mailbox.promote(char::is_ascii_uppercase, |event, bulk| (*event, *bulk) == ('f', 'A'));
+                mailbox.pop()
+            };
+            assert_eq!(std::iter::from_fn(next).collect::<String>(), expected);
+        }
     }
 }

@@ -86,7 +86,7 @@ impl Pace {
     /// Calls `wake` in a slice. `used` is the time that the actor has just had in one.
     pub(super) fn postpone(self: &Rc<Self>, used: Duration, wake: Wake) {
         self.arrivals.update(|arrivals| arrivals + 1);
-        let place = self.place.get() + used.clamp(TURN_BUDGET, MAX_SLICE);
+        let place = self.place.get() + used.clamp(TURN_BUDGET / 8, MAX_SLICE);
         self.waiting.borrow_mut().insert((place, self.arrivals.get()), wake);
         if !self.is_running.replace(true) {
             actix_rt::spawn(Rc::clone(self).run());
@@ -196,7 +196,7 @@ mod tests {
     #[test]
     fn short_turns_overtake_long_ones_and_get_the_rest_of_a_slice() {
         let order = order_of(|pace, order| {
-            for (used, name) in [(MAX_SLICE, 'c'), (TURN_BUDGET, 'a'), (Duration::ZERO, 'b')] {
+            for (used, name) in [(MAX_SLICE, 'c'), (TURN_BUDGET, 'b'), (Duration::ZERO, 'a')] {
                 pace.postpone(used, note(order, name));
             }
             pace.slice_end.set(Instant::from_micros(10));

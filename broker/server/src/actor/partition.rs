@@ -84,6 +84,14 @@ impl Behaviour for PartitionActor {
         }
     }
 
+    /// These come from different threads, so they could have come in either order.
+    fn overtakes(event: &ReplicaEvent, bulk: &ReplicaEvent) -> bool {
+        matches!(
+            (event, bulk),
+            (ReplicaEvent::Flushed { .. }, _) | (ReplicaEvent::Peer { .. }, ReplicaEvent::Call { .. })
+        )
+    }
+
     fn step(&mut self, now: Now, event: ReplicaEvent, local: &Rc<ArbiterState>) {
         self.hosted.step(now, gather(event, &self.mailbox), &mut ArbiterHost(local));
     }

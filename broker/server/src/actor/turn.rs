@@ -50,6 +50,11 @@ pub(super) trait Behaviour: 'static {
         false
     }
 
+    /// Whether `event` may run before `bulk` work that came earlier.
+    fn overtakes(_event: &Self::Event, _bulk: &Self::Event) -> bool {
+        false
+    }
+
     /// Returns the next event from an additional source, such as a socket. Called when the actor's event queue is
     /// empty.
     fn pull(&mut self, _local: &ArbiterState) -> Option<Self::Event> {
@@ -84,7 +89,7 @@ pub(super) fn start<B: Behaviour>(behaviour: B, mailbox: Rc<Mailbox<B::Event>>, 
 enum Slice {
     #[default]
     Unneeded,
-    /// New events cause no turn, not even those that the actor has sent to itself.
+    /// Only events that overtake bulk work cause a turn.
     Awaited,
     Granted,
 }
@@ -104,7 +109,7 @@ impl<B: Behaviour> CoreActor<B> {
             backlog.for_each(|event| self.behaviour.step(now, event, &self.local));
         }
         for _ in 0..EVENTS_PER_TURN {
-            if !in_slice && self.mailbox.is_next(B::is_bulk) {
+            if !self.mailbox.promote(B::is_bulk, B::overtakes) && !in_slice && self.mailbox.is_next(B::is_bulk) {
                 break;
             }
             let Some(event) = self.mailbox.pop().or_else(|| self.behaviour.pull(&self.local)) else { return false };
@@ -152,16 +157,18 @@ impl<B: Behaviour> CoreActor<B> {
         if must_wait && self.slice.get() == Slice::Unneeded {
             self.postpone(Duration::ZERO);
         }
-        if self.slice.get() == Slice::Awaited {
+        let awaits = self.slice.get() == Slice::Awaited;
+        if awaits && !self.mailbox.promote(B::is_bulk, B::overtakes) {
             return Running::Continue;
         }
-        let (now, in_slice) = (self.local.shared.clock.now(), self.slice.take() == Slice::Granted);
+        let (now, in_slice) = (self.local.shared.clock.now(), !awaits && self.slice.take() == Slice::Granted);
         self.local.pace.begin_turn(now.instant, in_slice);
         let after = self.turn(now, in_slice);
         let end = self.local.shared.clock.instant();
         let took = end.since(now.instant);
         match after {
             TurnOutcome::Wait => self.mailbox.shrink(),
+            TurnOutcome::Again if awaits => {}
             // A turn outside a slice is not charged, since small work may merely have lost the processor.
             TurnOutcome::Again => self.postpone(if in_slice { took } else { Duration::ZERO }),
             TurnOutcome::Stop => self.mailbox.slot().forget(),
