@@ -1,74 +1,96 @@
-//! Finds the size of an append at which the shared journal costs as much as a flush of the log's own file.
+//! Finds the size up to which a log's flush is cheaper in the shared journal than in its own file, by trying.
+//!
+//! Times for a byte and for a file do not predict that. Checkpoints overlap with commits, and many disks allow bursts.
 
 use std::time::Duration;
 
-/// The limits of that size.
-const SIZES: [usize; 2] = [8 << 10, 128 << 10];
+/// The sizes to choose from.
+const LIMITS: [usize; 5] = [8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10];
 
-/// The size is chosen again after segments have had flushes of so many bytes.
-const WINDOW: f64 = (64 << 20) as f64;
+/// The bytes of a window, which is long enough for a checkpoint.
+const WINDOW: usize = 128 << 20;
 
-/// A smaller commit, or a flush of fewer files, mostly shows the latency of the device, which both ways pay.
-const LEAST_COMMIT: u64 = 256 << 10;
-const LEAST_FILES: usize = 4;
+/// The least and the most windows between two trials. The number doubles after each lost one.
+const PAUSES: [u32; 2] = [8, 256];
 
-/// The kernel has written a part of a larger file by itself.
-const MOST_PER_FILE: u64 = 1 << 20;
-
-/// After so many windows without a commit to measure, the journal gets all that it may take for one window.
-const STALE: u32 = 16;
-
-/// The bytes for which a checkpoint flushes a file, which an entry pays in part.
-const PER_CHECKPOINT: f64 = (192 << 10) as f64;
+/// A trial wins if its groups take less than this part of the usual time.
+const GAIN: f64 = 0.85;
 
 #[derive(Debug, Default)]
-struct Sums {
+struct Window {
+    bytes: usize,
+    /// The number of flushes, and of those within each of `LIMITS`.
+    flushes: usize,
+    within: [usize; LIMITS.len()],
+    /// The sums of the groups' seconds, and of their squares.
     seconds: f64,
-    bytes: f64,
-    files: f64,
+    squares: f64,
 }
 
-/// The measured times of a disk.
-#[derive(Debug, Default)]
+/// The state of the search. Limits are indexes into `LIMITS`.
+#[derive(Debug)]
 pub(super) struct Costs {
-    journal: Sums,
-    segments: Sums,
-    /// The seconds for a byte of the journal.
-    per_byte: Option<f64>,
-    /// The further seconds for each file.
-    per_file: Option<f64>,
-    unmeasured: u32,
+    window: Window,
+    limit: usize,
+    /// The smoothed cost with `limit`.
+    usual: Option<f64>,
+    trial: Option<usize>,
+    tries_higher: bool,
+    /// The windows since the last change.
+    age: u32,
+    pause: u32,
 }
 
-fn smooth(average: &mut Option<f64>, new: f64) -> f64 {
-    *average.insert(average.map_or(new, |old| old.midpoint(new)))
+impl Default for Costs {
+    fn default() -> Self {
+        Self {
+            window: Window::default(),
+            limit: 2,
+            usual: None,
+            trial: None,
+            tries_higher: true,
+            age: 0,
+            pause: PAUSES[0],
+        }
+    }
 }
 
 impl Costs {
-    /// Notes that `bytes` were made durable in the journal and in `files` segments. Returns the size when it is chosen.
-    #[allow(clippy::cast_precision_loss, clippy::cast_sign_loss, reason = "an estimate, which is not negative")]
-    pub(super) fn note(&mut self, time: Duration, files: usize, bytes: u64) -> Option<usize> {
-        let sums = match files {
-            0 if bytes >= LEAST_COMMIT => &mut self.journal,
-            LEAST_FILES.. if bytes <= files as u64 * MOST_PER_FILE => &mut self.segments,
-            _ => return None,
-        };
-        sums.seconds += time.as_secs_f64();
-        sums.bytes += bytes as f64;
-        sums.files += files as f64;
-        if self.segments.bytes < WINDOW {
-            return None;
+    /// Notes a group with flushes of these `sizes`. Returns the limit when it changes.
+    pub(super) fn note(&mut self, time: Duration, sizes: impl Iterator<Item = usize>) -> Option<usize> {
+        let window = &mut self.window;
+        for size in sizes {
+            // A large flush of another log must not end a window that has hardly any groups.
+            (window.bytes, window.flushes) = (window.bytes + size.min(LIMITS[4]), window.flushes + 1);
+            window.within.iter_mut().zip(LIMITS).for_each(|(count, limit)| *count += usize::from(size <= limit));
         }
-        let (journal, segments) = (std::mem::take(&mut self.journal), std::mem::take(&mut self.segments));
-        self.unmeasured = (self.unmeasured + 1) % (STALE + 1);
-        if journal.bytes >= WINDOW / 16.0 {
-            smooth(&mut self.per_byte, journal.seconds / journal.bytes);
-            self.unmeasured = 0;
+        window.seconds += time.as_secs_f64();
+        window.squares += time.as_secs_f64().powi(2);
+        let window = (window.bytes >= WINDOW).then(|| std::mem::take(window))?;
+        self.age = self.age.saturating_add(1);
+        // The first window still pays for the limit before it.
+        let next = if self.age > 1 { self.judge(&window)? } else { return None };
+        self.age = 0;
+        Some(LIMITS[next])
+    }
+
+    fn judge(&mut self, window: &Window) -> Option<usize> {
+        // This is the length of the group that a new record meets, so a stall counts more than in a plain mean.
+        let cost = window.squares / window.seconds.max(f64::MIN_POSITIVE);
+        if let Some(tried) = self.trial.take() {
+            let has_won = self.usual.take().is_some_and(|usual| cost < GAIN * usual);
+            self.tries_higher = (tried > self.limit) == has_won;
+            (self.limit, self.pause) =
+                if has_won { (tried, PAUSES[0]) } else { (self.limit, PAUSES[1].min(2 * self.pause)) };
+            return Some(self.limit);
         }
-        let Some(per_byte) = self.per_byte.filter(|_| self.unmeasured < STALE) else { return Some(SIZES[1]) };
-        let rest = per_byte.mul_add(-segments.bytes, segments.seconds).max(0.0);
-        let per_file = smooth(&mut self.per_file, rest / segments.files);
-        Some(((per_file / (per_byte + per_file / PER_CHECKPOINT)) as usize).clamp(SIZES[0], SIZES[1]))
+        // One slow window must not make a trial win.
+        self.usual = Some(self.usual.map_or(cost, |usual| cost.min(usual.midpoint(cost))));
+        let matters = |other: &usize| window.within[*other].abs_diff(window.within[self.limit]) * 4 >= window.flushes;
+        let (higher, lower) = ((self.limit..LIMITS.len()).find(matters), (0..self.limit).rfind(matters));
+        self.trial =
+            if self.tries_higher { higher.or(lower) } else { lower.or(higher) }.filter(|_| self.age >= self.pause);
+        self.trial
     }
 }
 
@@ -76,32 +98,24 @@ impl Costs {
 mod tests {
     use super::*;
 
-    /// The percentage of groups that use the journal, if each has `size` bytes for 100 logs. The costs are nanoseconds.
-    fn journaled(costs: &mut Costs, size: u64, per_byte: u64, per_file: u64) -> usize {
-        let (mut limit, mut backlog, mut count) = (32 << 10, 0, 0);
-        for _ in 0..10_000 {
-            let is_journaled = size <= limit as u64;
-            let mut flush = |files: usize, bytes: u64| {
-                let time = Duration::from_nanos(200_000 + files as u64 * per_file + bytes * per_byte);
-                limit = costs.note(time, files, bytes).unwrap_or(limit);
-            };
-            flush(if is_journaled { 0 } else { 100 }, 100 * size);
-            (backlog, count) = (backlog + u64::from(is_journaled) * size, count + usize::from(is_journaled));
-            if backlog >= 192 << 10 {
-                flush(100, 100 * std::mem::take(&mut backlog));
-            }
-        }
-        count / 100
-    }
-
     #[test]
     fn each_disk_gets_the_cheaper_way_and_a_change_is_noticed() {
-        let mut costs = Costs::default();
-        for (size, per_byte, per_file, is_cheaper) in
-            [(40_000, 1, 100_000, true), (24_000, 8, 100_000, false), (40_000, 1, 100_000, true), (3_000, 8, 0, true)]
-        {
-            let percent = journaled(&mut costs, size, per_byte, per_file);
-            assert!(if is_cheaper { percent > 85 } else { percent < 15 }, "{size} {per_byte} {per_file}: {percent}");
+        let (mut costs, mut limit) = (Costs::default(), 32 << 10);
+        // The size of each flush, the milliseconds of a group in the journal and without it, and the journal's percentage.
+        for (size, times, expected) in [
+            (40_000, [9, 10], 0..5),
+            (70_000, [6, 10], 80..100),
+            (24_000, [15, 10], 0..20),
+            (24_000, [5, 10], 80..100),
+            (8_000, [20, 10], 100..101),
+        ] {
+            let (groups, mut journaled) = (1_500 * (WINDOW / size / 100), 0);
+            for _ in 0..groups {
+                journaled += usize::from(size <= limit);
+                let time = Duration::from_millis(times[usize::from(size > limit)]);
+                limit = costs.note(time, std::iter::repeat_n(size, 100)).unwrap_or(limit);
+            }
+            assert!(expected.contains(&(100 * journaled / groups)), "{size} {times:?}: {journaled} of {groups}");
         }
     }
 }

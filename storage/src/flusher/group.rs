@@ -45,14 +45,14 @@ pub(super) struct GroupCommit {
     pub(super) stats: Arc<StorageStats>,
     pub(super) helpers: Helpers,
     pub(super) journal: SharedJournal,
-    pub(super) costs: Arc<Mutex<Costs>>,
+    pub(super) costs: Costs,
     /// Wakes the thread of the checkpoints; holds at most one wake-up.
     pub(super) checkpoint: Sender<()>,
 }
 
 impl GroupCommit {
     /// Serves the queue until a stop message, or until all senders are gone.
-    pub(super) fn run(self) {
+    pub(super) fn run(mut self) {
         let (mut stopping, mut wal_due) = (false, None);
         while !stopping {
             if wal_due.take_if(|due| *due <= Instant::now()).is_some() {
@@ -72,18 +72,15 @@ impl GroupCommit {
         }
     }
 
-    fn commit(&self, group: Vec<(TopicPartition, FlushWork, (JobCallback, u64))>) {
+    fn commit(&mut self, group: Vec<(TopicPartition, FlushWork, (JobCallback, u64))>) {
         let start = Instant::now();
         let works: Vec<_> = group.iter().map(|(tp, work, _)| (*tp, work)).collect();
-        let mut own_files = 0;
         let result = self.journal.flush_group(&works, |files| {
-            own_files = files.len();
             StorageStats::add(&self.stats.grouped_files, files.len());
             self.helpers.flush(files)
         });
         StorageStats::add(&self.stats.flush_micros, usize::try_from(start.elapsed().as_micros()).unwrap_or(usize::MAX));
-        let bytes = works.iter().map(|(_, work)| work.bytes as u64).sum();
-        if let Some(size) = self.costs.lock().note(start.elapsed(), own_files, bytes) {
+        if let Some(size) = self.costs.note(start.elapsed(), works.iter().map(|(_, work)| work.bytes)) {
             self.journal.set_max_entry(size);
         }
         StorageStats::add(&self.stats.groups, 1);

@@ -88,9 +88,7 @@ impl StorageThreads {
             flush.push(spawn(&format!("flush-{}", number + 1), worker)?);
         }
         let ((checkpoint, due), journal) = (bounded(1), options.journal.clone());
-        let costs = Arc::<Mutex<Costs>>::default();
-        let shared_costs = Arc::clone(&costs);
-        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal, &shared_costs))?);
+        flush.push(spawn("checkpoint", move || run_checkpoints(&due, &journal))?);
         let group = GroupCommit {
             queue: flush_queue,
             gate: Arc::clone(&gate),
@@ -99,7 +97,7 @@ impl StorageThreads {
             helpers,
             journal: options.journal.clone(),
             checkpoint,
-            costs,
+            costs: Costs::default(),
         };
         // Put the group commit's thread first in the join order: the others exit only after it has ended.
         flush.insert(0, spawn("flush-0", move || group.run())?);
@@ -159,19 +157,14 @@ impl RunningThreads {
     }
 }
 
-fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal, costs: &Mutex<Costs>) {
+fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal) {
     let mut idle_at = Instant::now() + BUFFER_IDLE;
     loop {
         match due.recv_deadline(idle_at) {
             // A wake-up may be older than the last checkpoint.
             Ok(()) if journal.is_checkpoint_due() => {
-                let ((files, bytes), start) = (journal.backlog(), Instant::now());
                 if let Err(error) = journal.checkpoint() {
                     tracing::error!(%error, "cannot empty the shared journal; will retry");
-                } else if files > 0
-                    && let Some(size) = costs.lock().note(start.elapsed(), files, bytes)
-                {
-                    journal.set_max_entry(size);
                 }
             }
             Ok(()) | Err(RecvTimeoutError::Timeout) => {}

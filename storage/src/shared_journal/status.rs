@@ -33,13 +33,6 @@ impl SharedJournal {
         self.buffers().map_or(0, WriteBuffers::used)
     }
 
-    /// The number of segments that a checkpoint would flush now, and the bytes of their entries.
-    pub(crate) fn backlog(&self) -> (usize, u64) {
-        let Some(inner) = &self.0 else { return (0, 0) };
-        let bytes = inner.current.lock().file.as_ref().map_or(0, |file| file.len() - file.room());
-        (inner.held.lock().current.len(), bytes)
-    }
-
     /// The bytes of all entries so far, and the number of checkpoints.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
