@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use super::cost::Costs;
 use super::handle::Gate;
 use super::job::JobCallback;
+use super::sleep::receive;
 use super::stats::StorageStats;
 use super::wal::SharedWal;
 use crate::disk::{DiskError, FileRef};
@@ -58,8 +59,7 @@ impl GroupCommit {
             if wal_due.take_if(|due| *due <= Instant::now()).is_some() {
                 self.wal.request_flush();
             }
-            let message = wal_due.map_or_else(|| Ok(self.queue.recv()?), |due| self.queue.recv_deadline(due));
-            stopping = match message {
+            stopping = match receive(&self.queue, wal_due) {
                 Ok(FlushMessage::Waiting) => false,
                 Err(RecvTimeoutError::Timeout) => continue,
                 Ok(FlushMessage::Stop) | Err(RecvTimeoutError::Disconnected) => true,
@@ -125,7 +125,7 @@ impl Helpers {
         let worker = |_| {
             let (waiting, report) = (waiting.clone(), report.clone());
             move || {
-                for file in waiting {
+                while let Ok(file) = receive(&waiting, None) {
                     if report.send(file.flush()).is_err() {
                         return;
                     }
@@ -155,7 +155,7 @@ impl Helpers {
         for _ in 0..delegated {
             let result = match self.waiting.try_recv() {
                 Ok(file) => file.flush(),
-                Err(_) => self.results.recv().unwrap_or_else(|_| {
+                Err(_) => receive(&self.results, None).unwrap_or_else(|_| {
                     let error = io::Error::other("a flush thread has ended");
                     Err(DiskError::io(first.path(), "fdatasync", error))
                 }),

@@ -14,6 +14,7 @@ use super::cost::Costs;
 use super::group::{FlushMessage, GroupCommit, Helpers};
 use super::handle::{Gate, JobMessage, Queues, StorageHandle};
 use super::job::StorageJob;
+use super::sleep::receive;
 use super::stats::StorageStats;
 use super::wal::{SharedWal, WalMessage};
 use crate::disk::DiskError;
@@ -178,7 +179,7 @@ fn run_checkpoints(due: &Receiver<()>, journal: &SharedJournal) {
 }
 
 fn run_jobs(queue: &Receiver<JobMessage>, stats: &StorageStats) {
-    while let Ok(JobMessage::Job(job)) = queue.recv() {
+    while let Ok(JobMessage::Job(job)) = receive(queue, None) {
         job.run();
         stats.jobs_waiting.fetch_sub(1, Ordering::Relaxed);
     }
