@@ -11,7 +11,7 @@ const LIMITS: [usize; 5] = [8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10];
 const WINDOW: usize = 128 << 20;
 
 /// The least and the most windows between two trials. The number doubles after each lost one.
-const PAUSES: [u32; 2] = [8, 256];
+const PAUSES: [u32; 2] = [32, 256];
 
 /// A trial wins if its groups take less than this part of the usual time.
 const GAIN: f64 = 0.85;
