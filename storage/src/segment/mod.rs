@@ -68,6 +68,8 @@ pub(crate) struct Segment {
     /// The bytes below this position may have been read from the disk: the file is older than this process, or its pages
     /// have left the page cache.
     reread_below: AtomicU64,
+    /// Whether the last read was long or old.
+    is_replayed: AtomicBool,
     /// Locked while the index is read from a file or written to one.
     indexing: Mutex<()>,
     /// Counts truncations and removals of the file. A repair of corrupt records is abandoned if the count has changed
@@ -96,6 +98,7 @@ impl Segment {
             path: home.dir.join(file_name(base, FileKind::Log)),
             base,
             limit: AtomicU64::new(limit),
+            is_replayed: AtomicBool::new(false),
             reread_below: AtomicU64::new(if created { u64::MAX } else { 0 }),
             content: RwLock::new(content),
             sealed: AtomicBool::new(false),

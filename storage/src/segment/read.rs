@@ -52,7 +52,9 @@ impl Segment {
         let file = self.file()?;
         let end = within(start, end, file.len());
         let touched = start.saturating_add(range.max_bytes as u64).min(end);
-        let asks_kernel = self.may_be_cold(start) || touched - start > SHORT_READ;
+        let is_replay = self.may_be_cold(start) || touched - start > SHORT_READ;
+        // The short end of one replay must not make all later ones verify the whole segment.
+        let asks_kernel = self.is_replayed.swap(is_replay, Ordering::Relaxed) || is_replay;
         if asks_kernel && !file.is_resident(start..touched) {
             self.distrust_pages();
             return self.warm_failed().map(|()| ReadResult::Cold);
@@ -60,7 +62,7 @@ impl Segment {
         if !asks_kernel {
             self.distrust_pages();
         }
-        let is_cached = asks_kernel && start >= self.reread_below.load(Ordering::Relaxed);
+        let is_cached = is_replay && start >= self.reread_below.load(Ordering::Relaxed);
         let bytes = file.read(start, usize::try_from(end - start).unwrap_or(usize::MAX))?;
         let empty = ReadResult::Batches { bytes: Bytes::new(), first: range.from, next: range.from, is_cached };
         // No checksum covers a base offset. A batch with a corrupt one could take the place of another, so the batches
