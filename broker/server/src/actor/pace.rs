@@ -13,8 +13,11 @@ use tokio::task::yield_now;
 
 use crate::clock::Clock;
 
-/// The time after which a turn begins no further step, read or write. It is also the shortest slice.
+/// The time after which a turn begins no further step, read or write.
 const TURN_BUDGET: Duration = Duration::from_micros(200);
+
+/// The shortest slice. A small request waits for one on arrival, and for another after its flush.
+const MIN_SLICE: Duration = Duration::from_micros(50);
 
 /// The longest slice, and the time of other turns between two slices from which the arbiter counts as crowded.
 const MAX_SLICE: Duration = Duration::from_millis(10);
@@ -58,8 +61,11 @@ impl Pace {
 
     /// Begins a turn. It is `in_slice` if the actor was postponed and has been woken.
     pub(super) fn begin_turn(&self, now: Instant, in_slice: bool) {
-        let least = now.after(TURN_BUDGET);
-        self.turn_end.set(if in_slice { least.max(self.slice_end.get()) } else { least });
+        self.turn_end.set(if in_slice {
+            now.after(MIN_SLICE).max(self.slice_end.get())
+        } else {
+            now.after(TURN_BUDGET)
+        });
     }
 
     /// The time at which the running turn should end.
@@ -86,7 +92,7 @@ impl Pace {
     /// Calls `wake` in a slice. `used` is the time that the actor has just had in one.
     pub(super) fn postpone(self: &Rc<Self>, used: Duration, wake: Wake) {
         self.arrivals.update(|arrivals| arrivals + 1);
-        let place = self.place.get() + used.clamp(TURN_BUDGET / 8, MAX_SLICE);
+        let place = self.place.get() + used.clamp(MIN_SLICE / 4, MAX_SLICE);
         self.waiting.borrow_mut().insert((place, self.arrivals.get()), wake);
         if !self.is_running.replace(true) {
             actix_rt::spawn(Rc::clone(self).run());
@@ -124,7 +130,7 @@ impl Pace {
             yield_now().await;
             yield_now().await;
             // The slice grows with the other work, so bulk work keeps a third of a saturated arbiter.
-            let slice = (self.spent.take() / 2).clamp(TURN_BUDGET, MAX_SLICE);
+            let slice = (self.spent.take() / 2).clamp(MIN_SLICE, MAX_SLICE);
             self.slice_end.set(self.clock.instant().after(slice));
             if !self.wake_next() {
                 return self.is_running.set(false);

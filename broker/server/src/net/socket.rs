@@ -310,7 +310,7 @@ impl Socket {
     /// Sends a large chunk from its file if it has one. Otherwise writes the chunks before the next large one.
     fn write_piece(&self, out: &VecDeque<Bytes>) -> io::Result<usize> {
         if let Some(chunk) = out.front().filter(|chunk| chunk.len() >= LARGE_CHUNK) {
-            let piece = &chunk[..chunk.len().div_ceil(chunk.len().div_ceil(WRITE_SIZE))];
+            let piece = &chunk[..chunk.len().div_ceil(chunk.len().div_ceil(2 * LARGE_CHUNK))];
             let sent = self.stream.try_io(Interest::WRITABLE, || send_mapped(self.stream.as_fd(), piece))?;
             if sent > 0 {
                 return Ok(sent);
