@@ -31,6 +31,8 @@ const WAL_FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of files queued for the helper threads. If the queue is full, the group commit thread flushes the
 /// file itself.
 const MAX_TASKS: usize = 1024;
+/// After a group of so many logs the thread yields before it sleeps, so that the arbiters fill the next one.
+const BUSY_GROUP: usize = 4;
 
 /// Wakes the group commit, which then takes all waiting jobs.
 pub(super) enum FlushMessage {
@@ -54,18 +56,23 @@ pub(super) struct GroupCommit {
 impl GroupCommit {
     /// Serves the queue until a stop message, or until all senders are gone.
     pub(super) fn run(mut self) {
-        let (mut stopping, mut wal_due) = (false, None);
+        let (mut stopping, mut wal_due, mut last_size) = (false, None, 0);
         while !stopping {
             if wal_due.take_if(|due| *due <= Instant::now()).is_some() {
                 self.wal.request_flush();
             }
-            stopping = match receive(&self.queue, wal_due) {
+            let message = match wal_due {
+                Some(due) if last_size >= BUSY_GROUP => self.queue.recv_deadline(due),
+                due => receive(&self.queue, due),
+            };
+            stopping = match message {
                 Ok(FlushMessage::Waiting) => false,
                 Err(RecvTimeoutError::Timeout) => continue,
                 Ok(FlushMessage::Stop) | Err(RecvTimeoutError::Disconnected) => true,
             };
             let group = self.gate.lock().flushes.take();
             if !group.is_empty() {
+                last_size = group.len();
                 self.commit(group);
                 wal_due.get_or_insert_with(|| Instant::now() + WAL_FLUSH_INTERVAL);
             }

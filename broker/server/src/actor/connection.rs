@@ -241,7 +241,7 @@ impl Client {
         if self.listed.is_none() {
             self.listed = core.client_name().map(|name| self.local.shared.clients.client_counts.add(name));
         }
-        self.socket.flush(self.local.pace.turn_end());
+        self.socket.flush(self.local.pace.write_end());
         self.sweep(core);
         let load = core.load();
         let settled = self.socket.settle(&ConnectionLoad {

@@ -40,6 +40,7 @@ pub(super) struct Pace {
     spent: Cell<Duration>,
     slice_end: Cell<Instant>,
     turn_end: Cell<Instant>,
+    write_end: Cell<Instant>,
     /// A minute of the clock, and the longest turns of the minute before it and of that one.
     longest: Cell<(u64, [Duration; 2])>,
 }
@@ -55,17 +56,24 @@ impl Pace {
             spent: Cell::default(),
             slice_end: Cell::default(),
             turn_end: Cell::default(),
+            write_end: Cell::default(),
             longest: Cell::default(),
         })
     }
 
     /// Begins a turn. It is `in_slice` if the actor was postponed and has been woken.
     pub(super) fn begin_turn(&self, now: Instant, in_slice: bool) {
-        self.turn_end.set(if in_slice {
+        self.write_end.set(if in_slice {
             now.after(MIN_SLICE).max(self.slice_end.get())
         } else {
             now.after(TURN_BUDGET)
         });
+        self.turn_end.set(self.write_end.get().max(now.after(TURN_BUDGET)));
+    }
+
+    /// The time at which the running turn should stop writing. Steps get longer, since they are cheaper together.
+    pub(super) fn write_end(&self) -> Instant {
+        self.write_end.get()
     }
 
     /// The time at which the running turn should end.
