@@ -41,8 +41,7 @@ pub(crate) use walk::FileWalk;
 pub use walk::{Walk, WalkedBatch, intact_prefix};
 pub(crate) use whole_file::{index_file_head, read_whole, write_whole};
 
-/// A segment. Its owner appends to it, and any number of readers read it. Its file is closed when it is not used, see
-/// [`OpenSegments`].
+/// A segment. Its owner appends to it, and many read it. [`OpenSegments`] closes its file when it is not used.
 #[derive(Debug)]
 pub(crate) struct Segment {
     disk: Arc<dyn Disk>,
@@ -65,8 +64,7 @@ pub(crate) struct Segment {
     pinned: AtomicBool,
     /// The error of the latest attempt to load pages into memory. The next read of cold pages reports it.
     warm_failure: Mutex<Option<DiskError>>,
-    /// The bytes below this position may have been read from the disk: the file is older than this process, or its pages
-    /// have left the page cache.
+    /// The bytes below this position may come from the disk: they are older than this process, or have been evicted.
     reread_below: AtomicU64,
     /// Whether the last read was long or old.
     is_replayed: AtomicBool,
@@ -77,8 +75,7 @@ pub(crate) struct Segment {
     life: Mutex<u64>,
     /// Counts the swaps that have rewritten this segment's offsets since the log was opened.
     revision: AtomicU64,
-    /// The wall-clock time at which the segment was created or opened. It determines the segment's age if the records
-    /// have no timestamps.
+    /// The wall-clock time of its creation or opening. It determines the segment's age if no record has a timestamp.
     opened_at: AtomicI64,
 }
 
