@@ -53,7 +53,11 @@ fn a_large_fetch_takes_steps_and_returns_every_partition() {
 #[test]
 fn a_wide_fetch_takes_steps_and_misses_no_record_that_comes_between_them() {
     let mut world = World::new(1);
+    // `run` recurses for each job, and these are too many for its stack.
+    world.hold = true;
     world.topic("t", 520, &[("flush.messages", "1000")]);
+    while world.work_once() {}
+    world.hold = false;
     let (producer, consumer, record) = (world.connect(), world.connect(), produce(1, "t", &[(0, batch(&["a"]))]));
     world.request(producer, 9, &record);
     let wanted: Vec<_> = (0..520).map(|number| (number, i64::from(number == 0))).collect();
