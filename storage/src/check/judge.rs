@@ -116,6 +116,7 @@ fn index_file(segment: &SegmentScan) -> Option<Finding> {
     let (severity, what, next_start) = match &segment.index_file {
         IndexFileState::Good => return None,
         IndexFileState::Missing => (Severity::Recovery, "the index of a sealed segment is missing", rebuilt),
+        IndexFileState::Outdated => (Severity::Recovery, "the index is older than its segment", rebuilt),
         IndexFileState::Unreadable(why) => (Severity::Recovery, why.as_str(), rebuilt),
         // The segment ends too early, so it is corrupt. Advise keeping the index file, which records the size and
         // offset range that the segment should have.

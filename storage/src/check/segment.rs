@@ -36,6 +36,8 @@ pub(super) enum IndexFileState {
     Good,
     /// The segment has no index file.
     Missing,
+    /// The index file ends at another offset than its complete segment.
+    Outdated,
     /// The index file cannot be read.
     Unreadable(String),
     /// The index file is readable but contradicts the segment.
@@ -129,7 +131,15 @@ pub(super) fn scan_segment(
     });
     // A corrupt segment cannot show whether its index file is right, so the file then counts as good.
     if let Some(comparison) = comparison {
-        index_file = if found.bad.is_some() { IndexFileState::Good } else { comparison.verdict(markers) };
+        // A repair appends to a sealed segment if the active one was lost. A start uses no index that ends elsewhere.
+        let is_outdated = following == Some(content.next()) && comparison.summary.next != content.next();
+        index_file = if found.bad.is_some() {
+            IndexFileState::Good
+        } else if is_outdated {
+            IndexFileState::Outdated
+        } else {
+            comparison.verdict(markers)
+        };
     }
     let (position, next) = (content.used(), content.next());
     Ok(SegmentScan { file: path, base, following, position, next, bad: found.bad, index_file })

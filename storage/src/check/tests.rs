@@ -156,6 +156,14 @@ fn index_files_are_compared_with_their_segments() {
     disk.open(&file(3, "index"), 0).unwrap().write_at(0, &[&bytes]).unwrap();
     let finding = only(check(&disk, &known));
     assert_eq!((finding.severity, finding.file), (Severity::Corruption, file(3, "index")));
+
+    summary.next -= 1;
+    disk.open(&file(3, "index"), 0)
+        .unwrap()
+        .write_at(0, &[&crate::index::encode_index_file(&summary, &index)])
+        .unwrap();
+    let finding = only(check(&disk, &known));
+    assert_eq!((finding.severity, &*finding.what), (Severity::Recovery, "the index is older than its segment"));
 }
 
 #[test]
