@@ -1,7 +1,7 @@
 //! The log of one partition. One owner appends, rolls, flushes, deletes and truncates; any number of views read.
 //!
-//! Writes go into the page cache, or a write buffer. Flushes and work on files are returned as jobs for the storage threads. So only the
-//! first write to a file, an append that finds no space allocated, and [`Log::apply_truncation`] block here.
+//! Writes go into the page cache, or a write buffer. Flushes and work on files are jobs for the storage threads. Only
+//! the first write to a file, an append that finds no space allocated, and [`Log::apply_truncation`] block here.
 
 mod allocation;
 mod append;

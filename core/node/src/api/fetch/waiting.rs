@@ -337,6 +337,10 @@ impl Waiting for PendingFetch {
     }
 
     fn deadline(&self) -> Instant {
+        // A short wait must not end the steps. The last one compares the time itself.
+        if self.is_reading() {
+            return Instant::NEVER;
+        }
         self.election.as_ref().map_or(self.deadline, |wait| wait.deadline().min(self.deadline))
     }
 

@@ -70,4 +70,13 @@ fn a_wide_fetch_takes_steps_and_misses_no_record_that_comes_between_them() {
     world.run();
     let (_, response) = world.receive::<FetchRequest>(consumer, 12).unwrap();
     assert!(!response.responses[0].partitions[0].records.as_ref().unwrap().is_empty());
+
+    world.hold = true;
+    world.send(consumer, 12, 2, &fetch("t", &wanted).with_max_wait_ms(0));
+    let (now, mut effects) = (world.now, Vec::new());
+    world.connection_mut(consumer).step(now, ConnectionEvent::Timer, &mut effects);
+    assert!(!effects.iter().any(|effect| matches!(effect, ConnectionEffect::Send(_))), "no deadline ends the steps");
+    world.hold = false;
+    world.run();
+    assert!(world.receive::<FetchRequest>(consumer, 12).is_some());
 }
