@@ -17,19 +17,25 @@ const BULK_BYTES: usize = 128 << 10;
 /// The most appends of one step.
 const MAX_GATHERED: usize = 8;
 
-/// Joins a small append with those that wait right behind it. One with conditions needs a step of its own.
+/// Joins an append with those that wait right behind it, as long as they are no bulk work together. One with conditions
+/// needs a step of its own.
 fn gather(first: ReplicaEvent, mailbox: &Mailbox<ReplicaEvent>) -> ReplicaEvent {
-    let is_small = |event: &ReplicaEvent| {
-        let ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. }, .. } = event else { return false };
-        batches.size() <= 2 * BULK_BYTES / MAX_GATHERED && batches.keyed().is_none()
+    let size = |event: &ReplicaEvent| match event {
+        ReplicaEvent::Call { op: PartitionOp::Produce { batches, .. }, .. } if batches.keyed().is_none() => {
+            batches.size()
+        }
+        _ => BULK_BYTES,
     };
-    if !is_small(&first) || !mailbox.is_next(is_small) {
+    let has_room = |bytes: usize| mailbox.is_next(|event| bytes + size(event) < BULK_BYTES);
+    let mut bytes = size(&first);
+    if !has_room(bytes) {
         return first;
     }
     let (mut calls, mut next) = (Vec::with_capacity(MAX_GATHERED), Some(first));
     while let Some(ReplicaEvent::Call { from, op }) = next {
         calls.push((from, op));
-        next = if calls.len() < MAX_GATHERED && mailbox.is_next(is_small) { mailbox.pop() } else { None };
+        next = if calls.len() < MAX_GATHERED && has_room(bytes) { mailbox.pop() } else { None };
+        bytes += next.as_ref().map_or(0, size);
     }
     ReplicaEvent::Calls(calls)
 }
