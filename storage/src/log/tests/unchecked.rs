@@ -65,3 +65,18 @@ fn trust_in_unchecked_bytes_is_noticed() {
         ],
     );
 }
+
+#[test]
+fn a_consumer_verifies_four_mebibytes_at_a_time_or_one_batch() {
+    let disk = sim();
+    let mut log = open_log(&disk, LogConfig::default());
+    let limits = BatchLimits { max_message_bytes: 6 << 20, ..BatchLimits::default() };
+    for size in [2_000_000, 2_000_000, 5_000_000, 1] {
+        let batch = BatchBuilder::new(WALL, Codec::None).push(None, Some(&vec![0; size])).build().unwrap();
+        log.append(ValidBatches::check(batch, &limits, WALL).unwrap(), 1, now(0)).unwrap();
+    }
+    flush(&mut log);
+    let log = open_log(&disk.crash(CrashKind::Process), LogConfig::default());
+    let next = |from| log.view().read_for_consumer(from, 4, 50 << 20, false, false).unwrap().0.next;
+    assert_eq!([0, 2].map(next), [2, 3]);
+}

@@ -468,3 +468,11 @@ fn an_open_session_notices_a_revoked_permission() {
     fixture.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, ResourceType::Group, "g");
     assert_eq!(fixture.fetch("a", 1).error_code, ErrorCode::GroupAuthorizationFailed.code());
 }
+
+#[test]
+fn a_call_reads_two_mebibytes_however_much_the_client_allows() {
+    let mut fixture = Fixture::with_topic(&[EARLIEST], &[("max.message.bytes", "2000000")]);
+    fixture.produce(0, &[&"x".repeat(1_500_000)]);
+    fixture.produce(1, &[&"x".repeat(900_000)]);
+    assert_eq!([(); 2].map(|()| acquired(&fixture.fetch("a", 100)).len()), [1, 1]);
+}
