@@ -4,8 +4,11 @@
 
 use std::time::Duration;
 
-/// The sizes to choose from.
-const LIMITS: [usize; 5] = [8 << 10, 16 << 10, 32 << 10, 64 << 10, 128 << 10];
+/// The sizes to choose from. A closer one would split the flushes of one load, and pay for both ways.
+const LIMITS: [usize; 3] = [8 << 10, 32 << 10, 128 << 10];
+
+/// The first limit, which suits most disks. The search returns to it unless another one is clearly better.
+const HOME: usize = 1;
 
 /// The bytes of a window, which is long enough for a checkpoint.
 const WINDOW: usize = 128 << 20;
@@ -13,8 +16,11 @@ const WINDOW: usize = 128 << 20;
 /// The least and the most windows between two trials. The number doubles after each lost one.
 const PAUSES: [u32; 2] = [32, 256];
 
-/// A trial wins if its groups take less than this part of the usual time.
+/// Another limit wins a round if its groups take less than this part of the usual time.
 const GAIN: f64 = 0.85;
+
+/// The rounds that it must win in a row. The speed of a shared disk varies by more than the gain.
+const ROUNDS: u32 = 4;
 
 #[derive(Debug, Default)]
 struct Window {
@@ -22,7 +28,8 @@ struct Window {
     /// The number of flushes, and of those within each of `LIMITS`.
     flushes: usize,
     within: [usize; LIMITS.len()],
-    /// The sums of the groups' seconds, and of their squares.
+    /// The number of groups, and the sums of their seconds and of the squares of these.
+    groups: f64,
     seconds: f64,
     squares: f64,
 }
@@ -32,9 +39,11 @@ struct Window {
 pub(super) struct Costs {
     window: Window,
     limit: usize,
-    /// The smoothed cost with `limit`.
-    usual: Option<f64>,
+    /// The smoothed costs with `limit`.
+    usual: Option<[f64; 2]>,
     trial: Option<usize>,
+    /// The rounds that the tried limit has won.
+    wins: u32,
     tries_higher: bool,
     /// The windows since the last change.
     age: u32,
@@ -45,9 +54,10 @@ impl Default for Costs {
     fn default() -> Self {
         Self {
             window: Window::default(),
-            limit: 2,
+            limit: HOME,
             usual: None,
             trial: None,
+            wins: 0,
             tries_higher: true,
             age: 0,
             pause: PAUSES[0],
@@ -61,9 +71,10 @@ impl Costs {
         let window = &mut self.window;
         for size in sizes {
             // A large flush of another log must not end a window that has hardly any groups.
-            (window.bytes, window.flushes) = (window.bytes + size.min(LIMITS[4]), window.flushes + 1);
+            (window.bytes, window.flushes) = (window.bytes + size.min(LIMITS[2]), window.flushes + 1);
             window.within.iter_mut().zip(LIMITS).for_each(|(count, limit)| *count += usize::from(size <= limit));
         }
+        window.groups += 1.0;
         window.seconds += time.as_secs_f64();
         window.squares += time.as_secs_f64().powi(2);
         let window = (window.bytes >= WINDOW).then(|| std::mem::take(window))?;
@@ -75,21 +86,27 @@ impl Costs {
     }
 
     fn judge(&mut self, window: &Window) -> Option<usize> {
-        // This is the length of the group that a new record meets, so a stall counts more than in a plain mean.
-        let cost = window.squares / window.seconds.max(f64::MIN_POSITIVE);
+        // The mean length of a group bounds the throughput. The length that a new record meets shows the stalls.
+        let costs = [window.seconds / window.groups, window.squares / window.seconds.max(f64::MIN_POSITIVE)];
+        let usual = self.usual.take().unwrap_or(costs);
         if let Some(tried) = self.trial.take() {
-            let has_won = self.usual.take().is_some_and(|usual| cost < GAIN * usual);
+            let is_below = |part: f64| [0, 1].map(|at| costs[at] < part * usual[at]);
+            let has_won = if tried == HOME { is_below(1.0).contains(&true) } else { is_below(GAIN) == [true; 2] };
             self.tries_higher = (tried > self.limit) == has_won;
-            (self.limit, self.pause) =
-                if has_won { (tried, PAUSES[0]) } else { (self.limit, PAUSES[1].min(2 * self.pause)) };
+            self.wins = if has_won { self.wins + 1 } else { 0 };
+            if !has_won {
+                self.pause = PAUSES[1].min(2 * self.pause);
+            } else if tried == HOME || self.wins == ROUNDS {
+                (self.limit, self.pause, self.wins) = (tried, PAUSES[0], 0);
+            }
             return Some(self.limit);
         }
         // One slow window must not make a trial win.
-        self.usual = Some(self.usual.map_or(cost, |usual| cost.min(usual.midpoint(cost))));
+        self.usual = Some([0, 1].map(|at| costs[at].min(usual[at].midpoint(costs[at]))));
         let matters = |other: &usize| window.within[*other].abs_diff(window.within[self.limit]) * 4 >= window.flushes;
         let (higher, lower) = ((self.limit..LIMITS.len()).find(matters), (0..self.limit).rfind(matters));
-        self.trial =
-            if self.tries_higher { higher.or(lower) } else { lower.or(higher) }.filter(|_| self.age >= self.pause);
+        let is_due = self.age >= if self.wins > 0 { 3 } else { self.pause };
+        self.trial = if self.tries_higher { higher.or(lower) } else { lower.or(higher) }.filter(|_| is_due);
         self.trial
     }
 }
@@ -97,6 +114,18 @@ impl Costs {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_disk_whose_speed_varies_does_not_mislead_the_search() {
+        let (mut costs, mut limit, mut random) = (Costs::default(), 32 << 10, millrace_types::Random::new(1));
+        let mut own = 0;
+        for _ in 0..10_000 {
+            own += usize::from(limit < 32 << 10);
+            let time = Duration::from_millis(if limit < 32 << 10 { 13 } else { 10 }) * [1, 2, 3][random.below(3)];
+            limit = costs.note(time, std::iter::repeat_n(32 << 10, WINDOW >> 15)).unwrap_or(limit);
+        }
+        assert!(own < 300, "{own} of 10,000 windows took the slower way");
+    }
 
     #[test]
     fn each_disk_gets_the_cheaper_way_and_a_change_is_noticed() {
