@@ -29,6 +29,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     config.warn_of_clear_logins();
     logging::abort_on_panic();
     descriptors::raise_limit();
+    millrace_server::life::modes::close_new_files(&config);
     let recorder = Recorder::new()?;
     let ended = recorder.around(|| System::new().block_on(serve(config, &recorder, filter)));
     logging::finish();

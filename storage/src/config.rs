@@ -135,7 +135,7 @@ pub struct LogConfig {
 
 impl ProducerLimits {
     pub(crate) const fn of(config: &LogConfig) -> Self {
-        Self { count: config.max_producers, restored_below: config.restored_below }
+        Self { count: config.max_producers, restored_below: config.restored_below, idle_below: 0 }
     }
 }
 

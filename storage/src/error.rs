@@ -62,6 +62,9 @@ pub enum AppendError {
     /// The batch would begin a transaction, but the partition has reached its limit of open ones.
     #[error("the partition has {0} open transactions already")]
     TooManyTransactions(usize),
+    /// The producer is new to the partition, and the broker has no room for its state, for this reason.
+    #[error("the partition takes no new producer until idle ones expire, so reuse your producers: {0}")]
+    TooManyProducers(Box<str>),
     /// The marker comes from a former coordinator.
     #[error("the marker of producer {producer_id} has coordinator epoch {epoch}, which is older than {current}")]
     CoordinatorFenced {
@@ -124,7 +127,9 @@ impl AppendError {
             // The producer has done nothing wrong, and its abort also ends the earlier transaction.
             Self::EarlierTransactionOpen(_) => ErrorCode::TransactionAbortable,
             // Every client retries this code, and knows that nothing was appended.
-            Self::Unverified(_) | Self::Overtaking(_) | Self::TooManyTransactions(_) => ErrorCode::NotEnoughReplicas,
+            Self::Unverified(_) | Self::Overtaking(_) | Self::TooManyTransactions(_) | Self::TooManyProducers(_) => {
+                ErrorCode::NotEnoughReplicas
+            }
             Self::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
             Self::RecordListTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::FencedEpoch { .. } => ErrorCode::NotLeaderOrFollower,

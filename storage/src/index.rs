@@ -24,6 +24,10 @@ pub(crate) const ABORTED_START: usize = HEAD_LEN + size_of::<u32>();
 const EPOCH_LEN: usize = 12;
 const ENTRY_LEN: usize = 16;
 const CRC_LEN: usize = 4;
+/// An index is thinned at this length, so it takes 256 KiB at most.
+const MAX_ENTRIES: u32 = 16_384;
+/// So many latest entries are never thinned, because small reads are near the end.
+const DENSE_ENTRIES: usize = 2_048;
 
 /// The position of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,14 +44,34 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     entries: Vec<Entry>,
+    /// The number of entries that thinning has removed. They count for `segment.index.bytes`.
+    pub(crate) thinned: u32,
 }
 
 impl Index {
     /// Adds `entry`, unless it is less than `interval` bytes after the previous entry.
     pub(crate) fn add(&mut self, entry: Entry, interval: u32) {
         if self.needs_entry(entry.position, interval) {
+            if self.entries.len() >= MAX_ENTRIES as usize {
+                self.thin(entry.position.div_ceil(MAX_ENTRIES / 2));
+            }
             self.entries.push(entry);
         }
+    }
+
+    /// Leaves the older entries at least `stride` bytes apart.
+    fn thin(&mut self, stride: u32) {
+        let dense_from = self.floor(self.entries.len().saturating_sub(DENSE_ENTRIES)).position;
+        let mut due = 0;
+        self.entries.retain(|entry| {
+            let stays = entry.position >= dense_from.min(due);
+            if stays {
+                due = entry.position.saturating_add(stride);
+            } else {
+                self.thinned += 1;
+            }
+            stays
+        });
     }
 
     /// Updates the index after the batches in the byte range `positions` were replaced by one batch.
@@ -223,7 +247,7 @@ pub(crate) fn decode_index_file(bytes: &[u8]) -> Result<(Summary, Index), IndexF
         }
         entries.push(entry);
     }
-    Ok((summary, Index { entries }))
+    Ok((summary, Index { entries, thinned: 0 }))
 }
 
 /// Decodes the summary. Returns it with the declared number of index entries, and the remaining bytes.
@@ -283,6 +307,18 @@ mod tests {
             .collect();
         let epochs = vec![(1, 7), (3, 20)];
         Summary { base: 7, next: 207, used: 5000, max_timestamp: 900, estimated: true, epochs, aborted }
+    }
+
+    #[test]
+    fn the_index_of_a_large_segment_is_small_and_dense_at_its_end() {
+        let mut index = Index::default();
+        for at in 0..1 << 18 {
+            index.add(Entry { relative: at, position: at * 4_096, max_before: NO_MAX }, 4_096);
+        }
+        assert!(index.entries.capacity() <= MAX_ENTRIES as usize);
+        assert_eq!(index.len() + index.thinned as usize, 1 << 18);
+        assert!(index.entries.windows(2).all(|pair| pair[1].position - pair[0].position <= 384 << 10));
+        assert_eq!(index.floor_offset(261_001).relative, 261_001);
     }
 
     #[test]
@@ -349,7 +385,7 @@ mod tests {
 
     #[test]
     fn the_format_is_that_of_earlier_releases() {
-        let index = Index { entries: index().entries[..3].to_vec() };
+        let index = Index { entries: index().entries[..3].to_vec(), thinned: 0 };
         let samples = [summary(), Summary { aborted: AbortedList::default(), ..summary() }]
             .map(|summary| encode_index_file(&summary, &index));
         let recode = |bytes: &[u8]| {

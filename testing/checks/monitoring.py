@@ -80,6 +80,8 @@ CASES: dict[str, tuple[list[Series], list[Series]]] = {
     "PeerRefused": ([{REFUSED % "cloned": RISES}], [{REFUSED % "cloned": ONE}, {REFUSED % "removed": RISES}]),
     "CertificateExpires": ([{EXPIRY: f"{13 * 86400}x60"}], [{EXPIRY: f"{15 * 86400}x60"}]),
     "CertificateUnusable": flag("tls_reload_failed", BLIP),
+    "JwksFailing": flag("jwks_failing", BLIP),
+    "PoolFull": flag("pool_alarm", BLIP),
     "TieringStalled": flag("tiered_trouble", BLIP),
     "RestorePointOld": (
         [{"restore_point_age_seconds": "0+60x60", "restore_point_max_age_seconds": "960x60"}],

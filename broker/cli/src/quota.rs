@@ -5,10 +5,13 @@ use std::net::IpAddr;
 
 use clap::{ArgGroup, Args, Subcommand};
 use millrace_client::Admin;
+use millrace_types::ErrorCode;
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::CliResult;
+use super::admin::through;
 use super::connect::{ConnectFlags, block_on, table};
 use super::error::CliError;
 use super::values::{bytes_per_second, user_name};
@@ -43,7 +46,7 @@ enum QuotaCommand {
         #[command(flatten)]
         limits: Limits,
     },
-    /// List all limits.
+    /// List all limits, or only your own if you may not see all.
     #[command(after_help = "Example:\n  millrace quota list --json")]
     List,
     /// Delete limits.
@@ -173,8 +176,32 @@ async fn change(
     connect.print(&document, || format!("{done} for {}: {}", title(entity), limits.collect::<Vec<_>>().join(", ")))
 }
 
+/// A row of `GET /api/v1/quotas`.
+#[derive(Deserialize)]
+struct Listed {
+    entity: BTreeMap<String, Option<String>>,
+    quotas: BTreeMap<QuotaKey, f64>,
+}
+
+impl Listed {
+    fn resolve(self) -> (QuotaEntity, BTreeMap<QuotaKey, f64>) {
+        let part = |kind: &str| Some(self.entity.get(kind)?.clone().map_or(EntityName::Default, EntityName::Named));
+        (QuotaEntity { user: part("user"), client_id: part("client-id"), ip: part("ip") }, self.quotas)
+    }
+}
+
 async fn list(connect: &ConnectFlags, admin: &Admin) -> Result<(), CliError> {
-    let quotas = admin.describe_quotas().await?;
+    let quotas = match admin.describe_quotas().await {
+        // Kafka's request shows all quotas or none.
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            let own: Vec<Listed> = through(admin, "GET", "quotas").await.map_err(|_| error)?;
+            crate::complain(
+                "only your own limits and the defaults are shown; all need DESCRIBE_CONFIGS on the cluster",
+            );
+            own.into_iter().map(Listed::resolve).collect()
+        }
+        all => all?,
+    };
     if connect.json {
         return quotas.iter().try_for_each(|(entity, rates)| connect.print(&document(entity, rates), String::new));
     }

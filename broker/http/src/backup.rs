@@ -18,7 +18,7 @@ use crate::parameters::{Body, body};
 use crate::route::{Route, RouteAccess};
 
 /// The largest step of a restore, in bytes. It can carry a part of an object.
-const STEP_MAX: usize = 4 << 20;
+const STEP_MAX: usize = crate::route::STEP_MAX;
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]

@@ -16,13 +16,11 @@ use millrace_node::command::ClientCommand;
 use millrace_services::command::Command;
 use millrace_services::host::Requester;
 use serde_json::value::RawValue;
+use tokio::sync::oneshot;
 
 use super::State;
 use super::caller::Caller;
 use super::error::ApiError;
-
-/// The most commands that run at a time.
-const MAX_CONCURRENCY: usize = 16;
 
 /// Runs the commands of Kafka clients with `routes`, until the broker stops.
 pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceConfig)) {
@@ -31,8 +29,11 @@ pub(super) async fn serve(state: Data<State>, routes: impl FnOnce(&mut ServiceCo
     let Ok(service) = app.into_factory().new_service(AppConfig::default()).await else { return };
     let (state, service) = (&state, &service);
     let all = poll_fn(|context| commands.poll_recv(context)).for_each_concurrent(
-        MAX_CONCURRENCY,
-        |(command, reply)| async move {
+        None,
+        |(command, reply): (ClientCommand, oneshot::Sender<Bytes>)| async move {
+            let user = Requester { principal: command.principal.clone(), host: command.host.clone() };
+            // Without a reply, the client repeats its command.
+            let Some(_place) = state.broker.records.hold_command(&user, command.body.len()) else { return };
             let (status, body) = match request(state, command) {
                 Ok(request) => respond(service, request).await,
                 Err(error) => (error.status_code().as_u16(), to_bytes(error.error_response().into_body()).await.ok()),

@@ -4,6 +4,7 @@
 use std::fmt::{Display, Write};
 
 use millrace_server::metrics::{self as names, Kind, Metric, process, quotas, traffic};
+use millrace_server::pool_watch::PoolState;
 use millrace_server::state::ServerState;
 use millrace_services::history::{Scrape, write_series};
 
@@ -18,16 +19,25 @@ struct Text<'a> {
 impl Text<'_> {
     /// Writes the series of a metric with at most one label, each given as the label's value and a number.
     fn write<'v>(&mut self, name: &str, series: impl IntoIterator<Item = (&'v str, impl Display)>) {
+        self.write_keyed(name, series.into_iter().map(|(label, value)| (None, label, value)));
+    }
+
+    /// The same for any labels. A series with several begins with their text up to the last equals sign.
+    fn write_keyed(
+        &mut self,
+        name: &str,
+        series: impl Iterator<Item = (Option<String>, impl AsRef<str>, impl Display)>,
+    ) {
         let Some(Metric { kind, labels, doc, .. }) = self.metrics.iter().find(|metric| metric.name == name) else {
             return;
         };
         // Writing to a string does not fail.
-        for (at, (label, value)) in series.into_iter().enumerate() {
+        for (at, (key, label, value)) in series.enumerate() {
             if at == 0 {
                 let kind = if *kind == Kind::Counter { "counter" } else { "gauge" };
                 let _ = write!(self.out, "\n# HELP {name} {doc}\n# TYPE {name} {kind}\n");
             }
-            write_series(self.out, name, labels, label, &value);
+            write_series(self.out, name, key.as_deref().unwrap_or(labels), label.as_ref(), &value);
         }
     }
 
@@ -40,6 +50,7 @@ impl Text<'_> {
 pub(crate) fn write(shared: &ServerState, scrape: &Scrape, out: &mut String) {
     let text = &mut Text { out, metrics: names::all() };
     topics(scrape, text);
+    pools(&shared.read_pools(), text);
     text.write(traffic::GROUP_LAG_RECORDS, scrape.lags.iter().filter_map(|(id, lag, _)| Some((&**id, (*lag)?))));
     text.write(traffic::GROUP_LAG_SECONDS, scrape.lags.iter().filter_map(|(id, _, lag)| Some((&**id, (*lag)?))));
     text.write_one(traffic::TRANSACTION_OLDEST_AGE, scrape.oldest_transaction_seconds);
@@ -50,6 +61,22 @@ pub(crate) fn write(shared: &ServerState, scrape: &Scrape, out: &mut String) {
     );
     let throttled = shared.node.quotas.throttled();
     text.write(quotas::QUOTA_THROTTLED_SECONDS, throttled.map(|waits| (waits.quota, waits.time.as_secs_f64())));
+}
+
+fn pools(pools: &[PoolState], text: &mut Text<'_>) {
+    let mut each = |name: &str, value: fn(&PoolState) -> u64| {
+        text.write(name, pools.iter().map(|pool| (pool.kind.name(), value(pool))));
+    };
+    each(names::memory::POOL_SIZE, |pool| pool.usage.size as u64);
+    each(names::memory::POOL_USED, |pool| pool.usage.used as u64);
+    each(names::memory::POOL_FULL, |pool| pool.usage.is_full.into());
+    each(names::memory::POOL_ALARM, |pool| pool.is_alarming.into());
+    each(names::memory::POOL_REFUSALS, |pool| pool.usage.refusals);
+    let largest = pools.iter().filter_map(|pool| {
+        let (owner, held) = pool.usage.largest.as_ref()?;
+        Some((Some(format!("pool=\"{}\",owner", pool.kind.name())), owner.to_string(), held))
+    });
+    text.write_keyed(names::memory::POOL_LARGEST_OWNER, largest);
 }
 
 fn topics(scrape: &Scrape, text: &mut Text<'_>) {
@@ -101,6 +128,15 @@ mod tests {
         let mut out = String::new();
         Text { out: &mut out, metrics: names::all() }.write(traffic::GROUP_LAG_RECORDS, [("a\"} 1\nb\\", 2)]);
         assert!(out.ends_with(" gauge\nmillrace_group_lag_records{group=\"a\\\"} 1\\nb\\\\\"} 2\n"), "{out}");
+    }
+
+    #[test]
+    fn a_pool_names_its_largest_owner() {
+        let (pool, mut out) = (millrace_pools::Pool::new(millrace_pools::Kind::Keys, 100), String::new());
+        let _held = pool.account(&millrace_pools::Owner::User("User:\"a".into())).charge(7);
+        let state = PoolState { kind: pool.kind(), usage: pool.usage(), is_alarming: false };
+        pools(&[state], &mut Text { out: &mut out, metrics: names::all() });
+        assert!(out.contains(r#"millrace_pool_largest_owner{pool="keys",owner="User:\"a"} 7"#), "{out}");
     }
 
     #[test]

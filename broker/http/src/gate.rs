@@ -1,14 +1,14 @@
 //! The checks that every request passes before its handler, in this order: `Host`, route, `Origin`, login, permission.
 
+mod body;
+mod waits;
+
 use std::rc::Rc;
 use std::time::Duration;
 
 use actix_web::body::MessageBody;
 use actix_web::dev::{ServiceRequest, ServiceResponse};
-use actix_web::http::header::{
-    ACCEPT, CONTENT_ENCODING, CONTENT_LENGTH, HOST, HeaderValue, ORIGIN, TRANSFER_ENCODING, USER_AGENT,
-    WWW_AUTHENTICATE,
-};
+use actix_web::http::header::{ACCEPT, HOST, HeaderValue, ORIGIN, USER_AGENT, WWW_AUTHENTICATE};
 use actix_web::http::{Method, StatusCode, Version};
 use actix_web::middleware::Next;
 use actix_web::web::Data;
@@ -27,8 +27,7 @@ use super::server::Connection;
 use super::site::SitePolicy;
 use super::{State, fallback};
 
-/// The time limit for the body and the handler of a request. Without it, a client could pass the checks, and send its
-/// body long after its permission has been revoked.
+/// The time limit for the body and the handler of a request.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Passes a request to its handler if it may be served, and answers it with the refusal otherwise.
@@ -37,14 +36,11 @@ pub(super) async fn admit(
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse, Error> {
     let challenge = challenge(request.request());
+    let epoch = request.app_data::<Data<State>>().map_or(0, |state| state.shared.node.directory.image().epoch());
     let mut response = match check(request.request()).await {
         Ok(true) => {
-            let handled = async {
-                let _reserved = reserve_body(request.request()).await;
-                next.call(request).await
-            };
-            let answered = tokio::time::timeout(TIMEOUT, handled).await;
-            answered.map_err(|_| ApiError::too_slow(TIMEOUT))??.map_into_boxed_body()
+            let answered = tokio::time::timeout(TIMEOUT, serve(request, next, epoch)).await;
+            answered.map_err(|_| ApiError::too_slow(TIMEOUT))??
         }
         Ok(false) => {
             let response = fallback::not_served(request.request().clone()).await;
@@ -52,19 +48,43 @@ pub(super) async fn admit(
         }
         Err(refusal) => request.into_response(refusal.error_response()),
     };
+    if login::has_expired_certificate(response.request()) {
+        response.response_mut().head_mut().set_connection_type(actix_web::http::ConnectionType::Close);
+    }
     if response.status() == StatusCode::UNAUTHORIZED {
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
     }
     Ok(response)
 }
 
-/// Waits until the memory budget has room for a large body, as it is received, parsed and written.
-async fn reserve_body(request: &HttpRequest) -> Option<impl Sized + use<>> {
-    const SMALL: usize = 16 << 10;
-    let is_unknown = [TRANSFER_ENCODING, CONTENT_ENCODING].iter().any(|name| request.headers().contains_key(name));
-    let length = if is_unknown { Some(usize::MAX) } else { header(request, CONTENT_LENGTH)?.parse().ok() };
-    let bytes = 4 * length.filter(|length| *length > SMALL)?.min(route::BODY_MAX);
-    Some(request.app_data::<Data<State>>()?.shared.clients.memory.reserve_body(bytes).await)
+/// Serves a request whose checks have begun in `epoch` of the metadata.
+async fn serve(
+    mut request: ServiceRequest,
+    next: Next<impl MessageBody + 'static>,
+    epoch: u64,
+) -> Result<ServiceResponse, Error> {
+    let caller = request.extensions().get::<Caller>().cloned();
+    let (Some(caller), Some(need)) = (caller, need_of(request.request())?) else {
+        return Ok(next.call(request).await?.map_into_boxed_body());
+    };
+    let mut permit = waits::Permit::new(&caller, need, epoch, request.request());
+    // The Kafka connection of a command receives its body, waits for its quota, and holds its answer.
+    let Some(connection) = request.conn_data::<Rc<Connection>>().cloned() else {
+        return permit.handle(request, next).await;
+    };
+    if caller.is_admitted {
+        connection.move_to(&caller.owner());
+    }
+    permit.await_quota().await;
+    let _reserved = match body::receive(&mut request, &caller, need, permit.writes_records).await {
+        Ok(reserved) => reserved,
+        Err(refusal) if waits::is_proxy(request.request()) => {
+            let response = crate::records::refuse_as_proxy(&caller, request.request(), refusal).await;
+            return Ok(request.into_response(response));
+        }
+        Err(refusal) => return Ok(request.into_response(refusal.error_response())),
+    };
+    Ok(body::hold_answer(&caller, permit.handle(request, next).await?))
 }
 
 /// Returns `false` if there is no such route. For a request that may be served, stores its [`Caller`].
@@ -79,6 +99,9 @@ async fn check(request: &HttpRequest) -> Result<bool, ApiError> {
     let connection = request.conn_data::<Rc<Connection>>();
     let caller = connection.and_then(|connection| unauthenticated_client(request, connection));
     let record = |refusal: &ApiError| caller.iter().for_each(|caller| caller.login_failed(None, refusal.message()));
+    if let (Some(caller), Some(connection)) = (&caller, connection) {
+        waits::count_connection(caller, connection, request).await?;
+    }
     check_host(site, request).inspect_err(record)?;
     let Some(need) = need_of(request)? else { return Ok(false) };
     check_origin(site, request).inspect_err(record)?;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures_util::future::{LocalBoxFuture, select};
 use millrace_ask::Brokers;
 use millrace_cluster::calls::{BrokerCall, CallRefusal, RoutedAnswer, RoutedCall};
+use millrace_cluster::concern::Concern;
 use millrace_cluster::keys::KeyRing;
 use millrace_metadata::{Command, CommandResult};
 use millrace_mirror::report::Report;
@@ -131,6 +132,10 @@ impl Host for RealHost {
 
     fn keys(&self) -> Option<Arc<KeyRing>> {
         self.keys.current()
+    }
+
+    fn concerns(&self) -> Vec<Concern> {
+        self.shared.concerns()
     }
 
     fn why_not_ready(&self) -> Option<String> {

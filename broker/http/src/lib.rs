@@ -75,7 +75,7 @@ pub(crate) struct State {
     broker: millrace_services::caller::Caller,
     /// The Prometheus recorder that renders `/metrics`.
     recorder: PrometheusHandle,
-    /// The sessions of the console, and the passwords that were checked recently.
+    /// The passwords that were checked recently.
     logins: Logins,
     /// Whether every user of this interface must log in.
     has_login: bool,

@@ -72,8 +72,7 @@ async fn render(caller: Caller) -> HttpResponse {
     for (kind, count) in caller.records.readers() {
         gauge!(names::audit::HTTP_RECORD_READERS, "kind" => kind).set(gauge_value(count));
     }
-    gauge!(names::audit::HTTP_SESSIONS)
-        .set(gauge_value(caller.state.logins.session_count(caller.state.shared.clock.instant())));
+    gauge!(names::audit::HTTP_SESSIONS).set(gauge_value(millrace_services::console_sessions::count(&caller.user)));
     let mut text = caller.state.recorder.render();
     exposition::write(&caller.state.shared, &scrape, &mut text);
     HttpResponse::Ok().content_type("text/plain; version=0.0.4; charset=utf-8").body(text)

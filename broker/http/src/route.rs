@@ -14,6 +14,10 @@ use utoipa::openapi::{self, HttpMethod, RefOr, Schema};
 /// The maximum size of a request body, in bytes.
 pub(crate) const BODY_MAX: usize = 1 << 20;
 
+/// The same for the schema registry, and for a step of a restore.
+pub(crate) const REGISTRY_BODY_MAX: usize = 2 << 20;
+pub(crate) const STEP_MAX: usize = 4 << 20;
+
 /// The condition under which a request reaches its handler.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RouteAccess {

@@ -3,6 +3,8 @@
 use actix_web::http::header::SET_COOKIE;
 use actix_web::web::{Bytes, Data, Json, Query};
 use actix_web::{HttpMessage, HttpRequest, HttpResponse, delete, get, post};
+use millrace_node::audit::Decision;
+use millrace_services::console_sessions;
 use millrace_services::error::ErrorBody;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use millrace_types::{Principal, Secret};
@@ -33,6 +35,8 @@ pub(crate) struct Login {
 pub(crate) struct Session {
     /// The identity whose ACLs apply, as `User:alice`.
     principal: String,
+    /// The groups of its token, as `Group:x`. `Group:*` stands for groups that the broker could not read.
+    groups: Vec<String>,
     /// `administrator` with ALTER on the cluster, else `observer` with DESCRIBE on it, else `user`.
     role: &'static str,
     /// Whether the broker checks ACLs. If not, everybody who gets in may do everything.
@@ -96,9 +100,12 @@ async fn begin(
         ApiError::bad(&"a login is a JSON object with `user` and `password`, of at most 8 KiB, as application/json")
     })?;
     let image = login::check_password(&caller, &user, Secret::new(password)).await?;
-    cookie::token(&caller.state, &request).into_iter().for_each(|previous| caller.state.logins.end_session(previous));
-    let token = caller.state.logins.begin_session(caller.state.shared.clock.instant(), &image, &user);
+    if let Some(previous) = cookie::token(&caller.state, &request) {
+        console_sessions::end(&caller, previous).await;
+    }
+    let token = console_sessions::begin(&caller, &image, &user).await;
     (caller.user.requester.principal, caller.user.is_admitted) = (Principal::user(&user), true);
+    caller.audit(Decision::LoggedIn { mechanism: "HTTP" });
     let cookie = cookie::set(&caller.state, token.expose());
     let session = session(&caller, &SessionOptions::default(), Some(token.expose()));
     Ok(HttpResponse::Ok().insert_header((SET_COOKIE, cookie)).json(session))
@@ -110,7 +117,9 @@ async fn begin(
         (status = "default", body = ErrorBody)))]
 #[delete("/api/v1/session")]
 async fn end(caller: Caller, request: HttpRequest) -> HttpResponse {
-    cookie::token(&caller.state, &request).into_iter().for_each(|token| caller.state.logins.end_session(token));
+    if let Some(token) = cookie::token(&caller.state, &request) {
+        console_sessions::end(&caller, token).await;
+    }
     HttpResponse::NoContent().insert_header((SET_COOKIE, cookie::remove(&caller.state))).finish()
 }
 
@@ -128,6 +137,7 @@ fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Se
     let (topic, group) = (options.topic.as_deref(), options.group.as_deref());
     Session {
         principal: principal.to_string(),
+        groups: principal.groups().map(str::to_owned).collect(),
         role: match (on_cluster(Alter), on_cluster(Describe)) {
             (true, _) => "administrator",
             (false, true) => "observer",
@@ -139,6 +149,6 @@ fn session(caller: &Caller, options: &SessionOptions, token: Option<&str>) -> Se
         group_operations: group.map(|group| allowed(&[Read, Delete, Describe], ResourceType::Group, group)),
         may_create_topics: on_cluster(Create)
             || authorizer.allows_any(image.security(), principal, host, Create, ResourceType::Topic),
-        csrf_token: token.map(|token| caller.state.logins.csrf_token(token)),
+        csrf_token: token.map(console_sessions::csrf_token),
     }
 }

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use actix_web::web::{Data, ServiceConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
+use millrace_metadata::config::Share;
+use millrace_pools::Kind;
 use millrace_server::config::{ADMIN_LISTENER_NAME, Config};
 use millrace_server::error::StartError;
 use millrace_server::own_client::local::LocalClient;
@@ -24,6 +26,9 @@ use super::{State, commands, monitoring_port, registry};
 /// The maximum number of connections of the HTTP interface.
 const CONNECTIONS_MAX: usize = 256;
 
+/// A port has one connection for so many bytes of the searches' share, since the HTTP library's buffers grow unasked.
+const SHARE_PER_CONNECTION: usize = 64 << 10;
+
 /// The maximum number of connections for probes and metrics.
 const MONITORING_CONNECTIONS_MAX: usize = 32;
 
@@ -39,7 +44,10 @@ pub fn start(
 ) -> Result<Servers, StartError> {
     let (client, others) = (LocalClient::new(Arc::clone(shared)), RemoteClient::new(Arc::clone(shared)));
     let sharing = ports.admin.iter().chain(&ports.registry).count().max(1);
-    let connections = CONNECTIONS_MAX.min(shared.clients.descriptors.http / sharing);
+    let affordable = shared.node.settings.memory(Share::Searches) / SHARE_PER_CONNECTION;
+    let connections = CONNECTIONS_MAX.min(affordable).min(shared.clients.descriptors.http / sharing);
+    let monitoring = ports.monitoring.as_ref().map_or(0, |_| MONITORING_CONNECTIONS_MAX.min(connections));
+    shared.node.pools.get(Kind::HttpConnections).sized(sharing * connections + monitoring);
     let pools = Pools::new();
     let options = Options {
         connections,
@@ -67,7 +75,7 @@ pub fn start(
     if let Some(port) = &ports.monitoring {
         let (state, is_closed) = (state.clone(), ports.is_closed);
         let routes = move |config: &mut ServiceConfig| monitoring_port::configure(config.app_data(state), is_closed);
-        servers.push(port.serve(MONITORING_CONNECTIONS_MAX.min(connections), Some(Arc::clone(shared)), routes)?);
+        servers.push(port.serve(monitoring, Some(Arc::clone(shared)), routes)?);
     }
     servers
         .push(server::Server::without_socket("history", async |stopped| background::run_slow(broker, stopped).await)?);

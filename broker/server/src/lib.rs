@@ -26,6 +26,7 @@ mod oauth;
 pub mod output;
 pub mod own_client;
 pub mod peer;
+pub mod pool_watch;
 pub mod random;
 pub mod remote;
 mod repeated_log;

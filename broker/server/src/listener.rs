@@ -138,7 +138,8 @@ fn admit(
     let limits = &shared.node.settings.limits;
     let wanted = limits.max_connections().min(shared.clients.memory.connections());
     let possible = shared.clients.descriptors.clients;
-    let permit = shared.clients.limits.acquire(client.ip(), wanted.min(possible), limits.max_connections_per_ip());
+    let places = shared.clients.places(&shared.node.settings);
+    let permit = shared.clients.limits.acquire(client.ip(), places.size(), limits.max_connections_per_ip());
     if !matches!(permit, Err(ExceededLimit::PerAddress)) {
         shared.node.directory.vitals().note_client(shared.clock.instant(), permit.is_ok());
     }
@@ -167,7 +168,9 @@ fn admit(
     let stream = stream.into_std()?;
     let hang_up = shared.clients.hang_ups.add(&stream)?;
     let is_open = security.protocol == SecurityProtocol::Plaintext;
-    let connections = [wanted.min(possible), limits.max_connections_per_ip()];
+    // Unauthenticated clients get half of this, so they leave a quarter of the free places to newcomers.
+    let free = places.size().saturating_sub(places.used());
+    let connections = [places.size().min(free + free / 2), limits.max_connections_per_ip()];
     let unauthenticated_client =
         (!is_open).then(|| shared.clients.unauthenticated_clients.admit(client.ip(), connections));
     let accepted = AcceptedSocket {

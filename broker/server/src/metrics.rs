@@ -1,7 +1,6 @@
 //! Every metric of the broker: its name, its help text, and its cached handle.
 //!
-//! Each handle is looked up once, here, so the request path only has to update it. Values kept elsewhere, such as queue
-//! lengths and sizes, are sampled when the HTTP interface renders `/metrics`.
+//! Handles are looked up once, so the request path only updates them. Values kept elsewhere are sampled at each scrape.
 
 pub mod adoption;
 pub mod audit;
@@ -33,6 +32,7 @@ use millrace_cluster::sessions::Refusal;
 use millrace_metadata::config::{MAX_CONNECTIONS, MAX_CONNECTIONS_PER_IP};
 
 pub(crate) use latencies::Latencies;
+pub(crate) use recorder::Concerns;
 pub use recorder::{Recorder, spawn};
 use row::rows;
 pub use row::{Kind, Metric};

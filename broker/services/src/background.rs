@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
-use millrace_metadata::config::Share;
 use millrace_node::FrontState;
 
 use crate::caller::{Caller, Options, Question, Services, States};
@@ -16,6 +15,7 @@ fn questions() -> Vec<Question> {
         crate::adoption::questions(),
         crate::backup::questions(),
         crate::broker_details::questions(),
+        crate::console_sessions::questions(),
         crate::history::questions(),
         crate::lag::leaders::questions(),
         crate::tiers::questions(),
@@ -27,8 +27,7 @@ fn questions() -> Vec<Question> {
 
 /// Creates the services of a broker, and returns the broker as their caller.
 pub fn create(host: Arc<dyn Host>, node: Arc<FrontState>, options: Options) -> Caller {
-    let memory = node.settings.memory(Share::Searches);
-    let records = Capacity::new(&host, options.connections, options.record_threads, memory);
+    let records = Capacity::new(&host, &node, options.connections, options.record_threads);
     Caller::of_broker(Arc::new(Services {
         host,
         node,

@@ -54,6 +54,10 @@ fn hide_credentials(value: &mut Value) {
 
 fn without_secrets(word: &str) -> String {
     let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
+    // This is either a password with a question mark, or a query with an at sign.
+    if rest.split_once('?').is_some_and(|(_, query)| query.contains('@')) {
+        return format!("{scheme}://[hidden]");
+    }
     let (user, rest) = rest.rsplit_once('@').map_or(("", rest), |(_, rest)| ("[hidden]@", rest));
     let (rest, query) = rest.split_once('?').map_or((rest, ""), |(rest, _)| (rest, "?[hidden]"));
     format!("{scheme}://{user}{rest}{query}")
@@ -65,6 +69,7 @@ mod tests {
 
     #[test]
     fn a_url_loses_its_login_and_its_query() {
+        assert_eq!(without_secrets("https://host/b?user=me@realm&sig=secret"), "https://[hidden]");
         let mut value = json!({"a": ["get https://me:p@ss@host/b?sig=secret failed", "s3://bucket/x", "a@b?"]});
         hide_credentials(&mut value);
         assert_eq!(value, json!({"a": ["get https://[hidden]@host/b?[hidden] failed", "s3://bucket/x", "a@b?"]}));

@@ -2,14 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use millrace_metadata::config::Share;
+use millrace_node::FrontState;
+use millrace_pools::{Account, Charge, Full, Kind};
 use millrace_types::{Instant, Principal};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, Semaphore};
 
+use crate::codec::CLIENT_ID;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::{Host, Pool};
+use crate::host::{Host, Pool, Requester};
 
 /// How long a request waits for a place. Most searches take milliseconds, so a burst of page loads passes.
 const PLACE_WAIT: Duration = Duration::from_secs(1);
@@ -20,18 +26,33 @@ const BYTES_PER_SECOND: f64 = 1e9;
 /// How far readers may be ahead of that rate. Timers cannot wait for less than a millisecond.
 const BURST: Duration = Duration::from_millis(3);
 
-/// The memory of a search and of a tail, while no batch exceeds 1 MiB.
+/// The memory of a search and of a tail's round, while no batch exceeds 1 MiB.
 const SEARCH_BYTES: usize = 16 << 20;
-const TAIL_BYTES: usize = 6 << 20;
+const ROUND_BYTES: usize = 6 << 20;
+
+/// The least memory with which a reader begins.
+const LEAST_BYTES: usize = 32 << 10;
+
+/// The most memory of all readers. More of them would only wait for the workers.
+const POOL_BYTES: usize = 256 << 20;
+
+/// The purpose of a [`Place`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Search,
+    Tail,
+    Timeline,
+    List,
+    /// An acquire that waits for a lock. Renewals and releases need no place.
+    Acquire,
+    /// A tail's round, a command, or an unread answer of any other route.
+    Other,
+}
 
 /// The limits that all requests for records share.
 pub struct Capacity {
-    pub(crate) searches: Permits,
-    pub(crate) tails: Permits,
-    pub(crate) timelines: Permits,
-    pub(crate) lists: Permits,
-    /// The acquires that wait for a lock. Renewals and releases need no place.
-    pub(crate) acquires: Permits,
+    node: Arc<FrontState>,
+    places: Arc<Places>,
     pub(crate) produces: ThrottleDeadlines,
     /// Reads by key have their own quota, which must not delay a renewal.
     pub(crate) reads: ThrottleDeadlines,
@@ -53,77 +74,187 @@ pub struct RenderedBody {
     /// The answer.
     pub json: String,
     /// Frees the place when it is dropped.
-    pub place: OwnedSemaphorePermit,
+    pub place: Place,
 }
 
-/// A bound on the requests of one kind.
-pub(crate) struct Permits {
-    host: Arc<dyn Host>,
-    kind: &'static str,
-    count: usize,
-    free: Arc<Semaphore>,
-    /// How long a request waits for a place.
-    wait: Duration,
+#[derive(Default)]
+struct Places {
+    /// The number of places of each [`Purpose`].
+    counts: [AtomicUsize; 6],
+    released: Notify,
 }
 
-impl Permits {
-    fn new(host: &Arc<dyn Host>, kind: &'static str, count: usize, wait: Duration) -> Self {
-        Self { host: Arc::clone(host), kind, count, free: Arc::new(Semaphore::new(count)), wait }
+/// A request's part of a pool, until it is dropped.
+pub struct Place {
+    charge: Charge,
+    purpose: Purpose,
+    places: Arc<Places>,
+}
+
+impl Place {
+    pub(crate) const fn bytes(&self) -> usize {
+        self.charge.amount()
     }
 
-    /// Takes a place until the result is dropped, or fails with 429.
-    pub(crate) async fn take(&self) -> Result<OwnedSemaphorePermit, ServiceError> {
-        let taken = self.host.within(self.wait, Arc::clone(&self.free).acquire_owned()).await;
-        taken.and_then(Result::ok).ok_or_else(|| {
-            let message = format!("this broker already serves {} {}; try again, or ask another", self.count, self.kind);
-            ServiceError::new(StatusCode::TOO_MANY_REQUESTS, "TOO_MANY_READERS", message)
-        })
+    /// Replaces the estimate by the bytes that the request really holds.
+    pub(crate) fn set(&mut self, bytes: usize) {
+        self.charge.set(bytes);
+        self.places.released.notify_waiters();
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.places.counts[self.purpose as usize].fetch_sub(1, Relaxed);
+        self.set(0);
+    }
+}
+
+impl RenderedBody {
+    pub(crate) fn new(json: String, mut place: Place) -> Self {
+        place.set(json.capacity());
+        Self { json, place }
+    }
+}
+
+fn too_many(full: &Full) -> ServiceError {
+    let message = format!("{full}; try again, or ask another broker");
+    ServiceError::new(StatusCode::TOO_MANY_REQUESTS, "TOO_MANY_READERS", message)
+}
+
+/// Takes `wanted` bytes. An owner that holds little gets fewer if the pool is nearly full, and reads in smaller steps.
+fn grant(account: &Account, wanted: usize) -> Option<Charge> {
+    let (room, held) = (account.room(), account.held());
+    if room >= wanted {
+        account.take(wanted).ok()
+    } else if room / 2 >= held.max(LEAST_BYTES) {
+        account.take(room / 2).ok()
+    } else {
+        // Records that exceed their readers' estimates can fill even the reserve.
+        (held == 0 && account.owner().is_privileged()).then(|| account.charge(LEAST_BYTES))
     }
 }
 
 impl Capacity {
-    /// Tails and waiting acquires last long. They leave half of the interface's `connections` to other requests, and
-    /// further ones are refused at once.
-    ///
-    /// Each place reserves a part of `memory`, so a small share has fewer places.
-    pub(crate) fn new(host: &Arc<dyn Host>, connections: usize, threads: usize, memory: usize) -> Self {
-        let lasting = (connections / 4).clamp(1, 32);
-        let searches = (memory / 2 / SEARCH_BYTES).clamp(1, 4);
-        let readers = (memory.saturating_sub(searches * SEARCH_BYTES) / TAIL_BYTES).max(1);
-
+    /// Tails and waiting acquires last long, so one owner gets a quarter of the interface's `connections` for each.
+    pub(crate) fn new(host: &Arc<dyn Host>, node: &Arc<FrontState>, connections: usize, threads: usize) -> Self {
+        let lasting = (connections / 4).clamp(2, 32);
+        for kind in [Kind::Tails, Kind::LockWaits] {
+            // The places that this owner must leave to the others and to the administrators come on top.
+            node.pools.get(kind).sized(lasting + (lasting - 1).div_ceil(8) + 1);
+        }
+        node.pools.get(Kind::Searches).sized(node.settings.memory(Share::Searches).min(POOL_BYTES));
         Self {
-            searches: Permits::new(host, "searches", searches, PLACE_WAIT),
-            tails: Permits::new(host, "tails", lasting.min(readers), Duration::ZERO),
-            timelines: Permits::new(host, "timelines", 2, PLACE_WAIT),
-            lists: Permits::new(host, "lists", readers.min(16), PLACE_WAIT),
-            acquires: Permits::new(host, "acquires", lasting, Duration::ZERO),
+            node: Arc::clone(node),
+            places: Arc::default(),
             produces: ThrottleDeadlines::default(),
             reads: ThrottleDeadlines::default(),
             host: Arc::clone(host),
             idle: Arc::new(Semaphore::new(threads)),
-
             paced: Mutex::new(Instant::ZERO),
         }
     }
 
     /// The kinds of readers, each with the number that is being served.
     pub fn readers(&self) -> [(&'static str, usize); 5] {
-        [&self.searches, &self.tails, &self.timelines, &self.lists, &self.acquires]
-            .map(|it| (it.kind, it.count - it.free.available_permits()))
+        use Purpose::{Acquire, List, Search, Tail, Timeline};
+        [("searches", Search), ("tails", Tail), ("timelines", Timeline), ("lists", List), ("acquires", Acquire)]
+            .map(|(name, purpose)| (name, self.places.counts[purpose as usize].load(Relaxed)))
+    }
+
+    fn account(&self, kind: Kind, user: &Requester) -> Account {
+        self.node.pools.get(kind).account(&self.node.directory.image().client_owner(&user.principal, &user.host))
+    }
+
+    fn place(&self, purpose: Purpose, charge: Charge) -> Place {
+        self.places.counts[purpose as usize].fetch_add(1, Relaxed);
+        Place { charge, purpose, places: Arc::clone(&self.places) }
+    }
+
+    /// Takes a place, or fails with 429. Only memory is waited for, since tails and acquires do not end soon.
+    pub(crate) async fn take(&self, user: &Requester, purpose: Purpose) -> Result<Place, ServiceError> {
+        let charge = match purpose {
+            Purpose::Tail => self.account(Kind::Tails, user).take(1),
+            Purpose::Acquire => self.account(Kind::LockWaits, user).take(1),
+            Purpose::Search | Purpose::Timeline => self.reserve(user, SEARCH_BYTES).await,
+            Purpose::List | Purpose::Other => self.reserve(user, ROUND_BYTES).await,
+        };
+        Ok(self.place(purpose, charge.map_err(|full| too_many(&full))?))
+    }
+
+    async fn reserve(&self, user: &Requester, bytes: usize) -> Result<Charge, Full> {
+        let account = self.account(Kind::Searches, user);
+        let granted = async {
+            loop {
+                let released = self.places.released.notified();
+                match grant(&account, bytes.min(account.pool().size() / 4)) {
+                    Some(charge) => return charge,
+                    None => released.await,
+                }
+            }
+        };
+        self.host.within(PLACE_WAIT, granted).await.ok_or_else(|| account.refuse())
+    }
+
+    /// Gives the memory of `place` up for `time`. Returns whether it has got all of it back.
+    pub(crate) async fn pause(&self, user: &Requester, place: &mut Place, time: Duration) -> bool {
+        let bytes = place.bytes();
+        place.set(0);
+        self.host.sleep(time).await;
+        if let Ok(charge) = self.reserve(user, bytes).await {
+            place.charge = charge;
+        }
+        place.bytes() >= bytes
+    }
+
+    /// Charges an answer until its client has read it. If the request `may_repeat`, this fails with 429 for a user
+    /// whose earlier answers have used up its room.
+    pub fn hold_answer(&self, user: &Requester, bytes: usize, may_repeat: bool) -> Result<Place, ServiceError> {
+        let account = self.account(Kind::Searches, user);
+        if may_repeat && account.held() > 0 && account.room() == 0 {
+            return Err(too_many(&account.refuse()));
+        }
+        Ok(self.place(Purpose::Other, account.charge(bytes)))
+    }
+
+    /// Charges a command of `bytes` from a Kafka connection, if its user has room. A least charge bounds their number.
+    pub fn hold_command(&self, user: &Requester, bytes: usize) -> Option<Place> {
+        let account = self.account(Kind::Searches, user);
+        let mut charge = grant(&account, account.pool().size() / 32).ok_or_else(|| account.refuse()).ok()?;
+        charge.set(charge.amount().max(4 * bytes));
+        Some(self.place(Purpose::Other, charge))
+    }
+
+    /// Counts thread `time` against the user's `request_percentage`.
+    pub fn worked(&self, user: &Requester, time: Duration) {
+        self.node.quotas.count_time(self.host.instant(), &user.principal, CLIENT_ID, time);
+    }
+
+    /// Returns the wait that `request_percentage` imposes on the user's next request.
+    pub fn request_wait(&self, user: &Requester) -> Duration {
+        self.node.quotas.request_wait(self.host.instant(), &user.principal, CLIENT_ID)
+    }
+
+    /// Returns the wait that a quota imposes on the user's next write. Fails with 429 if it ends after `deadline`.
+    pub fn write_wait(&self, user: &Requester, deadline: Instant) -> Result<Duration, ServiceError> {
+        self.produces.left(self.host.instant(), &user.principal, deadline)
     }
 
     /// Runs `job` on a thread of low priority, in the order of the calls.
     pub(crate) async fn work<T: Send + 'static>(
         &self,
+        user: &Requester,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ServiceError> {
         // The pool's queue has room, since each job holds a permit.
-        let idle = Arc::clone(&self.idle).acquire_owned().await;
+        let (idle, host) = (Arc::clone(&self.idle).acquire_owned().await, Arc::clone(&self.host));
         let job = move || {
-            let _idle = idle;
-            job()
+            let (_idle, began) = (idle, host.instant());
+            (job(), host.instant().since(began))
         };
-        self.host.work(Pool::Records, job).await
+        let (result, time) = self.host.work(Pool::Records, job).await?;
+        self.worked(user, time);
+        Ok(result)
     }
 
     /// Counts fetched bytes, and returns the moment of the reader's next fetch.
@@ -137,14 +268,21 @@ impl Capacity {
 impl ThrottleDeadlines {
     /// Makes `user` wait for `wait`.
     pub(crate) fn add(&self, now: Instant, user: &Principal, wait: Duration) {
+        let user = &user.without_groups();
         let mut mutes = self.0.lock();
         mutes.retain(|_, until| *until > now);
         let until = mutes.entry(user.clone()).or_insert(now);
         *until = (*until).max(now.after(wait));
     }
 
-    /// Returns how long `user` must still wait.
-    pub(crate) fn left(&self, now: Instant, user: &Principal) -> Duration {
-        self.0.lock().get(user).map_or(Duration::ZERO, |until| until.since(now))
+    /// Returns how long `user` must still wait. Fails with 429 if that ends after `deadline`.
+    pub(crate) fn left(&self, now: Instant, user: &Principal, deadline: Instant) -> Result<Duration, ServiceError> {
+        let user = &user.without_groups();
+        let wait = self.0.lock().get(user).map_or(Duration::ZERO, |until| until.since(now));
+        if wait > deadline.since(now) {
+            let message = format!("the user's quota is exceeded; try again in {} s", wait.as_secs() + 1);
+            return Err(ServiceError::new(StatusCode::TOO_MANY_REQUESTS, "THROTTLING_QUOTA_EXCEEDED", message));
+        }
+        Ok(wait)
     }
 }

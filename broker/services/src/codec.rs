@@ -6,6 +6,9 @@ use kafka_protocol::protocol::{Decodable, HeaderVersion, Request, StrBytes};
 use millrace_protocol::lengths;
 use thiserror::Error;
 
+/// The client id of the services' requests. Quotas can name it.
+pub(crate) const CLIENT_ID: &str = "millrace-admin";
+
 /// A request that cannot be encoded, or a response that cannot be decoded.
 #[derive(Debug, Error)]
 #[error("{api} version {version}: {reason}")]
@@ -31,7 +34,7 @@ pub(crate) fn encode<R: Request>(request: &R, version: i16) -> Result<Bytes, Cod
     frame.put_i16(R::KEY);
     frame.put_i16(version);
     frame.put_i32(0);
-    let client = StrBytes::from_static_str("millrace-admin");
+    let client = StrBytes::from_static_str(CLIENT_ID);
     frame.put_i16(i16::try_from(client.len()).unwrap_or(0));
     frame.put_slice(client.as_bytes());
     if R::header_version(version) >= 2 {

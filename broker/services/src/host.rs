@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use millrace_ask::Brokers;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::concern::Concern;
 use millrace_cluster::keys::KeyRing;
 use millrace_metadata::{Command, CommandResult};
 use millrace_mirror::report::Report;
@@ -113,6 +114,10 @@ pub trait Host: Send + Sync {
     /// The reason why the readiness probe fails, if it does.
     fn why_not_ready(&self) -> Option<String> {
         None
+    }
+    /// The problems with this broker's certificates, keys and pools.
+    fn concerns(&self) -> Vec<Concern> {
+        Vec::new()
     }
     /// This broker and all that it dials, each with its data directory while it is reachable.
     fn sessions(&self) -> Vec<(BrokerId, Option<DirectoryId>)>;

@@ -103,14 +103,18 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     Ok(to_json(&own(&caller, &name).unwrap_or_default()))
 }
 
+/// Hides a cause from all but operators. It can name files, other topics, a store or a source, and their users.
+pub(crate) fn shown(caller: &Caller, cause: String) -> String {
+    let is_operator = caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER);
+    if is_operator { cause } else { "the cause is shown with DESCRIBE on the cluster".to_owned() }
+}
+
 fn own(caller: &Caller, name: &str) -> Option<Answer> {
     let (node, now) = (&caller.node, caller.host.instant());
     let (image, me) = (node.directory.image(), node.settings.broker_id);
     let topic = image.topic(name).filter(|topic| topic.partitions_on(me).next().is_some())?;
     let settings = topic.settings.tier.as_ref()?;
-    // A cause tells about the store and its credentials.
-    let is_operator = caller.may(Operation::Describe, ResourceType::Cluster, CLUSTER);
-    let shown = |cause| if is_operator { cause } else { "the cause is shown with DESCRIBE on the cluster".to_owned() };
+    let shown = |cause| shown(caller, cause);
     let led = topic.partitions_on(me).filter_map(|at| {
         let view = node.directory.partition(&at)?;
         let (uploads, tiered) = (Uploads::of(&view, now)?, view.log.tiered().offset_in(settings.folder));

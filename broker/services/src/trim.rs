@@ -42,6 +42,8 @@ pub struct Trimmed {
 /// Deletes records. Nothing is deleted unless all partitions have a leader, and a time is found in all of them.
 pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static, Vec<Trimmed>> {
     Box::pin(async move {
+        // The response of DeleteRecords has no message that could name the rule.
+        let rule = caller.node.directory.image().defaults().rules.check_deletion(&name).err();
         let mut done = Vec::new();
         for (leader, partitions) in plan(&caller, &name, &trim).await? {
             let topic = DeleteRecordsTopic::default().with_name(topic_name(&name)).with_partitions(partitions);
@@ -49,11 +51,12 @@ pub fn delete_records(caller: Caller, name: String, trim: Trim) -> Reply<'static
             let response = caller.ask(leader, &request, 2).await?;
             for one in response.topics.into_iter().flat_map(|topic| topic.partitions) {
                 let (partition, code) = (one.partition_index, ErrorCode::from_code(one.error_code));
-                let why = match code {
-                    ErrorCode::PolicyViolation => {
+                let why = match (code, &rule) {
+                    (ErrorCode::PolicyViolation, Some(rule)) => rule.message.trim_end_matches('.'),
+                    (ErrorCode::PolicyViolation, None) => {
                         "its cleanup.policy lacks `delete`, or it is a mirror or an internal topic"
                     }
-                    code => code.message(),
+                    _ => code.message(),
                 };
                 let failed = format!("{name}-{partition}: {why}; other partitions may have deleted their records");
                 ServiceError::check(one.error_code, Some(&failed))?;

@@ -45,7 +45,7 @@ pub(crate) struct StoreHttpClient {
     download: RateLimiter,
     plain: Agent,
     /// The system's CAs are loaded at the first use, since a machine that needs none may have none.
-    secure: OnceLock<Result<Agent, StoreError>>,
+    secure: OnceLock<Agent>,
     /// Only requests and large bodies hold the spare buffers, so these are freed when the cache of reads empties.
     spare: Mutex<Weak<BufferPool>>,
 }
@@ -61,11 +61,21 @@ impl StoreHttpClient {
         let (timeout, upload, download) =
             (options.timeout, RateLimiter::new(options.upload_rate), RateLimiter::new(options.download_rate));
         let secure = match &options.truststore {
-            Some(path) => OnceLock::from(Ok(secure_agent(&Tls::new().ca_file(path), &proxies, timeout)?)),
+            Some(path) => OnceLock::from(secure_agent(&Tls::new().ca_file(path), &proxies, timeout)?),
             None => OnceLock::new(),
         };
         let plain = agent(plain, &proxies, timeout);
         Ok(Self { timeout, proxies, upload: upload.into(), download, plain, secure, spare: Mutex::default() })
+    }
+
+    /// A failure is not kept, so CAs that are installed later need no restart.
+    fn secure(&self) -> Result<&Agent, StoreError> {
+        if let Some(agent) = self.secure.get() {
+            return Ok(agent);
+        }
+        let agent =
+            secure_agent(&Tls::new(), &self.proxies, self.timeout).map_err(|error| refused(error.to_string()))?;
+        Ok(self.secure.get_or_init(|| agent))
     }
 
     fn spare(&self) -> Arc<BufferPool> {
@@ -86,13 +96,7 @@ impl StoreHttpClient {
     /// Sends `request`, and returns the whole response of any status.
     pub(crate) fn send(&self, request: Request<Vec<Bytes>>) -> Result<Response<Bytes>, StoreError> {
         let (mut head, parts) = request.into_parts();
-        let agent = if head.uri.scheme_str() == Some("https") {
-            let load =
-                || secure_agent(&Tls::new(), &self.proxies, self.timeout).map_err(|error| refused(error.to_string()));
-            self.secure.get_or_init(load).as_ref().map_err(Clone::clone)?
-        } else {
-            &self.plain
-        };
+        let agent = if head.uri.scheme_str() == Some("https") { self.secure()? } else { &self.plain };
         let (spare, has_proxy) = (self.spare(), self.proxies.of(&head.uri).is_some());
         progress::expect(self.timeout);
         let response = if matches!(head.method, Method::PUT | Method::POST) {

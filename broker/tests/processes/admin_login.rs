@@ -170,6 +170,7 @@ fn every_route_refuses_unauthenticated_clients_and_users_without_rights() {
             (_, path) if open.contains(&path) => (200, 200),
             ("POST", "/session") => (400, 400),
             ("DELETE", "/session") => (401, 204),
+            ("GET", "/quotas") => (401, 200),
             ("GET", "/session" | "/openapi.json" | "/topics" | "/groups" | "/queues" | "/transactions") => (401, 200),
             (_, path) if path.starts_with("/registry") => (401, 404),
             _ => (401, 403),
@@ -231,7 +232,10 @@ fn a_user_sees_on_every_broker_what_its_acls_allow() {
     assert_eq!(names(&root.get("groups").body["groups"], "id").len(), 4);
     samples_leave_out_what_the_acls_hide(&root, &alice);
     assert_eq!(alice.get("topics/mine").body["configs"], json!([]));
-    assert_eq!((alice.get("topics/mine/partitions").status, alice.get("topics/mine/explain").status), (200, 403));
+    assert_eq!(
+        ["mine/partitions", "mine/explain", "other/explain"].map(|it| alice.get(&format!("topics/{it}")).status),
+        [200, 200, 403]
+    );
     root.allow("alice", "describe", "cluster", "kafka-cluster");
     let session = alice.get("session?topic=mine").body;
     assert_eq!((&session["role"], &session["topic_operations"]), (&json!("observer"), &json!(["READ", "DESCRIBE"])));
@@ -285,7 +289,7 @@ fn a_broker_on_a_new_disk_allows_nothing_before_it_has_the_acls() {
     assert_eq!((client.receive::<DescribeLogDirsRequest>(4).1.error_code, http.get("acls").status), (refused, 403));
 }
 
-fn coordinator(cluster: &Cluster, group: &str) -> crate::common::Client {
+pub(crate) fn coordinator(cluster: &Cluster, group: &str) -> crate::common::Client {
     let request = kafka_protocol::messages::FindCoordinatorRequest::default().with_key(crate::common::text(group));
     let found = || usize::try_from(cluster.broker(1).connect().call(&request, 3).node_id.0).ok();
     cluster.broker(until("the group has a coordinator", found)).connect()

@@ -74,6 +74,7 @@ mod share_client;
 mod shared_journal;
 mod stopping;
 mod switches;
+mod tenants;
 mod tiered;
 mod tiered_keeper;
 mod tiered_reads;

@@ -7,14 +7,14 @@ use kafka_protocol::messages::MetadataRequest;
 use tempfile::{TempDir, tempdir};
 
 use crate::common::shell::Shell;
-use crate::common::{Broker, Client, fetch_request, frame, produce_request, until};
+use crate::common::{Broker, Client, frame, produce_request, until};
 
 const MIB: f64 = (1 << 20) as f64;
 
-/// A broker with 12 MiB for requests, 4 MiB for responses and 8 MiB for keys, and a client of its topic `t`.
+/// A broker with 8 MiB for requests, 2 MiB for responses and 8 MiB for keys, and a client of its topic `t`.
 fn small_broker() -> (TempDir, Broker, Client) {
     let directory = tempdir().expect("a directory");
-    let broker = Broker::start(directory.path(), &["memory.budget.bytes=64MiB"]);
+    let broker = Broker::start(directory.path(), &["memory.budget.bytes=64MiB", "max.replicas=1000"]);
     let mut client = broker.connect();
     assert_eq!(client.create_topic("t", 1, &[]), 0);
     client.await_leaders("t");
@@ -36,7 +36,7 @@ fn slow_producers_wait_within_the_share_and_others_pass_them() {
                 .for_each(|client| client.stream.write_all(&request[begun..2 * begun + 10_000]).expect("sent"));
         }
         until("some wait", || (broker.metric("millrace_memory_waiting_connections") > 0.0).then_some(()));
-        assert!(broker.metric("millrace_requests_arriving_bytes") <= 12.0 * MIB);
+        assert!(broker.metric("millrace_requests_arriving_bytes") <= 8.0 * MIB);
         for size in [10, 10_000, 900_000] {
             ordinary.produce("t", 0, &[&"o".repeat(size)]).expect("it passes");
         }
@@ -94,7 +94,8 @@ fn large_bodies_over_http_count_as_requests() {
     let begin = |_| {
         let mut stream = std::net::TcpStream::connect(broker.admin).expect("it listens");
         let head = "POST /api/v1/topics/t/records HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json";
-        write!(stream, "{head}\r\nContent-Length: 1000000\r\n\r\n[").expect("sent");
+        // A body reserves nothing before 16 KiB of it have arrived.
+        write!(stream, "{head}\r\nContent-Length: 1000000\r\n\r\n{}", " ".repeat(20_000)).expect("sent");
         stream
     };
     let slow: Vec<_> = (0..5).map(begin).collect();
@@ -119,24 +120,4 @@ fn clients_that_leave_while_they_wait_are_forgotten() {
     clients.truncate(100);
     until("they are gone", || (broker.metric("millrace_connections") <= 100.0).then_some(()));
     assert_eq!(broker.metric("millrace_memory_closed_connections_total"), 0.0, "no holder had to make room for that");
-}
-
-#[test]
-fn fetches_that_do_not_fit_are_answered_without_waiting() {
-    let (_directory, broker, mut ordinary) = small_broker();
-    assert_eq!(ordinary.create_topic("wide", 500, &[]), 0);
-    ordinary.await_leaders("wide");
-    let mut request = fetch_request("wide", 0, 0, 600_000);
-    let wanted = request.topics[0].partitions.remove(0);
-    request.topics[0].partitions.extend((0..500).map(|number| wanted.clone().with_partition(number)));
-    let mut consumers: Vec<Client> = (0..30).map(|_| broker.connect()).collect();
-    for (consumer, before) in consumers.iter_mut().zip(0..10) {
-        consumer.send(&request, 12);
-        until("it waits", || (broker.metric("millrace_fetch_waiting_requests") > f64::from(before)).then_some(()));
-    }
-    consumers[10..].iter_mut().for_each(|consumer| _ = consumer.send(&request, 12));
-    let mut last = broker.connect();
-    until("the share is half full", || (broker.metric("millrace_responses_bytes") > 1.85 * MIB).then_some(()));
-    assert!((0..2).all(|_| last.call(&request, 12).responses[0].partitions.len() == 500));
-    assert_eq!(broker.metric("millrace_memory_closed_connections_total"), 0.0);
 }

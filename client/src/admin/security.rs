@@ -36,7 +36,10 @@ impl Admin {
         acls::deleted(filters, self.send(Target::Any, acls::delete(filters)).await?)
     }
 
-    /// Creates `user` or changes its password, for each of `credentials`. Its credentials of other mechanisms stay.
+    /// Creates `user` or changes its password, for each of `credentials`.
+    ///
+    /// If this replaces only one of the user's two credentials, Millrace deletes the other, which has the old password.
+    /// Kafka and releases up to 0.1.3 keep it.
     ///
     /// The client salts and stretches the password. The result is enough to log in, so use a connection with TLS.
     ///

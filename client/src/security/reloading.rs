@@ -119,7 +119,7 @@ fn age_of(path: &Path) -> Option<Duration> {
 
 /// Hashes the content of a file, since a rotation may keep its size and time. A folder may have hundreds of files, so
 /// only their sizes and times count.
-fn digest_of(paths: &[PathBuf]) -> Vec<u8> {
+pub(super) fn digest_of(paths: &[PathBuf]) -> Vec<u8> {
     let mut digest = Context::new(&SHA256);
     for path in paths {
         if let Ok(entries) = path.read_dir() {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use millrace_types::Secret;
 use rustls::client::Resumption;
+use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
 
-use super::reloading::Reloading;
+use super::reloading::{Reloading, digest_of};
 use super::tls::{Source, Tls};
 use crate::certificates::{self, JavaStore, Trust};
 use crate::error::{ClientError, Result};
@@ -83,6 +84,24 @@ impl Tls {
             config.resumption = Resumption::disabled();
         }
         Ok(Arc::new(config))
+    }
+
+    /// Returns the client's chain and the named authorities, unless the files still have the digest `seen`. The broker
+    /// reports their expiry.
+    #[doc(hidden)]
+    pub fn changed_stores(&self, seen: &mut Vec<u8>) -> Option<[Result<Vec<CertificateDer<'static>>>; 2]> {
+        let sources = self.identity.iter().flat_map(|(certificate, key)| [certificate, key]).chain(&self.authorities);
+        let paths: Vec<PathBuf> = sources.filter_map(Source::path).collect();
+        // A second read of a pipe would block.
+        if paths.iter().any(|path| path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir())) {
+            return None;
+        }
+        let previous = std::mem::replace(seen, digest_of(&paths));
+        (previous != *seen).then(|| {
+            let own = self.identity.as_ref().map(|(certificate, key)| self.pair(certificate, key).map(|it| it.cert));
+            let trusted = self.authorities.as_ref().map(|_| self.trust().map(|it| it.certificates().to_vec()));
+            [own, trusted].map(|store| store.transpose().map(Option::unwrap_or_default))
+        })
     }
 
     fn pair(&self, certificate: &Source, key: &Source) -> Result<CertifiedKey> {

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod calls;
+pub mod concern;
 mod directory;
 mod frame;
 pub mod join;

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::sync::Arc;
 
+use millrace_pools::Owner;
 use millrace_types::{Principal, TopicId};
 
 use crate::config::{ConsumerTiming, ShareSettings};
@@ -74,6 +75,11 @@ pub trait Catalog: Debug + Send + Sync {
     /// Whether the ACLs let `principal`, from the IP address `host`, describe the topic `name`.
     fn may_describe(&self, _principal: &Principal, _host: &str, _name: &str) -> bool {
         false
+    }
+
+    /// The owner to which the memory of `group` is charged.
+    fn group_owner(&self, group: &str) -> Owner {
+        Owner::of_name(group)
     }
 
     /// The timing of `group`: `defaults`, changed by the group's own configuration.

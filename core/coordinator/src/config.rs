@@ -3,8 +3,10 @@
 
 use std::time::Duration;
 
+use crate::memory::GroupPools;
+
 /// Settings of a [`GroupShard`](crate::GroupShard).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout: Duration,
@@ -23,18 +25,8 @@ pub struct GroupConfig {
     pub offsets_retention_check_interval: Duration,
     /// The maximum size of a record (key plus value) that fits into a batch of `__consumer_offsets`.
     pub max_record_bytes: usize,
-    /// The maximum number of groups in one shard (one partition of `__consumer_offsets`).
-    pub max_groups: usize,
-    /// The maximum number of members across a shard's groups. Member ids that were handed out but not yet used to join
-    /// count too.
-    pub max_members: usize,
-    /// The maximum number of committed offsets of all groups of one shard.
-    pub max_offsets: usize,
-    /// The maximum total size, in bytes, of the names, protocol metadata and assignments of a shard's members.
-    pub max_member_bytes: usize,
-    /// The maximum total size, in bytes, of a shard's live records: the latest record of each key that is not deleted.
-    /// Offset commits that would exceed it are refused.
-    pub max_live_bytes: usize,
+    /// The memory of the groups.
+    pub pools: GroupPools,
     /// The settings of groups that use the consumer protocol.
     pub consumer: ConsumerConfig,
     /// The settings of share groups that have no configuration of their own.
@@ -136,10 +128,7 @@ impl Migration {
 }
 
 impl Default for GroupConfig {
-    /// Apache Kafka 4's defaults, plus Millrace's own limits for each partition of `__consumer_offsets`.
-    ///
-    /// With 50 such partitions, a hostile client can occupy at most a few gigabytes of memory in total. The largest
-    /// known Kafka clusters stay far below the limits.
+    /// Apache Kafka 4's defaults.
     fn default() -> Self {
         Self {
             min_session_timeout: Duration::from_millis(6_000),
@@ -150,11 +139,7 @@ impl Default for GroupConfig {
             offsets_retention: Duration::from_secs(10_080 * 60),
             offsets_retention_check_interval: Duration::from_millis(600_000),
             max_record_bytes: 1_000_000,
-            max_groups: 20_000,
-            max_members: 20_000,
-            max_offsets: 200_000,
-            max_member_bytes: 32 << 20,
-            max_live_bytes: 64 << 20,
+            pools: GroupPools::default(),
             consumer: ConsumerConfig {
                 timing: ConsumerTiming {
                     session_timeout: Duration::from_secs(45),

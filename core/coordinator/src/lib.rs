@@ -25,6 +25,7 @@ mod consumer;
 mod group;
 mod import;
 mod member_id;
+mod memory;
 pub mod mutation;
 mod outcome;
 mod pattern;
@@ -42,6 +43,7 @@ mod work;
 pub use catalog::{AdoptedTopic, Catalog};
 pub use config::{Assignor, ConsumerConfig, ConsumerTiming, GroupConfig, Migration, ShareSettings};
 pub use import::{HeldImports, Import, ImportResult};
+pub use memory::GroupPools;
 pub use outcome::{Outcome, Record, TransactionalWrite, WriteResult};
 pub use pattern::Pattern;
 pub use request::share::{

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_pools::Full;
 use millrace_types::{ErrorCode, LeaderEpoch, MarkerSpan, Offset, TopicId};
 
 use crate::config::Assignor;
@@ -225,6 +226,14 @@ impl DescribedMember {
     pub fn assigned_topics(&self) -> Vec<Arc<str>> {
         let (topics, _) = crate::record::decode_assignment(&self.assignment).unwrap_or_default();
         topics.into_iter().map(|(name, _)| name).collect()
+    }
+}
+
+impl From<Full> for Refusal {
+    /// Clients report this code to the application. With a retriable one they would retry forever.
+    fn from(full: Full) -> Self {
+        let text = format!("The group cannot grow: {full}. Remove unused groups, or raise group.state.total.bytes.");
+        Self::new(ErrorCode::GroupMaxSizeReached, &text)
     }
 }
 

@@ -129,7 +129,7 @@ pub enum SharePosition {
     Withheld,
 }
 
-/// How much memory for delayed jobs a broker has left, or has left for one partition.
+/// How much memory for delayed jobs an owner has left, or has left for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub enum DelayCapacity {
     /// Enough.

@@ -32,6 +32,13 @@ impl<K: Ord + Clone> Timers<K> {
         }
     }
 
+    /// Frees the memory if no deadline is set.
+    pub(crate) fn shrink(&mut self) {
+        if self.queue.is_empty() {
+            *self = Self::new();
+        }
+    }
+
     /// Whether `key` has a deadline.
     pub(crate) fn contains(&self, key: &K) -> bool {
         self.by_key.contains_key(key)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_pools::{Account, Full};
 use millrace_types::Now;
 
 use crate::catalog::Catalog;
@@ -30,7 +31,7 @@ pub(crate) enum Timer {
     Expiry,
 }
 
-/// How much a group uses of the resources that `GroupConfig` limits.
+/// The size of a group, from which its memory is estimated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Usage {
     /// The number of members, plus member ids that were handed out but not yet used to join.
@@ -63,13 +64,6 @@ impl Usage {
     }
 }
 
-/// How much more the members of a shard may use before the shard reaches its limits.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ShardCapacity {
-    pub(crate) members: usize,
-    pub(crate) bytes: usize,
-}
-
 /// The context that a shard passes to a group for one call: the current time, the settings, the timers and the outcome
 /// to fill in.
 #[derive(Debug)]
@@ -77,13 +71,20 @@ pub(crate) struct GroupContext<'a> {
     pub(crate) now: Now,
     pub(crate) config: &'a GroupConfig,
     pub(crate) catalog: &'a dyn Catalog,
-    /// The shard's room at the start of the call.
-    pub(crate) room: ShardCapacity,
+    /// The owner's account for members. The changes of this call are charged at its end.
+    pub(crate) account: &'a Account,
+    /// The part of those changes that needs no room.
+    pub(crate) allowance: usize,
     pub(crate) timers: &'a mut Timers<Timer>,
     pub(crate) out: &'a mut Outcome,
 }
 
 impl GroupContext<'_> {
+    /// Checks that the group's members may grow by `bytes`.
+    pub(crate) fn check_room(&self, bytes: usize) -> Result<(), Full> {
+        crate::memory::check_room(self.account, bytes.saturating_sub(self.allowance))
+    }
+
     pub(crate) fn set_timer(&mut self, timer: Timer, delay: Duration) {
         self.timers.set(timer, self.now.instant.after(delay));
     }

@@ -53,6 +53,8 @@ pub enum Command {
     Adoption(AdoptionCommand),
     /// Continue without a lost or split majority of the acceptors. Without an order, only compare the brokers' logs.
     Force(Option<ForceOrder>),
+    /// As `CreateTopics`, for an administrator, who may use the reserves in the pools of replicas.
+    CreateTopicsInReserve(CreateTopics),
 }
 
 /// A topic to create from a folder of the remote store (rule B18).
@@ -60,7 +62,8 @@ pub enum Command {
 pub struct RestoreTopic {
     /// The topic. It gets `remote.storage.enable=true`, and the id in the folder's name.
     pub topic: NewTopic,
-    /// The folder, with a slash at its end.
+    /// The folder, with a slash at its end. If it is empty and the generation 0, an ordinary empty topic is created,
+    /// whatever the rules and the pools allow.
     pub path: String,
     /// The first generation of its partitions, whose epochs must be above all epochs in the folder.
     pub generation: u32,

@@ -105,6 +105,10 @@ features! {
     Undo = 4,
     /// A user is deleted when the JAAS settings of no broker list it.
     JaasUsers = 4,
+    /// ACLs match the groups of a token, and ranges of addresses.
+    AclGroups = 4,
+    /// `topic.rules` changes while the brokers run, and restores and administrators pass limits of new topics.
+    TopicRules = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

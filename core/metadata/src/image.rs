@@ -76,6 +76,7 @@ pub struct Image {
     pub(crate) deleted: Arc<DeletedTopics>,
     by_name: ShardedSet<ByName>,
     by_id: ShardedSet<ById>,
+    partitions: usize,
     /// The topic names that contain `.` or `_`, and so could collide with another topic in metric names.
     collisions: ShardedSet<ByCollidingName>,
     pub(crate) configs: Arc<DynamicConfigs>,
@@ -113,6 +114,7 @@ impl Image {
             deleted: Arc::default(),
             by_name: ShardedSet::new(),
             by_id: ShardedSet::new(),
+            partitions: 0,
             collisions: ShardedSet::new(),
             configs: Arc::new(configs),
             client_metrics: Arc::default(),
@@ -299,7 +301,7 @@ impl Image {
     /// The total number of partitions.
     #[must_use]
     pub fn partition_count(&self) -> usize {
-        self.by_name.iter().map(|named| named.0.partitions.len()).sum()
+        self.partitions
     }
 
     /// The number of topics.
@@ -359,6 +361,7 @@ impl Image {
     /// Removes a topic.
     pub(crate) fn remove(&mut self, id: TopicId) -> Option<Arc<Topic>> {
         let ById(topic) = self.by_id.take(ById::hash(id), &id)?;
+        self.partitions -= topic.partitions.len();
         self.by_name.take(ByName::hash(&topic.name), &*topic.name);
         if ByCollidingName::is_possible(&topic.name) {
             let key = ByCollidingName(Arc::clone(&topic.name));
@@ -370,6 +373,8 @@ impl Image {
     /// Inserts a topic, in place of the one with the same id if there is one.
     pub(crate) fn put(&mut self, mut topic: Topic) {
         topic.settings.origin = topic.origin();
+        let replaced = self.topic_by_id(topic.id).map_or(0, |old| old.partitions.len());
+        self.partitions = self.partitions - replaced + topic.partitions.len();
         let topic = Arc::new(topic);
         if ByCollidingName::is_possible(&topic.name) {
             let key = ByCollidingName(Arc::clone(&topic.name));

@@ -1,4 +1,4 @@
-//! The events of the audit log: refused logins, refused requests, and administrative requests.
+//! The events of the audit log: logins, refused requests, and administrative requests.
 
 use std::sync::Arc;
 
@@ -25,6 +25,11 @@ pub struct AuditEvent {
 /// The decision that an [`AuditEvent`] records.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Decision {
+    /// A client has proved that it is the event's principal.
+    LoggedIn {
+        /// The SASL mechanism, `TLS` or `HTTP`.
+        mechanism: &'static str,
+    },
     /// A login or a TLS handshake has failed.
     LoginFailed {
         /// The SASL mechanism, `TLS` or `HTTP`.

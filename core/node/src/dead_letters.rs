@@ -47,8 +47,16 @@ pub struct Envelope {
 #[mutation(WriteDeadLettersForAnybody => true)]
 fn may(image: &Image, user: &str, operation: Operation, kind: ResourceType, name: &str) -> bool {
     let (principal, host) = user.rsplit_once('@').unwrap_or((user, ""));
-    let principal = principal.strip_prefix("User:").map_or_else(Principal::anonymous, Principal::user);
+    let principal = Principal::user_from_text(principal).unwrap_or_else(Principal::anonymous);
     image.authorizer().allows(image.security(), &principal, host, operation, kind, name)
+}
+
+/// Whether a dead-letter topic may have `name`. Kafka's default prefix lies outside of each team's names, so with that
+/// default, a prefix that has an ACL counts too.
+#[must_use]
+pub fn is_allowed_name(image: &Image, name: &str) -> bool {
+    let prefix = image.layers().get(DEAD_LETTER_PREFIX);
+    name.starts_with(&prefix) || (prefix == "dlq." && image.security().acls().topic_prefix(name).is_some())
 }
 
 impl Envelope {
@@ -70,7 +78,7 @@ impl Envelope {
                 source.name
             ));
         }
-        if !name.starts_with(&prefix) {
+        if !is_allowed_name(image, name) {
             return refused(format!(
                 "The name '{name}' does not begin with '{prefix}'. Change {DEAD_LETTER_TOPIC} or {DEAD_LETTER_PREFIX}."
             ));

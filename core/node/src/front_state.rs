@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use millrace_cluster::Directory;
-use millrace_coordinator::Pattern;
+use millrace_coordinator::transaction::TransactionPools;
+use millrace_coordinator::{GroupPools, Pattern};
 use millrace_metadata::Image;
 use millrace_metadata::config::Share;
-use millrace_replica::KeyMemory;
+use millrace_pools::{Kind, Pools};
 use millrace_tier::Reader;
 use millrace_types::Now;
 use parking_lot::Mutex;
@@ -16,6 +17,7 @@ use parking_lot::Mutex;
 use crate::delays::Delays;
 use crate::fault::Faults;
 use crate::fetch_session::FetchSessions;
+use crate::log_pools::LogPools;
 use crate::loggers::Loggers;
 use crate::login::TokenVerifier;
 use crate::producer_ids::ProducerIds;
@@ -34,17 +36,23 @@ pub struct FrontState {
     pub directory: Arc<Directory>,
     /// The broker's settings.
     pub settings: Arc<Settings>,
+    /// The memory and the places that each owner holds.
+    pub pools: Pools,
+    /// The replicas, disk space and segments of each owner.
+    pub logs: LogPools,
     /// The cache of incremental fetch sessions (KIP-227).
     pub fetch_sessions: FetchSessions,
     /// The reader of remote records, with its cache.
     pub remote: Reader,
-    /// The memory for the keys of conditional appends.
-    pub key_memory: Arc<KeyMemory>,
     /// The schemas that topics with validation take.
     pub registered: RegisteredSchemas,
     /// The number of share sessions of all connections (KIP-932).
     pub share_sessions: Arc<AtomicUsize>,
-    /// The limit of delayed jobs.
+    /// The pools of the group coordinators.
+    pub(crate) group_pools: GroupPools,
+    /// The pools of the transaction coordinators.
+    pub(crate) transaction_pools: TransactionPools,
+    /// The partitions that take no more delayed jobs.
     pub(crate) delays: Delays,
     /// A random number by which the coordinators of share groups tell this process from earlier ones.
     pub(crate) process: u64,
@@ -72,15 +80,22 @@ impl FrontState {
     /// Creates the shared state at startup. `seed` must be random, so that fetch session ids differ after a restart.
     #[must_use]
     pub fn new(directory: Arc<Directory>, settings: Arc<Settings>, seed: u64) -> Self {
+        let pools = Pools::default();
         let fetch_sessions = FetchSessions::new(settings.max_incremental_fetch_session_cache_slots, seed)
-            .within(settings.memory(Share::FetchSessions));
+            .within(settings.memory(Share::FetchSessions), pools.get(Kind::FetchSessions));
+        pools.get(Kind::ShareSessions).sized(settings.max_share_sessions);
         let producer_ids = ProducerIds::new(settings.broker_id);
+        pools.get(millrace_pools::Kind::Producers).sized(settings.memory(Share::Producers));
+        pools.get(millrace_pools::Kind::Keys).sized(settings.memory(Share::Keys));
         let (responses, warned) = (Responses::within(settings.memory(Share::ResponseCache)), AtomicI64::new(i64::MIN));
         Self {
+            logs: LogPools::new(&pools, directory.image().local().config.max_replicas()),
             quotas: Quotas::new(Arc::clone(&directory), &settings),
-            remote: Reader::new(settings.remote_cache_bytes),
-            key_memory: Arc::new(KeyMemory::new(settings.memory(Share::Keys) as u64)),
-            delays: Delays::new(settings.memory(Share::Delayed)),
+            remote: Reader::new(pools.get(Kind::RemoteCache).sized(settings.remote_cache_bytes)),
+            group_pools: GroupPools::new(&pools, settings.memory(Share::Groups), settings.memory(Share::Delayed)),
+            transaction_pools: TransactionPools::new(&pools, settings.memory(Share::Transactions)),
+            delays: Delays::default(),
+            pools,
             directory,
             settings,
             fetch_sessions,

@@ -23,6 +23,7 @@ pub mod group;
 mod hanging;
 pub mod host;
 pub mod journals;
+pub mod log_pools;
 pub mod loggers;
 pub mod login;
 pub mod metadata_core;

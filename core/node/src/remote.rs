@@ -1,10 +1,12 @@
 //! Reads and searches a partition in both tiers (rules B10 and B13).
 
+use millrace_pools::Owner;
 use millrace_replica::PartitionView;
 use millrace_storage::{AbortedTransaction, ByTime, LogView, ReadError, Slice};
 use millrace_tier::{Miss, PartId, RemoteLog, Search};
 use millrace_types::{Instant, Offset};
 
+use crate::connection_state::ConnectionState;
 use crate::front_state::FrontState;
 
 /// The reason why a read or a search has no result.
@@ -43,6 +45,8 @@ pub struct BothTiers<'a> {
     pub view: &'a PartitionView,
     /// The connection that reads, for its share of the cache.
     pub consumer: u64,
+    /// Its state, which names its owner; `None` for the broker's own reads.
+    pub client: Option<&'a ConnectionState>,
     /// The current time.
     pub now: Instant,
     /// Collects the work for the host.
@@ -142,7 +146,10 @@ impl BothTiers<'_> {
         let Downloads { awaited, retry } = self.downloads;
         let awaited = awaited.get_or_insert_default();
         let (consumer, epoch_at) = (self.consumer, &|offset| log.epoch_at(offset));
-        read(&RemoteLog { consumer, partition, folder, restored_in, offsets, tiered, epoch_at }).map_err(|miss| {
+        let client = self.client;
+        let owner = &|| client.map_or(Owner::Broker, |client| client.owner(&image));
+        let remote = RemoteLog { consumer, owner, partition, folder, restored_in, offsets, tiered, epoch_at };
+        read(&remote).map_err(|miss| {
             awaited.extend(miss.awaited);
             *retry = Some(miss.retry.min(retry.unwrap_or(Instant::NEVER)));
             RemoteReadError::Remote { has_failed: miss.has_failed }

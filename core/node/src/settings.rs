@@ -73,6 +73,10 @@ pub struct Settings {
     pub share_group: ShareSettings,
     /// The maximum number of share sessions (`group.share.max.share.sessions`).
     pub max_share_sessions: usize,
+    /// Whether the operator has set that number.
+    pub(crate) is_max_share_sessions_set: bool,
+    /// The memory of all share sessions.
+    pub(crate) share_session_bytes: usize,
     /// Settings of committed offsets.
     pub offsets: OffsetsSettings,
     /// The longest timeout of a transaction (`transaction.max.timeout.ms`).
@@ -220,6 +224,8 @@ impl Settings {
             consumer_group: consumer_config(config),
             share_group: share_settings(config),
             max_share_sessions: size(GROUP_SHARE_MAX_SHARE_SESSIONS),
+            is_max_share_sessions_set: config.configured(GROUP_SHARE_MAX_SHARE_SESSIONS).is_some(),
+            share_session_bytes: config.memory(Share::ShareSessions),
             offsets: OffsetsSettings {
                 retention: millis(OFFSETS_RETENTION_MINUTES) * 60_000,
                 retention_check_interval: millis(OFFSETS_RETENTION_CHECK_INTERVAL_MS),

@@ -25,6 +25,7 @@
 //! | `members.rs`, `force.rs` | steps to the intended voters; a configuration that an operator forces |
 //! | `reservation.rs`, `space.rs` | a replica without a vote copies only while the broker's disk keeps its reserve |
 //! | `keys/` | the key index of a topic with conditional appends, its leases, and the check of conditions |
+//! | `memory.rs` | the charges for producers and keys, and the early expiry of producers |
 //! | `adoption.rs` | whether the leader of an adopted topic copies or takes writes |
 //! | `tiering.rs` | uploads to the store, and the deletion of uploaded segments |
 //! | `integrity.rs` | the search for corrupt records, and their repair from other replicas |
@@ -56,6 +57,7 @@ mod leadership;
 mod lifecycle;
 mod log;
 mod members;
+mod memory;
 pub mod mutation;
 mod reopening;
 mod replica;
@@ -81,7 +83,8 @@ pub use call::{Acks, Caller, ConnectionId, PartitionAnswer, PartitionOp, Replica
 pub use event::{FORCE_TIMEOUT, ForceRefusal, ForceResult, ReplicaEffect, ReplicaEvent, StoreTicket, TargetVoters};
 pub use hard_state::{HardState, ReplicaKind};
 pub use job::{DiskJob, JobResult};
-pub use keys::{KeyMemory, Loaded};
+pub use keys::Loaded;
+pub use memory::ReplicaMemory;
 pub use millrace_raft::{Invariant, InvariantViolation};
 pub use millrace_storage::Failure;
 pub use replica::{Replica, ReplicaParts};

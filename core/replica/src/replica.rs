@@ -11,6 +11,7 @@ mod start_and_stop;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_pools::Owner;
 use millrace_raft::{Conditions, Configuration, Event, Raft, ReplicaInstance, Settings};
 use millrace_storage::{CorruptRangeWork, DiskError, Log, LogConfig, Recovery};
 use millrace_tier::{StoreHealth, Uploader};
@@ -29,10 +30,10 @@ use crate::force::Force;
 use crate::hard_state::HardState;
 use crate::integrity::IntegrityTasks;
 use crate::job::JobResult;
-use crate::keys::KeyMemory;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::{LogWriter, Written};
 use crate::members::Members;
+use crate::memory::ReplicaMemory;
 use crate::reopening::{OpenJobs, Reopening};
 use crate::requests::{Next, Requests};
 use crate::reservation::Reservation;
@@ -74,8 +75,8 @@ pub struct ReplicaParts {
     pub space: Arc<DiskSpace>,
     /// Whether the broker's remote store is that of the cluster.
     pub store: Arc<StoreHealth>,
-    /// The memory for keys, which the broker's replicas share.
-    pub key_memory: Arc<KeyMemory>,
+    /// The charges for its producers and keys.
+    pub memory: ReplicaMemory,
 }
 
 /// The state machine of one replica.
@@ -130,7 +131,7 @@ impl Replica {
                 lifecycle: Lifecycle::default(),
                 adoption: Adoption::new(replication.origin),
                 view,
-                key_memory: parts.key_memory,
+                memory: Box::new(parts.memory),
             },
             requests: Requests::default(),
             fetching: FetchState::default(),
@@ -180,6 +181,11 @@ impl Replica {
     /// Takes the milliseconds by which the wall clock of the next event may be ahead (rule V10).
     pub fn set_clock_doubt(&mut self, doubt: i64) {
         self.state.log.set_clock_doubt(doubt);
+    }
+
+    /// Charges the replica's producers and keys to `owner` from now on.
+    pub fn set_owner(&mut self, owner: &Owner) {
+        self.state.memory.move_to(owner);
     }
 
     /// Lets a test change the consensus behind the replica's back.

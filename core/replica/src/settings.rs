@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_topic_can_have_its_segments_allocated_whole() {
-        let config = logs(&image(&[]), &[("segment.bytes", "1048576"), ("preallocate", "true")]);
+        let config = logs(&image(&[("log.preallocate", "true")]), &[("segment.bytes", "1048576")]);
         assert_eq!(config.initial_segment_bytes, 1_048_576);
         let config = logs(&image(&[("log.preallocate", "true")]), &[("preallocate", "false")]);
         assert_eq!(config.initial_segment_bytes, 65_536);

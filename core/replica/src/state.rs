@@ -6,9 +6,9 @@ use millrace_raft::{Raft, RoleKind};
 use millrace_types::{Offset, TopicPartition};
 
 use crate::adoption::{Adoption, Stage};
-use crate::keys::KeyMemory;
 use crate::lifecycle::{Lifecycle, Phase};
 use crate::log::LogWriter;
+use crate::memory::ReplicaMemory;
 use crate::view::PartitionView;
 
 /// The shared state of a replica.
@@ -21,7 +21,7 @@ pub(crate) struct State {
     pub(crate) adoption: Adoption,
     /// The view that other threads read. Each part publishes its own values there.
     pub(crate) view: Arc<PartitionView>,
-    pub(crate) key_memory: Arc<KeyMemory>,
+    pub(crate) memory: Box<ReplicaMemory>,
 }
 
 impl State {

@@ -232,7 +232,8 @@ impl Tiering {
         let (log, base) = (state.log.stored(), state.log.stored().sealed_end());
         let filling = self.filling.filter(|(filled, _)| *filled == base).unwrap_or((base, now.instant));
         self.filling = (settings.copies && log.log_end() > base.max(log.local_start())).then_some(filling);
-        let age = if log.rolls_for_upload(settings, now.wall) { 0 } else { settings.segment_ms.unsigned_abs() };
+        let usual = settings.segment_ms.unsigned_abs().max(log.least_segment_ms());
+        let age = if log.rolls_for_upload(settings, now.wall) { 0 } else { usual };
         match self.filling.map(|(_, since)| since.after(Duration::from_millis(age))) {
             Some(due) if due <= now.instant => state.log.seal(now, out),
             due => self.deadline = due.unwrap_or(Instant::NEVER),

@@ -63,8 +63,11 @@ pub enum Refusal {
          it, stop the broker and run `millrace repair DIR`"
     )]
     Unreadable(Offset),
-    /// The batch would make the keys of all partitions of the broker exceed their share of its memory.
-    #[error("the broker has no memory for more keys: delete keys, or raise memory.budget.bytes")]
+    /// The batch would make the keys of the topic's owner exceed their part of the broker's memory.
+    #[error(
+        "the broker's pool `keys` has no room for the topic's owner: delete keys, or raise memory.budget.bytes or \
+         conditional.append.total.bytes"
+    )]
     NoMemory,
 }
 

@@ -8,7 +8,7 @@ use millrace_types::Offset;
 
 use super::Log;
 use crate::disk::{DiskError, FileRef};
-use crate::segment::offset_notes::{NOTE_LEN, NotedStart, decode, encode};
+use crate::segment::offset_notes::{IDLE_NOTE, NOTE_LEN, NotedStart, decode, encode};
 use crate::segment::{COMMITTED, read_whole};
 
 const LEN: u64 = 3 * NOTE_LEN as u64;
@@ -75,6 +75,17 @@ impl Log {
             self.committed.is_too_high |= before.is_some_and(|before| before.log_start > start.log_start);
             self.committed.lacks_start = true;
             self.write_start();
+        }
+    }
+
+    /// Notes how far the producers are forgotten, so that a start does not load them again. No producer may still retry
+    /// a batch below `idle_below`.
+    pub fn note_forgotten_producers(&mut self, idle_below: Offset) {
+        let Some(offset) = self.producers.pass_forgotten(idle_below) else { return };
+        let epoch = self.published.epochs.read().epoch_at(offset - 1).unwrap_or(0);
+        let file = self.committed.file.take().map_or_else(|| self.open_committed(), Ok);
+        if file.is_ok_and(|file| self.committed.file.insert(file).allocate((IDLE_NOTE + NOTE_LEN) as u64).is_ok()) {
+            self.write_notes(IDLE_NOTE as u64, &encode(offset, epoch));
         }
     }
 

@@ -23,10 +23,11 @@ impl Log {
         };
         let opened_at = self.active.opened_at();
         let first = self.active.content().read().first_timestamp().filter(|first| *first >= 0).unwrap_or(opened_at);
+        let is_old = now.wall.saturating_sub(first) > config.max_lag_ms
+            || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms;
         // A restart makes the last file the active segment, even if it is compacted already.
         let is_due = self.active.base() < self.compacted.cleaned
-            || now.wall.saturating_sub(first) > config.max_lag_ms
-            || now.wall.saturating_sub(first.max(opened_at)) > self.config.segment_ms
+            || (is_old && self.is_old_enough(now.wall))
             || self.rolls_to_make_room(&config, now.wall);
         if is_due {
             self.seal(now);

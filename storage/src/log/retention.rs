@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_types::{Instant, Now, Offset, Timestamp};
+use millrace_types::{Instant, Now, Offset, ProducerId, Timestamp};
 
 use super::Log;
 use crate::error::LogError;
@@ -48,6 +48,30 @@ impl Log {
     #[must_use]
     pub fn certain(&self, wall: Timestamp) -> Timestamp {
         wall.saturating_sub(self.clock_doubt).max(0)
+    }
+
+    /// The number of known producers.
+    #[must_use]
+    pub fn producer_count(&self) -> usize {
+        self.producers.len()
+    }
+
+    /// Whether the log has the state of `producer`.
+    #[must_use]
+    pub fn knows_producer(&self, producer: ProducerId) -> bool {
+        self.producers.last_offset(producer).is_some()
+    }
+
+    /// The lowest last offset of a producer that has a timestamp from `since` on, or is one of the `latest`. It is
+    /// `most` at most. Producers with an open transaction do not count.
+    #[must_use]
+    pub fn first_active_producer(&self, since: Timestamp, latest: usize, most: Offset) -> Offset {
+        self.producers.first_active(since, latest, most)
+    }
+
+    /// Forgets the producers without an open transaction whose last record is below `idle_below`.
+    pub fn forget_producers(&mut self, idle_below: Offset) {
+        self.producers.forget_below(idle_below);
     }
 
     /// Forgets idle producers, and returns jobs that remove files of deleted segments. It does not apply retention.

@@ -1,6 +1,7 @@
 //! Space for an append: rolls to the next segment, creates files and grows them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use millrace_mutation::mutation;
 use millrace_protocol::{BatchHeader, crc32c};
@@ -18,19 +19,41 @@ use crate::segment::{Content, Segment, SegmentDirectory};
 pub(super) const GROWTH_MAX: u64 = 64 << 20;
 /// Allocations are rounded up to pages.
 const PAGE: u64 = 4096;
+/// The most aborted transactions of a segment, whatever its topic allows.
+const ABORTED_MAX: u64 = 65_536;
+/// The least limits of a segment while its log is short of segments.
+const LEAST_BYTES: u64 = 16 << 20;
+const LEAST_ENTRIES: u64 = 4_096;
+const LEAST_MS: u64 = 600_000;
 
 impl Log {
+    /// Returns `least` while the log is short of segments, and otherwise 0.
+    fn floor(&self, least: u64) -> u64 {
+        if self.published.is_short_of_segments.load(Relaxed) { least } else { 0 }
+    }
+
+    /// The milliseconds before which no segment is sealed for its age, whatever the settings say.
+    #[must_use]
+    pub fn least_segment_ms(&self) -> u64 {
+        self.floor(LEAST_MS)
+    }
+
+    /// Whether the active segment may be sealed for its age. Clients choose the timestamps, so those do not count.
+    pub(super) fn is_old_enough(&self, now: Timestamp) -> bool {
+        now.abs_diff(self.active.opened_at()) >= self.least_segment_ms()
+    }
+
     /// Makes room for an append of `size` bytes that begins with `header`, by creating, growing or rolling the active
     /// segment. Usually the space is already preallocated, and this only compares lengths.
     ///
     /// # Errors
     /// [`AppendError::Full`], with nothing changed, or [`AppendError::Storage`].
     pub(super) fn make_room(&mut self, header: &BatchHeader, size: u64, now: Now) -> Result<(), AppendError> {
-        let limit = self.config.segment_limit().max(size);
-        if self.must_roll(header, size, now.wall) {
+        let limit = self.config.segment_limit().max(self.floor(LEAST_BYTES));
+        if self.must_roll(header, size, limit, now.wall) {
             return self.roll(size, now).map_err(AppendError::disk);
         }
-        self.active.raise_limit(limit);
+        self.active.raise_limit(limit.max(size));
         if !self.active.is_created() {
             let active = self.active.clone();
             return self.create(&active, size).map_err(AppendError::disk);
@@ -61,7 +84,7 @@ impl Log {
     /// Whether the active segment must roll before this batch is appended. Like Kafka's `LogSegment.shouldRoll`, this
     /// checks the segment's size, age, relative offset range and index size. Age is measured by record timestamps, or
     /// by the wall clock if there are none.
-    fn must_roll(&self, header: &BatchHeader, size: u64, now: Timestamp) -> bool {
+    fn must_roll(&self, header: &BatchHeader, size: u64, limit: u64, now: Timestamp) -> bool {
         let content = self.active.content().read();
         if content.used() == 0 {
             return false;
@@ -71,12 +94,14 @@ impl Log {
             Some(first) if first >= 0 && header.max_timestamp >= 0 => header.max_timestamp - first,
             _ => now - self.active.opened_at(),
         };
-        content.used() + size > self.home.cap(self.config.segment_limit())
+        let entries = self.config.index_limit().max(self.floor(LEAST_ENTRIES));
+        content.used() + size > self.home.cap(limit)
             || behind > i64::from(i32::MAX)
-            || content.entries_after_next() > self.config.index_limit()
+            || content.entries_after_next() > entries
             // Aborted transactions are part of the index file, and stay in memory until that file is written.
-            || content.aborted().len() as u64 >= self.config.index_limit().max(1)
-            || age > self.config.segment_ms.saturating_sub(jitter(self.partition, &self.config))
+            || content.aborted().len() as u64 >= entries.clamp(1, ABORTED_MAX)
+            || (age > self.config.segment_ms.saturating_sub(jitter(self.partition, &self.config))
+                && self.is_old_enough(now))
     }
 
     /// Seals the active segment and begins the next one with space for `size` bytes.
@@ -212,6 +237,21 @@ mod tests {
                 log.append(batch, 1, now(second)).expect("appends");
             }
             assert_eq!(names(&disk), ["00000000000000000000.log", "00000000000000000002.log"], "{why}");
+        }
+    }
+
+    #[test]
+    fn a_log_that_is_short_of_segments_ignores_small_limits() {
+        let small = LogConfig { segment_bytes: 100, segment_index_bytes: 8, segment_ms: 1, ..config() };
+        let mut log = open_log(&sim(), small);
+        for (second, is_short, sealed) in [(0, true, 0), (1, true, 0), (599, true, 0), (600, true, 1), (601, false, 2)]
+        {
+            let at = now(second);
+            log.view().set_short_of_segments(is_short);
+            let batch = BatchBuilder::new(at.wall, Codec::None).push(None, Some(b"value")).build().expect("builds");
+            let batch = ValidBatches::check(batch, &BatchLimits::default(), at.wall).expect("valid");
+            log.append(batch, 1, at).expect("appends");
+            assert_eq!(log.view().sealed_segments(), sealed, "at {second} s");
         }
     }
 

@@ -205,7 +205,8 @@ impl Log {
         self.corrupt_range = None;
         self.grown_from = to;
         self.published.truncate_quarantine(if drops_all { Offset::MIN } else { to });
-        let producer_limits = ProducerLimits::of(&self.config);
+        let idle_below = self.producers.idle_below().min(to);
+        let producer_limits = ProducerLimits { idle_below, ..ProducerLimits::of(&self.config) };
         TruncationJob {
             home: self.home.clone(),
             truncation,

@@ -99,6 +99,9 @@ impl Entry {
         if header.base_sequence >= 0 {
             if self.window.len() == WINDOW {
                 self.window.pop_front();
+            } else {
+                // Short-lived producers send one batch, and doubling would give the others room for eight.
+                self.window.reserve_exact(if self.window.is_empty() { 1 } else { WINDOW - self.window.len() });
             }
             self.window.push_back(Batch {
                 first_sequence: header.base_sequence,

@@ -2,9 +2,10 @@
 //! and `ProducerAppendInfo` in Apache Kafka.
 //!
 //! The state is derived from the log's batches, so it is the same on every replica and after every restart. The
-//! exceptions are expiry, which depends on the clock, and eviction, which depends on the configured producer limit.
+//! exceptions are expiry, which depends on the clock, and eviction, which depends on the broker's limits.
 
 mod entry;
+mod idle;
 mod rebuild;
 mod restored;
 mod snapshot;
@@ -54,8 +55,10 @@ pub(crate) struct ProducerState {
     /// Producers keyed by their latest offset, so the longest-idle producer comes first. Two producers never have the
     /// same offset.
     by_activity: BTreeMap<Offset, ProducerId>,
-    /// The highest offset of a producer that has expired or was evicted.
-    last_forgotten: Option<Offset>,
+    /// The offset after the last record of all producers that have expired or were evicted.
+    forgotten_below: Offset,
+    /// Only an open transaction keeps a producer whose last record is below this offset.
+    idle_below: Offset,
 }
 
 impl ProducerState {
@@ -118,12 +121,6 @@ impl ProducerState {
     pub(crate) fn last_marker_bound(&self) -> Option<Offset> {
         let with_marker = self.entries.values().filter(|entry| entry.coordinator_epoch >= 0);
         with_marker.map(|entry| entry.transaction_start.map_or(entry.last_offset, |first| first - 1)).max()
-    }
-
-    /// Number of producers.
-    #[cfg(test)]
-    pub(crate) fn len(&self) -> usize {
-        self.entries.len()
     }
 
     /// Returns, for each producer, the offsets from the oldest batch that it may still retry to its last record or

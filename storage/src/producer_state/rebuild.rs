@@ -33,6 +33,8 @@ pub(crate) fn rebuild(
     markers_from: Offset,
 ) -> Result<ProducerState, DiskError> {
     let (mut state, from) = replay_start(home, segments, upto, snapshots, markers_from)?;
+    state.forget_below(limits.idle_below);
+    state.idle_below = limits.idle_below;
     for segment in segments.iter().filter(|segment| segment.next() > from && segment.base() < upto) {
         replay(&mut state, segment, from..upto, limits)?;
     }

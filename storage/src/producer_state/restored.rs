@@ -14,17 +14,19 @@ use super::{ProducerState, Transition, decode_snapshot, encode_snapshot};
 pub(crate) struct ProducerLimits {
     pub(crate) count: usize,
     pub(crate) restored_below: LeaderEpoch,
+    /// A replay keeps no producer whose last record is below this offset, unless its transaction is open.
+    pub(crate) idle_below: Offset,
 }
 
 impl ProducerLimits {
-    pub(crate) const NONE: Self = Self { count: usize::MAX, restored_below: 0 };
+    pub(crate) const NONE: Self = Self { count: usize::MAX, restored_below: 0, idle_below: 0 };
 }
 
 impl ProducerState {
-    /// As [`Self::update`], but a restored batch leaves no producer without an open transaction.
+    /// As [`Self::update`], but a restored or long idle batch leaves no producer without an open transaction.
     pub(crate) fn apply(&mut self, header: &BatchHeader, payload: &[u8], limits: ProducerLimits) -> Option<Transition> {
         let transition = self.update(header, payload, limits.count);
-        if (0..limits.restored_below).contains(&header.leader_epoch)
+        if ((0..limits.restored_below).contains(&header.leader_epoch) || header.last_offset() < limits.idle_below)
             && self.entries.get(&header.producer_id).is_some_and(|entry| entry.transaction_start.is_none())
         {
             self.forget(header.producer_id);

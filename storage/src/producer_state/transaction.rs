@@ -72,8 +72,8 @@ impl ProducerState {
     /// that was forgotten in the meantime may have had one.
     #[mutation(NoVerificationToken => true)]
     pub(crate) fn is_verified(&self, producer: ProducerId, token: Option<VerificationToken>) -> bool {
-        let last_offset = self.entries.get(&producer).map(|entry| entry.last_offset).or(self.last_forgotten);
-        token.is_some_and(|token| last_offset.is_none_or(|last_offset| last_offset < token.log_end))
+        let last_offset = self.last_offset(producer).unwrap_or(self.forgotten_below - 1);
+        token.is_some_and(|token| last_offset < token.log_end)
     }
 
     /// Decides whether `marker` is appended. A late marker must not end the producer's next transaction, and a retry of

@@ -51,7 +51,7 @@ impl ProducerState {
     pub(super) fn forget(&mut self, id: ProducerId) {
         if let Some(entry) = self.entries.remove(&id) {
             self.by_activity.remove(&entry.last_offset);
-            self.last_forgotten = self.last_forgotten.max(Some(entry.last_offset));
+            self.forgotten_below = self.forgotten_below.max(entry.last_offset.saturating_add(1));
         }
     }
 }

@@ -8,6 +8,7 @@ use millrace_mutation::mutation;
 use millrace_types::Offset;
 
 use crate::disk::{Disk, DiskError};
+use crate::segment::offset_notes::IDLE_NOTE;
 use crate::segment::{COMMITTED, FileKind, SPARE, START_SNAPSHOT, SegmentDirectory, file_name, parse_file_name};
 use crate::swap::is_staged;
 
@@ -19,6 +20,8 @@ pub(crate) struct Files {
     pub(crate) lens: BTreeMap<Offset, u64>,
     pub(super) indexes: BTreeSet<Offset>,
     pub(super) snapshots: BTreeSet<Offset>,
+    /// Whether `committed` is long enough for a note about idle producers.
+    pub(super) has_idle_note: bool,
 }
 
 impl Files {
@@ -39,7 +42,8 @@ impl Files {
                 Some((offset, FileKind::Index)) => drop(files.indexes.insert(offset)),
                 Some((offset, FileKind::Snapshot)) => drop(files.snapshots.insert(offset)),
                 None if is_temporary(&entry.name) => home.disk.remove_if_there(&home.dir.join(&entry.name))?,
-                None if [COMMITTED, START_SNAPSHOT].contains(&&*entry.name) => {}
+                None if entry.name == COMMITTED => files.has_idle_note = entry.len > IDLE_NOTE as u64,
+                None if entry.name == START_SNAPSHOT => {}
                 None => {
                     tracing::warn!(dir = %home.dir.display(), name = entry.name, "unknown file in a partition's directory");
                 }

@@ -20,6 +20,7 @@ use crate::disk::{DiskError, ReadAhead, read_around_errors};
 use crate::epoch_cache::EpochCache;
 use crate::error::LogError;
 use crate::producer_state::{ProducerLimits, ProducerState, find_aborted, rebuild};
+use crate::segment::offset_notes::read_idle_note;
 use crate::segment::{Content, FileKind, Segment, SegmentDirectory, file_name};
 use crate::wal;
 
@@ -133,7 +134,7 @@ fn try_open(
         }
     }
     opening.snapshots = opening.useful_snapshots(&files);
-    opening.finish(partition, start).map(Some)
+    opening.finish(partition, start, &files).map(Some)
 }
 
 /// The bad bytes at the end of a segment.
@@ -355,7 +356,7 @@ impl OpeningLog<'_> {
         self.segments.binary_search_by_key(&base, |segment| segment.base()).is_ok()
     }
 
-    fn finish(mut self, partition: TopicPartition, start: Offset) -> Result<Opened, LogError> {
+    fn finish(mut self, partition: TopicPartition, start: Offset, files: &Files) -> Result<Opened, LogError> {
         // In a corrupt log, the last good batch may end below the log start offset. The log is then treated as empty.
         let end = self.next.max(start);
         // A segment that was loaded from its index file has no index in memory, and must keep its extent.
@@ -378,7 +379,10 @@ impl OpeningLog<'_> {
         let snapshots = std::mem::take(&mut self.snapshots);
         let odd_snapshot = snapshots.last().copied().filter(|offset| !self.has(*offset));
         let markers_from = self.known.compacted.markers_from(start);
-        let limits = ProducerLimits::of(self.config);
+        // The note is void if the log has other records there by now.
+        let noted = if files.has_idle_note { read_idle_note(&self.home.disk, &self.home.dir) } else { None };
+        let noted = noted.filter(|&(at, epoch)| at <= end && (at <= start || epochs.epoch_at(at - 1) == Some(epoch)));
+        let limits = ProducerLimits { idle_below: noted.map_or(0, |(at, _)| at), ..ProducerLimits::of(self.config) };
         let producers = match find_aborted(self.home, &self.segments, end, limits, &snapshots, markers_from)? {
             Some(producers) => producers,
             None => rebuild(self.home, &self.segments, end, limits, &snapshots, markers_from)?,

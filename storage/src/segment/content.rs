@@ -119,9 +119,10 @@ impl Content {
     /// The number of entries that the index will have once another batch is appended.
     pub(crate) fn entries_after_next(&self) -> u64 {
         let position = u32::try_from(self.summary.used).unwrap_or(u32::MAX);
-        self.index
-            .as_ref()
-            .map_or(0, |index| (index.entries().len() + usize::from(index.needs_entry(position, self.interval))) as u64)
+        self.index.as_ref().map_or(0, |index| {
+            let added = index.entries().len() as u64 + u64::from(index.thinned);
+            added + u64::from(index.needs_entry(position, self.interval))
+        })
     }
 
     pub(crate) const fn base(&self) -> Offset {

@@ -1,7 +1,8 @@
-//! The three notes in the file `committed`. Each has an offset (8 bytes), an epoch (4), and their CRC-32C (4).
+//! The notes in the file `committed`. Each has an offset (8 bytes), an epoch (4), and their CRC-32C (4).
 //!
 //! The first is the committed offset, with the epoch of the record before it. The second is the local start, with the
 //! latest epoch if the log has no local record, or else 0. The third is the log start offset, with epoch 0.
+//! A fourth exists once idle producers were forgotten: the offset after their records, with the epoch before it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +15,13 @@ use super::read_whole;
 use crate::disk::Disk;
 
 pub(crate) const NOTE_LEN: usize = 16;
+/// The position of the fourth note.
+pub(crate) const IDLE_NOTE: usize = 3 * NOTE_LEN;
+
+/// Reads the fourth note.
+pub(crate) fn read_idle_note(disk: &Arc<dyn Disk>, dir: &Path) -> Option<(Offset, LeaderEpoch)> {
+    decode(read_whole(disk, &dir.join(COMMITTED)).ok()?.get(IDLE_NOTE..)?)
+}
 
 /// The second and the third note.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //! holds.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use millrace_types::Offset;
 
@@ -28,6 +29,17 @@ impl LogView {
     /// See [`ReadError`].
     pub fn read(&self, from: Offset, upto: Offset, max_bytes: usize, at_least_one: bool) -> Result<Slice, ReadError> {
         self.read_range(ReadRange { from, upto, max_bytes, at_least_one }, Trust::Nothing)
+    }
+
+    /// The number of segments before the active one.
+    #[must_use]
+    pub fn sealed_segments(&self) -> usize {
+        self.published.segments.load().len().saturating_sub(1)
+    }
+
+    /// While this is set, the log ignores the settings that would make its segments very small.
+    pub fn set_short_of_segments(&self, is_short: bool) {
+        self.published.is_short_of_segments.store(is_short, Relaxed);
     }
 
     pub(super) fn read_range(&self, range: ReadRange, trust: Trust) -> Result<Slice, ReadError> {

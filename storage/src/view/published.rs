@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use millrace_types::{Offset, Tiered};
@@ -47,6 +47,8 @@ pub(crate) struct PublishedLog {
     size: AtomicU64,
     /// Maximum size of a batch (`max.message.bytes`).
     max_message_bytes: AtomicUsize,
+    /// See [`super::LogView::set_short_of_segments`].
+    pub(crate) is_short_of_segments: AtomicBool,
 }
 
 impl PublishedLog {
@@ -69,6 +71,7 @@ impl PublishedLog {
             copied_end: AtomicI64::new(0),
             size: AtomicU64::new(0),
             max_message_bytes: AtomicUsize::new(usize::MAX),
+            is_short_of_segments: AtomicBool::new(false),
         })
     }
 

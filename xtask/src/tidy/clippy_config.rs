@@ -16,6 +16,7 @@ const CORES: &[&str] = &[
     "core/raft",
     "core/metadata",
     "core/coordinator",
+    "core/pools",
     "core/tier",
     "core/replica",
     "core/cluster",

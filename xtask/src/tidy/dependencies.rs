@@ -39,10 +39,11 @@ const RULES: &[Rule] = &[
         ]),
     },
     Rule { folder: "mutation", uses: &["types"], others: Some(&[]) },
+    Rule { folder: "pools", uses: &["types"], others: Some(&["parking_lot"]) },
     Rule { folder: "raft", uses: &["types", "mutation"], others: Some(&["litemap", "proptest", "smallvec"]) },
     Rule {
         folder: "metadata",
-        uses: &["types", "mutation"],
+        uses: &["types", "pools", "mutation"],
         others: Some(&[
             "base64",
             "bolero",
@@ -59,7 +60,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         folder: "coordinator",
-        uses: &["types", "mutation"],
+        uses: &["types", "pools", "mutation"],
         others: Some(&["bytes", "regex-lite", "regex-syntax", "siphasher", "thiserror", "tracing", "uuid", "proptest"]),
     },
     Rule {
@@ -88,12 +89,12 @@ const RULES: &[Rule] = &[
     },
     Rule {
         folder: "tier",
-        uses: &["types", "protocol", "mutation", "storage"],
+        uses: &["types", "pools", "protocol", "mutation", "storage"],
         others: Some(&["bolero", "bytes", "parking_lot", "thiserror", "tracing", "uuid"]),
     },
     Rule {
         folder: "replica",
-        uses: &["types", "protocol", "mutation", "raft", "metadata", "storage", "tier"],
+        uses: &["types", "pools", "protocol", "mutation", "raft", "metadata", "storage", "tier"],
         others: Some(&["arc-swap", "bytes", "thiserror", "tracing", "uuid"]),
     },
     Rule {
@@ -121,6 +122,7 @@ const RULES: &[Rule] = &[
         folder: "node",
         uses: &[
             "types",
+            "pools",
             "protocol",
             "mutation",
             "raft",
@@ -174,18 +176,18 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "services",
         uses: &[
-            "backup", "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client",
-            "ask", "mirror", "schemas",
+            "backup", "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node",
+            "client", "ask", "mirror", "schemas",
         ],
         others: None,
     },
     Rule { folder: "stores", uses: &["types", "metadata", "storage", "tier", "client"], others: None },
-    Rule { folder: "schemas", uses: &["types", "mutation"], others: None },
+    Rule { folder: "schemas", uses: &["types", "pools", "mutation"], others: None },
     Rule {
         folder: "http",
         uses: &[
-            "types", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client", "schemas",
-            "mirror", "server", "ask", "services",
+            "types", "pools", "protocol", "metadata", "storage", "tier", "replica", "cluster", "node", "client",
+            "schemas", "mirror", "server", "ask", "services",
         ],
         others: None,
     },
@@ -200,7 +202,8 @@ const RULES: &[Rule] = &[
     Rule {
         folder: "broker",
         uses: &[
-            "types", "protocol", "metadata", "storage", "cluster", "node", "client", "kit", "server", "http", "cli",
+            "types", "pools", "protocol", "metadata", "storage", "cluster", "node", "client", "kit", "server", "http",
+            "cli",
         ],
         others: None,
     },
@@ -208,6 +211,7 @@ const RULES: &[Rule] = &[
         folder: "server",
         uses: &[
             "types",
+            "pools",
             "protocol",
             "raft",
             "metadata",

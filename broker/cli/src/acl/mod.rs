@@ -3,6 +3,7 @@
 mod rules;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use clap::{Args, Subcommand};
 use millrace_client::Admin;
@@ -10,6 +11,7 @@ use millrace_types::acl::{Acl, AclFilter};
 use serde_json::json;
 
 use self::rules::Rules;
+use self::warnings::{to_json, warn};
 use super::CliResult;
 use super::connect::{ConnectFlags, Failures, block_on, table};
 use super::error::CliError;
@@ -61,7 +63,8 @@ pub(super) fn run(AclArgs { connect, command }: &AclArgs) -> CliResult {
         match command {
             AclCommand::Add(rules) => add(connect, &rules.to_add()?).await,
             AclCommand::List(rules) => {
-                let (_, acls) = select(connect, rules.selection(true)?).await?;
+                let (admin, acls) = select(connect, rules.selection(true)?).await?;
+                warn(&admin, &acls).await;
                 print(connect, &acls, None)
             }
             AclCommand::Delete { rules, all: false, .. } if *rules == Rules::default() => {
@@ -73,7 +76,9 @@ pub(super) fn run(AclArgs { connect, command }: &AclArgs) -> CliResult {
 }
 
 async fn add(connect: &ConnectFlags, acls: &[Acl]) -> Result<(), CliError> {
-    let outcomes = connect.admin().await?.create_acls(acls).await?;
+    let admin = connect.admin().await?;
+    let outcomes = admin.create_acls(acls).await?;
+    warn(&admin, acls).await;
     report(connect, "added", outcomes.into_iter().map(|(acl, outcome)| outcome.map(|()| vec![acl])))
 }
 
@@ -122,10 +127,7 @@ fn print(connect: &ConnectFlags, acls: &[Acl], done: Option<&str>) -> Result<(),
         return connect.print(&json!(null), || title.into_iter().chain(text(acls)).collect::<Vec<_>>());
     }
     acls.iter().try_for_each(|acl| {
-        let mut document = json!({
-            "principal": acl.principal, "permission": acl.permission, "operation": acl.operation, "host": acl.host,
-            "resource_type": acl.resource_type, "resource_name": acl.resource_name, "pattern_type": acl.pattern_type,
-        });
+        let mut document = to_json(acl);
         if let Some(done) = done {
             document["result"] = done.into();
         }

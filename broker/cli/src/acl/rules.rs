@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use clap::{Args, ValueEnum};
-use millrace_types::acl::Operation::{All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe};
-use millrace_types::acl::Operation::{DescribeConfigs, IdempotentWrite, Read, Write};
+use millrace_metadata::security::{AddressRange, operations_of};
+use millrace_types::acl::Operation::{All, Create, Describe, DescribeConfigs, Read, Write};
 use millrace_types::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
@@ -26,8 +26,8 @@ enum Role {
 /// Flags that describe ACLs. Those with a value can be repeated.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct Rules {
-    /// A user, with or without `User:`, or * for all users.
-    #[arg(long, value_name = "USER", value_parser = |text: &str| user_name(text).map(|name| format!("User:{name}")))]
+    /// A user, with or without `User:`, * for all users, or `Group:NAME` for the tokens with that group.
+    #[arg(long, value_name = "USER", value_parser = principal)]
     principal: Vec<String>,
     /// A topic, or * for all topics.
     #[arg(long, value_delimiter = ',', value_parser = topic)]
@@ -60,7 +60,7 @@ pub(super) struct Rules {
     /// Deny instead of allow.
     #[arg(long)]
     deny: bool,
-    /// The IP address from which the user connects [default: any].
+    /// The IP address or range, as 10.0.0.0/8, from which the user connects [default: any].
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = host)]
     host: Vec<String>,
 }
@@ -74,16 +74,20 @@ fn topic(text: &str) -> Result<String, &'static str> {
 
 fn host(text: &str) -> Result<String, &'static str> {
     let address = || text.parse::<IpAddr>().map(|address| address.to_canonical().to_string());
-    if text == WILDCARD { Ok(text.to_owned()) } else { address().map_err(|_| "write one IP address, or *") }
+    if text == WILDCARD || AddressRange::parse(text).is_some() {
+        return Ok(text.to_owned());
+    }
+    address().map_err(|_| "write an IP address, a range such as 10.0.0.0/8, or *")
 }
 
-/// The operations that requests need on a kind of resource.
-fn operations_of(kind: ResourceType) -> &'static [Operation] {
-    match kind {
-        Topic => &[All, Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs],
-        Group => &[All, Read, Delete, Describe, DescribeConfigs, AlterConfigs],
-        Cluster => &[All, Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite],
-        _ => &[All, Write, Describe],
+fn principal(text: &str) -> Result<String, &'static str> {
+    match text.split_once(':') {
+        Some((kind, name)) if kind.eq_ignore_ascii_case("Group") => Ok(format!("Group:{name}")),
+        Some((kind, _)) if kind.chars().all(char::is_alphabetic) && !kind.eq_ignore_ascii_case("User") => {
+            crate::printer::complain(&format!("warning: {kind} is no type of principal, so this means User:{text}"));
+            Ok(format!("User:{text}"))
+        }
+        _ => user_name(text).map(|name| format!("User:{name}")),
     }
 }
 

@@ -40,7 +40,7 @@ fn an_acl_that_could_never_apply_is_refused() {
     {
         assert!(rules(&format!("--principal a {line}")).to_add().is_err(), "{line}");
     }
-    for flag in ["--topic=orders*", "--host=10.0.0.0/8", "--principal=User:"] {
+    for flag in ["--topic=orders*", "--host=10.0.0.0/33", "--principal=User:"] {
         assert!(Shell::try_parse_from(["acl", flag]).is_err(), "{flag}");
     }
 }

@@ -81,10 +81,12 @@ fn lines(causes: &[Cause]) -> String {
 }
 
 pub(super) async fn run(flags: &AdminFlags, worst: Status, stopping: Option<StopTarget>) -> Result<(), CliError> {
-    print(flags.json, &until(flags, worst, stopping).await?, || match stopping {
+    let verdict = until(flags, worst, stopping).await?;
+    let is_healthy = worst == Status::Healthy && verdict["status"] == "healthy";
+    print(flags.json, &verdict, || match stopping {
         Some(StopTarget(Some(id))) => format!("broker {id} may stop"),
         Some(StopTarget(None)) => "any one broker may stop".to_owned(),
-        None => format!("the cluster is {}", if worst == Status::Healthy { "healthy" } else { "available" }),
+        None => format!("the cluster is {}", if is_healthy { "healthy" } else { "available" }),
     })
 }
 
@@ -99,7 +101,9 @@ pub(super) async fn until(flags: &AdminFlags, worst: Status, stopping: Option<St
         }
         None => once.get::<Verdict>("cluster/health").await.map(|verdict| {
             let document = json!(verdict);
-            let (obstacles, warnings) = verdict.causes.into_iter().partition(|cause| cause.status > worst);
+            // One user can keep a pool full, and must not hold up a rolling restart.
+            let is_obstacle = |cause: &Cause| cause.status > worst && cause.kind != "pool-full";
+            let (obstacles, warnings) = verdict.causes.into_iter().partition(is_obstacle);
             (document, obstacles, warnings)
         }),
     };

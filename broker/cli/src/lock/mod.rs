@@ -12,12 +12,18 @@ use clap::{ArgGroup, Args};
 
 use super::CliResult;
 use super::connect::{ConnectFlags, block_on, run_to_end};
-use super::exit_code::EXIT_CONDITION;
+use super::error::CliError;
+use super::exit_code::{EXIT_CONDITION, EXIT_REFUSED};
+use super::security_advice::GRANT;
 use super::values::ttl;
 
-/// The store that is created on first use.
+/// The default store, and the suffix of all that are created on first use.
 const DEFAULT_TOPIC: &str = millrace_metadata::kinds::LOCKS;
 const DEFAULT_TTL: Duration = Duration::from_secs(15);
+
+/// The command never chooses a store by the ACLs: two users could then hold the same lock in different stores.
+const OWN_STORE: &str = "All users of the default store share its locks. For a store under your own prefix, add \
+    `--topic PREFIX.millrace-locks`. Its first use creates it.";
 
 const AFTER_HELP: &str = "\
 The command finds MILLRACE_LOCK_TOKEN, MILLRACE_LOCK_FENCE, MILLRACE_LOCK_TOPIC and MILLRACE_LOCK_PARTITION in its \
@@ -42,7 +48,7 @@ pub struct LockArgs {
     /// The command to run while the lock is held, and its arguments.
     #[arg(last = true, group = "action")]
     command: Vec<OsString>,
-    /// The store's topic. The default one is created on first use.
+    /// The store's topic. It is created on first use if its name ends with millrace-locks.
     #[arg(long, default_value = DEFAULT_TOPIC)]
     topic: String,
     /// The store's partition, if the topic has several.
@@ -92,12 +98,18 @@ impl LockArgs {
 /// # Errors
 /// The lock is held or was lost, the user's command has failed, or the cluster refuses or cannot be reached.
 pub(super) fn run(args: &LockArgs) -> CliResult {
-    match *args {
+    let outcome = match *args {
         LockArgs { show: true, .. } => block_on(steps::show(args)),
         LockArgs { follow: true, .. } => block_on(steps::follow(args)),
         LockArgs { acquire: true, .. } => block_on(steps::acquire_and_leave(args)),
         LockArgs { renew: Some(token), .. } => block_on(steps::renew(args, token)),
         LockArgs { release: Some(token), .. } => block_on(steps::release(args, token)),
         _ => run_to_end(hold::run(args)),
-    }
+    };
+    outcome.map_err(|error| match error.to_string().strip_suffix(GRANT) {
+        Some(cause) if args.topic == DEFAULT_TOPIC => {
+            CliError::with_code(EXIT_REFUSED, format!("{cause}{OWN_STORE}")).into()
+        }
+        _ => error,
+    })
 }

@@ -124,10 +124,11 @@ async fn open(args: &LockArgs) -> Result<Store, CliError> {
 }
 
 fn lacks_default(args: &LockArgs, error: &CliError) -> bool {
-    error.code == EXIT_MISSING && args.topic == DEFAULT_TOPIC && args.partition.unwrap_or(0) == 0
+    error.code == EXIT_MISSING && args.topic.ends_with(DEFAULT_TOPIC) && args.partition.unwrap_or(0) == 0
 }
 
-/// Creates only the default store. With a misspelled `--topic`, two commands would otherwise hold different locks.
+/// Creates only the default store, also under a team's prefix. With a misspelled `--topic`, two commands would
+/// otherwise hold different locks. Other stores can also be deleted, and a new one would repeat their tokens.
 async fn open_or_create(args: &LockArgs) -> Result<Store, CliError> {
     match open(args).await {
         Err(error) if lacks_default(args, &error) => {}
@@ -136,15 +137,15 @@ async fn open_or_create(args: &LockArgs) -> Result<Store, CliError> {
     let admin = args.connect.admin().await?;
     // Metadata cannot tell the number: it omits brokers that are down, and they still get replicas.
     for replicas in [3, 2, 1] {
-        let created = kv_store::create(&admin, DEFAULT_TOPIC, replicas, Vec::new()).await;
+        let created = kv_store::create(&admin, &args.topic, replicas, Vec::new()).await;
         match created.as_ref().err().and_then(ClientError::code) {
-            Some(ErrorCode::InvalidReplicationFactor) if replicas > 1 => continue,
+            Some(ErrorCode::InvalidReplicationFactor | ErrorCode::PolicyViolation) if replicas > 1 => continue,
             Some(ErrorCode::TopicAlreadyExists) => {}
-            _ => created.map_err(|error| CliError::about(&format!("cannot create {DEFAULT_TOPIC}"), &error))?,
+            _ => created.map_err(|error| CliError::about(&format!("cannot create {}", args.topic), &error))?,
         }
         break;
     }
     admin.close().await;
     // Unlike `open`, this waits for brokers that do not know the topic yet.
-    Ok(kv_store::config(&args.connect, DEFAULT_TOPIC, args.partition)?.create().await?)
+    Ok(kv_store::config(&args.connect, &args.topic, args.partition)?.create().await?)
 }

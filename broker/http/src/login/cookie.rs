@@ -8,10 +8,11 @@ use crate::State;
 /// Scripts cannot read the cookie, and a browser sends it only over TLS and only for pages of this site.
 const ATTRIBUTES: &str = "Path=/; Secure; HttpOnly; SameSite=Strict";
 
-/// Returns the cookie's name. With the prefix `__Host-`, a browser lets no other host set it. The broker's id keeps
-/// brokers on one machine apart, since all ports of a host share their cookies.
+/// Returns the cookie's name. With the prefix `__Host-`, a browser lets no other host set it. The cluster's id keeps
+/// clusters on one machine apart, since all ports of a host share their cookies.
 fn name(state: &State) -> String {
-    format!("__Host-millrace-{}", state.shared.node.settings.broker_id)
+    let image = state.shared.node.directory.image();
+    format!("__Host-millrace-{}", image.cluster_id().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
 }
 
 /// Returns the session token in the cookies of a request.

@@ -1,10 +1,8 @@
-//! The memory of logins: recently checked passwords, and the sessions of the console.
+//! The memory of recently checked passwords.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use millrace_metadata::Image;
 use millrace_server::random;
 use millrace_types::{Instant, ScramMechanism, Secret};
@@ -12,7 +10,6 @@ use parking_lot::Mutex;
 use ring::hmac;
 
 use super::Digest;
-use super::sessions::Sessions;
 
 /// How long a correct password is remembered. This spares a program the cost of PBKDF2 for each of its requests.
 const CACHE_TTL: Duration = Duration::from_secs(300);
@@ -20,19 +17,18 @@ const CACHE_TTL: Duration = Duration::from_secs(300);
 /// The most passwords that are remembered. Further ones are checked each time.
 const REMEMBERED_MAX: usize = 1_024;
 
-/// Holds no password and no token, only their hashes under a key that never leaves this process.
+/// Holds no password, only its hash under a key that never leaves this process.
 #[derive(Debug)]
 pub(crate) struct Logins {
     key: hmac::Key,
     /// The time at which each remembered password was checked.
     checked: Mutex<BTreeMap<Digest, Instant>>,
-    sessions: Mutex<Sessions>,
 }
 
 impl Logins {
     pub(crate) fn new() -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, &random::bytes::<32>());
-        Self { key, checked: Mutex::default(), sessions: Mutex::default() }
+        Self { key, checked: Mutex::default() }
     }
 
     /// Returns the digest under which a password is remembered. It covers the user's stored credentials, so a
@@ -51,35 +47,6 @@ impl Logins {
         if checked.len() < REMEMBERED_MAX {
             checked.insert(password, now);
         }
-    }
-
-    /// Begins a session for a user whose password was checked against `image`. Returns the token for its cookie.
-    pub(crate) fn begin_session(&self, now: Instant, image: &Image, user: &str) -> Secret {
-        let token = Secret::new(URL_SAFE_NO_PAD.encode(random::bytes::<32>()));
-        self.sessions.lock().begin(now, self.of_token(token.expose()), user, self.credentials(image, user));
-        token
-    }
-
-    /// Returns the user of the session with this token, unless the session has ended.
-    pub(super) fn session_user(&self, now: Instant, image: &Image, token: &str) -> Option<String> {
-        self.sessions.lock().user(now, &self.of_token(token), |user| self.credentials(image, user))
-    }
-
-    pub(crate) fn end_session(&self, token: &str) {
-        self.sessions.lock().end(&self.of_token(token));
-    }
-
-    pub(crate) fn session_count(&self, now: Instant) -> usize {
-        self.sessions.lock().count(now)
-    }
-
-    /// Returns the CSRF token of a session. Scripts may read it, since the session's own token does not follow from it.
-    pub(crate) fn csrf_token(&self, token: &str) -> String {
-        URL_SAFE_NO_PAD.encode(self.digest("csrf", [token.as_bytes()]))
-    }
-
-    fn of_token(&self, token: &str) -> Digest {
-        self.digest("session", [token.as_bytes()])
     }
 
     fn credentials(&self, image: &Image, user: &str) -> Digest {

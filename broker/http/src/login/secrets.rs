@@ -61,7 +61,7 @@ async fn check_token(caller: &Caller, token: Secret) -> Result<Principal, ApiErr
     let (rules, clock) = (settings.tokens.clone(), caller.state.shared.clock);
     let check = move || login::user_of_token(verifier, ADMIN_LISTENER_NAME, rules, clock.now().wall, &token);
     match on_worker(caller, check).await? {
-        Ok(user) => Ok(Principal::user(&user)),
+        Ok(principal) => Ok(principal),
         Err(TokenError::Invalid(reason)) => Err(refuse(caller, None, reason).await),
         Err(TokenError::KeyUnavailable) => Err(ApiError::login_undecided("the token's key has not been fetched yet")),
     }

@@ -6,6 +6,9 @@ mod outlet;
 mod read;
 mod write;
 
+pub(crate) use outlet::BodySender;
+pub(crate) use write::refuse_as_proxy;
+
 use crate::route::Route;
 
 /// Returns the routes of this module.

@@ -7,21 +7,21 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use actix_web::HttpResponse;
-use actix_web::body::SizedStream;
+use actix_web::body::{BoxBody, SizedStream};
 use actix_web::http::header::ContentType;
 use bytes::Bytes;
 use futures_util::Stream;
-use millrace_services::capacity::RenderedBody;
+use millrace_services::capacity::{Place, RenderedBody};
 use tokio::sync::mpsc;
 
 /// The bytes that the HTTP library gets at a time.
-const CHUNK_BYTES: usize = 64 << 10;
+const CHUNK_BYTES: usize = 16 << 10;
 
 /// How long a client may take for the bytes of one [`BodySender::send`].
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The writing end of a body. Dropping it ends the body.
-pub(super) struct BodySender(mpsc::Sender<Bytes>);
+pub(crate) struct BodySender(mpsc::Sender<Bytes>);
 
 impl BodySender {
     /// Returns the writing end, and the body.
@@ -32,13 +32,18 @@ impl BodySender {
 
     /// Returns a response with `answer`, and keeps `place` until the client has read it.
     pub(super) fn json(RenderedBody { json: answer, place }: RenderedBody) -> HttpResponse {
+        HttpResponse::Ok().content_type(ContentType::json()).body(Self::holding(answer.into(), place))
+    }
+
+    /// Returns a body with `answer`, and keeps `place` until the client has read it.
+    pub(crate) fn holding(answer: Bytes, place: Place) -> BoxBody {
         let (outlet, body) = Self::open();
         let body = SizedStream::new(answer.len() as u64, body);
         actix_rt::spawn(async move {
-            outlet.send(answer.as_bytes()).await;
+            outlet.send(&answer).await;
             drop(place);
         });
-        HttpResponse::Ok().content_type(ContentType::json()).body(body)
+        BoxBody::new(body)
     }
 
     /// Waits until the socket has room for `bytes`. Returns `false` if the client has gone or stalls.

@@ -81,6 +81,14 @@ async fn proxy(
     HttpResponse::build(status(code)).content_type(PLAIN).body(body)
 }
 
+/// Answers a request to the proxy whose body was refused.
+pub(crate) async fn refuse_as_proxy(caller: &Caller, request: &HttpRequest, refusal: ApiError) -> HttpResponse {
+    let topic = request.match_info().as_str().split('/').nth(2).unwrap_or_default();
+    let content_type = login::header(request, CONTENT_TYPE).unwrap_or_default();
+    let (code, body) = serve(caller.user.clone(), topic, None, content_type, Err(refusal.0)).await;
+    HttpResponse::build(status(code)).content_type(PLAIN).body(body)
+}
+
 /// Reads a body, but leaves the parsing to the optimized code of the services.
 async fn json(request: &HttpRequest, payload: Payload) -> Result<Bytes, ServiceError> {
     crate::parameters::body::json(request, payload.into_inner(), BODY_MAX).await.map_err(|error| error.0)

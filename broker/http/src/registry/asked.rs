@@ -20,7 +20,7 @@ use super::dialect::InContext;
 use crate::parameters::body;
 
 /// The most bytes of a body. Quoting may double the size of the largest schema.
-const BODY_MAX: usize = 2 << 20;
+const BODY_MAX: usize = crate::route::REGISTRY_BODY_MAX;
 
 /// The most JSON values of a body, which is read before any check of permissions. A reference takes four.
 const VALUES_MAX: usize = 2_000;

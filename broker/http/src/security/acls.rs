@@ -8,7 +8,7 @@ use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 use millrace_services::error::ErrorBody;
-use millrace_types::acl::{Operation, PatternType, Permission, ResourceType, WILDCARD};
+use millrace_types::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 use millrace_types::{ErrorCode, UnknownName};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -27,7 +27,7 @@ const ANY: i8 = 1;
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct AclRule {
-    /// The user, as `User:alice`, or `User:*` for all.
+    /// The user, as `User:alice`, `User:*` for all, or `Group:x` for the tokens with that group.
     principal: String,
     /// The operation, such as `READ`.
     operation: String,
@@ -37,13 +37,37 @@ pub(crate) struct AclRule {
     resource_name: String,
     /// `LITERAL`, which is the default, or `PREFIXED`.
     pattern_type: Option<String>,
-    /// The client's IP address, or `*`, which is the default.
+    /// The client's IP address, a range as `10.0.0.0/8`, or `*`, which is the default.
     host: Option<String>,
     /// `ALLOW`, which is the default, or `DENY`.
     permission: Option<String>,
 }
 
+/// A stored ACL that has no effect, or probably not the intended one.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct AclWarning {
+    /// The ACL.
+    acl: AclRule,
+    /// The reason.
+    warning: String,
+}
+
+/// The most warnings in a response.
+const MAX_WARNINGS: usize = 1_000;
+
 impl AclRule {
+    fn of(acl: &Acl) -> Self {
+        Self {
+            principal: acl.principal.clone(),
+            operation: acl.operation.to_string(),
+            resource_type: acl.resource_type.to_string(),
+            resource_name: acl.resource_name.clone(),
+            pattern_type: Some(acl.pattern_type.to_string()),
+            host: Some(acl.host.clone()),
+            permission: Some(acl.permission.to_string()),
+        }
+    }
+
     fn encode(&self) -> Result<AclCreation, ApiError> {
         fn parse<T: FromStr<Err = UnknownName>>(name: &str) -> Result<T, ApiError> {
             name.parse().map_err(|error| ApiError::bad(&error))
@@ -63,6 +87,7 @@ impl AclRule {
 pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::new(list, RouteAccess::Cluster(Operation::Describe)),
+        Route::new(warnings, RouteAccess::Cluster(Operation::Describe)).for_commands(),
         Route::new(create, RouteAccess::Cluster(Operation::Alter)),
         Route::new(delete, RouteAccess::Cluster(Operation::Alter)),
     ]
@@ -98,13 +123,26 @@ async fn list(caller: Caller) -> Result<Json<Vec<AclRule>>, ApiError> {
     Ok(Json(rules.collect()))
 }
 
-/// Creates an ACL, unless it exists.
+/// The first 1,000 ACLs that have no effect, or probably not the intended one.
+#[utoipa::path(tag = "security",
+    responses((status = 200, body = [AclWarning]), (status = "default", body = ErrorBody)))]
+#[get("/api/v1/acls/warnings")]
+async fn warnings(caller: Caller) -> Json<Vec<AclWarning>> {
+    let image = caller.node.directory.image();
+    let warned = |acl: &Acl| image.acl_warning(acl).map(|warning| AclWarning { acl: AclRule::of(acl), warning });
+    Json(image.security().acls().iter().filter_map(warned).take(MAX_WARNINGS).collect())
+}
+
+/// Creates an ACL, unless it exists. The status is 200 if there is a warning.
 #[utoipa::path(tag = "security", request_body = AclRule,
-    responses((status = 204), (status = "default", body = ErrorBody)))]
+    responses((status = 204), (status = 200, body = AclWarning), (status = "default", body = ErrorBody)))]
 #[post("/api/v1/acls")]
 async fn create(caller: Caller, rule: Body<AclRule>) -> Result<HttpResponse, ApiError> {
     for result in caller.call(&CreateAclsRequest::default().with_creations(vec![rule.encode()?]), 3).await?.results {
         ApiError::check(result.error_code, result.error_message.as_deref())?;
+        if let Some(warning) = result.error_message.filter(|message| !message.is_empty()) {
+            return Ok(HttpResponse::Ok().json(AclWarning { acl: rule.into_inner(), warning: warning.to_string() }));
+        }
     }
     Ok(HttpResponse::NoContent().finish())
 }

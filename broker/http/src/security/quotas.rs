@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use actix_web::web::Json;
 use actix_web::{HttpResponse, get, patch};
+use kafka_protocol::messages::AlterClientQuotasRequest;
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use millrace_services::error::ErrorBody;
-use millrace_types::acl::Operation;
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
+use millrace_types::quota::{EntityName, QuotaEntity};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -32,25 +33,35 @@ pub(crate) struct Quotas {
 /// Returns the routes of this module.
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::new(list, RouteAccess::Cluster(Operation::DescribeConfigs)),
+        Route::new(list, RouteAccess::Login).for_commands(),
         Route::new(alter, RouteAccess::Cluster(Operation::AlterConfigs)),
     ]
 }
 
-/// All quotas.
+/// All quotas, or without DESCRIBE_CONFIGS on the cluster only the user's own and the defaults.
 #[utoipa::path(tag = "security",
     responses((status = 200, body = [Quotas]), (status = "default", body = ErrorBody)))]
 #[get("/api/v1/quotas")]
-async fn list(caller: Caller) -> Result<Json<Vec<Quotas>>, ApiError> {
-    let response = caller.call(&DescribeClientQuotasRequest::default(), 1).await?;
-    ApiError::check(response.error_code, response.error_message.as_deref())?;
-    let all = response.entries.into_iter().flatten().map(|entry| {
-        let parts = entry.entity.into_iter();
-        let entity = parts.map(|part| (part.entity_type.to_string(), part.entity_name.map(|name| name.to_string())));
-        let quotas = entry.values.iter().map(|quota| (quota.key.to_string(), Some(quota.value)));
+async fn list(caller: Caller) -> Json<Vec<Quotas>> {
+    let (image, requester) = (caller.node.directory.image(), &caller.requester);
+    let sees_all = caller.may(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER);
+    let is_own = |entity: &QuotaEntity| match (&entity.user, &entity.client_id, &entity.ip) {
+        (Some(EntityName::Named(user)), ..) => user == requester.principal.name(),
+        (_, Some(EntityName::Named(_)), _) => false,
+        (.., Some(EntityName::Named(ip))) => **ip == *requester.host,
+        _ => true,
+    };
+    let all = image.security().quotas().filter(|quota| sees_all || is_own(&quota.entity)).map(|quota| {
+        let QuotaEntity { user, client_id, ip } = quota.entity.clone();
+        let parts = [("user", user), ("client-id", client_id), ("ip", ip)].into_iter();
+        let entity = parts.filter_map(|(kind, part)| match part? {
+            EntityName::Named(name) => Some((kind.to_owned(), Some(name))),
+            EntityName::Default => Some((kind.to_owned(), None)),
+        });
+        let quotas = quota.rates.iter().map(|(key, rate)| (key.to_string(), Some(rate.0)));
         Quotas { entity: entity.collect(), quotas: quotas.collect() }
     });
-    Ok(Json(all.collect()))
+    Json(all.collect())
 }
 
 /// Sets and removes quotas of some clients. Quotas that the request does not name stay.

@@ -6,7 +6,7 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
-use millrace_protocol::scram::salted_password;
+use millrace_protocol::scram::{Keys, are_equal, salted_password};
 use millrace_server::random;
 use millrace_services::error::ErrorBody;
 use millrace_types::acl::Operation;
@@ -73,9 +73,18 @@ async fn set(caller: Caller, user: Body<NewUser>) -> Result<HttpResponse, ApiErr
     if password.expose().is_empty() {
         return Err(ApiError::bad(&"a password must not be empty"));
     }
+    let image = caller.node.directory.image();
     let credential = move |mechanism: &ScramMechanism| {
-        let (salt, iterations) = (random::bytes::<32>(), ScramMechanism::MIN_ITERATIONS);
-        let salted = salted_password(*mechanism, password.expose().as_bytes(), &salt, iterations);
+        let stretch =
+            |salt: &[u8], rounds: u32| salted_password(*mechanism, password.expose().as_bytes(), salt, rounds);
+        // An unchanged password keeps its salt, and so its sessions.
+        let kept = image.security().credential(&name, *mechanism).filter(|old| {
+            let keys = Keys::of(*mechanism, stretch(&old.salt, old.iterations).expose());
+            are_equal(keys.stored_key.expose(), old.stored_key.expose())
+        });
+        let new = || (random::bytes::<32>().to_vec(), ScramMechanism::MIN_ITERATIONS);
+        let (salt, iterations) = kept.map_or_else(new, |old| (old.salt.clone(), old.iterations));
+        let salted = stretch(&salt, iterations);
         ScramCredentialUpsertion::default()
             .with_name(text(&name))
             .with_mechanism(mechanism.code())

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
+use millrace_pools::Kind;
 use millrace_server::metrics::audit::HTTP_CONNECTIONS_EVICTED;
 use tokio::net::TcpListener;
 use tokio::task::{AbortHandle, JoinSet};
@@ -50,6 +51,9 @@ pub(super) async fn run(
             continue;
         };
         let connection = Rc::new(Connection::new(client.ip()));
+        if let Some(shared) = &options.shared {
+            connection.charge(shared.node.pools.get(Kind::HttpConnections));
+        }
         let (options_of_task, answer, own) = (Rc::clone(&options), Rc::clone(&answer), Rc::clone(&connection));
         let task = tasks.spawn_local(async move {
             if let Some(stream) = handshake::open(socket, &own, &options_of_task).await {
@@ -60,7 +64,8 @@ pub(super) async fn run(
         open.insert(number, (connection, task));
         if open.len() > options.connections_max {
             let all: Vec<_> = open.iter().map(|(number, (connection, _))| (*number, &**connection)).collect();
-            if let Some((_, task)) = to_evict(&all).and_then(|number| open.remove(&number)) {
+            if let Some((evicted, task)) = to_evict(&all).and_then(|number| open.remove(&number)) {
+                evicted.evict();
                 task.abort();
                 metrics::counter!(HTTP_CONNECTIONS_EVICTED).increment(1);
             }

@@ -1,6 +1,6 @@
 //! A connection of the HTTP interface, and the choice of the connection that must make room for a new one.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
@@ -9,6 +9,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 
+use millrace_pools::{Charge, Owner, Pool};
 use millrace_server::config::ADMIN_LISTENER_NAME;
 use millrace_server::tls::Failure;
 use millrace_types::Principal;
@@ -30,6 +31,10 @@ pub(crate) struct Connection {
     pub(crate) certified: OnceCell<Result<Principal, String>>,
     /// Whether a request on this connection has had a valid login.
     pub(crate) is_known: Cell<bool>,
+    /// Whether the connection has passed `connection_creation_rate`.
+    pub(crate) is_counted: Cell<bool>,
+    /// `None` on a port without a broker, and after an eviction.
+    place: RefCell<Option<Charge>>,
     /// Whether the server stops. A response without an end of its own must end then.
     pub(crate) is_closing: Cell<bool>,
     /// Notified when the client closes its side. The HTTP library lets a handler go on then.
@@ -38,15 +43,50 @@ pub(crate) struct Connection {
     pipelined: Cell<usize>,
 }
 
+/// The clients whose connections count together.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Party {
+    User(Owner),
+    Network(IpAddr),
+}
+
 impl Connection {
     pub(crate) fn new(ip: IpAddr) -> Self {
         Self {
             ip: ip.to_canonical(),
             certified: OnceCell::new(),
             is_known: Cell::new(false),
+            is_counted: Cell::new(false),
+            place: RefCell::new(None),
             is_closing: Cell::new(false),
             hung_up: Notify::new(),
             pipelined: Cell::new(0),
+        }
+    }
+
+    /// Charges the connection to its address.
+    pub(super) fn charge(&self, pool: &Pool) {
+        self.place.replace(Some(pool.account(&Owner::Address(self.ip.to_string().into())).charge(1)));
+    }
+
+    /// Charges the connection to the sender of its latest request.
+    pub(crate) fn move_to(&self, owner: &Owner) {
+        if let Some(place) = self.place.borrow_mut().as_mut() {
+            place.move_to(owner);
+        }
+    }
+
+    /// Frees the connection's place, and counts that as a refusal.
+    pub(super) fn evict(&self) {
+        if let Some(place) = self.place.take() {
+            place.account().refuse();
+        }
+    }
+
+    fn party(&self) -> Party {
+        match self.place.borrow().as_ref().map(|place| place.account().owner()) {
+            None | Some(Owner::Address(_)) => Party::Network(self.network()),
+            Some(user) => Party::User(user.clone()),
         }
     }
 
@@ -73,19 +113,19 @@ pub(super) fn report(error: &io::Error, connection: &Connection) -> Option<Strin
 
 /// Chooses the connection to close when there are too many. `open` has them with their numbers, oldest first.
 ///
-/// The choice is the oldest connection of the address that has the most, so a flood displaces its own connections.
+/// The choice is the oldest connection of the user or address that has the most, so a flood displaces its own ones.
 /// Connections that have logged in are spared while unauthenticated clients hold more than a quarter of all.
 pub(super) fn to_evict(open: &[(u64, &Connection)]) -> Option<u64> {
     let is_unauthenticated_client = |connection: &Connection| !connection.is_known.get();
     let spares_known =
         4 * open.iter().filter(|(_, connection)| is_unauthenticated_client(connection)).count() > open.len();
-    let mut networks: BTreeMap<IpAddr, (usize, Reverse<u64>)> = BTreeMap::new();
+    let mut parties: BTreeMap<Party, (usize, Reverse<u64>)> = BTreeMap::new();
     for (number, connection) in
         open.iter().filter(|(_, connection)| !spares_known || is_unauthenticated_client(connection))
     {
-        networks.entry(connection.network()).or_insert((0, Reverse(*number))).0 += 1;
+        parties.entry(connection.party()).or_insert((0, Reverse(*number))).0 += 1;
     }
-    networks.into_values().max().map(|(_, Reverse(oldest))| oldest)
+    parties.into_values().max().map(|(_, Reverse(oldest))| oldest)
 }
 
 /// A byte stream, with or without TLS.

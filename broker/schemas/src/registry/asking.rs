@@ -5,8 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_types::acl::Operation;
 
-use super::access::{Access, topic_of};
-use super::catalog::{Catalog, StoredSchema};
+use super::access::Access;
+use super::catalog::{BYTES_MAX, Catalog, StoredSchema};
 use super::contract;
 use super::error::{Code, RegistryError};
 use super::model::{Definition, Mode, Reference, SchemaKey, VersionKey, format_of};
@@ -35,23 +35,23 @@ impl<'a> Asking<'a> {
         Ok(parsed)
     }
 
-    pub(super) fn require(&self, operation: Operation, topic: Option<&str>) -> Result<(), RegistryError> {
-        let denied = || RegistryError::Denied(operation, topic.map(str::to_owned));
-        (self.access)(operation, topic).then_some(()).ok_or_else(denied)
+    pub(super) fn require(&self, operation: Operation, subject: Option<&str>) -> Result<(), RegistryError> {
+        let denied = || RegistryError::Denied(operation, subject.map(str::to_owned));
+        (self.access)(operation, subject).then_some(()).ok_or_else(denied)
     }
 
     /// A user who may read the registry's own topic could fetch every schema from there.
     pub(super) fn may_read(&self, subject: &str) -> bool {
-        (self.access)(Operation::Read, topic_of(subject)) || (self.access)(Operation::Read, None)
+        (self.access)(Operation::Read, Some(subject)) || (self.access)(Operation::Read, None)
     }
 
     pub(super) fn require_read(&self, subject: &str) -> Result<(), RegistryError> {
-        if self.may_read(subject) { Ok(()) } else { self.require(Operation::Read, topic_of(subject)) }
+        if self.may_read(subject) { Ok(()) } else { self.require(Operation::Read, Some(subject)) }
     }
 
     /// For requests that show only the user's own schema. Producers send them.
     pub(super) fn require_read_or_write(&self, subject: &str) -> Result<(), RegistryError> {
-        if (self.access)(Operation::Write, topic_of(subject)) { Ok(()) } else { self.require_read(subject) }
+        if (self.access)(Operation::Write, Some(subject)) { Ok(()) } else { self.require_read(subject) }
     }
 
     /// Whether the user may read a subject that has one of `keys`, or whose schemas reference one. Records cannot be
@@ -108,8 +108,11 @@ impl<'a> Asking<'a> {
         }
     }
 
+    /// The host divides `max_bytes` among the owners, and leaves room for others beside an owner that exceeds it.
+    /// So this only keeps the log small enough for a replay.
     pub(super) fn require_capacity(&self) -> Result<(), RegistryError> {
-        if self.catalog.bytes < self.max_bytes {
+        let most = (self.max_bytes.max(BYTES_MAX / 2) / 2).saturating_mul(3);
+        if self.catalog.bytes < most {
             return Ok(());
         }
         let limit = self.max_bytes >> 20;

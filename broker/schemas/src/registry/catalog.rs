@@ -25,6 +25,9 @@ pub(super) const VALUES_MAX: usize = 10_000;
 /// The estimated bytes of a retired id.
 const RETIRED_BYTES: usize = 128;
 
+/// The default of the memory for schemas.
+pub(super) const BYTES_MAX: usize = 256 << 20;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version {
     pub(super) id: Id,
@@ -71,6 +74,8 @@ pub(super) struct Catalog {
     pub(super) modes: BTreeMap<Option<String>, Mode>,
     /// The digests of the ids whose last version was deleted permanently.
     pub(super) retired: BTreeMap<SchemaKey, u64>,
+    /// The bytes of the ids that each subject has retired, and of its entry here.
+    retired_by: BTreeMap<String, usize>,
     /// The retired ids that have no record of their own yet, because another registry deleted them or the log lost them.
     pub(super) unrecorded: BTreeSet<SchemaKey>,
     /// The bytes under which the log has each key. Compaction compares bytes, and writers differ in field order.
@@ -97,7 +102,7 @@ impl Catalog {
             Key::Config { subject } => {
                 let mut new = decode::<Settings>(value)?;
                 new.iter_mut().for_each(|all| all.retain(|name, value| name != "subject" && !value.is_null()));
-                let size = |all: Option<&Settings>| all.map_or(0, |all| tree_size(&Value::Object(all.clone())));
+                let size = |all: Option<&Settings>| all.map_or(0, settings_size);
                 self.bytes = self.bytes + size(new.as_ref()) - size(self.settings.get(subject));
                 set(&mut self.settings, subject, new);
             }
@@ -118,7 +123,8 @@ impl Catalog {
             }
             Key::Noop { retired: Some(id), context } => {
                 let retired = SchemaKey { id: *id, context: context.clone() };
-                self.retire(&retired, decode::<RetiredValue>(value)??.digest);
+                let RetiredValue { digest, subject } = decode::<RetiredValue>(value)??;
+                self.retire(&retired, digest, subject);
                 self.unrecorded.remove(&retired);
                 return Some(());
             }
@@ -130,17 +136,15 @@ impl Catalog {
     }
 
     fn note_spelling(&mut self, key: Key, spelling: &[u8], has_value: bool) {
-        // This also stands for the version or the setting, and for the copies of the subject.
-        let size = |spelling: &[u8]| 256 + 4 * spelling.len();
         if !has_value {
-            self.bytes -= self.spellings.remove(&key).iter().flatten().map(|known| size(known)).sum::<usize>();
+            self.bytes -= self.spellings.remove(&key).iter().flatten().map(|known| key_size(known)).sum::<usize>();
             return;
         }
         let known = self.spellings.entry(key).or_default();
         if !known.iter().any(|known| **known == *spelling) {
             // A slice would keep the whole fetched page in memory.
             known.push(Bytes::copy_from_slice(spelling));
-            self.bytes += size(spelling);
+            self.bytes += key_size(spelling);
         }
     }
 
@@ -191,15 +195,23 @@ impl Catalog {
             }
         }
         if !self.retired.contains_key(&key) {
-            self.retire(&key, stored.definition.digest());
+            self.retire(&key, stored.definition.digest(), None);
             self.unrecorded.insert(key);
         }
     }
 
-    fn retire(&mut self, key: &SchemaKey, digest: u64) {
-        if self.retired.insert(key.clone(), digest).is_none() {
-            self.bytes += RETIRED_BYTES + key.context.len();
+    fn retire(&mut self, key: &SchemaKey, digest: u64, subject: Option<String>) {
+        if self.retired.insert(key.clone(), digest).is_some() {
+            return;
         }
+        let mut size = RETIRED_BYTES + key.context.len();
+        if let Some(subject) = subject {
+            if !self.retired_by.contains_key(&subject) {
+                size += RETIRED_BYTES + subject.len();
+            }
+            *self.retired_by.entry(subject).or_default() += size;
+        }
+        self.bytes += size;
     }
 
     /// Retires the ids of an earlier state that this one lacks: its log was replaced, or has lost records.
@@ -209,9 +221,26 @@ impl Catalog {
                 continue;
             }
             let present = earlier.get(key).map(|stored| stored.definition.digest());
-            self.retire(key, present.or_else(|| earlier.retired.get(key).copied()).unwrap_or_default());
+            self.retire(key, present.or_else(|| earlier.retired.get(key).copied()).unwrap_or_default(), None);
             self.unrecorded.insert(key.clone());
         }
+    }
+
+    /// The parts of `bytes` that belong to subjects or contexts. A shared schema counts for its first subject.
+    pub(super) fn sizes(&self) -> BTreeMap<&str, usize> {
+        let texts = self.schemas.values().filter_map(|(stored, all)| Some((&all.first()?.0, stored.definition.size())));
+        let settings = self.settings.iter().filter_map(|(scope, all)| Some((scope.as_ref()?, settings_size(all))));
+        let keys = self.spellings.iter().filter_map(|(key, all)| {
+            let subject = match key {
+                Key::Schema { subject, .. } | Key::DeleteSubject { subject } => subject,
+                Key::Config { subject } | Key::Mode { subject } => subject.as_ref()?,
+                _ => return None,
+            };
+            Some((subject, all.iter().map(|known| key_size(known)).sum::<usize>()))
+        });
+        let mut sizes: BTreeMap<&str, usize> = self.retired_by.iter().map(|(it, size)| (it.as_str(), *size)).collect();
+        texts.chain(settings).chain(keys).for_each(|(subject, size)| *sizes.entry(subject).or_default() += size);
+        sizes
     }
 
     /// The highest id that has ever named a schema in any context; 0 for none.
@@ -315,6 +344,15 @@ impl Catalog {
     pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
         self.spellings.get(key).into_iter().flatten().map(|key| Record { key: key.clone(), value: None }).collect()
     }
+}
+
+/// This also stands for the version or the setting, and for the copies of the subject.
+pub(super) const fn key_size(spelling: &[u8]) -> usize {
+    256 + 4 * spelling.len()
+}
+
+fn settings_size(all: &Settings) -> usize {
+    tree_size(&Value::Object(all.clone()))
 }
 
 pub(super) fn no_schema<T>(id: impl std::fmt::Display) -> Result<T, RegistryError> {

@@ -76,8 +76,12 @@ fn check_unreferenced(
     let among = if is_permanent { DeletedFilter::With } else { DeletedFilter::Without };
     let is_doomed = |(name, number): &VersionKey| name == subject && doomed.iter().any(|one| one.0 == *number);
     for (number, _) in doomed {
-        if catalog.referrers(&(subject.to_owned(), *number)).any(|id| !catalog.version_keys(id, among).all(is_doomed)) {
-            let message = format!("One or more references exist to version {number} of subject '{subject}'.");
+        let mut referrers = catalog.referrers(&(subject.to_owned(), *number));
+        if let Some(SchemaKey { id, .. }) = referrers.find(|id| !catalog.version_keys(id, among).all(is_doomed)) {
+            let message = format!(
+                "One or more references exist to version {number} of subject '{subject}'. Schema {id} has one; its \
+                 owner or an administrator can delete it."
+            );
             return Code::ReferenceExists.refuse(message);
         }
     }
@@ -94,7 +98,7 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
             .version_keys(&stored.key, DeletedFilter::With)
             .all(|(name, number)| name == subject && numbers.contains(number))
         {
-            records.push(retirement(catalog, &stored.key, stored.definition.digest()));
+            records.push(retirement(catalog, &stored.key, stored.definition.digest(), Some(subject)));
         }
     }
     for version in &numbers {
@@ -107,8 +111,9 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
 }
 
 /// Returns the record that keeps an id from naming another schema.
-pub(super) fn retirement(catalog: &Catalog, key: &SchemaKey, digest: u64) -> Record {
-    catalog.put(&Key::Noop { retired: Some(key.id), context: key.context.clone() }, &RetiredValue { digest })
+pub(super) fn retirement(catalog: &Catalog, key: &SchemaKey, digest: u64, subject: Option<&str>) -> Record {
+    let value = RetiredValue { digest, subject: subject.map(str::to_owned) };
+    catalog.put(&Key::Noop { retired: Some(key.id), context: key.context.clone() }, &value)
 }
 
 fn remove_settings(catalog: &Catalog, subject: &str) -> Vec<Record> {

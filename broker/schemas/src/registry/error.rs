@@ -61,7 +61,7 @@ impl Code {
 /// The reason why a request has failed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RegistryError {
-    /// The user lacks this operation on this topic. `None` is the registry's own topic.
+    /// The user lacks this operation on this subject or context. `None` is the whole registry.
     #[error("the user has no permission for {0}")]
     Denied(Operation, Option<String>),
     /// A view without a parser cannot answer. One with a parser can.

@@ -4,15 +4,12 @@ use std::sync::{Arc, Mutex};
 
 use millrace_types::Offset;
 
-use super::catalog::Catalog;
+use super::catalog::{BYTES_MAX, Catalog};
 use super::error::{Code, RegistryError};
 use super::last_values::LastValues;
 use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::view::View;
-
-/// The default of the estimated memory above which the registry takes nothing new.
-const BYTES_MAX: usize = 256 << 20;
 
 /// Committed records, read from [`Registry::position`].
 #[derive(Debug, Clone)]
@@ -57,7 +54,7 @@ impl Default for Registry {
 }
 
 impl Registry {
-    /// Sets the memory above which the registry takes nothing new to `bytes`.
+    /// Sets the memory for schemas. The host keeps to it by [`super::Plan::growth`].
     pub fn within(&mut self, bytes: usize) -> &mut Self {
         self.max_bytes = bytes;
         self

@@ -33,7 +33,7 @@ pub use contract::require_no_write_rules;
 pub use error::{Code, RegistryError};
 pub use machine::{Page, Registry};
 pub use model::{Id, Level, Mode, Reference, Selector, format_of};
-pub use names::{qualify, scope, subject};
+pub use names::{qualify, scope, split, subject};
 pub use record::{Position, Record};
 pub use records::Choice;
 pub use request::{Change, DeletedFilter, Draft, Listing, Query, ResponseOptions, SchemaSelector, TextFormat};

@@ -9,7 +9,8 @@ const SUBJECT_MAX: usize = 255;
 pub(super) const GLOBAL: &str = ":.__GLOBAL:";
 
 /// Divides a subject into its context, which is empty for the default one, and its name there.
-pub(super) fn split(subject: &str) -> (&str, &str) {
+#[must_use]
+pub fn split(subject: &str) -> (&str, &str) {
     subject.strip_prefix(":.").map_or(("", subject), |rest| rest.split_once(':').unwrap_or((rest, "")))
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 
+use millrace_types::acl::Operation;
 use serde_json::{Value, json};
 
 use super::asking::Asking;
@@ -58,9 +59,11 @@ pub(super) fn answer(cx: &Asking<'_>, query: &Query, options: ResponseOptions) -
             cx.require_read(&subject)?;
             let among = if *at == Selector::Latest { DeletedFilter::Without } else { DeletedFilter::With };
             let (number, _) = cx.catalog.select(&subject, *at, among)?;
+            // The owner must learn which ids block a deletion.
+            let sees_all = (cx.access)(Operation::Delete, Some(&subject));
             let referrers = cx.catalog.referrers(&(subject, number));
             let live = referrers.filter(|key| cx.catalog.version_keys(key, DeletedFilter::Without).next().is_some());
-            Ok(live.filter(|key| cx.may_read_any([*key])).map(|key| key.id).collect())
+            Ok(live.filter(|key| sees_all || cx.may_read_any([*key])).map(|key| key.id).collect())
         }
         Query::Schema(wanted) => {
             let stored = records::find(cx, wanted)?;

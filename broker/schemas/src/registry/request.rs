@@ -7,7 +7,6 @@ use millrace_types::schema::{Part, SchemaId};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::access::topic_of;
 use super::model::{Id, Level, Mode, Reference, Selector};
 use super::settings::Settings;
 
@@ -182,17 +181,15 @@ pub enum Change {
 }
 
 impl Change {
-    /// Returns the operation that the user needs, and its topic. `None` is the registry's own topic.
+    /// Returns the operation that the user needs, and its subject. `None` is the whole registry.
     ///
     /// An import chooses ids, which all subjects share. So modes and explicit ids are the registry's business.
     #[must_use]
     pub fn permission(&self) -> (Operation, Option<&str>) {
         match self {
-            Self::Register(subject, _) => (Operation::Write, topic_of(subject)),
-            Self::Delete { subject, .. } => (Operation::Delete, topic_of(subject)),
-            Self::Level(subject, _) | Self::Settings(subject, _) => {
-                (Operation::AlterConfigs, subject.as_deref().and_then(topic_of))
-            }
+            Self::Register(subject, _) => (Operation::Write, Some(subject)),
+            Self::Delete { subject, .. } => (Operation::Delete, Some(subject)),
+            Self::Level(subject, _) | Self::Settings(subject, _) => (Operation::AlterConfigs, subject.as_deref()),
             Self::Mode(..) => (Operation::AlterConfigs, None),
         }
     }

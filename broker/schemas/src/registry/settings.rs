@@ -3,7 +3,6 @@
 use millrace_types::acl::Operation;
 use serde_json::{Map, Value, json};
 
-use super::access::topic_of;
 use super::asking::Asking;
 use super::catalog::Catalog;
 use super::contract;
@@ -99,7 +98,7 @@ pub(super) fn mode(cx: &Asking<'_>, subject: Option<&str>, or_global: bool) -> R
 
 pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Level>) -> PlannedSettings {
     let Some(level) = level else {
-        cx.require_writable(subject)?;
+        require_changeable(cx, subject)?;
         let key = Key::Config { subject: subject.map(str::to_owned) };
         return Ok((cx.catalog.tombstones(&key), shown(cx, subject, false)?));
     };
@@ -108,7 +107,7 @@ pub(super) fn set_level(cx: &Asking<'_>, subject: Option<&str>, level: Option<Le
 
 /// Changes some settings, and leaves the others as they are.
 pub(super) fn set(cx: &Asking<'_>, subject: Option<&str>, changed: &Settings) -> PlannedSettings {
-    cx.require_writable(subject)?;
+    require_changeable(cx, subject)?;
     subject.map_or(Ok(()), |_| cx.require_capacity())?;
     let mut value = own(cx, subject).unwrap_or_default();
     value.extend(changed.clone().into_iter().chain(subject.map(|subject| ("subject".to_owned(), subject.into()))));
@@ -137,9 +136,18 @@ pub(super) fn set_mode(cx: &Asking<'_>, subject: Option<&str>, mode: Option<Mode
     Ok((vec![cx.catalog.put(&key, &value)], json!({"mode": mode})))
 }
 
+/// The settings of a context apply to all its subjects, of which some may belong to other users.
+fn require_changeable(cx: &Asking<'_>, scope: Option<&str>) -> Result<(), RegistryError> {
+    let is_foreign = |name: &String| is_within(name, scope) && !(cx.access)(Operation::AlterConfigs, Some(name));
+    if scope.is_some_and(|scope| split(scope).1.is_empty()) && cx.catalog.qualified_subjects().any(is_foreign) {
+        cx.require(Operation::AlterConfigs, None)?;
+    }
+    cx.require_writable(scope)
+}
+
 fn require_describe(cx: &Asking<'_>, subject: &str) -> Result<(), RegistryError> {
-    let is_allowed = cx.may_read(subject) || (cx.access)(Operation::DescribeConfigs, topic_of(subject));
-    if is_allowed { Ok(()) } else { cx.require(Operation::Describe, topic_of(subject)) }
+    let is_allowed = cx.may_read(subject) || (cx.access)(Operation::DescribeConfigs, Some(subject));
+    if is_allowed { Ok(()) } else { cx.require(Operation::Describe, Some(subject)) }
 }
 
 fn own(cx: &Asking<'_>, subject: Option<&str>) -> Result<Settings, RegistryError> {

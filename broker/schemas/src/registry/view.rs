@@ -1,14 +1,15 @@
 //! The registry at one place in its log. It answers queries and plans changes, while replay goes on beside it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use millrace_types::schema::{Part, SchemaUse};
 use millrace_types::{LeaderEpoch, Offset, SKIPPED_EPOCHS, generation_of};
 use serde_json::Value;
 
-use super::access::{Access, topic_of};
+use super::access::Access;
 use super::asking::{Asking, CHANGE_BYTES_MAX};
-use super::catalog::{Catalog, StoredSchema, VALUES_MAX};
+use super::catalog::{Catalog, StoredSchema, VALUES_MAX, key_size};
 use super::error::{Code, RegistryError};
 use super::model::{Id, SchemaKey};
 use super::parsed::ParserState;
@@ -20,6 +21,9 @@ use crate::format::{Encoder, Schema, json_values};
 
 /// The most ids that another registry has retired, and that one change records in passing.
 const RETIREMENTS_MAX: usize = 100;
+
+/// The estimated bytes of a JSON value in a tree.
+const VALUE_BYTES: usize = 128;
 
 /// The ids that each generation skips.
 const LEAP: Id = 1_000_000;
@@ -36,6 +40,8 @@ pub struct Plan {
     pub at: Offset,
     /// The response, for the time when the records are committed.
     pub answer: Value,
+    /// The subject or context that needs more memory, and an estimate of the bytes.
+    pub growth: Option<(String, usize)>,
 }
 
 /// A state of the registry. While it exists, the next replay copies the catalog's maps, but no schema.
@@ -64,6 +70,18 @@ impl View {
             .parser()
             .iter_mut()
             .for_each(|parsed| parsed.extend_index(&self.catalog, PREPARED_BYTES));
+    }
+
+    /// The place in the log, and an estimate of the memory in use.
+    #[must_use]
+    pub fn extent(&self) -> (Position, usize) {
+        (self.position, self.catalog.bytes)
+    }
+
+    /// The memory of each subject and context. This visits all versions.
+    #[must_use]
+    pub fn sizes(&self) -> BTreeMap<&str, usize> {
+        self.catalog.sizes()
     }
 
     /// Answers a query.
@@ -144,9 +162,10 @@ impl View {
         let leap = Id::try_from(generations).ok()?.saturating_mul(LEAP).max(LEAP / 10);
         let id = [leap, LEAP / 10].into_iter().find_map(|leap| catalog.highest_id().checked_add(leap))?;
         Some(Plan {
-            records: vec![delete::retirement(catalog, &SchemaKey::of("", id), 0)],
+            records: vec![delete::retirement(catalog, &SchemaKey::of("", id), 0, None)],
             at: position.offset,
             answer: Value::Null,
+            growth: None,
         })
     }
 
@@ -155,11 +174,11 @@ impl View {
     /// # Errors
     /// The refusal for the client.
     pub fn plan(&self, change: &Change, access: Access<'_>) -> Result<Plan, RegistryError> {
-        let (cx, (operation, topic)) = (self.asking(access), change.permission());
-        cx.require(operation, topic)?;
+        let (cx, (operation, scope)) = (self.asking(access), change.permission());
+        cx.require(operation, scope)?;
         let target = |subject: &str| {
             let target = cx.unalias(subject);
-            cx.require(operation, topic_of(&target)).map(|()| target)
+            cx.require(operation, Some(&target)).map(|()| target)
         };
         let (mut records, answer) = match change {
             Change::Register(subject, draft) => register::plan(&cx, &target(subject)?, draft),
@@ -179,12 +198,24 @@ impl View {
         if records.iter().filter_map(|record| record.value.as_ref()).any(|value| json_values(value) > VALUES_MAX) {
             return Code::TooLarge.refuse(format!("The change needs a record of more than {VALUES_MAX} JSON values."));
         }
+        let growing = match change {
+            Change::Register(subject, _) => Some(cx.unalias(subject)),
+            Change::Delete { .. } => None,
+            Change::Level(scope, _) | Change::Settings(scope, _) | Change::Mode(scope, ..) => scope.clone(),
+        };
+        let growth = growing.zip(records.first().and_then(memory));
         if !records.is_empty() {
             let keys = cx.catalog.unrecorded.iter().rev().take(RETIREMENTS_MAX);
             records.extend(
-                keys.filter_map(|key| Some(delete::retirement(cx.catalog, key, *cx.catalog.retired.get(key)?))),
+                keys.filter_map(|key| Some(delete::retirement(cx.catalog, key, *cx.catalog.retired.get(key)?, None))),
             );
         }
-        Ok(Plan { records, at: self.position.offset, answer })
+        Ok(Plan { records, at: self.position.offset, answer, growth })
     }
+}
+
+/// An estimate of the memory that `record` takes after its replay, unless it is a tombstone.
+fn memory(record: &Record) -> Option<usize> {
+    let value = record.value.as_ref()?;
+    Some(key_size(&record.key) + value.len() + VALUE_BYTES * json_values(value))
 }

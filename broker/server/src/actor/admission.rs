@@ -85,6 +85,7 @@ impl PendingConnection {
                     metrics::counter!(TLS_HANDSHAKES, "listener" => self.origin.listener.to_string()).increment(1);
                     socket.encrypt(established.records, &established.received);
                     self.origin.principal = established.principal;
+                    self.local.shared.audit.record_certificate(&self.origin);
                 }
                 Ok(None) => return,
                 Err(failure) => {

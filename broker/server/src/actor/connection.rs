@@ -10,11 +10,13 @@ use millrace_node::api::asks_for_leaders;
 use millrace_node::connection::{Connection, ConnectionEvent, ConnectionLoad, Origin};
 use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
+use millrace_pools::{Charge, Full};
 use millrace_replica::ConnectionId;
 use millrace_types::Now;
 
 use super::arbiter::{ArbiterHost, ArbiterState};
 use super::counted::InFlightGuard;
+use super::deleted_users;
 use super::mailbox::Mailbox;
 use super::slot::ConnectionSlot;
 use super::turn::{self, Behaviour, TurnOutcome};
@@ -26,6 +28,12 @@ use crate::net::in_flight::UserBytes;
 use crate::net::presence::IdleClientState;
 use crate::net::socket::{ReadOutcome, Socket};
 use crate::net::unauthenticated_clients::UnauthenticatedGuard;
+
+/// A connection's first place includes so much of [`Connection::remembered_bytes`].
+const FREE_REMEMBERED: usize = 4 << 10;
+
+/// A frame that is longer than Kafka's default limit is most likely of another protocol.
+const PLAUSIBLE_FRAME: usize = 100 << 20;
 
 /// Starts the actor of a connection whose TLS handshake, if it has one, is complete. Returns its event queue.
 pub(super) fn start(
@@ -59,6 +67,7 @@ pub(super) fn start(
         ends_fetch: false,
         end: CloseState::Open,
         unauthenticated_client,
+        place: None,
         listed: None,
         _slot: slot,
         _anonymous: anonymous,
@@ -105,6 +114,15 @@ impl Behaviour for ConnectionActor {
     }
 
     fn end_turn(&mut self, now: Now, local: &Rc<ArbiterState>) -> TurnOutcome {
+        if self.client.resize_place(self.hosted.core()).is_err() {
+            self.hosted.clear_caches();
+            // If the connection forgot a refused batch instead, the next one could overtake it.
+            if let Err(full) = self.client.resize_place(self.hosted.core()) {
+                tracing::warn!(%full, "closed a client with too many refused batches; see memory.budget.bytes");
+                local.shared.clients.memory.count_closed();
+                self.client.socket.abandon();
+            }
+        }
         let after = self.client.end_turn(self.hosted.core());
         if self.hosted.core().is_timed() {
             // `now` is the start of the turn, so the time includes reading and writing the socket.
@@ -134,6 +152,8 @@ struct Client {
     end: CloseState,
     /// Counts the connection against the limits of unauthenticated clients, until its SASL login is done.
     unauthenticated_client: Option<UnauthenticatedGuard>,
+    /// Charges the connection to its owner, from its login on.
+    place: Option<Charge>,
     /// Counts the connection in the list of clients, from its first request on.
     listed: Option<ClientCountGuard>,
     _slot: ConnectionSlot,
@@ -161,11 +181,45 @@ impl Client {
         }
     }
 
-    /// Lifts the limits of an unauthenticated client once it has logged in.
+    /// Once the client has logged in, charges it to its owner, and lifts the limits of an unauthenticated client.
+    ///
+    /// If the owner has no room, the login gets no answer. Clients retry after that, and give up after an error.
     fn note_login(&mut self, core: &Connection) {
-        if self.unauthenticated_client.take_if(|_| core.is_authenticated()).is_some() {
-            self.socket.admit(self.local.shared.node.settings.socket_request_max_bytes);
+        if self.place.is_some() || !core.is_authenticated() || self.socket.is_broken() {
+            return;
         }
+        let (shared, owner) = (&self.local.shared, core.owner());
+        match shared.clients.take_place(&shared.node.settings, &owner) {
+            Ok(place) => self.place = Some(place),
+            Err(full) => {
+                shared.meters.refused_in_all.increment(1);
+                tracing::warn!(%full, "a connection is refused; see max.connections and memory.budget.bytes");
+                return self.socket.abandon();
+            }
+        }
+        self.socket.charge_to(&owner);
+        self.local.connections.set_owner(self.id, owner);
+        if self.unauthenticated_client.take().is_some() {
+            self.socket.admit(shared.node.settings.socket_request_max_bytes);
+            deleted_users::follow(&self.local, self.id, core.principal());
+        }
+    }
+
+    /// Takes further places for a connection that remembers much, or returns them.
+    fn resize_place(&mut self, core: &Connection) -> Result<(), Full> {
+        let Some(place) = &mut self.place else { return Ok(()) };
+        let more = core.remembered_bytes().saturating_sub(FREE_REMEMBERED);
+        if (more == 0 && place.amount() == 1) || self.socket.is_broken() {
+            return Ok(());
+        }
+        // The entries of batches in flight are counted already, as an eighth of the state of their requests.
+        let more = more.saturating_sub(core.load().memory / 8);
+        let places = self.local.shared.clients.memory.places_for(more, place.account().pool().size());
+        if places > place.amount() {
+            return place.grow(places - place.amount());
+        }
+        place.set(places);
+        Ok(())
     }
 
     fn receive(&mut self, core: &Connection) -> Option<ConnectionEvent> {
@@ -243,6 +297,9 @@ impl Client {
         }
         self.socket.flush(self.local.pace.write_end());
         self.sweep(core);
+        if core.is_muted() {
+            self.socket.release_unused();
+        }
         let load = core.load();
         let settled = self.socket.settle(&ConnectionLoad {
             requests: load.requests + usize::from(self.user_bytes.parked().is_some()),
@@ -301,6 +358,8 @@ fn log_invalid(ConnectionId(connection): ConnectionId, socket: &Socket, error: &
             connection, client, %error,
             "closed a client whose request before its login exceeds sasl.server.max.receive.size"
         );
+    } else if matches!(error, FrameError::TooLarge { length, .. } if *length <= PLAUSIBLE_FRAME) {
+        tracing::warn!(connection, client, %error, "closed a client whose request exceeds socket.request.max.bytes");
     } else {
         tracing::debug!(connection, client, %error, "closed a client connection: its bytes are no request");
     }

@@ -6,8 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use millrace_node::connection::{ConnectionEvent, ConnectionLoad};
+use millrace_pools::Owner;
 use millrace_replica::ConnectionId;
-use millrace_types::Instant;
+use millrace_types::{Instant, Principal};
 
 use super::login_check;
 use super::mailbox::Mailbox;
@@ -32,6 +33,9 @@ struct Entry {
     /// `None` for an in-process connection, which has no socket.
     socket: Option<Rc<Socket>>,
     jobs: Jobs,
+    owner: Owner,
+    /// The user of its SASL login, if the metadata store that user.
+    user: Option<Principal>,
 }
 
 /// The connections of one arbiter. Their number is bounded by the listeners' connection limits.
@@ -42,6 +46,7 @@ pub(crate) struct Connections {
     sweep_interval: Duration,
     stopping: Cell<bool>,
     killed: Cell<bool>,
+    has_had_users: Cell<bool>,
     /// The requests in flight, summed over all connections of this arbiter.
     load: Cell<ConnectionLoad>,
     /// Set at shutdown, and dropped when the last connection has ended, which lets the shutdown continue.
@@ -59,6 +64,7 @@ impl Connections {
             last: Cell::new(0),
             stopping: Cell::new(false),
             killed: Cell::new(false),
+            has_had_users: Cell::new(false),
             load: Cell::default(),
             countdown: RefCell::default(),
         }
@@ -72,7 +78,32 @@ impl Connections {
 
     /// Adds a connection.
     pub(crate) fn insert(&self, id: ConnectionId, mailbox: Rc<Mailbox<ConnectionEvent>>, socket: Option<Rc<Socket>>) {
-        self.entries.borrow_mut().insert(id, Entry { mailbox, socket, jobs: Jobs::default() });
+        let entry = Entry { mailbox, socket, jobs: Jobs::default(), owner: Owner::Broker, user: None };
+        self.entries.borrow_mut().insert(id, entry);
+    }
+
+    /// Sets the owner of a connection's jobs and calls. Until then they count as the broker's.
+    pub(crate) fn set_owner(&self, id: ConnectionId, owner: Owner) {
+        self.entries.borrow_mut().entry(id).and_modify(|entry| entry.owner = owner);
+    }
+
+    pub(crate) fn owner(&self, id: ConnectionId) -> Owner {
+        self.entries.borrow().get(&id).map_or(Owner::Broker, |entry| entry.owner.clone())
+    }
+
+    /// Sets the stored user of a connection. Returns whether no connection has had one before.
+    pub(crate) fn set_user(&self, id: ConnectionId, user: Principal) -> bool {
+        self.entries.borrow_mut().entry(id).and_modify(|entry| entry.user = Some(user));
+        !self.has_had_users.replace(true)
+    }
+
+    /// Closes the sockets of deleted users, even with pending requests.
+    pub(crate) fn disconnect_users(&self, is_deleted: impl Fn(&Principal) -> bool) {
+        for entry in self.entries.borrow().values().filter(|entry| entry.user.as_ref().is_some_and(&is_deleted)) {
+            tracing::info!(user = %entry.owner, "closing a connection of a deleted user");
+            entry.socket.iter().for_each(|socket| socket.abandon());
+            entry.mailbox.schedule();
+        }
     }
 
     /// Removes a connection.
@@ -97,7 +128,7 @@ impl Connections {
                 let event = job();
                 (event, stopwatch.map(|clock| clock.instant().since(Instant::ZERO)))
             };
-            entry.jobs.add(workers.run(job, move |(event, took)| {
+            entry.jobs.add(workers.run(&entry.owner, job, move |(event, took)| {
                 took.map(ConnectionEvent::Worked).into_iter().chain([event]).for_each(|event| mailbox.push(event));
             }));
         }

@@ -153,15 +153,17 @@ impl Threads for ArbiterHost<'_> {
 
     fn run_command(&mut self, id: ConnectionId, token: u64, call: ServiceCall) {
         let (local, clients) = (Rc::clone(self.0), &self.0.shared.clients);
-        let result = match call {
-            ServiceCall::Command(command) => clients.commands.submit(command),
-            ServiceCall::Validate(uses) => clients.validations.submit(uses),
+        let owner = local.connections.owner(id);
+        let (result, place) = match call {
+            ServiceCall::Command(command) => clients.commands.submit(&owner, command),
+            ServiceCall::Validate(uses) => clients.validations.submit(&owner, uses),
         };
         actix_rt::spawn(async move {
             // Clients retry after this error, so a command survives a full queue and a broker that stops.
             let answer = Answer::Routed(
                 result.await.map_or(RoutedAnswer::Failed(ErrorCode::RequestTimedOut), RoutedAnswer::Data),
             );
+            drop(place);
             local.send(Message::Connection(id, ConnectionEvent::Answer { token, answer }));
         });
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use millrace_node::connection::{ConnectionEvent, Origin};
 use millrace_node::host::{ClientSocket, HostedConnection};
 use millrace_node::wire::Frame;
+use millrace_pools::Owner;
 use millrace_replica::ConnectionId;
 use millrace_types::Now;
 use tokio::sync::oneshot;
@@ -22,6 +23,7 @@ pub(super) fn serve(local: &Rc<ArbiterState>, request: LocalRequest) {
     let mailbox = Rc::new(Mailbox::new(local.timers.slot(), || ConnectionEvent::Timer));
     local.connections.insert(id, Rc::clone(&mailbox), None);
     let Requester { principal, host } = request.requester;
+    local.connections.set_owner(id, Owner::of_client(&principal, &host, false));
     let origin =
         Origin { principal, is_local: true, ..Origin::plaintext(Arc::clone(&local.shared.internal_listener), host) };
     let hosted = HostedConnection::new(id, origin, Arc::clone(&local.shared.node));

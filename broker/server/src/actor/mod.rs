@@ -18,6 +18,7 @@ mod connection;
 mod connections;
 mod coordinator;
 mod counted;
+mod deleted_users;
 mod forcing;
 mod host;
 pub(crate) mod journal_thread;

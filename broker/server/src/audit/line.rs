@@ -18,6 +18,7 @@ const CHANGE_MAX: usize = 2_048;
 
 /// Returns the event with each of its texts cut to a bound. A text that was cut ends with three dots.
 pub(super) fn shortened(mut event: AuditEvent) -> AuditEvent {
+    event.principal = event.principal.without_groups();
     if event.principal.name().len() > NAME_MAX {
         let mut name = event.principal.name().to_owned();
         cut(&mut name, NAME_MAX);
@@ -26,6 +27,7 @@ pub(super) fn shortened(mut event: AuditEvent) -> AuditEvent {
     cut(&mut event.client_id, NAME_MAX);
     cut(&mut event.request, 2 * NAME_MAX);
     match &mut event.decision {
+        Decision::LoggedIn { .. } => {}
         Decision::LoginFailed { user, reason, .. } => {
             user.iter_mut().chain([reason]).for_each(|text| cut(text, NAME_MAX))
         }
@@ -52,6 +54,7 @@ pub(super) fn of_entry(broker: BrokerId, Entry { time, event, count }: &Entry) -
         ("request", &event.request),
     ];
     match &event.decision {
+        Decision::LoggedIn { mechanism } => fields.extend([("decision", "logged_in"), ("mechanism", *mechanism)]),
         Decision::LoginFailed { mechanism, user, reason } => {
             fields.extend([("decision", "login_failed"), ("mechanism", mechanism)]);
             fields.extend(user.as_deref().map(|user| ("user", user)));

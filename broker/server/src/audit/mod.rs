@@ -1,7 +1,8 @@
-//! The audit log: refused logins, refused requests and administrative requests, as JSON lines.
+//! The audit log: logins, refused requests and administrative requests, as JSON lines.
 //!
 //! Any thread may record an event. That takes a short lock and does no I/O, since a thread of its own writes the file.
 
+mod certificate;
 mod file;
 mod line;
 mod queue;
@@ -80,7 +81,7 @@ impl AuditLog {
         match event.decision {
             Decision::LoginFailed { .. } => self.meters.refused_logins.increment(1),
             Decision::Access { allowed: false, .. } => self.meters.refused_operations.increment(1),
-            Decision::Access { .. } | Decision::Changed { .. } => {}
+            Decision::LoggedIn { .. } | Decision::Access { .. } | Decision::Changed { .. } => {}
         }
         let Some(writer) = &self.writer else { return };
         let (now, event) = (writer.clock.now(), line::shortened(event));

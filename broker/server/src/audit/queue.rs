@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_node::audit::{AuditEvent, Decision};
-use millrace_types::{Instant, Now, Timestamp};
+use millrace_types::{Instant, Now, Principal, Timestamp};
 
 /// The length of a window.
 pub(super) const WINDOW: Duration = Duration::from_secs(10);
@@ -19,6 +19,9 @@ pub(super) const MAX_REFUSALS: usize = 500;
 
 /// The most different events of one kind of refusal from one address in a window. One client cannot hide the others.
 pub(super) const REFUSALS_PER_HOST: usize = 100;
+
+/// The most different logins of one user in a window. Further ones are counted without their address and client id.
+pub(super) const LOGINS_PER_USER: usize = 10;
 
 /// The most lines of one kind that wait for the disk, and the most allowed operations whose repeats are counted.
 pub(super) const WAITING: usize = 10_000;
@@ -42,6 +45,7 @@ pub(super) struct Batch {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     FailedLogin,
+    Login,
     Denied,
     Allowed,
     Changed,
@@ -50,6 +54,7 @@ enum Kind {
 impl Kind {
     const fn of(event: &AuditEvent) -> Self {
         match event.decision {
+            Decision::LoggedIn { .. } => Self::Login,
             Decision::LoginFailed { .. } => Self::FailedLogin,
             Decision::Access { allowed: false, .. } => Self::Denied,
             Decision::Access { allowed: true, .. } => Self::Allowed,
@@ -67,6 +72,8 @@ struct Lane {
     seen: BTreeMap<AuditEvent, (u64, Timestamp)>,
     /// The number of events in `seen` for each client address.
     hosts: BTreeMap<Arc<str>, usize>,
+    /// The number of logins of each user that were new in this window.
+    logins: BTreeMap<Principal, usize>,
 }
 
 impl Lane {
@@ -87,10 +94,21 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Adds an event. Returns `false` if it was dropped.
-    pub(super) fn push(&mut self, now: Now, event: AuditEvent) -> bool {
+    pub(super) fn push(&mut self, now: Now, mut event: AuditEvent) -> bool {
         self.window_start.get_or_insert(now.instant);
         let kind = Kind::of(&event);
         let lane = self.lanes.entry(kind).or_default();
+        if kind == Kind::Login && !lane.seen.contains_key(&event) {
+            if lane.seen.len() >= WAITING {
+                self.dropped += 1;
+                return false;
+            }
+            let logins = lane.logins.entry(event.principal.clone()).or_default();
+            *logins += 1;
+            if *logins > LOGINS_PER_USER {
+                (event.host, event.client_id, event.request) = ("*".into(), String::new(), String::new());
+            }
+        }
         if let Some((repeats, last)) = lane.seen.get_mut(&event) {
             (*repeats, *last) = (*repeats + 1, now.wall);
             return true;

@@ -176,3 +176,13 @@ fn an_unusable_path_refuses_the_start_and_later_only_fails_the_write() {
     file.append(&[text(changed("kept"))]).unwrap();
     assert_eq!(read(&path).len(), 1);
 }
+
+#[test]
+fn a_flood_of_logins_is_counted_in_few_lines() {
+    let mut queue = Queue::default();
+    for host in 0..1_000 {
+        assert!(queue.push(at(0), event(&host.to_string(), Decision::LoggedIn { mechanism: "PLAIN" })));
+    }
+    let counts: Vec<u64> = queue.take(at(1), true).entries.iter().map(|entry| entry.count).collect();
+    assert_eq!((counts.len(), counts.iter().sum::<u64>()), (super::queue::LOGINS_PER_USER + 2, 1_000));
+}

@@ -7,12 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use millrace_cluster::calls::{BrokerCall, BrokerMessage, CallRefusal};
 use millrace_node::wire::Frame;
+use millrace_pools::{Charge, Kind, Owner, Pool};
 use millrace_types::BrokerId;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::outbox::Outbox;
+use crate::net::pool::fits;
 use crate::peer::handoff::SocketEventQueue;
 
 /// The most calls to other brokers at a time. Further ones wait, which counts toward their timeout.
@@ -21,8 +23,8 @@ const MAX_ASKED: usize = 2_048;
 /// The most calls from other brokers at a time. Further ones are refused.
 const MAX_SERVED: usize = 768;
 
-/// The most bytes of the calls that are being served.
-const MAX_SERVED_BYTES: usize = 192 << 20;
+/// The most bytes of the calls that are being served, and also of unsent messages, however large the budget is.
+const MAX_BYTES: usize = 192 << 20;
 
 /// The other broker, and the token that the caller has chosen.
 type Key = (BrokerId, u64);
@@ -42,7 +44,7 @@ pub struct IncomingCall {
     key: Key,
     call: BrokerCall,
     cancelled: oneshot::Receiver<()>,
-    _room: OwnedSemaphorePermit,
+    _room: [Charge; 2],
 }
 
 /// The calls between this broker and the others. Any thread may use it.
@@ -55,7 +57,8 @@ pub struct CallRouter {
     asked: Mutex<BTreeMap<Key, oneshot::Sender<Result<Bytes, CallRefusal>>>>,
     /// Dropping a sender cancels its call.
     served: Mutex<BTreeMap<Key, oneshot::Sender<()>>>,
-    served_bytes: Arc<Semaphore>,
+    served_places: Pool,
+    served_bytes: Pool,
     incoming: (mpsc::Sender<IncomingCall>, Mutex<Option<mpsc::Receiver<IncomingCall>>>),
 }
 
@@ -72,15 +75,18 @@ impl Drop for CancelGuard<'_> {
 }
 
 impl CallRouter {
-    pub(crate) fn new(sessions: Option<Arc<SocketEventQueue>>) -> Self {
+    /// Each direction gets half of `memory`.
+    pub(crate) fn new(sessions: Option<Arc<SocketEventQueue>>, memory: usize) -> Self {
+        let bytes = MAX_BYTES.min(memory / 2);
         let (sender, receiver) = mpsc::channel(MAX_SERVED);
         Self {
-            outbox: Outbox::new(sessions),
+            outbox: Outbox::new(sessions, bytes),
             next_token: AtomicU64::new(crate::random::seed()),
             turns: Semaphore::new(MAX_ASKED),
             asked: Mutex::default(),
             served: Mutex::default(),
-            served_bytes: Arc::new(Semaphore::new(MAX_SERVED_BYTES)),
+            served_places: Pool::new(Kind::Requests, MAX_SERVED),
+            served_bytes: Pool::new(Kind::Requests, bytes),
             incoming: (sender, Mutex::new(Some(receiver))),
         }
     }
@@ -150,9 +156,12 @@ impl CallRouter {
     }
 
     fn admit(&self, key: Key, call: BrokerCall) -> Option<()> {
-        let room = Arc::clone(&self.served_bytes).try_acquire_many_owned(u32::try_from(call.body.len()).ok()?).ok()?;
+        let owner = Owner::of_client(&call.principal, &call.host, false);
+        let (account, bytes) = (self.served_bytes.account(&owner), call.body.len());
+        let memory = (owner == Owner::Broker || fits(&account, bytes)).then(|| account.charge(bytes))?;
+        let room = [self.served_places.account(&owner).take(1).ok()?, memory];
         let mut served = self.served.lock();
-        let place = self.incoming.0.try_reserve().ok().filter(|_| served.len() < MAX_SERVED)?;
+        let place = self.incoming.0.try_reserve().ok()?;
         let (cancel, cancelled) = oneshot::channel();
         served.insert(key, cancel);
         place.send(IncomingCall { key, call, cancelled, _room: room });
@@ -183,7 +192,7 @@ mod tests {
     /// A call router, and a function that returns its messages to itself as those of `PEER`.
     fn looped() -> (CallRouter, impl Fn(&CallRouter)) {
         let sessions = SocketEventQueue::new(Inbox::new());
-        let board = CallRouter::new(Some(Arc::clone(&sessions)));
+        let board = CallRouter::new(Some(Arc::clone(&sessions)), 400_000);
         let deliver = move |board: &CallRouter| {
             for arrival in sessions.take() {
                 let SessionsEvent::SendToSubsystem { message, .. } = arrival.event else { panic!("not a message") };
@@ -219,10 +228,26 @@ mod tests {
     }
 
     #[test]
-    fn calls_beyond_the_bound_are_refused_at_once() {
+    fn one_call_may_exceed_the_memory() {
+        actix_rt::System::new().block_on(async {
+            let ((board, deliver), large) = (looped(), || BrokerCall { body: vec![0; 300_000].into(), ..call() });
+            let mut first = Box::pin(board.ask(PEER, large()));
+            assert!((&mut first).now_or_never().is_none());
+            deliver(&board);
+            assert_eq!(board.served_bytes.used(), 300_000);
+            assert!(board.admit((PEER, 1), large()).is_none());
+            assert!(board.admit((PEER, 2), BrokerCall { principal: Principal::user("bob"), ..call() }).is_some());
+        });
+    }
+
+    #[test]
+    fn calls_beyond_their_owners_room_are_refused_at_once() {
         actix_rt::System::new().block_on(tokio::task::unconstrained(async {
             let (board, deliver) = looped();
-            let mut calls: Vec<_> = (0..=MAX_SERVED).map(|_| Box::pin(board.ask(PEER, call()))).collect();
+            let room = board.served_places.account(&Owner::User("any".into())).room();
+            let other = BrokerCall { principal: Principal::user("bob"), ..call() };
+            let calls = (0..=room).map(|_| call()).chain([other]);
+            let mut calls: Vec<_> = calls.map(|call| Box::pin(board.ask(PEER, call))).collect();
             assert!(calls.iter_mut().all(|one| one.now_or_never().is_none()));
             (0..2).for_each(|_| deliver(&board));
             let ended: Vec<_> = calls.iter_mut().filter_map(|one| one.now_or_never()).collect();

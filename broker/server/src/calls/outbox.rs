@@ -11,9 +11,6 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::peer::handoff::SocketEventQueue;
 
-/// The most bytes of calls and answers that wait in the sessions, for all peers together.
-const MAX_UNSENT: usize = 192 << 20;
-
 /// A longer frame is copied on a worker thread.
 const MAX_INLINE_COPY: usize = 512 << 10;
 
@@ -23,6 +20,8 @@ pub(super) struct Outbox {
     /// `None` if `peer.listener` is off.
     sessions: Option<Arc<SocketEventQueue>>,
     room: Arc<Semaphore>,
+    /// The most bytes that wait in the sessions, for all peers together. A larger message waits there alone.
+    size: usize,
 }
 
 /// A message that takes room until the sessions drop it.
@@ -38,14 +37,14 @@ impl AsRef<[u8]> for UnsentMessage {
 }
 
 impl Outbox {
-    pub(super) fn new(sessions: Option<Arc<SocketEventQueue>>) -> Self {
-        Self { sessions, room: Arc::new(Semaphore::new(MAX_UNSENT)) }
+    pub(super) fn new(sessions: Option<Arc<SocketEventQueue>>, size: usize) -> Self {
+        Self { sessions, room: Arc::new(Semaphore::new(size)), size }
     }
 
     /// Waits for room, and sends a call or an answer. Until then, the records of an answer stay in their segments.
     pub(super) async fn send(&self, to: BrokerId, token: u64, message: BrokerMessage) -> Result<(), CallRefusal> {
         let frame = message.encode(token);
-        let length = u32::try_from(frame.len()).ok().filter(|_| frame.len() <= MAX_FRAME);
+        let length = u32::try_from(frame.len().min(self.size)).ok().filter(|_| frame.len() <= MAX_FRAME);
         let room = Arc::clone(&self.room).acquire_many_owned(length.ok_or(CallRefusal::TooLarge)?);
         let room = room.await.map_err(|_| CallRefusal::Busy)?;
         let bytes = joined(frame).await.ok_or(CallRefusal::Busy)?;

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use millrace_cluster::concern::{Concern, Restart};
 use millrace_cluster::keys::KeyRing;
 use millrace_metadata::config::{BrokerConfig, CLUSTER_KEY_FILE};
 
 use crate::error::StartError;
 use crate::file_watcher::{FileWatcher, Reloadable};
+use crate::metrics::Concerns;
 
 /// The cluster keys of this process. All clones share one `KeyRing`, the set of keys in the file.
 #[derive(Debug, Clone, Default)]
@@ -57,7 +59,14 @@ fn read(path: &Path) -> Result<KeyRing, String> {
 
 impl Reloadable for KeyFile {
     fn reread(&self) -> Result<(), String> {
-        let ring = Arc::new(read(&self.path)?);
+        let ring = read(&self.path);
+        let concern = ring.as_ref().err().map(|why| {
+            let summary = format!("`cluster.key.file` cannot be used: {why}");
+            let advice = "Repair the file. The previous keys stay in use only until the broker stops.";
+            Concern { restart: Restart::Fails, ..Concern::new("certificate-unusable", summary, advice) }
+        });
+        Concerns::current().set("cluster keys".to_owned(), concern);
+        let ring = Arc::new(ring?);
         if self.ring.swap(Arc::clone(&ring)) != ring {
             tracing::info!(keys = %ring, "the cluster keys have changed");
         }

@@ -43,6 +43,7 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
         loop {
             tokio::time::sleep(MAINTENANCE_INTERVAL).await;
             recorder.run_upkeep();
+            sums.read_pools();
             sums.replication.summarise(sums.clock.instant());
             sums.node.sweep_responses();
             sums.node.remote.sweep(sums.clock.instant());
@@ -58,10 +59,11 @@ pub(crate) fn start(shared: &Arc<ServerState>, recorder: PrometheusHandle) {
 /// does not fill the queue.
 async fn watch_disk_space(shared: Arc<ServerState>) {
     loop {
-        let (disk, space) = (Arc::clone(&shared.storage.disk), Arc::clone(shared.node.directory.space()));
+        let (disk, node, now) = (Arc::clone(&shared.storage.disk), Arc::clone(&shared.node), shared.clock.instant());
         let (done, probed) = tokio::sync::oneshot::channel();
         let job = StorageJob::new("disk space", move || {
-            read_disk_space(&*disk, &space);
+            read_disk_space(&*disk, node.directory.space());
+            node.logs.refresh(&node.directory, now);
             drop(done.send(DataDir::probe(&*disk)));
         });
         match shared.storage.threads.run(job) {

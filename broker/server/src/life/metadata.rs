@@ -1,17 +1,15 @@
 //! Opens the metadata core at a start, and refuses a data directory that cannot run with this configuration.
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
-use millrace_metadata::config::{BROKER_RACK, CLUSTER_FINALIZE_DELAY_MS, INITIAL_USERS_FILE};
+use millrace_metadata::config::{BROKER_RACK, CLUSTER_FINALIZE_DELAY_MS};
 use millrace_metadata::log::{Members, Settings};
 use millrace_metadata::membership::{FEATURE_LEVEL, Feature, Founder};
 use millrace_metadata::{Broker, Image, PeerAddress};
 use millrace_node::metadata_core::{MetadataCore, MetadataOptions};
 use millrace_storage::joining::CoFounder;
 use millrace_storage::wal::Wal;
-use millrace_storage::{Identity, Journal, JournalOptions, METADATA_DIR, SET_ASIDE_DIR};
+use millrace_storage::{Identity, Journal, JournalOptions};
 use millrace_types::BrokerId;
 
 use super::entering::JoinedDirectory;
@@ -33,7 +31,7 @@ pub(super) fn open(
     let create = data_dir.is_fresh() || wal.partitions().next().is_none();
     let options = JournalOptions { create, ..JournalOptions::default() };
     let (journal, records, report) = data_dir.open_metadata(options)?;
-    hide_credentials(config);
+    super::modes::close_folders(config);
     tracing::debug!(records = records.len(), ?report, "opened the metadata journal");
     let broker = Broker {
         id: own_id(&config.broker),
@@ -58,25 +56,6 @@ pub(super) fn open(
     let core = MetadataCore::new(options, &records)?.with_initial_users(config.initial_users()?);
     check_reach(config, entered, &core)?;
     Ok((core, journal))
-}
-
-/// Closes the folders of the journal to users outside its owner and group, if this broker uses logins. The journal holds
-/// salted credentials, with which a reader could guess passwords offline.
-fn hide_credentials(config: &Config) {
-    let has_sasl = config.listeners.iter().any(|listener| config.protocol(&listener.name).has_sasl());
-    if !has_sasl && config.broker.configured(INITIAL_USERS_FILE).is_none() {
-        return;
-    }
-    let folders = [config.data_dir.join(METADATA_DIR), config.data_dir.join(SET_ASIDE_DIR).join(METADATA_DIR)];
-    for path in folders.into_iter().filter(|path| path.exists()) {
-        let closed = std::fs::metadata(&path).and_then(|folder| match folder.permissions().mode() {
-            mode if mode & 0o007 == 0 => Ok(()),
-            mode => std::fs::set_permissions(&path, Permissions::from_mode(mode & 0o7770)),
-        });
-        if let Err(error) = closed {
-            tracing::warn!(%error, path = %path.display(), "other users of this machine may read the salted credentials");
-        }
-    }
 }
 
 /// Returns the cluster's founding brokers. The metadata core uses them only if its journal is empty.

@@ -177,6 +177,7 @@ impl JoinedBroker {
         let peers = peers::sockets(&shared, config, &data_dir, port)?;
 
         orphans::remove(&found, &shared.storage.disk, &shared.storage.threads);
+        super::outgoing_tls::start(&shared, config);
         super::set_aside::start(&shared);
         janitor::start(&shared, recorder.handle());
         let peer_address = peer.clone();

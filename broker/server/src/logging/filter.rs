@@ -1,6 +1,7 @@
 //! Reads `log.level`.
 
 use millrace_metadata::config::list;
+use tracing::{Level, Metadata};
 use tracing_subscriber::EnvFilter;
 
 /// The levels for `log.level`.
@@ -54,6 +55,12 @@ fn inherited(directive: &str) -> impl Iterator<Item = String> {
             target.strip_prefix(former).or_else(|| former.starts_with(&format!("{target}::")).then_some(""))?;
         (module.is_empty() || module.starts_with("::")).then(|| format!("{heir}{module}={level},"))
     })
+}
+
+/// Whether any filter may enable a line. Libraries do not know which values are secret, and their details have URLs,
+/// headers and raw bytes. This is no directive, since one for a longer target or for a span would override it.
+pub(super) fn is_safe(line: &Metadata<'_>) -> bool {
+    *line.level() <= Level::WARN || ["millrace", "actix_server"].iter().any(|own| line.target().starts_with(own))
 }
 
 /// Returns the filter for `log.level`.

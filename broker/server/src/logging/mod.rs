@@ -12,11 +12,12 @@ use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use filter::filter;
+use filter::{filter, is_safe};
 use levels::SetFilter;
 use lines::Lines;
 use millrace_metadata::config::{BrokerConfig, LOG_FORMAT, LOG_LEVEL};
 use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt;
 use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt;
@@ -48,15 +49,22 @@ pub fn start(broker: &BrokerConfig, notices: &[String]) -> Result<Filter, StartE
     // `log_internal_errors(false)` silently drops a line that cannot be formatted. Otherwise the subscriber would
     // report it on standard error, and panic if that write failed.
     let format = fmt().with_env_filter(filter).with_writer(Arc::clone(&lines)).log_internal_errors(false);
+    let safe = filter_fn(is_safe);
     let (set, started): (SetFilter, _) = if broker.get(LOG_FORMAT) == "json" {
         let format = format.json().with_filter_reloading();
         let handle = format.reload_handle();
-        (Box::new(move |filter| handle.reload(filter).is_ok()), format.finish().with(JoinRepeated).try_init())
+        (
+            Box::new(move |filter| handle.reload(filter).is_ok()),
+            format.finish().with(safe).with(JoinRepeated).try_init(),
+        )
     } else {
         let format = format.with_ansi(std::io::stderr().is_terminal()).with_target(false);
         let format = format.fmt_fields(debug_fn(write_log_field).delimited(" ")).with_filter_reloading();
         let handle = format.reload_handle();
-        (Box::new(move |filter| handle.reload(filter).is_ok()), format.finish().with(JoinRepeated).try_init())
+        (
+            Box::new(move |filter| handle.reload(filter).is_ok()),
+            format.finish().with(safe).with(JoinRepeated).try_init(),
+        )
     };
     if started.is_err() {
         // A program that embeds the broker may have installed its own subscriber.

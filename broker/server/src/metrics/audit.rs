@@ -12,9 +12,9 @@ super::rows! {
     HTTP_CONNECTIONS_EVICTED = "millrace_http_connections_evicted_total", Counter, Count, "",
         "HTTP connections that were closed to make room for a new one.";
     HTTP_RECORD_READERS = "millrace_http_record_readers", Gauge, Count, "kind",
-        "HTTP requests that read records or wait: at most 4 searches, 32 tails with watches, 2 timelines, 16 lists of keys and 32 acquires of locks.";
+        "HTTP requests that read records or wait: searches, tails with watches, timelines, lists of keys and acquires of locks.";
     HTTP_SESSIONS = "millrace_http_sessions", Gauge, Count, "",
-        "Sessions of the web console on this broker; at most 1,024.";
+        "Open sessions of the web console that this broker knows.";
 }
 
 /// Handles of the metrics of the audit log.

@@ -4,11 +4,14 @@
 //! broker's recorder, and none is installed for the whole process.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::thread::{Builder, JoinHandle};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use millrace_cluster::concern::Concern;
+use parking_lot::Mutex;
 
 use super::store::CALL_TIME;
 use super::{Kind, Metric, REQUEST_SECONDS, all};
@@ -23,9 +26,31 @@ thread_local! {
     static CURRENT: RefCell<Option<Recorder>> = const { RefCell::new(None) };
 }
 
-/// The metrics of one broker.
+/// The metrics of one broker, and its concerns.
 #[derive(Debug, Clone)]
-pub struct Recorder(Arc<PrometheusRecorder>);
+pub struct Recorder(Arc<PrometheusRecorder>, Concerns);
+
+/// The present concerns of one broker, by their subjects. Any of its threads sets them, like gauges.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Concerns(Arc<Mutex<BTreeMap<String, Concern>>>);
+
+impl Concerns {
+    /// Returns those of the calling thread's broker.
+    pub(crate) fn current() -> Self {
+        Recorder::current().map(|recorder| recorder.1).unwrap_or_default()
+    }
+
+    /// Replaces or withdraws the concern about `subject`.
+    pub(crate) fn set(&self, subject: String, concern: Option<Concern>) {
+        let mut all = self.0.lock();
+        all.remove(&subject);
+        all.extend(concern.map(|concern| (subject, concern)));
+    }
+
+    pub(crate) fn list(&self) -> Vec<Concern> {
+        self.0.lock().values().cloned().collect()
+    }
+}
 
 impl Recorder {
     /// Creates a recorder that knows the help text of every metric.
@@ -39,7 +64,7 @@ impl Recorder {
             .map_err(|error| StartError::Metrics(error.to_string()))?;
         let recorder = builder.build_recorder();
         metrics::with_local_recorder(&recorder, || all().into_iter().for_each(describe));
-        Ok(Self(Arc::new(recorder)))
+        Ok(Self(Arc::new(recorder), Concerns::default()))
     }
 
     /// Returns the handle that renders the metrics.

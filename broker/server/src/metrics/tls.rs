@@ -1,8 +1,10 @@
 //! The metrics of TLS listeners, and of connections that are not authenticated yet.
 
 super::rows! {
+    JWKS_FAILING = "millrace_jwks_failing", Gauge, Count, "listener",
+        "1 while the last read of the keys for OAUTHBEARER tokens has failed, so that withdrawn keys may still work.";
     TLS_CERTIFICATE_EXPIRY = "millrace_tls_certificate_expiry_timestamp_seconds", Gauge, Seconds, "listener, store",
-        "The time at which the first certificate of a listener's keystores or truststore expires, since 1970.";
+        "The time at which the first certificate of a listener's keystores or truststore expires, since 1970. The label also has the values peer, jwks:LISTENER, remote-store and adoption.";
     TLS_HANDSHAKES_FAILED = "millrace_tls_handshakes_failed_total", Counter, Count, "listener, reason",
         "TLS handshakes that have failed. A client that closes its connection without a byte is not counted.";
     TLS_HANDSHAKES = "millrace_tls_handshakes_total", Counter, Count, "listener",

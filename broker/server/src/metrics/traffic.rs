@@ -2,7 +2,7 @@
 
 super::rows! {
     GROUP_LAG_RECORDS = "millrace_group_lag_records", Gauge, Count, "group",
-        "Records that a group of this coordinator has not read, for the thousand groups furthest behind. Absent while unknown.";
+        "Records that a group of this coordinator has not read, for a thousand groups: each owner's furthest behind. Absent while unknown.";
     GROUP_LAG_SECONDS = "millrace_group_lag_seconds", Gauge, Seconds, "group",
         "Age of the oldest record at which a group of this coordinator stands, for the same groups. Absent while unknown.";
     RECEIVED_RECORDS = "millrace_received_records_total", Counter, Count, "",

@@ -5,6 +5,7 @@ mod thread;
 
 use millrace_mirror::report::Report;
 
+pub(crate) use self::source::credentials_file;
 pub use self::source::{Source, connect};
 pub(crate) use self::thread::start_if_linked;
 use crate::state::ServerState;

@@ -50,10 +50,16 @@ pub fn connect(shared: &ServerState, addresses: &[String], cluster_id: Option<&s
     Ok(source)
 }
 
+/// Returns the file of credentials, and whether the operator has named it.
+pub(crate) fn credentials_file(shared: &ServerState) -> (PathBuf, bool) {
+    let image = shared.node.directory.image();
+    let named = image.local().config.configured(ADOPT_CLIENT_PROPERTIES).filter(|path| !path.is_empty());
+    (named.map_or_else(|| shared.mirror.data_dir.join("adopt.properties"), PathBuf::from), named.is_some())
+}
+
 impl Source {
     pub(super) fn new(shared: &ServerState, addresses: &[String], cluster_id: Option<&str>) -> Self {
-        let image = shared.node.directory.image();
-        let named = image.local().config.configured(ADOPT_CLIENT_PROPERTIES).filter(|path| !path.is_empty());
+        let (file, is_named) = credentials_file(shared);
         let config = ClientConfig {
             client_id: format!("millrace-mirror-{}", shared.node.settings.broker_id),
             request_timeout: Duration::from_secs(15),
@@ -63,8 +69,8 @@ impl Source {
             clock: shared.clock,
             config,
             cluster_id: cluster_id.map(str::to_owned),
-            file: named.map_or_else(|| shared.mirror.data_dir.join("adopt.properties"), PathBuf::from),
-            is_named: named.is_some(),
+            file,
+            is_named,
             current: RefCell::default(),
         }
     }

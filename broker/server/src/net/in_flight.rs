@@ -44,12 +44,13 @@ impl InFlight {
     fn join(&self, user: &Principal) -> Arc<Semaphore> {
         let mut users = self.users.lock();
         let new = || (Arc::new(Semaphore::new(self.bound as usize)), 0);
-        let (free, connections) = users.entry(user.clone()).or_insert_with(new);
+        let (free, connections) = users.entry(user.without_groups()).or_insert_with(new);
         *connections += 1;
         Arc::clone(free)
     }
 
     fn leave(&self, user: &Principal) {
+        let user = &user.without_groups();
         let mut users = self.users.lock();
         match users.get_mut(user) {
             Some((_, connections @ 2..)) => *connections -= 1,

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use millrace_metadata::config::Share;
 use millrace_node::Settings;
+use millrace_pools::{Account, Charge, Kind, Owner, Pool, Pools};
 use millrace_types::Instant;
 use tokio::net::TcpStream;
 
-use super::pool::{NextWaiter, Pool, Reservation};
+use super::pool::{NextWaiter, QueuedAccount, QueuedPool, Reservation};
 use super::presence::IdleClientState;
 
 /// The memory of a connection that no pool counts: its state, and its smallest buffers.
@@ -74,27 +75,56 @@ impl Progress {
 #[derive(Debug)]
 pub struct ClientMemory {
     /// The requests of all clients.
-    pub(super) main: Arc<Pool>,
+    pub(super) main: Arc<QueuedPool>,
     /// The requests of fast clients, while slow ones fill `main`.
-    fast: Arc<Pool>,
+    fast: Arc<QueuedPool>,
     /// Small requests that the kernel has in full.
-    small: Arc<Pool>,
-    pub(super) responses: Arc<Pool>,
+    small: Arc<QueuedPool>,
+    responses: Arc<QueuedPool>,
+    /// The half of `responses` that waiting fetches may take.
+    fetches: Pool,
     connections: usize,
     closed: AtomicU64,
 }
 
+/// One owner's accounts. A connection keeps them, so that its requests need no lookup.
+#[derive(Debug)]
+pub(super) struct Accounts {
+    pub(super) main: QueuedAccount,
+    pub(super) responses: QueuedAccount,
+    fetches: Account,
+}
+
+impl Accounts {
+    /// Reserves the memory of a fetch that waits.
+    pub(super) fn try_fetch(&self, bytes: usize) -> Option<(Reservation, Charge)> {
+        let part = self.fetches.take(bytes).ok();
+        let reserved = part.and_then(|part| Some((self.responses.try_reserve(bytes)?, part)));
+        if reserved.is_none() {
+            self.responses.count_refusal();
+        }
+        reserved
+    }
+}
+
 impl ClientMemory {
-    pub(crate) fn new(settings: &Settings) -> Arc<Self> {
+    pub(crate) fn new(settings: &Settings, pools: &Pools) -> Arc<Self> {
         let (requests, eighth) = (settings.queued_max_request_bytes, settings.queued_max_request_bytes / 8);
+        let responses = settings.memory(Share::Responses);
         Arc::new(Self {
-            main: Pool::new(requests - 3 * eighth, NextWaiter::Oldest),
-            fast: Pool::new(2 * eighth, NextWaiter::Smallest),
-            small: Pool::new(eighth.max(SMALL_POOL_MIN), NextWaiter::Oldest),
-            responses: Pool::new(settings.memory(Share::Responses), NextWaiter::Oldest),
+            main: QueuedPool::new(pools.get(Kind::Requests).sized(requests - 3 * eighth), NextWaiter::Oldest),
+            fast: QueuedPool::new(Pool::new(Kind::Requests, 2 * eighth), NextWaiter::Smallest),
+            small: QueuedPool::new(Pool::new(Kind::Requests, eighth.max(SMALL_POOL_MIN)), NextWaiter::Oldest),
+            responses: QueuedPool::new(pools.get(Kind::Responses).sized(responses), NextWaiter::Oldest),
+            fetches: Pool::new(Kind::Responses, responses / 2),
             connections: settings.memory(Share::Connections) / CONNECTION_BYTES,
             closed: AtomicU64::new(0),
         })
+    }
+
+    pub(super) fn accounts(&self, owner: &Owner) -> Accounts {
+        let (main, responses) = (self.main.account(owner), self.responses.account(owner));
+        Accounts { main, responses, fetches: self.fetches.account(owner) }
     }
 
     /// The most connections.
@@ -102,15 +132,20 @@ impl ClientMemory {
         self.connections
     }
 
+    /// The places of a connection with `more` bytes than usual, if `all` places divide the share equally.
+    pub(crate) fn places_for(&self, more: usize, all: usize) -> usize {
+        (CONNECTION_BYTES + more).saturating_mul(all).div_ceil(self.connections.max(1) * CONNECTION_BYTES).max(1)
+    }
+
     /// The reserved bytes of requests, and their bound.
     pub fn requests(&self) -> (usize, usize) {
-        let pools = [&self.main, &self.fast, &self.small];
+        let pools = [&self.main.pool, &self.fast.pool, &self.small.pool];
         (pools.iter().map(|pool| pool.used()).sum(), pools.iter().map(|pool| pool.size()).sum())
     }
 
     /// The reserved bytes of responses, and their bound.
     pub fn responses(&self) -> (usize, usize) {
-        (self.responses.used(), self.responses.size())
+        (self.responses.pool.used(), self.responses.pool.size())
     }
 
     /// The number of connections that wait for memory.
@@ -123,23 +158,29 @@ impl ClientMemory {
         self.closed.load(Ordering::Relaxed)
     }
 
-    pub(super) fn count_closed(&self) {
+    pub(crate) fn count_closed(&self) {
         self.closed.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The pace for the holder of `reservation`.
     pub(super) fn pace(&self, reservation: &Reservation) -> MinProgress {
-        if Arc::ptr_eq(reservation.pool(), &self.main) { MinProgress::SLOW } else { MinProgress::FAST }
+        if Arc::ptr_eq(&reservation.all, &self.main) { MinProgress::SLOW } else { MinProgress::FAST }
     }
 
     /// Waits for the `bytes` of a request to the HTTP interface. They are reserved until the result is dropped.
-    pub async fn reserve_body(&self, bytes: usize) -> impl Sized + use<> {
-        self.main.reserve(bytes).await
+    pub async fn reserve_body(&self, owner: &Owner, bytes: usize) -> impl Sized + use<> {
+        self.main.account(owner).reserve(bytes).await
     }
 
     /// Waits for the `bytes` of a request, of which `missing` have yet to be read from `stream`. Returns `None` if the
     /// client has left without sending them.
-    pub(super) async fn reserve(&self, bytes: usize, missing: usize, stream: &TcpStream) -> Option<Reservation> {
+    pub(super) async fn reserve(
+        &self,
+        main: &QueuedAccount,
+        bytes: usize,
+        missing: usize,
+        stream: &TcpStream,
+    ) -> Option<Reservation> {
         let unread = || rustix::io::ioctl_fionread(stream).unwrap_or(0);
         let shortcut = async {
             let mut looks = LOOKS.into_iter();
@@ -147,11 +188,11 @@ impl ClientMemory {
                 let (unread, pause) = (unread(), looks.next());
                 let is_complete = unread >= missing as u64;
                 if is_complete && bytes <= MAX_SMALL_REQUEST {
-                    return self.small.reserve(bytes).await;
+                    return self.small.account(main.owner()).reserve(bytes).await;
                 }
                 // The kernel's buffer of a slow client fills too, but later.
-                if bytes <= self.fast.size() && (is_complete || (pause.is_some() && unread >= BURST_BYTES)) {
-                    return self.fast.reserve(bytes).await;
+                if bytes <= self.fast.pool.size() && (is_complete || (pause.is_some() && unread >= BURST_BYTES)) {
+                    return self.fast.account(main.owner()).reserve(bytes).await;
                 }
                 tokio::time::sleep(Duration::from_millis(pause.unwrap_or(1_000))).await;
             }
@@ -166,7 +207,7 @@ impl ClientMemory {
         };
         tokio::select! {
             biased;
-            reserved = self.main.reserve(bytes) => reserved,
+            reserved = main.reserve(bytes) => reserved,
             reserved = shortcut => reserved,
             nothing = left => nothing,
         }

@@ -9,7 +9,7 @@ pub(crate) mod in_flight;
 pub(crate) mod limits;
 pub mod memory;
 pub(crate) mod neighbours;
-mod pool;
+pub(crate) mod pool;
 pub(crate) mod presence;
 pub(crate) mod records;
 pub(crate) mod socket;

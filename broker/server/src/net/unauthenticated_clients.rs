@@ -14,6 +14,7 @@ use millrace_metadata::config::{
     BrokerConfig, BrokerKey, CONNECTION_AUTHENTICATION_TIMEOUT_MS, MAX_UNAUTHENTICATED_CONNECTIONS,
     MAX_UNAUTHENTICATED_CONNECTIONS_PER_IP, Share,
 };
+use millrace_pools::Owner;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -101,6 +102,12 @@ impl Table {
         Some(entry)
     }
 
+    /// The client that has stalled longest. An address with a crowd loses its own, so it ends no other's login.
+    fn next_to_dismiss(&self) -> Option<u64> {
+        let crowd = self.by_address.values().filter(|keys| keys.len() > MIN_SHARE / 2).max_by_key(|keys| keys.len());
+        crowd.and_then(BTreeSet::first).or_else(|| self.entries.keys().next()).copied()
+    }
+
     fn dismiss(&mut self, key: u64, limit: Limit) {
         if let Some(entry) = self.remove(key) {
             // An error means that the connection has ended already.
@@ -135,14 +142,14 @@ impl UnauthenticatedConnections {
         if let Some(&oldest) = same.and_then(BTreeSet::first) {
             table.dismiss(oldest, Limit::PerAddress);
         }
-        while let Some(&oldest) = table.entries.keys().next()
-            && table.entries.len() >= total
+        while table.entries.len() >= total
+            && let Some(oldest) = table.next_to_dismiss()
         {
             table.dismiss(oldest, Limit::Total);
         }
         let (dismiss, eviction) = oneshot::channel();
         let key = table.insert(Entry { address, bytes: 0, dismiss });
-        (UnauthenticatedGuard { all: Arc::clone(self), key, bytes: 0, steps: 0 }, eviction)
+        (UnauthenticatedGuard { all: Arc::clone(self), address, key, bytes: 0, steps: 0 }, eviction)
     }
 
     /// Returns the number of unauthenticated clients, and the bytes of their buffers.
@@ -156,12 +163,18 @@ impl UnauthenticatedConnections {
 #[derive(Debug)]
 pub(crate) struct UnauthenticatedGuard {
     all: Arc<UnauthenticatedConnections>,
+    address: IpAddr,
     key: u64,
     bytes: usize,
     steps: u32,
 }
 
 impl UnauthenticatedGuard {
+    /// The owner of the work for the handshake.
+    pub(crate) fn owner(&self) -> Owner {
+        Owner::Address(self.address.to_string().into())
+    }
+
     /// Records a step of the handshake or the login. The unauthenticated client becomes the last one to be closed for a
     /// new one.
     pub(crate) fn progress(&mut self) {
@@ -231,6 +244,14 @@ mod tests {
             let _crowd: Vec<_> = (0..50).map(|_| all.admit(address(1), connections)).collect();
             assert_eq!(all.load().0, expected);
         }
+    }
+
+    #[test]
+    fn a_flood_from_one_address_ends_no_login_from_another() {
+        let all = unauthenticated_clients(10, 500);
+        let mut calm = all.admit(address(2), [100; 2]);
+        let _crowd: Vec<_> = (0..50).map(|_| all.admit(address(1), [100; 2])).collect();
+        assert!(calm.1.try_recv().is_err());
     }
 
     #[test]

@@ -9,14 +9,16 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
 use std::time::Duration;
 
+use millrace_cluster::concern::{Concern, Restart};
 use millrace_node::login::{Claims, TokenError};
 use parking_lot::Mutex;
 
 use super::jwk::Key;
 use super::source::{JwksError, Source};
 use super::token::{Token, WRONG_SIGNATURE};
-use crate::metrics::gauge_value;
 use crate::metrics::logins::{JWKS_KEYS, JWKS_READS};
+use crate::metrics::tls::JWKS_FAILING;
+use crate::metrics::{Concerns, gauge_value};
 
 /// The pause after a failed read, and after a read that a token has caused. Unauthenticated clients can send such
 /// tokens, and must not make the broker flood the issuer.
@@ -158,7 +160,18 @@ impl Reader {
         let result = if read.is_ok() { "ok" } else { "failed" };
         metrics::counter!(JWKS_READS, "listener" => self.listener.clone(), "result" => result).increment(1);
         metrics::gauge!(JWKS_KEYS, "listener" => self.listener.clone()).set(gauge_value(self.known.lock().keys.len()));
+        metrics::gauge!(JWKS_FAILING, "listener" => self.listener.clone()).set(u8::from(read.is_err()));
+        Concerns::current()
+            .set(format!("jwks {}", self.listener), read.as_ref().err().map(|error| self.concern(error)));
         read
+    }
+
+    fn concern(&self, error: &JwksError) -> Concern {
+        let summary = format!("the JWKS of listener {} cannot be read: {error}", self.listener);
+        let advice = "Check the issuer, sasl.oauthbearer.jwks.endpoint.url and its truststore. Until then new keys are \
+            refused and withdrawn keys may still work. After a restart no token works.";
+        let restart = if matches!(self.source, Source::File(_)) { Restart::Fails } else { Restart::Risky };
+        Concern { restart, ..Concern::new("jwks-failing", summary, advice) }
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod jwk;
 mod key_ring;
+mod naming;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use millrace_types::SaslMechanism;
 use crate::config::{ADMIN_LISTENER_NAME, Config};
 use crate::error::StartError;
 use key_ring::KeyRing;
+use naming::Naming;
 use source::{JwksError, Source};
 use token::Token;
 
@@ -34,6 +36,7 @@ struct Issuer {
     keys: KeyRing,
     /// The claim that names the user.
     subject_claim: String,
+    naming: Naming,
 }
 
 /// Starts to read the keys of all listeners that have OAUTHBEARER.
@@ -48,7 +51,7 @@ pub(crate) fn start(config: &Config) -> Result<Arc<dyn TokenVerifier>, StartErro
         let keys = Source::of(&own).and_then(|source| KeyRing::start(name, source, Duration::from_millis(refresh)));
         let keys = keys.map_err(|error| unusable(name, &error))?;
         let subject_claim = own.get(SASL_OAUTHBEARER_SUB_CLAIM_NAME);
-        issuers.insert(name.to_owned(), Issuer { keys, subject_claim });
+        issuers.insert(name.to_owned(), Issuer { keys, subject_claim, naming: Naming::of(&own) });
     }
     Ok(Arc::new(Verifier(issuers)))
 }
@@ -62,7 +65,7 @@ pub(crate) fn check(config: &Config) -> Result<(), StartError> {
 }
 
 /// Returns the configuration of each listener that has OAUTHBEARER, by the listener's name.
-fn listeners_with_tokens(config: &Config) -> BTreeMap<&str, BrokerConfig> {
+pub(crate) fn listeners_with_tokens(config: &Config) -> BTreeMap<&str, BrokerConfig> {
     let listeners = config.listeners.iter().map(|listener| (listener.name.as_str(), config.protocol(&listener.name)));
     listeners
         .chain(config.admin.map(|_| (ADMIN_LISTENER_NAME, config.admin_protocol)))
@@ -79,6 +82,8 @@ fn unusable(listener: &str, error: &JwksError) -> StartError {
 impl TokenVerifier for Verifier {
     fn verify(&self, listener: &str, token: &str) -> Result<Claims, TokenError> {
         let issuer = self.0.get(listener).ok_or(TokenError::Invalid("the listener has no keys for tokens"))?;
-        issuer.keys.claims(&Token::read(token)?, &issuer.subject_claim)
+        let token = Token::read(token)?;
+        let claims = issuer.keys.claims(&token, &issuer.subject_claim)?;
+        issuer.naming.complete(claims, &token.payload()?)
     }
 }

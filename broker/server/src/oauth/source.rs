@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use millrace_client::{ClientError, Tls};
@@ -29,7 +29,7 @@ pub(super) enum JwksError {
     Place,
     #[error("`sasl.oauthbearer.jwks.truststore.location`: {0}")]
     Truststore(#[from] ClientError),
-    #[error("cannot read {}: {error}", path.display())]
+    #[error("cannot read {}: {error}", shown(path))]
     File { path: PathBuf, error: io::Error },
     #[error("the request has failed: {}", cause(.0))]
     Request(#[from] ureq::Error),
@@ -43,9 +43,19 @@ pub(super) enum JwksError {
     Thread(io::Error),
 }
 
+/// A URL with a mistyped scheme counts as a path, and may have a login or a query.
+fn shown(path: &Path) -> &str {
+    path.to_str().filter(|text| !text.contains(['?', '@'])).unwrap_or("the file")
+}
+
 /// Returns the cause of a failed request. ureq would print an error of TLS as a value of Rust.
 fn cause(error: &ureq::Error) -> String {
-    let ureq::Error::Io(io) = error else { return error.to_string() };
+    let io = match error {
+        ureq::Error::Io(io) => io,
+        // This error repeats the URL.
+        ureq::Error::BadUri(_) => return "the URL is invalid".to_owned(),
+        _ => return error.to_string(),
+    };
     let of_tls = io.get_ref().and_then(|inner| inner.downcast_ref());
     of_tls.map_or_else(|| error.to_string(), |error| millrace_client::certificates::tls_fault("the server", error))
 }

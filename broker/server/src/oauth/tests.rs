@@ -41,6 +41,7 @@ fn each_algorithm_accepts_its_token_and_no_changed_one() {
     let (signed, keys) = (signed(), keys(&signed()));
     let expected = Claims {
         subject: Some("alice".to_owned()),
+        groups: Vec::new(),
         issuer: Some("idp".to_owned()),
         audiences: vec!["web".to_owned(), "kafka".to_owned()],
         expires: Some(2_000_500),

@@ -55,13 +55,18 @@ impl<'a> Token<'a> {
         URL_SAFE_NO_PAD.encode(digest(&SHA256, &self.signature))
     }
 
+    /// Returns all claims, which count only after [`Self::claims`] has succeeded.
+    pub(super) fn payload(&self) -> Result<Value, TokenError> {
+        object(self.payload)
+    }
+
     /// Returns the claims, if one of `keys` has signed them.
     pub(super) fn claims(&self, keys: &[Key], subject_claim: &str) -> Result<Claims, TokenError> {
         let mut fitting = keys.iter().filter(|key| key.fits(self.algorithm)).take(MAX_TRIED_KEYS);
         if !fitting.any(|key| key.has_signed(self.algorithm, self.signed.as_bytes(), &self.signature)) {
             return Err(WRONG_SIGNATURE);
         }
-        let claims = object(self.payload)?;
+        let claims = self.payload()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);
         let audiences = match &claims["aud"] {
             Value::Array(several) => several.iter().filter_map(text).collect(),
@@ -69,6 +74,7 @@ impl<'a> Token<'a> {
         };
         Ok(Claims {
             subject: text(&claims[subject_claim]),
+            groups: Vec::new(),
             issuer: text(&claims["iss"]),
             audiences,
             expires: claims.get("exp").map(time).transpose()?,

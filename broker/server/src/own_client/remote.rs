@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::calls::{BrokerCall, CallRefusal};
 use millrace_cluster::sessions::Subsystem;
+use millrace_metadata::membership::Feature;
 use millrace_types::BrokerId;
 
 use super::error::RemoteError;
@@ -54,7 +55,8 @@ impl RemoteClient {
                 .map(frames::without_prefix);
         }
         let api_key = request.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
-        self.old.ask(request_context.requester, request_context.to, api_key, &request).await
+        let requester = self.requester_for(request_context.to, request_context.requester)?;
+        self.old.ask(&requester, request_context.to, api_key, &request).await
     }
 
     /// Asks the handler of the questions of `kind`. A question `is_guarded` if it carries records or a change.
@@ -82,6 +84,19 @@ impl RemoteClient {
         Ok(status.protocol >= Subsystem::BrokerCalls.first_protocol())
     }
 
+    /// A broker of an earlier release knows no groups. So it is asked for a member only while no ACL names a group.
+    fn requester_for(&self, to: BrokerId, requester: &Requester) -> Result<Requester, RemoteError> {
+        let image = self.shared.node.directory.image();
+        let knows_groups = image.broker(to).is_some_and(|broker| broker.feature_level >= Feature::AclGroups.level());
+        if knows_groups || requester.principal.groups().next().is_none() {
+            Ok(requester.clone())
+        } else if image.security().acls().has_groups() {
+            Err(RemoteError::Refused(to, CallRefusal::Unsupported))
+        } else {
+            Ok(Requester { principal: requester.principal.without_groups(), host: Arc::clone(&requester.host) })
+        }
+    }
+
     async fn send(
         &self,
         RequestContext { to, requester, timeout }: RequestContext<'_>,
@@ -92,7 +107,7 @@ impl RemoteClient {
         if is_guarded && !self.shared.relays_everything() {
             return Err(RemoteError::Refused(self.shared.node.settings.broker_id, CallRefusal::NotAuthenticated));
         }
-        let Requester { principal, host } = requester.clone();
+        let Requester { principal, host } = self.requester_for(to, requester)?;
         let answer = self.shared.peers.calls.ask(to, BrokerCall { principal, host, timeout, question, body }).await;
         answer.map_err(|failure| match failure {
             CallFailure::Refused(reason) => RemoteError::Refused(to, reason),

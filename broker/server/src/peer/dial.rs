@@ -35,6 +35,8 @@ pub(super) async fn dial(io: Rc<Io>, broker: BrokerId, channel: u8, attempt: u64
         }
         None => Err(io::Error::new(io::ErrorKind::NotFound, "its address is not known")),
     };
+    let of_tls = connected.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData);
+    io.common.directory.observed().set_tls_failure(broker, of_tls.map(ToString::to_string));
     match connected
         .and_then(|stream| if io.common.is_mute() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(stream) })
     {
@@ -65,7 +67,8 @@ async fn secure(io: &Io, broker: BrokerId, stream: TcpStream) -> io::Result<Peer
         Err(error) => advice(&error).unwrap_or(CLOSED),
     };
     tracing::warn!(%broker, why, "cannot connect to another broker with TLS");
-    Err(io::Error::other(why))
+    // A proxy in front of a stopped broker closes connections too.
+    Err(io::Error::new(if why == CLOSED { io::ErrorKind::Other } else { io::ErrorKind::InvalidData }, why))
 }
 
 /// Connects to the cached addresses of a host name, and starts over if a DNS lookup returns different addresses.

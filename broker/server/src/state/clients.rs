@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use millrace_node::Settings;
 use millrace_node::command::ClientCommand;
+use millrace_node::{FrontState, Settings};
+use millrace_pools::{Charge, Full, Kind, Owner, Pool};
 use millrace_types::schema::SchemaUse;
 
 use crate::calls::ServiceQueue;
@@ -15,8 +16,8 @@ use crate::net::limits::Limits;
 use crate::net::memory::ClientMemory;
 use crate::net::unauthenticated_clients::UnauthenticatedConnections;
 
-/// The most commands that wait, and the most validations.
-const COMMANDS_MAX: usize = 32;
+/// The most commands that wait or run, and the most validations.
+const COMMANDS_MAX: usize = 64;
 const VALIDATIONS_MAX: usize = 1_024;
 
 /// The limits that all client connections share.
@@ -24,6 +25,8 @@ const VALIDATIONS_MAX: usize = 1_024;
 pub struct ClientState {
     /// The number of client connections, and its limits.
     pub limits: Arc<Limits>,
+    /// The connections that have logged in, or need no login.
+    places: Pool,
     /// The connections that have not finished their TLS handshake and login, and their limits.
     pub unauthenticated_clients: Arc<UnauthenticatedConnections>,
     /// How the process's file descriptors are divided between connections and files. This also limits the connections.
@@ -43,17 +46,38 @@ pub struct ClientState {
 }
 
 impl ClientState {
-    pub(super) fn new(settings: &Settings, unauthenticated_clients: Arc<UnauthenticatedConnections>) -> Self {
-        Self {
+    pub(super) fn new(node: &FrontState, unauthenticated_clients: Arc<UnauthenticatedConnections>) -> Self {
+        let settings = &node.settings;
+        let clients = Self {
+            places: node.pools.get(Kind::Connections).clone(),
             limits: Arc::default(),
             unauthenticated_clients,
             client_counts: Arc::default(),
             commands: ServiceQueue::new(COMMANDS_MAX),
             validations: ServiceQueue::new(VALIDATIONS_MAX),
             descriptors: DescriptorBudget::of_process(),
-            memory: ClientMemory::new(settings),
+            memory: ClientMemory::new(settings, &node.pools),
             hang_ups: Arc::default(),
             in_flight: InFlight::new(settings.principal_max_in_flight_bytes),
+        };
+        clients.places(settings);
+        clients
+    }
+
+    /// The pool of connections, at the size that the limits allow now.
+    pub(crate) fn places(&self, settings: &Settings) -> Pool {
+        self.places
+            .sized(settings.limits.max_connections().min(self.memory.connections()).min(self.descriptors.clients))
+    }
+
+    /// Charges a connection to `owner`. As in Kafka, clients without a login may take all of `max.connections`.
+    pub(crate) fn take_place(&self, settings: &Settings, owner: &Owner) -> Result<Charge, Full> {
+        let (account, size) = (self.places.account(owner), self.places.size());
+        match owner {
+            Owner::Address(_) if size == settings.limits.max_connections() => Ok(account.charge(1)),
+            Owner::Broker => Ok(account.charge(1)),
+            _ if size == self.descriptors.clients => account.take(1).inspect_err(|_| self.descriptors.report_refusal()),
+            _ => account.take(1),
         }
     }
 }

@@ -33,12 +33,17 @@ pub struct PeerState {
 }
 
 impl PeerState {
-    pub(super) fn new(members: Option<Members>, tls: Option<PeerTls>, arbiters: &ArbiterState, windows: usize) -> Self {
+    pub(super) fn new(
+        members: Option<Members>,
+        tls: Option<PeerTls>,
+        arbiters: &ArbiterState,
+        [windows, calls]: [usize; 2],
+    ) -> Self {
         let (placement, inbox) = (arbiters.placement, arbiters.inbox(arbiters.placement.sessions()));
         let queues = || (Arc::new(SocketQueue::new(placement.arbiters())), SocketEventQueue::new(Arc::clone(inbox)));
         let queues = tls.is_some().then(queues);
         Self {
-            calls: CallRouter::new(queues.as_ref().map(|(_, arrivals)| Arc::clone(arrivals))),
+            calls: CallRouter::new(queues.as_ref().map(|(_, arrivals)| Arc::clone(arrivals)), calls),
             members: members.map(|members| Arc::new(ArcSwap::from_pointee(members))),
             queues,
             tls,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use millrace_cluster::concern::Concern;
 use millrace_metadata::config::Share;
 use millrace_mirror::fetcher::MirrorFetcher;
 use millrace_raft::{ReplicaInstance, ReplicaKey};
@@ -20,9 +21,10 @@ use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::config::Members;
 use crate::election_log::ReplicationLogger;
-use crate::metrics::MetricHandles;
+use crate::metrics::{Concerns, MetricHandles};
 use crate::net::unauthenticated_clients::UnauthenticatedConnections;
 use crate::peer::tls::PeerTls;
+use crate::pool_watch::{PoolState, PoolWatch};
 use crate::remote::StoreThreads;
 
 /// The state that all threads of one broker share. A function that needs one part borrows only that part.
@@ -58,6 +60,8 @@ pub struct ServerState {
     pub workers: WorkerState,
     /// The progress from start to stop.
     pub life: LifeState,
+    concerns: Concerns,
+    pool_watch: PoolWatch,
 }
 
 /// The parts of [`ServerState`] that exist before the arbiters.
@@ -113,13 +117,32 @@ impl ServerState {
                 is_running: false.into(),
                 data_dir: parts.data_dir,
             },
-            clients: ClientState::new(&parts.node.settings, parts.unauthenticated_clients),
-            peers: PeerState::new(parts.members, parts.peer_tls, &arbiters, parts.node.settings.memory(Share::Streams)),
+            clients: ClientState::new(&parts.node, parts.unauthenticated_clients),
+            peers: PeerState::new(
+                parts.members,
+                parts.peer_tls,
+                &arbiters,
+                [Share::Streams, Share::Requests].map(|share| parts.node.settings.memory(share)),
+            ),
             workers: WorkerState::default(),
             life: LifeState::default(),
+            concerns: Concerns::current(),
+            pool_watch: PoolWatch::default(),
             node: parts.node,
             arbiters,
         })
+    }
+
+    /// Returns the current state of each pool that has a limit.
+    pub fn read_pools(&self) -> Vec<PoolState> {
+        self.pool_watch.read(&self.node.pools, self.clock.instant())
+    }
+
+    /// Returns the problems with this broker's certificates, keys and pools.
+    pub fn concerns(&self) -> Vec<Concern> {
+        let mut all = self.concerns.list();
+        all.extend(self.read_pools().iter().filter(|pool| pool.is_alarming).map(PoolState::concern));
+        all
     }
 
     /// Returns the 99th percentile of the times of Produce requests since the last call; `None` if there was none.

@@ -48,10 +48,11 @@ impl ClientCheck {
 
     /// Returns the principal of a client whose certificate `own` is valid.
     pub(super) fn principal(&self, own: &CertificateDer<'_>) -> Result<Principal, NoPrincipal> {
-        match &self.rules {
-            Some(rules) => rules.principal(&certificate::client_name(own).ok_or(NoPrincipal::Malformed)?),
-            None => Ok(Principal::anonymous()),
-        }
+        let principal = match &self.rules {
+            Some(rules) => rules.principal(&certificate::client_name(own).ok_or(NoPrincipal::Malformed)?)?,
+            None => Principal::anonymous(),
+        };
+        Ok(principal.certified_until(certificate::expiry(own)))
     }
 }
 

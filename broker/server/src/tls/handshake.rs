@@ -171,7 +171,8 @@ pub(crate) async fn accept(
             unauthenticated_client.holds(handshake.incoming.capacity() + 2 * received);
         }
         let (reply, replied) = oneshot::channel();
-        let _job = workers.run(move || (handshake.advance(), handshake), move |done| drop(reply.send(done)));
+        let owner = unauthenticated_client.owner();
+        let _job = workers.run(&owner, move || (handshake.advance(), handshake), move |done| drop(reply.send(done)));
         let result;
         (result, handshake) = replied.await.map_err(|_| Failure::closed())?;
         unauthenticated_client.progress();

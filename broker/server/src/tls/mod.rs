@@ -4,7 +4,7 @@
 
 pub(crate) mod certificate;
 mod client_check;
-mod expiry;
+pub(crate) mod expiry;
 mod failure;
 pub(crate) mod handshake;
 mod keystore;

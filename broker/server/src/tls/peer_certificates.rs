@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use millrace_client::certificates::Trust;
+use millrace_cluster::concern::Restart;
 use millrace_cluster::trust::CertifiedName;
 use millrace_metadata::config::{
     BrokerConfig, BrokerKey, PEER_SSL_KEY_LOCATION, PEER_SSL_KEYSTORE_LOCATION, PEER_SSL_TRUSTSTORE_LOCATION,
@@ -14,13 +15,12 @@ use rustls::sign::CertifiedKey;
 use x509_parser::extensions::GeneralName;
 
 use super::certificate::warn_of_unmarked_roots;
-use super::expiry::Expiry;
+use super::expiry::{Expiry, report_reload};
 use super::keystore::pair;
 use super::reloaded::{ReloadableStore, Source, Text, trusted};
 use crate::clock::Clock;
 use crate::error::StartError;
 use crate::file_watcher::{FileWatcher, Reloadable};
-use crate::metrics::tls::TLS_RELOAD_FAILED;
 
 /// The value of the label `listener` in metrics and log lines. The names of client listeners are in upper case.
 const LISTENER: &str = "peer";
@@ -48,10 +48,12 @@ impl PeerCertificates {
         let keystore =
             ReloadableStore::load(std::iter::once(chain).chain(source(PEER_SSL_KEY_LOCATION)).collect(), own_pair);
         let truststore = source(PEER_SSL_TRUSTSTORE_LOCATION).map(|file| ReloadableStore::load(vec![file], trusted));
+        // Brokers without truststores show each other the derived certificates.
+        let restart = if truststore.is_some() { Restart::LosesPeers } else { Restart::Risky };
         Ok(Some(Arc::new(Self {
             keystore: keystore.map_err(refused)?,
             truststore: truststore.transpose().map_err(refused)?,
-            expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS))),
+            expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS), restart)),
             file_watcher: FileWatcher::default(),
         })))
     }
@@ -69,12 +71,12 @@ impl PeerCertificates {
     /// Reports the expiry of the certificates, and starts the thread that rereads the files.
     pub(crate) fn follow(self: &Arc<Self>) {
         if self.file_watcher.start("certificates", Arc::<Self>::downgrade(self)) {
-            self.report(false, false);
+            self.report(false, &[]);
         }
     }
 
-    fn report(&self, has_changed: bool, has_failed: bool) {
-        metrics::gauge!(TLS_RELOAD_FAILED, "listener" => LISTENER).set(u8::from(has_failed));
+    fn report(&self, has_changed: bool, errors: &[String]) {
+        report_reload(LISTENER, errors, Restart::Fails);
         let (now, mut expiry) = (Clock::start().now().wall, self.expiry.lock());
         if expiry.begin_report(now, has_changed) {
             expiry.report(now, LISTENER, "keystore", &self.keystore().cert);
@@ -95,7 +97,7 @@ impl Reloadable for PeerCertificates {
             tracing::info!("the certificates for TLS between brokers have changed");
         }
         let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-        self.report(has_changed, !errors.is_empty());
+        self.report(has_changed, &errors);
         if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
     }
 

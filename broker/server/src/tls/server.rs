@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use millrace_cluster::concern::Restart;
 use millrace_metadata::config::{BrokerConfig, SSL_CERTIFICATE_EXPIRY_WARNING_MS, SSL_PRINCIPAL_MAPPING_RULES};
 use millrace_types::{Principal, SecurityProtocol};
 use parking_lot::Mutex;
@@ -12,14 +13,13 @@ use rustls::{ConfigBuilder, ServerConfig, WantsVerifier};
 
 use super::certificate::warn_of_unmarked_roots;
 use super::client_check::{ClientCheck, load_trust};
-use super::expiry::Expiry;
+use super::expiry::{Expiry, report_reload};
 use super::keystore::Keystores;
 use super::mapping::{NoPrincipal, Rules};
 use super::options::{self, ClientAuth};
 use crate::clock::Clock;
 use crate::error::StartError;
 use crate::file_watcher::{FileWatcher, Reloadable};
-use crate::metrics::tls::TLS_RELOAD_FAILED;
 
 /// The TLS settings of one listener.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ impl ServerTls {
             keystores,
             check,
             ignored,
-            expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS))),
+            expiry: Mutex::new(Expiry::new(config.get(SSL_CERTIFICATE_EXPIRY_WARNING_MS), Restart::Risky)),
             file_watcher: FileWatcher::default(),
         })
     }
@@ -112,13 +112,13 @@ impl ServerTls {
                     "these TLS versions or cipher suites are not supported, and are left out"
                 );
             }
-            self.report(false, false);
+            self.report(false, &[]);
         }
     }
 
     /// Updates the metrics, and logs certificates that expire soon if that is due.
-    fn report(&self, has_changed: bool, has_failed: bool) {
-        metrics::gauge!(TLS_RELOAD_FAILED, "listener" => self.listener.clone()).set(u8::from(has_failed));
+    fn report(&self, has_changed: bool, errors: &[String]) {
+        report_reload(&self.listener, errors, Restart::Fails);
         let (now, mut expiry) = (Clock::start().now().wall, self.expiry.lock());
         if expiry.begin_report(now, has_changed) {
             let own: Vec<_> = self.keystores.0.iter().flat_map(|keystore| keystore.current().cert.clone()).collect();
@@ -155,7 +155,7 @@ impl Reloadable for ServerTls {
                 Err(error) => errors.push(error),
             }
         }
-        self.report(has_changed, !errors.is_empty());
+        self.report(has_changed, &errors);
         if errors.is_empty() { Ok(()) } else { Err(errors.join("; ")) }
     }
 

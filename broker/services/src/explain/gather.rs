@@ -6,6 +6,7 @@ use std::ops::Range;
 use futures_util::future::{join_all, join4};
 use kafka_protocol::messages::DescribeLogDirsRequest;
 use kafka_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use kafka_protocol::protocol::Request;
 use millrace_cluster::Directory;
 use millrace_metadata::config::AckPolicy;
 use millrace_metadata::membership::Feature;
@@ -20,6 +21,7 @@ use crate::codec::topic_name;
 use crate::degraded;
 use crate::error::ServiceError;
 use crate::status::has_majority;
+use crate::tiers::shown;
 
 /// The answer of one broker.
 struct ReportedFacts {
@@ -90,7 +92,7 @@ pub(super) async fn gather(caller: &Caller, image: &Image, topic: &Topic, number
             tiers: tiers.partitions.remove(&number),
             mirror: adoption.mirror(image, topic, number).map(|it| MirrorFacts {
                 progress: it.progress(now),
-                cause: it.cause(),
+                cause: it.cause().map(|cause| shown(caller, cause)),
                 bytes_per_second,
             }),
         }
@@ -133,11 +135,17 @@ async fn ask(caller: &Caller, broker: BrokerId, topic: &str, numbers: Vec<i32>) 
     let wanted = DescribableLogDirTopic::default().with_topic(topic_name(topic)).with_partitions(numbers);
     let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
     let request = request.with_unknown_tagged_fields(reports::asking());
-    let response = caller.ask(broker, &request, 4).await.map_err(|error| error.message().to_owned())?;
+    // The request needs DESCRIBE on the cluster, but this one is about a topic that the caller may describe.
+    let timeout = caller.timeout(broker, DescribeLogDirsRequest::KEY);
+    let response = caller.as_broker().ask_within(broker, &request, 4, timeout).await;
+    let response = response.map_err(|error| error.message().to_owned())?;
     ServiceError::check(response.error_code, None).map_err(|error| error.message().to_owned())?;
     let unreachable = reports::read_unreachable(&response.unknown_tagged_fields).ok_or("it has an older release")?;
     let partitions = response.results.iter().flat_map(|result| &result.topics).flat_map(|topic| &topic.partitions);
-    let replicas =
-        partitions.filter_map(|one| Some((one.partition_index, ReplicaReport::read(&one.unknown_tagged_fields)?)));
+    let replicas = partitions.filter_map(|one| {
+        let mut report = ReplicaReport::read(&one.unknown_tagged_fields)?;
+        report.reopening = report.reopening.map(|cause| shown(caller, cause));
+        Some((one.partition_index, report))
+    });
     Ok(ReportedFacts { unreachable, replicas: replicas.collect() })
 }

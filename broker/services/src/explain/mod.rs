@@ -17,7 +17,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use millrace_types::ErrorCode;
-use millrace_types::acl::Operation;
+use millrace_types::acl::{Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -53,8 +53,7 @@ pub struct Explanation {
 /// Explains the topic `name`, or one of its partitions.
 pub fn explanation<'a>(caller: &'a Caller, name: &'a str, partition: Option<i32>) -> Reply<'a, Explanation> {
     Box::pin(async move {
-        // An explanation shows the disks of brokers and the sessions between them.
-        caller.require_on_cluster(Operation::Describe)?;
+        caller.require(Operation::Describe, ResourceType::Topic, name)?;
         let missing = |message| ServiceError::missing(ErrorCode::UnknownTopicOrPartition, message);
         let image = caller.node.directory.image();
         let topic = image.topic(name).ok_or_else(|| missing(format!("there is no topic {name}")))?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, join3};
 use millrace_metadata::TRANSACTION_STATE;
+use millrace_types::acl::ResourceType;
 use millrace_types::{BrokerId, Instant, TopicId};
 
 use super::file;
@@ -149,8 +150,9 @@ impl Sampler {
             let records = lag.all_records().map(|records| records as f64);
             Row { key: group.id.clone(), weight: lag.records.unwrap_or(0) as f32, values: vec![records, lag.seconds] }
         };
-        let rows: Vec<Row> = groups.iter().map(row).collect();
-        let mut tables = self.broker.state::<History>().tables.lock();
+        let mut rows: Vec<Row> = groups.iter().map(row).collect();
+        let (image, mut tables) = (self.broker.node.directory.image(), self.broker.state::<History>().tables.lock());
+        tables.of(Subject::Group).divide(&mut rows, |id| image.name_owner(ResourceType::Group, id));
         if self.may_record() {
             self.has_changes |= tables.of_mut(Subject::Group).record(self.slot, &rows);
         }

@@ -5,8 +5,10 @@ use std::fmt::{Display, Write};
 use std::sync::Arc;
 
 use millrace_types::TopicPartition;
+use millrace_types::acl::ResourceType;
 
 use super::state::History;
+use super::table::keep_in_turns;
 use crate::caller::Caller;
 
 /// The most topics, and the most groups, that have series. It bounds the size of a scrape.
@@ -48,14 +50,15 @@ impl Scrape {
         }
         // The sort is stable, so equal topics stay in the order of their names.
         all.busiest.sort_by_key(|(_, [bytes_in, _, bytes_out, _])| Reverse(bytes_in + bytes_out));
-        all.busiest.truncate(MAX_SERIES);
-        all.sizes.truncate(MAX_SERIES);
+        keep_in_turns(&mut all.busiest, MAX_SERIES, |(name, _)| image.name_owner(ResourceType::Topic, name));
+        keep_in_turns(&mut all.sizes, MAX_SERIES, |(name, _)| image.name_owner(ResourceType::Topic, name));
         let Some(sample) = history.sample(broker.host.instant()) else { return all };
         // An id can have 32 kB, and clients choose it.
         let short = sample.groups.iter().filter(|(group, _)| u8::try_from(group.id.len()).is_ok());
         let mut lags: Vec<_> = short.map(|(group, _)| (group.id.as_str(), group.total())).collect();
         lags.sort_unstable_by_key(|(id, lag)| (Reverse((lag.seconds.map(|seconds| seconds as u64), lag.records)), *id));
-        all.lags = lags.iter().take(MAX_SERIES).map(|(id, lag)| ((*id).to_owned(), lag.records, lag.seconds)).collect();
+        keep_in_turns(&mut lags, MAX_SERIES, |(id, _)| image.name_owner(ResourceType::Group, id));
+        all.lags = lags.iter().map(|(id, lag)| ((*id).to_owned(), lag.records, lag.seconds)).collect();
         Self { oldest_transaction_seconds: sample.oldest_transaction_seconds, ..all }
     }
 }

@@ -3,11 +3,25 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut};
+use millrace_pools::Owner;
 
 use super::series::{Column, Series, Slot, Span};
 
 /// The factor by which a weight fades with each sample. It halves in 40 minutes.
 const FADING: f32 = 0.997;
+
+/// Keeps at most `max` of `items`, which begin with the most important one. Their owners take turns, so that one with
+/// many items displaces no other.
+pub(super) fn keep_in_turns<T>(items: &mut Vec<T>, max: usize, owner: impl Fn(&T) -> Owner) {
+    if items.len() <= max {
+        return;
+    }
+    let mut turns = BTreeMap::<Owner, usize>::new();
+    let with_turn = |item: T| (*turns.entry(owner(&item)).and_modify(|turn| *turn += 1).or_default(), item);
+    let mut all: Vec<_> = items.drain(..).map(with_turn).collect();
+    all.sort_by_key(|(turn, _)| *turn);
+    items.extend(all.into_iter().take(max).map(|(_, item)| item));
+}
 
 /// One sample of one series.
 #[derive(Debug)]
@@ -42,6 +56,14 @@ impl Table {
 
     pub(super) fn get(&self, key: &str) -> Option<&Series> {
         self.series.get(key).map(|(series, _)| series)
+    }
+
+    /// Drops the rows beyond their owner's part of the table. Their series get no more samples, and are then replaced.
+    pub(super) fn divide(&self, rows: &mut Vec<Row>, owner: impl Fn(&str) -> Owner) {
+        // An existing series has the same advantage as in `record`.
+        let weigh = |row: &Row| self.series.get(&row.key).map_or(row.weight, |(_, it)| 2.0 * it.max(row.weight) + 1.0);
+        rows.sort_by_cached_key(|row| std::cmp::Reverse(weigh(row) as u64));
+        keep_in_turns(rows, self.capacity, |row| owner(&row.key));
     }
 
     /// Stores a sample, and returns whether it differs from the previous one. Keys above 255 bytes are not kept.
@@ -120,6 +142,13 @@ mod tests {
             |(key, weight): &(&str, f32)| Row { key: (*key).to_owned(), weight: *weight, values: vec![Some(1.0)] };
         table.record(slot, &rows.iter().map(row).collect::<Vec<_>>());
         table.keys().cloned().collect()
+    }
+
+    #[test]
+    fn an_owner_with_many_series_displaces_no_other() {
+        let mut names = vec!["red-1", "red-2", "red-3", "blue"];
+        keep_in_turns(&mut names, 3, |name| Owner::of_name(name));
+        assert_eq!(names, ["red-1", "blue", "red-2"]);
     }
 
     #[test]

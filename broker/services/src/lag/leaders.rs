@@ -162,7 +162,7 @@ fn search(
         return None;
     }
     let log = PartitionLog { partition: *partition, view: &view.log, is_compacted: view.compacts() };
-    let mut tiers = BothTiers { front: &caller.node, view: &view, consumer: u64::MAX, now, downloads };
+    let mut tiers = BothTiers { front: &caller.node, view: &view, consumer: u64::MAX, client: None, now, downloads };
     let mut remote = |from, upto, max_bytes| tiers.read(from, upto, max_bytes, true, true).ok();
     let find = |offset: &Offset| findings.find(now, log, start.max(*offset), end, &has_time, &mut remote);
     Some((end, offsets.iter().map(find).collect()))

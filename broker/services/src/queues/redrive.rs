@@ -20,6 +20,7 @@ use crate::caller::Caller;
 use crate::caller_client::CallerClient;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::groups::set_starts;
+use crate::turns::Turns;
 
 /// One request begins no further fetch after this time.
 const STEP_TIME_LIMIT: Duration = Duration::from_secs(2);
@@ -323,11 +324,22 @@ fn fields(job: &OwnedRecord) -> RecordFields<'_, impl Iterator<Item = (&[u8], Op
     }
 }
 
+fn permit(caller: &Caller, id: &str) -> Result<(), ServiceError> {
+    caller.require(Operation::Read, ResourceType::Group, id)?;
+    // The broker writes the progress in its own name, which must not reach the group of another owner.
+    let (image, progress) = (caller.node.directory.image(), redrive_group(id));
+    let owner = image.resource_owner(ResourceType::Group, &progress);
+    let is_foreign = owner.is_some() && owner != image.resource_owner(ResourceType::Group, id);
+    if is_foreign && image.security().acls().sets_group_apart(&progress, id) {
+        caller.require(Operation::Read, ResourceType::Group, &progress)?;
+    }
+    caller.require_record_access()
+}
+
 /// Sends dead jobs again for a few seconds, in the name of the user.
 pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Redriven> {
     Box::pin(async move {
-        caller.require(Operation::Read, ResourceType::Group, &id)?;
-        caller.require_record_access()?;
+        permit(&caller, &id)?;
         let directory = &caller.node.directory;
         let missing = || {
             ServiceError::missing(
@@ -337,7 +349,10 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
         };
         let name = dead_letter_topic_name(&directory.image(), &id).ok_or_else(missing)?;
         caller.require(Operation::Read, ResourceType::Topic, &name)?;
-        let _turn = caller.state::<RedriveLock>().0.lock().await;
+        let RedriveLock(turns, lock) = caller.state::<RedriveLock>();
+        let _turn = (turns.take(&caller).await, lock.lock().await);
+        // The ACLs may have changed during the wait.
+        permit(&caller, &id)?;
         let (left, read) = (dead_letters(&caller, &id, &name).await?, counts(&caller, &id).await?.unwrap_or_default());
         let leaders = &|name: &str, partition| {
             let image = directory.image();
@@ -372,4 +387,4 @@ pub fn redrive(caller: Caller, id: String, asked: Redrive) -> Reply<'static, Red
 
 /// Lets the redrives of one broker take turns. That bounds their memory, and a double click sends nothing twice.
 #[derive(Default)]
-struct RedriveLock(tokio::sync::Mutex<()>);
+struct RedriveLock(Turns<1>, tokio::sync::Mutex<()>);

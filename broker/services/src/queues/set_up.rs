@@ -12,10 +12,11 @@ use millrace_metadata::config::{
     MAX_MESSAGE_BYTES, REMOTE_STORAGE_ENABLE, RETENTION_MS, SHARE_AUTO_OFFSET_RESET, SHARE_DELIVERY_COUNT_LIMIT,
     SHARE_ISOLATION_LEVEL, SHARE_ORDERING, SHARE_RETRY_BACKOFF_MS, TAKES_DEAD_LETTERS,
 };
+use millrace_node::dead_letters::{DeadLetterError, Envelope, is_allowed_name};
 use millrace_node::group::JobCounts;
 use millrace_protocol::crc32c;
 use millrace_types::ErrorCode;
-use millrace_types::acl::{Operation, ResourceType};
+use millrace_types::acl::{CLUSTER, Operation, ResourceType};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -30,8 +31,8 @@ use crate::groups::{delete_group, is_of_other_type, set_starts};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A dead letter is not compressed, so it can be much larger than its record's batch.
-const DEAD_LETTER_TOPIC_CONFIGS: [(&str, &str); 3] =
-    [(TAKES_DEAD_LETTERS.name, "true"), (MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
+const DEAD_LETTER_TOPIC_CONFIGS: [(&str, &str); 2] =
+    [(MAX_MESSAGE_BYTES.name, "16777216"), (RETENTION_MS.name, "2592000000")];
 
 /// A queue to create or to change. A setting that the group has already stays, unless it is named here.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -57,6 +58,7 @@ async fn ensure_topic(
     name: &str,
     partitions: i32,
     configs: &[(&str, &str)],
+    validate_only: bool,
 ) -> Result<(), ServiceError> {
     if caller.node.directory.image().topic(name).is_none() {
         let config = |(key, value): &(&str, &str)| {
@@ -64,13 +66,16 @@ async fn ensure_topic(
         };
         let topic = CreatableTopic::default().with_name(topic_name(name)).with_num_partitions(partitions);
         let topics = vec![topic.with_replication_factor(-1).with_configs(configs.iter().map(config).collect())];
-        let response =
-            caller.call(&CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000), 7).await?;
+        let request = CreateTopicsRequest::default().with_topics(topics).with_validate_only(validate_only);
+        let response = caller.call(&request.with_timeout_ms(10_000), 7).await?;
         let created =
             response.topics.first().ok_or_else(|| ServiceError::internal("the response has no topic".to_owned()))?;
         if created.error_code != ErrorCode::TopicAlreadyExists.code() {
-            ServiceError::check(created.error_code, created.error_message.as_deref())?;
-            caller.changed(format!("created topic {name}"));
+            ServiceError::check(created.error_code, created.error_message.as_deref())
+                .map_err(|error| error.with_line(&format!("The queue needs the new topic {name}.")))?;
+            if !validate_only {
+                caller.changed(format!("created topic {name}"));
+            }
             return Ok(());
         }
     }
@@ -79,6 +84,7 @@ async fn ensure_topic(
         image.topic(name).is_some_and(|it| it.overrides.get(key).is_some_and(|own| own == value))
     };
     match configs.first().filter(|(key, value)| !has(key, value)) {
+        Some(_) if validate_only => caller.require(Operation::AlterConfigs, ResourceType::Topic, name),
         Some((key, value)) => {
             alter_topic(caller, name, BTreeMap::from([((*key).to_owned(), Some((*value).to_owned()))])).await
         }
@@ -99,9 +105,12 @@ fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Op
         // Other ids could have the same legal form.
         name += &format!("-{:08x}", crc32c(id.as_bytes()));
     }
+    let (usual, of_team) = (format!("{}{name}", prefix.as_deref().unwrap_or("dlq.")), format!("{name}.dlq"));
+    let may_write = |name: &str| caller.may(Operation::Write, ResourceType::Topic, name);
+    let is_of_team = !may_write(&usual) && may_write(&of_team) && is_allowed_name(&image, &of_team);
     let defaults = [
         (DEAD_LETTER_COPY.name, "true".to_owned()),
-        (DEAD_LETTER_TOPIC.name, format!("{}{name}", prefix.as_deref().unwrap_or("dlq."))),
+        (DEAD_LETTER_TOPIC.name, if is_of_team { of_team } else { usual }),
         (SHARE_AUTO_OFFSET_RESET.name, "earliest".to_owned()),
         (SHARE_DELIVERY_COUNT_LIMIT.name, layers.get(GROUP_SHARE_MAX_DELIVERY_COUNT_LIMIT).min(10).to_string()),
         (SHARE_ISOLATION_LEVEL.name, "read_committed".to_owned()),
@@ -116,41 +125,87 @@ fn settings(caller: &Caller, id: &str, wanted: &NewQueue) -> BTreeMap<String, Op
 pub fn set_up(caller: Caller, id: String, wanted: NewQueue) -> Reply<'static, Queue> {
     Box::pin(async move {
         caller.require(Operation::AlterConfigs, ResourceType::Group, &id)?;
+        caller.require(Operation::Describe, ResourceType::Group, &id)?;
         let read = counts(&caller, &id).await?;
         if read.is_none() && is_of_other_type(&caller, &id).await? {
             let text = format!("{id} is a consumer group; choose another id for the queue");
             return Err(ServiceError::new(StatusCode::CONFLICT, "GROUP_ID_NOT_FOUND", text));
         }
         let (read, image) = (read.unwrap_or_default(), caller.node.directory.image());
-        let (name, changes) = (topic_of(&image, &id, &wanted, &read)?, settings(&caller, &id, &wanted));
+        let (name, mut changes) = (topic_of(&image, &id, &wanted, &read)?, settings(&caller, &id, &wanted));
         caller.require(Operation::Describe, ResourceType::Topic, &name)?;
         alter_group(&caller, &id, changes.clone(), true).await?;
-        let target = changes
-            .get(DEAD_LETTER_TOPIC.name)
-            .cloned()
-            .unwrap_or_else(|| dead_letter_topic_name(&image, &id))
-            .filter(|it| !it.is_empty());
-        let prefix = image.layers().get(DEAD_LETTER_PREFIX);
-        if let Some(target) = target.as_ref().filter(|target| !target.starts_with(&prefix) || **target == name) {
-            let text =
-                format!("the dead-letter topic {target} must begin with '{prefix}', and must not be that of the jobs");
-            return Err(ServiceError::bad(&text));
-        }
-        let scheduled = [(DELIVERY_MODE.name, "scheduled")];
-        ensure_topic(&caller, &name, wanted.partitions.unwrap_or(-1), if wanted.delayed { &scheduled } else { &[] })
-            .await?;
+        let named = changes.get(DEAD_LETTER_TOPIC.name).cloned();
+        let kept = || dead_letter_topic_name(&image, &id).filter(|target| may_know(&caller, target));
+        let target = named.unwrap_or_else(kept).filter(|it| !it.is_empty());
+        let configs = match &target {
+            Some(target) => check_target(&caller, &name, target).await?,
+            None => Vec::new(),
+        };
+        let (scheduled, partitions) = ([(DELIVERY_MODE.name, "scheduled")], wanted.partitions.unwrap_or(-1));
+        ensure_topic(&caller, &name, partitions, if wanted.delayed { &scheduled } else { &[] }, false).await?;
         if let Some(target) = target {
-            // A restore must not bring the jobs back without their dead letters.
-            let is_tiered = image.topic(&name).is_some_and(|jobs| REMOTE_STORAGE_ENABLE.is_true_in(&jobs.overrides));
-            let tiering = is_tiered.then_some((REMOTE_STORAGE_ENABLE.name, "true"));
-            let configs: Vec<_> = DEAD_LETTER_TOPIC_CONFIGS.into_iter().chain(tiering).collect();
-            ensure_topic(&caller, &target, 1, &configs).await?;
+            ensure_topic(&caller, &target, 1, &configs, false).await?;
+            if takes_over(&caller, &id, &name, &target) {
+                changes.insert(DEAD_LETTER_TOPIC.name.to_owned(), Some(target));
+            }
         }
         alter_group(&caller, &id, changes, false).await?;
         caller.changed(format!("set up queue {id} on topic {name}"));
         begin(&caller, &id, &name, &read).await?;
         describe_queue(caller, id).await
     })
+}
+
+/// Whether the caller may learn if the topic `name` exists.
+fn may_know(caller: &Caller, name: &str) -> bool {
+    let sufficient = [Operation::Describe, Operation::DescribeConfigs, Operation::Create];
+    sufficient.into_iter().any(|operation| caller.may(operation, ResourceType::Topic, name))
+        || caller.may(Operation::Create, ResourceType::Cluster, CLUSTER)
+}
+
+/// Checks the dead-letter topic `target` before anything is created, and returns its settings.
+async fn check_target(
+    caller: &Caller,
+    jobs: &str,
+    target: &str,
+) -> Result<Vec<(&'static str, &'static str)>, ServiceError> {
+    let image = caller.node.directory.image();
+    if !may_know(caller, target) {
+        let advice = format!("{target} is the dead-letter topic. {DEAD_LETTER_TOPIC} can name another one.");
+        caller.require(Operation::Write, ResourceType::Topic, target).map_err(|error| error.with_line(&advice))?;
+    }
+    if !is_allowed_name(&image, target) || target == jobs {
+        let prefix = image.layers().get(DEAD_LETTER_PREFIX);
+        let text =
+            format!("the dead-letter topic {target} must begin with '{prefix}', and must not be that of the jobs");
+        return Err(ServiceError::bad(&text));
+    }
+    let mut configs = vec![(TAKES_DEAD_LETTERS.name, "true")];
+    // A restore must not bring the jobs back without their dead letters.
+    if image.topic(jobs).is_some_and(|jobs| REMOTE_STORAGE_ENABLE.is_true_in(&jobs.overrides)) {
+        configs.push((REMOTE_STORAGE_ENABLE.name, "true"));
+    }
+    // The operator's rules for topics may forbid some of the preferred values.
+    let [size, retention] = DEAD_LETTER_TOPIC_CONFIGS;
+    for preferred in [vec![size, retention], vec![retention], vec![size]] {
+        let all = [configs.clone(), preferred].concat();
+        let outcome = ensure_topic(caller, target, 1, &all, true).await;
+        if !outcome.as_ref().is_err_and(|it| it.status() == StatusCode::BAD_REQUEST) {
+            return outcome.map(|()| all);
+        }
+    }
+    ensure_topic(caller, target, 1, &configs, true).await?;
+    Ok(configs)
+}
+
+/// Whether the caller must become the user of the dead letters, because they fail with the present one (queues Q2).
+fn takes_over(caller: &Caller, id: &str, jobs: &str, target: &str) -> bool {
+    let image = caller.node.directory.image();
+    let envelope = image.topic(jobs).map(|jobs| Envelope::new(&image, id.into(), jobs, 0));
+    matches!(envelope, Some(Err(DeadLetterError::Refused(_))))
+        && caller.may(Operation::Read, ResourceType::Topic, jobs)
+        && caller.may(Operation::Write, ResourceType::Topic, target)
 }
 
 /// Returns the topic of the jobs. The group has `read` these partitions so far.

@@ -17,7 +17,7 @@ use super::reading::scan::{ScanResult, SearchGoal, scan};
 use super::reading::source::Source;
 use super::topic::Topic;
 use crate::caller::Caller;
-use crate::capacity::RenderedBody;
+use crate::capacity::{Purpose, RenderedBody};
 use crate::error::Reply;
 
 /// The records of an answer, unless the request has a `limit`.
@@ -81,7 +81,7 @@ pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Rep
         let query = Query::of(&pairs, caller.host.now().wall)?;
         let topic = Topic::open(caller, &name)?;
         let mut cursor = query.cursor_in(&topic, Some(query.order.unwrap_or(Order::Oldest)))?;
-        let place = topic.caller.records.searches.take().await?;
+        let mut place = topic.take(Purpose::Search).await?;
         let goal = SearchGoal {
             as_changes: false,
             filter: Arc::new(query.filter),
@@ -95,8 +95,8 @@ pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Rep
         let (from, to) = (query.from.unwrap_or(Start::Beginning), query.to.unwrap_or(Start::End));
         let unreachable = source.begin(&mut cursor, query.cursor.is_none(), from, to).await?;
         let ranges = cursor.unread.iter().filter_map(|(partition, range)| Some((*partition, range.clone()?))).collect();
-        let found = scan(&source, &ranges, goal).await?;
-        Ok(RenderedBody { json: answer(found, cursor, &ranges, unreachable), place })
+        let found = scan(&source, &ranges, goal, &mut place).await?;
+        Ok(RenderedBody::new(answer(found, cursor, &ranges, unreachable), place))
     })
 }
 

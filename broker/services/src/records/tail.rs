@@ -23,8 +23,9 @@ use super::reading::query::Query;
 use super::reading::report::{Reasons, SkippedOffsets, Stopped, UnreachablePartition};
 use super::reading::scan::{SearchGoal, scan};
 use super::reading::source::Source;
-use super::topic::Topic;
+use super::topic::{TIMEOUT, Topic};
 use crate::caller::Caller;
+use crate::capacity::{Place, Purpose};
 use crate::error::{Reply, ServiceError, StatusCode};
 
 /// The pause after a round that has reached the end. It grows by [`PAUSE_PER_PARTITION`], up to [`PAUSE_MAX`].
@@ -58,6 +59,8 @@ struct Tail {
     follows_topic: bool,
     /// The id and the unreachable partitions that the client knows.
     told: (String, Reasons),
+    /// The memory of the events that the client has not taken.
+    unsent: Option<Place>,
     watch: Option<Watch>,
 }
 
@@ -67,7 +70,7 @@ pub trait Subscriber {
     fn send<'a>(&'a self, events: &'a [u8]) -> LocalBoxFuture<'a, bool>;
     /// Whether the broker is about to close the connection.
     fn is_closing(&self) -> bool;
-    /// Fails if the login is no longer valid. It is checked before each round.
+    /// Fails if the login is no longer valid. It is checked before and after each round.
     fn confirm_login(&self) -> Reply<'_, ()>;
 }
 
@@ -132,7 +135,7 @@ impl Subscription {
     pub fn start(self, client: Box<dyn Subscriber>) -> Reply<'static, ()> {
         Box::pin(async move {
             let Self { topic, query, mut cursor, watch } = self;
-            let place = topic.caller.records.tails.take().await?;
+            let place = topic.take(Purpose::Tail).await?;
             let (from, began) = (query.from.unwrap_or(Start::End), topic.caller.host.now().wall);
             let mut source = Source::new(topic, query.is_committed);
             source.begin(&mut cursor, query.cursor.is_none(), from, Start::Beginning).await?;
@@ -141,7 +144,17 @@ impl Subscription {
             // The end of a partition that answers later would hide the records that have arrived meanwhile.
             let from = if from == Start::End { Start::Time(began) } else { from };
             let (filter, follows_topic) = (Arc::new(query.filter), query.partitions.is_empty());
-            let tail = Tail { source, client, filter, cursor, from, follows_topic, told: Default::default(), watch };
+            let tail = Tail {
+                source,
+                client,
+                filter,
+                cursor,
+                from,
+                follows_topic,
+                told: Default::default(),
+                unsent: None,
+                watch,
+            };
             Arc::clone(&tail.source.topic.caller.host).spawn(Box::pin(async move {
                 tail.run().await;
                 drop(place);
@@ -168,6 +181,7 @@ impl Tail {
                 }
                 written = now;
             }
+            self.unsent = None;
             if !is_behind {
                 let partitions = u32::try_from(self.cursor.unread.len()).unwrap_or(u32::MAX);
                 self.source.topic.caller.host.sleep((PAUSE + PAUSE_PER_PARTITION * partitions).min(PAUSE_MAX)).await;
@@ -187,17 +201,19 @@ impl Tail {
 
     /// Returns the reason and the message of the last event, if the tail must end.
     async fn ending(&self) -> Option<(&'static str, String)> {
-        let Topic { caller, name, .. } = &self.source.topic;
         if self.client.is_closing() {
             return Some(("stopping", "the broker stops; resume at any other".to_owned()));
         }
-        if let Err(error) = self.client.confirm_login().await {
-            return Some(ending_by(&error));
-        }
+        self.confirm().await.err().map(|error| ending_by(&error))
+    }
+
+    /// Fails if the login or the permission has ended.
+    async fn confirm(&self) -> Result<(), ServiceError> {
+        let Topic { caller, name, .. } = &self.source.topic;
+        self.client.confirm_login().await?;
         // Only `require` writes to the audit log, which needs no line for each round that is allowed.
         let is_allowed = caller.may(Operation::Read, ResourceType::Topic, name);
-        let refusal = (!is_allowed).then(|| caller.require(Operation::Read, ResourceType::Topic, name).err())?;
-        refusal.map(|error| ending_by(&error))
+        if is_allowed { Ok(()) } else { caller.require(Operation::Read, ResourceType::Topic, name) }
     }
 
     /// Appends the events for the records that are new.
@@ -217,6 +233,13 @@ impl Tail {
             self.report_problem(unreachable, &[], events);
             return Ok(Stopped::End);
         }
+        let topic = &source.topic;
+        if self.watch.is_some() {
+            // The confirmation of the scan would wait for this quota with the hits in memory. It reports a refusal.
+            let _refused = topic.wait_for_quota(&topic.caller.records.reads, topic.now().after(TIMEOUT)).await;
+        }
+        // Without memory, the next round tries again.
+        let Ok(mut place) = topic.take(Purpose::Other).await else { return Ok(Stopped::End) };
         let goal = SearchGoal {
             filter: Arc::clone(&self.filter),
             order: Order::Oldest,
@@ -228,10 +251,11 @@ impl Tail {
         };
         let head = if goal.as_changes { "event: change\ndata: " } else { "event: record\ndata: " };
         let epoch = self.watch.as_ref().and_then(Watch::epoch);
-        let mut found = scan(source, &new, goal).await?;
+        let mut found = scan(source, &new, goal, &mut place).await?;
         if let Some(watch) = &self.watch {
             watch.confirm(&self.cursor, epoch, &mut found).await?;
         }
+        self.confirm().await?;
         unreachable.extend(found.unreachable);
         self.report_problem(unreachable, &found.skipped, events);
         let mut hits = found.hits.into_iter().peekable();
@@ -246,6 +270,9 @@ impl Tail {
         self.cursor
             .unread
             .extend(found.unread.into_iter().map(|(partition, it)| (partition, Some(it.start..it.start))));
+        events.shrink_to_fit();
+        place.set(events.len());
+        self.unsent = Some(place);
         Ok(found.stopped)
     }
 

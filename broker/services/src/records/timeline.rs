@@ -14,6 +14,7 @@ use super::reading::report::{Reasons, UnreachablePartition};
 use super::reading::source::Source;
 use super::topic::Topic;
 use crate::caller::Caller;
+use crate::capacity::Purpose;
 use crate::error::{Reply, ServiceError, StatusCode};
 
 /// The number of spans.
@@ -52,7 +53,7 @@ pub fn timeline(caller: Caller, name: String, pairs: Vec<(String, String)>) -> R
         let (from, to) = (time(query.from, Start::Beginning)?, time(query.to, Start::End)?);
         let source = Source::new(Topic::open(caller, &name)?, false);
         let (partitions, mut unreachable) = (query.partitions_of(&source.topic)?, Reasons::new());
-        let _place = source.topic.caller.records.timelines.take().await?;
+        let _place = source.topic.take(Purpose::Timeline).await?;
         let counting = count(&source, partitions, from, to, &mut unreachable);
         let spans = source.topic.caller.host.within(TIME_LIMIT, counting).await.ok_or_else(|| {
             let message = format!("the timeline takes more than {} s; name fewer partitions", TIME_LIMIT.as_secs());

@@ -8,7 +8,7 @@ use millrace_metadata::config::TopicSettings;
 use millrace_types::{BrokerId, ErrorCode, Instant, LeaderEpoch, TopicId, TopicPartition};
 
 use crate::caller::Caller;
-use crate::capacity::ThrottleDeadlines;
+use crate::capacity::{Place, Purpose, ThrottleDeadlines};
 use crate::error::{ServiceError, StatusCode};
 
 /// The reason for a partition whose leader is unknown or cannot be reached.
@@ -90,17 +90,31 @@ impl Topic {
         deadline: Instant,
     ) -> Result<(), ServiceError> {
         loop {
-            let now = self.now();
-            let wait = mutes.left(now, &self.caller.requester.principal);
+            let wait = mutes.left(self.now(), &self.caller.requester.principal, deadline)?;
             if wait.is_zero() {
                 return Ok(());
             }
-            if now.after(wait) > deadline {
-                let message = format!("the user's quota is exceeded; try again in {} s", wait.as_secs() + 1);
-                return Err(ServiceError::new(StatusCode::TOO_MANY_REQUESTS, "THROTTLING_QUOTA_EXCEEDED", message));
-            }
             self.caller.host.sleep(wait).await;
         }
+    }
+
+    /// Takes a place for the user, or fails with 429. A known wait for a quota comes first, so it holds no place.
+    pub(super) async fn take(&self, purpose: Purpose) -> Result<Place, ServiceError> {
+        let (records, deadline) = (&self.caller.records, self.now().after(TIMEOUT));
+        match purpose {
+            Purpose::Acquire => self.wait_for_quota(&records.produces, deadline).await?,
+            Purpose::List => self.wait_for_quota(&records.reads, deadline).await?,
+            _ => {}
+        }
+        records.take(&self.caller.requester, purpose).await
+    }
+
+    /// Runs `job` on a worker, and counts its time for the user.
+    pub(super) async fn work<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        self.caller.records.work(&self.caller.requester, job).await
     }
 
     /// Remembers the wait that a leader's response demands of the user.

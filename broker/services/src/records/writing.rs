@@ -18,6 +18,7 @@ use millrace_types::{ErrorCode, Instant, Offset};
 use super::conditional::{append, has_conditions, has_header};
 use super::topic::{NO_LEADER, REPLICA_WAIT, TIMEOUT, Topic};
 use crate::caller_client::CallerClient;
+use crate::capacity::Purpose;
 use crate::error::ServiceError;
 
 /// Up to this many records are read on the calling thread, so that they do not wait for a worker behind searches.
@@ -50,11 +51,7 @@ pub(super) async fn produce<T: Send + 'static>(
         let one = |(at, document)| convert(document, ProducerRecord::to(name.clone())).map_err(|reason| (at, reason));
         documents.into_iter().enumerate().map(one).collect::<Result<Vec<_>, (usize, String)>>()
     };
-    let records = if count <= MAX_INLINE_RECORDS && !is_slow {
-        convert_all()
-    } else {
-        topic.caller.records.work(convert_all).await?
-    };
+    let records = if count <= MAX_INLINE_RECORDS && !is_slow { convert_all() } else { topic.work(convert_all).await? };
     let records = records.map_err(|(at, reason)| ServiceError::bad(&format!("records[{at}]: {reason}")))?;
     write(topic, records).await
 }
@@ -104,7 +101,7 @@ impl<'a> Writer<'a> {
             ));
         };
         let may_wait = has_header(records, &[WAIT_MS]);
-        let _place = if may_wait { Some(topic.caller.records.acquires.take().await?) } else { None };
+        let _place = if may_wait { Some(topic.take(Purpose::Acquire).await?) } else { None };
         let (batch, count) = self.batch(partition, usize::MAX);
         let batch = PartitionProduceData::default().with_index(partition).with_records(Some(batch));
         let batches = vec![batch.with_unknown_tagged_field(TAG, Bytes::new())];

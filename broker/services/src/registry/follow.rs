@@ -8,6 +8,7 @@ use millrace_ask::{EARLIEST, LATEST, RetryBudget};
 use millrace_schemas::registry::{Code, Page, Position, Registry, View};
 
 use super::log::{Fetched, Log};
+use super::memory;
 use super::refusal::Refusal;
 use super::worker::{Round, Worker};
 use crate::caller::Caller;
@@ -36,6 +37,8 @@ pub(crate) async fn run(broker: Caller) {
 }
 
 async fn follow(broker: &Caller) {
+    // Metrics show the size before the first schema.
+    memory::pool(broker);
     let mut had_failed = false;
     loop {
         if let Some(worker) = Worker::of(broker).filter(|_| Log::exists(broker)) {
@@ -44,6 +47,7 @@ async fn follow(broker: &Caller) {
                 tracing::warn!(%cause, "the schema registry cannot read its topic");
             }
             had_failed = outcome.is_err();
+            let _stopping = memory::count(broker, worker).await;
         }
         broker.host.sleep(INTERVAL).await;
     }

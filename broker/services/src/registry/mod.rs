@@ -6,8 +6,10 @@
 mod decoder;
 mod follow;
 mod log;
+mod memory;
 mod query;
 mod refusal;
+mod rights;
 mod validate;
 mod worker;
 mod write;

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
-use millrace_metadata::SCHEMAS;
 use millrace_schemas::format::Encoder;
 use millrace_schemas::registry::{Choice, Query, RegistryError, ResponseOptions};
 use millrace_types::acl::{Operation, ResourceType};
@@ -11,6 +10,7 @@ use serde_json::Value;
 
 use super::follow::catch_up;
 use super::refusal::Refusal;
+use super::rights::lacking;
 use super::worker::Worker;
 use crate::caller::Caller;
 use crate::error::StatusCode;
@@ -66,13 +66,14 @@ pub(super) fn worker(caller: &Caller) -> Result<Worker<'_>, Refusal> {
 /// Returns the caller's permissions, for use on the worker.
 pub(super) fn access(caller: &Caller) -> impl Fn(Operation, Option<&str>) -> bool + Send + use<> {
     let caller = caller.clone();
-    move |operation, topic| caller.may(operation, ResourceType::Topic, topic.unwrap_or(SCHEMAS))
+    move |operation, subject| lacking(&caller, operation, subject).is_none()
 }
 
 /// Converts an error of the core, and writes a missing permission to the audit log.
 pub(super) fn refusal(caller: &Caller, error: RegistryError) -> Refusal {
-    if let RegistryError::Denied(operation, topic) = &error
-        && let Err(denied) = caller.require(*operation, ResourceType::Topic, topic.as_deref().unwrap_or(SCHEMAS))
+    if let RegistryError::Denied(operation, subject) = &error
+        && let Some(topic) = lacking(caller, *operation, subject.as_deref())
+        && let Err(denied) = caller.require(*operation, ResourceType::Topic, &topic)
     {
         return denied.into();
     }

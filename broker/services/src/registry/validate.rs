@@ -16,7 +16,7 @@ use super::refusal::Refusal;
 use super::worker::Worker;
 use crate::caller::Caller;
 
-/// The most questions in progress. They leave half of a worker's queue to others.
+/// The most questions in progress.
 const MAX_CONCURRENCY: usize = 128;
 
 /// Answers questions until the broker stops. One that cannot be answered is dropped.

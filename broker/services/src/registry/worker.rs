@@ -11,13 +11,14 @@ use tokio::sync::Mutex;
 use super::refusal::Refusal;
 use crate::caller::Caller;
 use crate::error::{ServiceError, StatusCode};
-use crate::host::{Host, Pool};
+use crate::host::Pool;
 use crate::schema_pages::max_bytes;
+use crate::turns::Turns;
 
 /// The registry of this broker.
 #[derive(Default)]
 pub(super) struct State {
-    /// Only the workers take this lock, and neither parses while it has it.
+    /// Only threads that may block take this lock, and none parses while it has it.
     core: Arc<parking_lot::Mutex<Registry>>,
     /// The last round of reading the log. Its lock is held during a round.
     pub(super) round: Mutex<Round>,
@@ -25,6 +26,10 @@ pub(super) struct State {
     pub(super) rounds: AtomicU64,
     /// Held from planning a change until its commit. The log would refuse all but one of concurrent changes.
     pub(super) writer: Mutex<()>,
+    /// The turns in front of `writer`, and of the queues of the two workers.
+    pub(super) writing: Turns<1>,
+    reading: Turns<4>,
+    parsing: Turns<1>,
 }
 
 /// A round of reading the log up to its end.
@@ -39,7 +44,7 @@ pub(super) struct Round {
 /// The way to the registry of this broker.
 #[derive(Clone, Copy)]
 pub(super) struct Worker<'a> {
-    host: &'a Arc<dyn Host>,
+    caller: &'a Caller,
     pub(super) state: &'a State,
     /// `schema.registry.max.bytes`.
     memory: usize,
@@ -52,7 +57,7 @@ fn busy(_: ServiceError) -> Refusal {
 impl<'a> Worker<'a> {
     /// Returns `None` if the registry is off.
     pub(super) fn of(caller: &'a Caller) -> Option<Self> {
-        caller.has_registry().then(|| Self { host: &caller.host, state: caller.state(), memory: max_bytes(caller) })
+        caller.has_registry().then(|| Self { caller, state: caller.state(), memory: max_bytes(caller) })
     }
 
     /// Runs `job` on the worker, unless the future is dropped before its turn.
@@ -61,7 +66,7 @@ impl<'a> Worker<'a> {
         job: impl FnOnce(&mut Registry) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let (core, memory) = (Arc::clone(&self.state.core), self.memory);
-        self.host.work(Pool::Registry, move || job(core.lock().within(memory))).await.map_err(busy)
+        self.caller.host.work(Pool::Registry, move || job(core.lock().within(memory))).await.map_err(busy)
     }
 
     /// Like [`Self::run`], on the parser's thread.
@@ -69,12 +74,19 @@ impl<'a> Worker<'a> {
         self,
         job: impl FnOnce(&View) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        let (core, memory) = (Arc::clone(&self.state.core), self.memory);
+        let (view, turn) = (self.viewer(), self.state.parsing.take(self.caller).await);
         let work = move || {
-            let view = core.lock().within(memory).view();
-            job(&view)
+            // The job stays in the queue if its client leaves, so the job holds the turn.
+            let _turn = turn;
+            job(&view())
         };
-        self.host.work(Pool::Parser, work).await.map_err(busy)
+        self.caller.host.work(Pool::Parser, work).await.map_err(busy)
+    }
+
+    /// Returns a function that takes a view. It blocks during a replay.
+    pub(super) fn viewer(self) -> impl FnOnce() -> View + Send + use<> {
+        let (core, memory) = (Arc::clone(&self.state.core), self.memory);
+        move || core.lock().within(memory).view()
     }
 
     /// Runs `job` without a parser, and only if it needs one, again with it.
@@ -82,7 +94,12 @@ impl<'a> Worker<'a> {
         self,
         job: impl Fn(&View) -> Result<T, RegistryError> + Send + 'static,
     ) -> Result<Result<T, RegistryError>, Refusal> {
-        match self.run(move |registry| (job(&registry.view().without_parser()), job)).await? {
+        let turn = self.state.reading.take(self.caller).await;
+        let work = move |registry: &mut Registry| {
+            let _turn = turn;
+            (job(&registry.view().without_parser()), job)
+        };
+        match self.run(work).await? {
             (Err(RegistryError::NeedsParser), job) => self.parse(job).await,
             (outcome, _) => Ok(outcome),
         }

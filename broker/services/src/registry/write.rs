@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::follow::catch_up;
 use super::log::Log;
+use super::memory::require_room;
 use super::query::{self, access, refusal};
 use super::refusal::Refusal;
 use super::worker::Worker;
@@ -36,9 +37,9 @@ pub(crate) fn questions() -> Vec<Question> {
 /// Carries out a change, and returns its response once it is committed.
 pub fn change<'a>(caller: &'a Caller, change: &'a Change) -> LocalBoxFuture<'a, Result<Value, Refusal>> {
     Box::pin(async move {
-        let (worker, (operation, topic)) = (query::worker(caller)?, change.permission());
-        if !access(caller)(operation, topic) {
-            return Err(refusal(caller, RegistryError::Denied(operation, topic.map(str::to_owned))));
+        let (worker, (operation, subject)) = (query::worker(caller)?, change.permission());
+        if !access(caller)(operation, subject) {
+            return Err(refusal(caller, RegistryError::Denied(operation, subject.map(str::to_owned))));
         }
         let (body, mut doubt) = (to_json(change), None);
         let attempt = async || match relay(caller, body.clone()).await {
@@ -75,7 +76,8 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     let me = caller.me();
     let off = || Refusal::of(Code::Log, format!("Broker {me} leads _schemas, but its schema registry is off."));
     let worker = Worker::of(caller).ok_or_else(off)?;
-    let _turn = worker.state.writer.lock().await;
+    let _turn = worker.state.writing.take(caller).await;
+    let _alone = worker.state.writer.lock().await;
     let log = Log::open(caller).await?;
     if log.leader.broker != me {
         return Err(Refusal::unavailable(format!("broker {me} is no longer its leader")));
@@ -91,6 +93,9 @@ async fn lead(caller: &Caller, change: Change) -> Result<Done, Refusal> {
     let access = access(caller);
     let plan = worker.ask(move |view| view.plan(&change, &access)).await?;
     let plan = plan.map_err(|error| refusal(caller, error))?;
+    if let Some((subject, bytes)) = &plan.growth {
+        require_room(caller, worker, subject, *bytes).await?;
+    }
     let has_written = !plan.records.is_empty();
     if has_written {
         log.append(plan.at, &plan.records).await?;

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use indicatif::{DecimalBytes, HumanCount};
+use millrace_cluster::concern::{Concern, Restart};
 use millrace_storage::{CORRUPTION_ADVICE, name_corruption};
 use millrace_types::BrokerId;
 use millrace_types::acl::{Operation, ResourceType};
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::report::Fault;
-use super::survey::{AffectedPartitions, Problem, Survey, survey};
+use super::survey::{AffectedPartitions, Brokers, Problem, Survey, survey};
 use crate::adoption::Alarm;
 use crate::caller::Caller;
 use crate::error::Reply;
@@ -51,8 +52,9 @@ pub struct Cause {
     /// `disk-hung`, `invariant-violated`, `replica-reopening`, `no-leader`, `unwritable`, `records-set-aside`,
     /// `unknown-logs`, `out-of-sync`, `uploads-stalled`, `purge-stalled`, `remote-read-failed`, `backup-stalled`,
     /// `link-failing`, `stray-write`, `mirror-stopped`, `mirror-behind`, `disk-nearly-full`, `reserve-missing`,
-    /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy` or
-    /// `settings-differ`.
+    /// `not-ready`, `broker-degraded`, `no-report`, `deletions-held`, `rack-spread`, `disk-slow`, `single-copy`,
+    /// `settings-differ`, `certificate-expires`, `certificate-expired`, `certificate-unusable`, `jwks-failing` or
+    /// `pool-full`.
     pub kind: String,
     /// One line for people.
     pub summary: String,
@@ -82,6 +84,7 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
     let cause = |(problem, affected): (&Problem, &AffectedPartitions)| {
         let topics = affected.names(is_visible);
         let (kind, broker, summary, advice) = words(problem, affected.partitions);
+        let advice = advice_for_tls(problem, &survey.brokers).unwrap_or(advice);
         let advice = advice_for_corruption(affected, is_visible) + advice.as_str();
         let status = match problem {
             _ if affected.corrupt.iter().any(|(_, _, corrupt)| corrupt.refuses_load) => Status::Unavailable,
@@ -95,9 +98,38 @@ pub(super) fn verdict(survey: &Survey, is_visible: &dyn Fn(&str) -> bool) -> Ver
         Cause { status, kind: kind.to_owned(), summary, advice, broker: broker.map(|id| id.0), topics }
     };
     let mut causes: Vec<Cause> = survey.problems.iter().map(cause).collect();
+    causes.extend(survey.brokers.concerns().map(|(id, concern)| of_concern(id, concern, is_visible)));
     causes.sort_by_key(|cause| Reverse(cause.status));
     let status = causes.first().map_or(Status::Healthy, |worst| worst.status);
     Verdict { status, causes, restore_point_age_seconds: survey.point_age }
+}
+
+/// Returns the cause for a concern of the broker `id`.
+pub(super) fn of_concern(id: BrokerId, concern: &Concern, is_visible: &dyn Fn(&str) -> bool) -> Cause {
+    let Concern { kind, summary, advice, is_note, topic, .. } = concern.clone();
+    let (summary, topics) = match topic {
+        Some(topic) if !is_visible(&topic) => (summary.replace(&format!("Topic:{topic}"), "a topic"), Vec::new()),
+        topic => (summary, Vec::from_iter(topic)),
+    };
+    let status = if is_note { Status::Healthy } else { Status::Degraded };
+    Cause { status, kind, summary: format!("On broker {id}, {summary}"), advice, broker: Some(id.0), topics }
+}
+
+/// A broker that TLS locks out seems to be down, but its disk is not the cause.
+fn advice_for_tls(problem: &Problem, brokers: &Brokers) -> Option<String> {
+    let is_meant = |id: BrokerId| match *problem {
+        Problem::Down(down) => down == id,
+        Problem::NoMajority => brokers.down.contains(&id),
+        _ => false,
+    };
+    let mut failures = brokers.reports.values().flat_map(|report| &report.tls_failures);
+    if let Some((id, why)) = failures.find(|(id, _)| is_meant(*id)) {
+        return Some(format!("Keep the data of broker {id}. Its address answers, but {why}."));
+    }
+    let (id, _) = brokers.concerns().find(|(_, concern)| concern.restart == Restart::LosesPeers)?;
+    let advice =
+        format!("First renew the certificates between the brokers: those of broker {id} admit no new session.");
+    matches!(problem, Problem::Down(_) | Problem::NoMajority).then_some(advice)
 }
 
 /// Names the first corrupt records that the user may know of, and the way past them. Empty if there are none.
@@ -231,7 +263,8 @@ fn down(id: BrokerId, count: u64) -> CauseText {
     // A decommission would be refused if the other brokers are too few for the replicas.
     let advice = format!(
         "Start broker {id}, with an empty data directory, --broker-id {id} and --join if its disk is lost. Or let a new \
-         broker join, and give it the replicas: millrace cluster replace {id} NEW."
+         broker join, and give it the replicas: millrace cluster replace {id} NEW. If it runs already, keep \
+         its data, and look for refused certificates or keys in its log."
     );
     ("broker-down", Some(id), format!("Broker {id} is down{effect}"), advice)
 }

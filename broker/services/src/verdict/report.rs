@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use millrace_cluster::concern::Concern;
 use millrace_cluster::{Directory, Leader};
 use millrace_metadata::config::{
     DEFAULT_MIN_INSYNC_REPLICAS, Key, LOG_CLEANUP_POLICY, LOG_FLUSH_INTERVAL_MESSAGES, LOG_RETENTION_BYTES,
@@ -104,6 +105,12 @@ pub(super) struct Report {
     /// The leaders that it reaches, and the asking broker does not.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) leaders: Leaders,
+    /// The problems with its certificates, keys and pools.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) concerns: Vec<Concern>,
+    /// The brokers with which its last TLS handshake has failed, and the reasons.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) tls_failures: Vec<(BrokerId, String)>,
 }
 
 /// The keys that topics inherit, and whose effect would otherwise depend on the broker that leads a partition.
@@ -183,6 +190,8 @@ impl Report {
             point_age: tiers.points.0.age(now).filter(|_| tiers.points.0.exists).map(|age| age.as_secs()),
             adoption,
             not_ready: None,
+            concerns: Vec::new(),
+            tls_failures: directory.observed().tls_failures(),
             clock_hold: directory.clock().last_hold().map(|hold| hold.to_string()),
             leaders: Leaders::new(),
             slow_flush: u64::try_from(directory.vitals().flush_time().as_millis()).ok().filter(|ms| *ms >= 1_000),
@@ -237,6 +246,7 @@ async fn answer(caller: Caller, body: Bytes) -> Result<Bytes, ServiceError> {
     let own = move || {
         to_json(&Report {
             not_ready: caller.host.why_not_ready(),
+            concerns: caller.host.concerns(),
             leaders: led_by(&caller.node.directory, &from_json::<Vec<BrokerId>>(&body).unwrap_or_default()),
             ..Report::of(&caller.node, now, Alarms::of(&caller))
         })

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use millrace_cluster::Directory;
+use millrace_cluster::concern::Restart;
 use millrace_cluster::vitals::Symptom;
 use millrace_metadata::membership::{Feature, OperationKind};
 use millrace_metadata::{Assignment, Image, Topic};
@@ -15,7 +16,7 @@ use millrace_types::{BrokerId, ErrorCode, TopicPartition};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::causes::{Cause, Status, partitions};
+use super::causes::{Cause, Status, of_concern, partitions};
 use super::report::Fault;
 use super::survey::{AffectedPartitions, Brokers, Problem, survey, survey_within};
 use crate::caller::Caller;
@@ -31,9 +32,11 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub struct StopVerdict {
     /// Whether there is no obstacle.
     pub may_stop: bool,
-    /// The outages that waiting or a repair avoids, of the kinds `stop-ends-writes` and `stop-ends-majority`.
+    /// The outages that waiting or a repair avoids, of the kinds `stop-ends-writes` and `stop-ends-majority`. Also the
+    /// causes of the health for which the broker would not come back, such as `certificate-expired`.
     pub obstacles: Vec<Cause>,
-    /// The outages that each stop of the broker causes, of the kind `stop-interrupts`.
+    /// The outages that each stop of the broker causes, of the kind `stop-interrupts`. Also its other problems with
+    /// certificates and keys.
     pub interruptions: Vec<Cause>,
 }
 
@@ -62,18 +65,38 @@ pub fn may_stop(caller: &Caller, broker: Option<i32>) -> Reply<'_, StopVerdict> 
         }
         // A broker may have hung since the last survey.
         let survey = survey_within(caller, Duration::ZERO).await?;
+        let mut verdict = of_concerns(&survey.brokers, broker.map(BrokerId));
         let judge = move || {
             let (image, brokers) = (directory.image(), &survey.brokers);
             let asked = image.brokers().keys().filter(|id| broker.is_none_or(|broker| broker == id.0));
             let running = asked.filter(|id| !brokers.down.contains(id));
             running.map(|id| (*id, Effects::of(&directory, brokers, *id))).collect::<Vec<_>>()
         };
-        let mut verdict = StopVerdict { may_stop: true, obstacles: Vec::new(), interruptions: Vec::new() };
         for (id, effects) in caller.host.work(Pool::Blocking, judge).await? {
             effects.word(id, &|topic| caller.may(Operation::Describe, ResourceType::Topic, topic), &mut verdict);
         }
         Ok(StopVerdict { may_stop: verdict.obstacles.is_empty(), ..verdict })
     })
+}
+
+/// Judges whether `stopping`, or else each broker, would come back. Open connections outlast their certificates, and a
+/// running broker its files, so only the restart would show these faults.
+pub(super) fn of_concerns(brokers: &Brokers, stopping: Option<BrokerId>) -> StopVerdict {
+    let (mut obstacles, mut interruptions) = (Vec::new(), Vec::new());
+    let has_sessions = brokers.reports.len() > 1 && stopping.is_none_or(|id| !brokers.down.contains(&id));
+    for (id, concern) in brokers.concerns().filter(|(_, concern)| concern.restart != Restart::Unaffected) {
+        let (cause, is_own) = (of_concern(id, concern, &|_| false), stopping.is_none_or(|it| it == id));
+        let effect = match concern.restart {
+            Restart::LosesPeers if has_sessions => "A broker that stops may not get its sessions back",
+            Restart::Fails if is_own => "The broker would not start again",
+            _ => {
+                interruptions.extend(is_own.then_some(cause));
+                continue;
+            }
+        };
+        obstacles.push(Cause { status: Status::Unavailable, summary: format!("{}. {effect}", cause.summary), ..cause });
+    }
+    StopVerdict { may_stop: obstacles.is_empty(), obstacles, interruptions }
 }
 
 /// Refuses the drain of a broker that may not stop. Other refusals, as for an unknown broker, are the metadata log's.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_cluster::concern::Concern;
 use millrace_cluster::vitals::Degradation;
 use millrace_cluster::{Directory, Leader};
 use millrace_metadata::config::AckPolicy;
@@ -172,6 +173,11 @@ pub(super) struct Brokers {
 }
 
 impl Brokers {
+    /// Returns the problems that the brokers have worded themselves.
+    pub(super) fn concerns(&self) -> impl Iterator<Item = (BrokerId, &Concern)> {
+        self.reports.iter().flat_map(|(id, report)| report.concerns.iter().map(move |concern| (*id, concern)))
+    }
+
     /// Returns the leader of a partition, even if only other brokers reach it.
     pub(super) fn leader(&self, directory: &Directory, at: TopicPartition) -> Option<Leader> {
         let reported = || self.reports.values().filter_map(|report| report.leader(at)).max_by_key(|one| one.epoch);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_cluster::Directory;
+use millrace_cluster::concern::{Concern, Restart};
 use millrace_cluster::leaders::Hint;
 use millrace_cluster::vitals::{Degradation, Symptom};
 use millrace_types::{BrokerId, TopicPartition};
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::causes::verdict;
 use super::report::{Report, led_by};
-use super::stopping::Effects;
+use super::stopping::{Effects, of_concerns};
 use super::survey::{Survey, has_safe_spread};
 use crate::explain::Health;
 use crate::tests::fake::Fake;
@@ -103,4 +104,21 @@ fn a_safe_spread_needs_enough_racks() {
     let is_safe = |racks: &str, voters| has_safe_spread(racks.split(' '), voters);
     assert!(is_safe("a a b b c", 3) && is_safe("a a b b c", 5));
     assert!(!is_safe("a a b b", 3) && !is_safe("a a b b c", 4) && !is_safe("a a a b c", 5));
+}
+
+#[test]
+fn a_concern_degrades_the_cluster_and_holds_only_the_brokers_that_would_not_return() {
+    for (restart, may_stop) in [
+        (Restart::Unaffected, [true, true]),
+        (Restart::Risky, [true, true]),
+        (Restart::Fails, [true, false]),
+        (Restart::LosesPeers, [false, false]),
+    ] {
+        let (mut reports, concern) = (reports(3), Concern::new("any", "Topic:t holds all".to_owned(), ""));
+        reports.entry(THIRD).or_default().concerns = vec![Concern { restart, topic: Some("t".to_owned()), ..concern }];
+        let survey = Survey::of(&cluster(&[3, 2, 1]), reports, Vec::new(), true);
+        assert_eq!(causes(&survey), json!([["any", "degraded", 3]]));
+        assert_eq!(verdict(&survey, &|_| false).causes[0].summary, "On broker 3, a topic holds all");
+        assert_eq!([BrokerId(1), THIRD].map(|id| of_concerns(&survey.brokers, Some(id)).may_stop), may_stop);
+    }
 }

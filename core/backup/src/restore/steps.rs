@@ -244,6 +244,9 @@ async fn create(
     }
     let command = match saved.folder {
         Some(path) => Command::RestoreTopic(RestoreTopic { topic, path, generation, validate_only }),
+        None if image.has_passable_limits() => {
+            Command::RestoreTopic(RestoreTopic { topic, path: String::new(), generation: 0, validate_only })
+        }
         None => Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only }),
     };
     host.commit(command).await?;

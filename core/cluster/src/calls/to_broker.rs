@@ -69,7 +69,7 @@ impl BrokerMessage {
             Self::Call(call) => {
                 frame.push(call.body);
                 out.put(&CALL).put(&u32::try_from(call.timeout.as_millis()).unwrap_or(u32::MAX));
-                out.bytes(call.principal.as_str().as_bytes()).put(&call.host).put(&call.question.unwrap_or_default())
+                out.bytes(call.principal.to_text().as_bytes()).put(&call.host).put(&call.question.unwrap_or_default())
             }
             Self::Answer(answer) => {
                 frame = answer;
@@ -113,7 +113,7 @@ impl BrokerMessage {
 
 fn read_principal(from: &mut Reader<'_, PeerFormat>) -> Result<Principal, FieldError> {
     let (text, broker) = (from.get::<String>("principal")?, Principal::broker());
-    let user = text.strip_prefix("User:").map(Principal::user);
+    let user = Principal::user_from_text(&text);
     user.or_else(|| (*text == *broker.as_str()).then_some(broker)).ok_or(FieldError::Invalid("principal"))
 }
 
@@ -133,6 +133,7 @@ mod tests {
             [CallRefusal::Busy, CallRefusal::NotAuthenticated, CallRefusal::Unsupported, CallRefusal::TooLarge];
         let others = [
             call(Principal::user("alice"), None),
+            call(Principal::user("alice").with_groups(&["x".to_owned()]), None),
             call(Principal::broker(), Some("health")),
             BrokerMessage::Answer(Bytes::from_static(b"answer").into()),
             BrokerMessage::Cancel,

@@ -67,6 +67,7 @@ pub struct ObservedState {
     progress: RwLock<BTreeMap<u64, (Progress, u64)>>,
     space: RwLock<BTreeMap<BrokerId, SpaceReport>>,
     halt: RwLock<Option<HaltReason>>,
+    tls_failures: RwLock<BTreeMap<BrokerId, String>>,
     violations: RwLock<BTreeMap<TopicPartition, InvariantViolation>>,
     failures: RwLock<BTreeMap<TopicPartition, Failure>>,
 }
@@ -139,6 +140,19 @@ impl ObservedState {
         let mut reports = self.space.write();
         reports.remove(&broker);
         reports.extend(report.map(|report| (broker, report)));
+    }
+
+    /// The brokers whose last dial has failed in the TLS handshake, each with the reason.
+    #[must_use]
+    pub fn tls_failures(&self) -> Vec<(BrokerId, String)> {
+        self.tls_failures.read().clone().into_iter().collect()
+    }
+
+    /// Publishes or withdraws the reason why the TLS handshake with `broker` fails.
+    pub fn set_tls_failure(&self, broker: BrokerId, why: Option<String>) {
+        let mut failures = self.tls_failures.write();
+        failures.remove(&broker);
+        failures.extend(why.map(|why| (broker, why)));
     }
 
     /// The reason why this broker's metadata log has stopped, if it has.

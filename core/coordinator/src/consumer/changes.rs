@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{ConsumerGroup, FIRST_EPOCH};
+use crate::memory::{ASSIGNED_BYTES, shrink};
 use crate::record::{
     ConsumerKey, ConsumerMember, CurrentValue, EpochValue, FormatError, Partitions, PatternValue, decode_target,
     encode_target,
@@ -179,6 +180,28 @@ impl ConsumerGroup {
         let member_bytes = if self.has_members() { self.record_bytes } else { 0 };
         let (members, consumer_groups) = (self.members.len(), usize::from(self.is_stored()));
         Usage { members, member_bytes, record_bytes: self.record_bytes, consumer_groups, ..Usage::default() }
+    }
+
+    /// The memory of the assigned partitions, beyond their records.
+    pub(crate) fn assigned_memory(&self) -> usize {
+        self.owners.len() * ASSIGNED_BYTES
+    }
+
+    /// Frees the empty tables, which an abandoned group would keep until its offsets expire.
+    pub(crate) fn shrink(&mut self) {
+        if self.members.is_empty() {
+            shrink(&mut self.members);
+            shrink(&mut self.targets);
+            shrink(&mut self.current);
+            shrink(&mut self.patterns);
+            shrink(&mut self.owners);
+            shrink(&mut self.statics);
+            shrink(&mut self.subscriptions);
+            shrink(&mut self.hidden);
+            shrink(&mut self.heard);
+            self.sessions.shrink();
+            self.rebalances.shrink();
+        }
     }
 
     /// The size of the record `key` in the log; 0 if there is none.

@@ -6,12 +6,13 @@ use millrace_types::{ErrorCode, Instant};
 
 use super::{Change, ConsumerGroup, duration};
 use crate::config::ConsumerTiming;
+use crate::memory::{COPIES, next_member_memory};
 use crate::record::{ConsumerKey, ConsumerMember, CurrentValue, Progress};
 use crate::response::Refusal;
 use crate::work::{GroupContext, Timer};
 
 impl ConsumerGroup {
-    /// Checks that the group and the shard have room for `member` under the id `id`. `replaced` is the existing member
+    /// Checks that the group and its owner have room for `member` under the id `id`. `replaced` is the existing member
     /// whose place it takes, which may be the member itself.
     pub(crate) fn check_capacity(
         &self,
@@ -30,10 +31,8 @@ impl ConsumerGroup {
             return full("The member's subscription exceeds max.message.bytes of __consumer_offsets.");
         }
         let freed = replaced.map_or(0, |id| self.stored_bytes(&ConsumerKey::Member(id.clone())));
-        if (replaced.is_none() && work.room.members == 0) || bytes.saturating_sub(freed) > work.room.bytes {
-            return full("The coordinator of this group has no room for more members or subscriptions.");
-        }
-        Ok(())
+        let place = if replaced.is_none() { next_member_memory(self.members.len()) } else { 0 };
+        Ok(work.check_room(place + COPIES * bytes.saturating_sub(freed))?)
     }
 
     /// Stores a new or changed member. Raises the group epoch if the change affects the assignment.

@@ -11,6 +11,7 @@ use super::hidden::HiddenTopics;
 use super::{Change, ConsumerGroup, millis};
 use crate::catalog::Catalog;
 use crate::config::{Assignor, ConsumerConfig};
+use crate::memory::{ASSIGNED_BYTES, COPIES};
 use crate::record::{ConsumerKey, EpochValue, Subscription};
 use crate::work::GroupContext;
 
@@ -154,18 +155,20 @@ impl ConsumerGroup {
         problem
     }
 
-    /// Whether the shard has room for an assignment of these topics. An assignment that does not grow always fits.
+    /// Whether the owner has room for an assignment of these topics. An assignment that does not grow always fits.
     fn has_capacity_for(&self, problem: &AssignorInput<'_>, work: &GroupContext<'_>) -> bool {
         let counts = problem.topics.values().map(|topic| usize::try_from(topic.partitions).unwrap_or(0));
         let assigned: usize = self.targets.values().map(BTreeSet::len).sum();
-        if counts.clone().sum::<usize>() <= assigned {
+        let added = counts.clone().sum::<usize>().saturating_sub(assigned);
+        if added == 0 {
             return true;
         }
         let needed: usize =
             counts.map(|count| count * PARTITION_BYTES + count.min(self.members.len()) * TOPIC_BYTES).sum();
         let keys =
             self.members.keys().flat_map(|id| [ConsumerKey::Target(id.clone()), ConsumerKey::Current(id.clone())]);
-        needed <= work.room.bytes.saturating_add(keys.map(|key| self.stored_bytes(&key)).sum())
+        let growth = needed.saturating_sub(keys.map(|key| self.stored_bytes(&key)).sum());
+        work.check_room(added * ASSIGNED_BYTES + COPIES * growth).is_ok()
     }
 
     /// The assignor that most members ask for. The order of `group.consumer.assignors` breaks a tie.

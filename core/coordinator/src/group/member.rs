@@ -133,8 +133,7 @@ pub(crate) fn join_bytes(request: &JoinGroup) -> usize {
     id + instance_id + request.client_id.len() + request.client_host.len() + protocol_bytes(&request.protocols)
 }
 
-/// The bytes that a list of protocols counts against `max_member_bytes`: names and metadata, plus 64 bytes of overhead
-/// per protocol.
+/// The size of a list of protocols: names and metadata, plus 64 bytes of overhead per protocol.
 pub(crate) fn protocol_bytes(protocols: &[JoinProtocol]) -> usize {
     protocols.iter().map(|protocol| 64 + protocol.name.len() + protocol.metadata.len()).sum()
 }

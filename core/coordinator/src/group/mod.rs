@@ -15,6 +15,7 @@ mod join;
 mod leave;
 mod member;
 mod membership;
+mod memory;
 mod offsets;
 mod rebalance;
 mod replaced;
@@ -37,6 +38,7 @@ pub(crate) use staged::{StagedOffset, staged_bytes};
 pub(crate) use crate::work::{GroupContext, Timer, Usage};
 
 use crate::consumer::{CONSUMER, ConsumerGroup};
+use crate::memory::Charges;
 use crate::record::OffsetValue;
 use crate::state::GroupState;
 
@@ -79,6 +81,8 @@ pub(crate) struct Group {
     /// Whether the members were restored from a record that was written before their rebalance.
     is_unassigned: bool,
     usage: Usage,
+    /// `None` while the shard changes the group.
+    pub(crate) charges: Option<Charges>,
 }
 
 /// The initial rebalance delay, during which a previously empty group waits for more members (KIP-134).
@@ -115,6 +119,7 @@ impl Group {
             consumer: None,
             is_unassigned: false,
             usage: Usage::default(),
+            charges: None,
         }
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct StagedOffset {
     pub(crate) value: OffsetValue,
 }
 
-/// Returns the bytes that a staged offset counts against the shard's limit.
+/// Returns the size of a staged offset.
 pub(crate) const fn staged_bytes(group: &str, topic: &str, metadata: &str) -> usize {
     STAGED_BYTES + group.len() + topic.len() + metadata.len()
 }

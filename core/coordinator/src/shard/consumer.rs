@@ -47,12 +47,7 @@ impl GroupShard {
             request.member_id = self.ids.draw(&request.client_id);
         }
         if request.epoch == 0 && !self.groups.contains_key(&request.group) {
-            if self.check_new_group().is_err() || self.usage.record_bytes >= self.config.max_live_bytes {
-                return Err(Refusal::new(
-                    ErrorCode::GroupMaxSizeReached,
-                    "The coordinator has no room for more groups.",
-                ));
-            }
+            self.check_new_group(&request.group)?;
             self.groups.insert(request.group.clone(), Group::new(request.group.clone()));
         }
         self.with_group(now, &request.group, out, |group, work| group.consumer_heartbeat(&request, work))

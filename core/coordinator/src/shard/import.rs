@@ -12,7 +12,7 @@ use crate::outcome::Outcome;
 use crate::record::{MAX_STRING_BYTES, OffsetMark, OffsetValue};
 
 impl GroupShard {
-    /// Lists the imports in mirrors. The limits of the shard's offsets also bound the list.
+    /// Lists the imports in mirrors.
     pub(super) fn list_imports(&mut self, epoch: u64) -> Result<Vec<HeldImports>, ErrorCode> {
         let catalog = &*self.catalog;
         if catalog.version() < epoch.cast_signed() {
@@ -84,11 +84,8 @@ impl GroupShard {
             self.with_shares(now, out, |shares, env| shares.import(id, imported_in, starts, env))?;
             return Ok(ImportResult { kept });
         }
-        self.check_offsets(id, writes.iter().map(|(topic, at, _, metadata)| (&**topic, at.partition, &**metadata)))?;
-        if !self.groups.contains_key(id) {
-            self.check_new_group()?;
-            self.groups.insert(id.clone(), Group::new(id.clone()));
-        }
+        // Imports need no room: a group without its offsets would skip or repeat records.
+        self.groups.entry(id.clone()).or_insert_with(|| Group::new(id.clone()));
         self.with_group(now, id, out, |group, work| {
             let (commit_timestamp, mark) = (now.wall, imported_in.map(OffsetMark::Imported));
             for (topic, at, offset, metadata) in writes {

@@ -1,11 +1,15 @@
-//! Checks requests before they are handled: lengths, ranges, and the shard's limits.
+//! Checks requests before they are handled: lengths, ranges, and the room of the group's owner.
 
 use std::sync::Arc;
 
+use millrace_pools::{Full, Pool};
 use millrace_types::ErrorCode;
 
 use super::GroupShard;
 use crate::group::{Group, join_bytes, subscribes_to_replaced};
+use crate::memory::{
+    COPIES, GROUP_BYTES, OFFSET_ENTRY_BYTES, TOPIC_BYTES, check_room, may_overdraw, next_member_memory,
+};
 use crate::record::MAX_STRING_BYTES;
 use crate::request::{CommitInTransaction, CommitOffsets, GroupRequest, JoinGroup, SyncGroup};
 
@@ -15,8 +19,25 @@ pub(super) const OFFSET_BYTES: usize = 64;
 /// The maximum length of a protocol type. Every group keeps its type in memory, and real types are single words.
 const MAX_PROTOCOL_TYPE_BYTES: usize = 1_024;
 
+/// An existing member, its assignment and an offset's metadata may grow to these sizes without room. Their sizes vary
+/// in normal use, and a refusal would stop a running application.
+const SMALL_MEMBER: usize = 512;
+const SMALL_ASSIGNMENT: usize = 256;
+const SMALL_METADATA: usize = 32;
+
 impl GroupShard {
-    /// Checks a `JoinGroup` against the configuration and the shard's limits.
+    /// Checks that the owner of the group `id` has room for `bytes` more in `pool`.
+    fn check_growth(&self, pool: &Pool, id: &str, bytes: usize) -> Result<(), Full> {
+        if bytes == 0 { Ok(()) } else { check_room(&pool.account(&self.catalog.group_owner(id)), bytes) }
+    }
+
+    /// Checks that the members or the staged offsets of the group `id` may grow by `bytes`.
+    pub(super) fn check_members(&self, id: &str, bytes: usize) -> Result<(), Full> {
+        let free = self.groups.get(id).and_then(|group| Some(group.charges.as_ref()?.allowance(group.usage().offsets)));
+        self.check_growth(&self.config.pools.members, id, bytes.saturating_sub(free.unwrap_or(0)))
+    }
+
+    /// Checks a `JoinGroup` against the configuration and the owner's room.
     pub(super) fn check_join(&self, request: &JoinGroup) -> Result<(), ErrorCode> {
         if request.group.is_empty() {
             return Err(ErrorCode::InvalidGroupId);
@@ -39,52 +60,41 @@ impl GroupShard {
             // A group of the consumer protocol checks the limits itself, since it knows which member is replaced.
             return Ok(());
         }
-        // The existing member that this request replaces: the sender itself if it rejoins, or the previous process of
-        // the same static member.
-        let earlier = group.and_then(|group| group.predecessor(request));
-        let is_new = request.member_id.is_empty();
-        if is_new && earlier.is_none() && self.usage.members >= self.config.max_members {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
-        // The request replaces the member's previous protocols, so their size no longer counts against the limit.
-        let name = request.group.len();
-        let replaced = earlier.map_or(0, |member| member.joined_bytes() + name);
-        let others = self.usage.member_bytes.saturating_sub(replaced);
-        let member_bytes = others.saturating_add(join_bytes(request) + name);
-        if member_bytes > self.config.max_member_bytes {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
-        if group.is_some() {
-            Ok(())
-        } else if !is_new {
-            Err(ErrorCode::UnknownMemberId)
-        } else {
-            // This request creates a group. The group's metadata record will hold its name, and stays even after all
-            // members have left. So check that the record fits within `max_live_bytes`.
-            let record_bytes = self.usage.record_bytes.saturating_add(OFFSET_BYTES + name);
-            if record_bytes > self.config.max_live_bytes {
-                return Err(ErrorCode::GroupMaxSizeReached);
+        if group.is_none() {
+            if !request.member_id.is_empty() {
+                return Err(ErrorCode::UnknownMemberId);
             }
-            self.check_new_group()
+            self.check_new_group(&request.group).map_err(|_| ErrorCode::GroupMaxSizeReached)?;
+        }
+        self.check_members(&request.group, self.join_growth(request)).map_err(|_| ErrorCode::GroupMaxSizeReached)
+    }
+
+    /// The room that a `JoinGroup` needs among the members.
+    pub(super) fn join_growth(&self, request: &JoinGroup) -> usize {
+        let (group, bytes) = (self.groups.get(&request.group), join_bytes(request));
+        // The request replaces its sender if that rejoins, or the previous process of the same static member.
+        match group.and_then(|group| group.predecessor(request)) {
+            Some(earlier) => COPIES * bytes.saturating_sub(earlier.joined_bytes().max(SMALL_MEMBER)),
+            None if request.member_id.is_empty() => {
+                let place = next_member_memory(group.map_or(0, |group| group.usage().members));
+                place + COPIES * (bytes + request.group.len())
+            }
+            None => COPIES * bytes.saturating_sub(request.member_id.len()),
         }
     }
 
-    /// Checks that the shard has room for the assignments in a `SyncGroup`. The group's current assignments do not
-    /// count, because they will be replaced.
+    /// Checks that there is room for the assignments in a `SyncGroup`, which replace the current ones.
     pub(super) fn check_sync(&self, request: &SyncGroup) -> Result<(), ErrorCode> {
+        let Some(group) = self.groups.get(&request.group) else { return Ok(()) };
         let sent: usize = request.assignments.iter().map(|(_, assignment)| assignment.len()).sum();
-        let replaced = self.groups.get(&request.group).map_or(0, Group::assignment_bytes);
-        let others = self.usage.member_bytes.saturating_sub(replaced);
-        if sent > replaced && others.saturating_add(sent) > self.config.max_member_bytes {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
-        Ok(())
+        let free = group.assignment_bytes().max(group.usage().members * SMALL_ASSIGNMENT);
+        self.check_members(&request.group, COPIES * sent.saturating_sub(free))
+            .map_err(|_| ErrorCode::GroupMaxSizeReached)
     }
 
-    /// Checks that the shard has room for another group. The error is `GROUP_MAX_SIZE_REACHED` because clients report
-    /// it to the application. With a retriable error they would retry forever.
-    pub(super) fn check_new_group(&self) -> Result<(), ErrorCode> {
-        if self.groups.len() < self.config.max_groups { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) }
+    /// Checks that there is room for the new group `id` with its record, which stays after all members have left.
+    pub(super) fn check_new_group(&self, id: &str) -> Result<(), Full> {
+        self.check_growth(&self.config.pools.stored, id, 2 * (GROUP_BYTES + id.len()))
     }
 
     /// Checks that the request names no share group and no topic of an unfinished undo, and that its offsets fit.
@@ -108,31 +118,26 @@ impl GroupShard {
         self.check_offsets(&request.group, offsets)
     }
 
-    /// Checks that the shard has room for offsets of the group `id`, given as topic, partition and metadata.
+    /// Checks that there is room for offsets of the group `id`, given as topic, partition and metadata.
     /// Overwriting a committed offset needs room only if the new metadata string is longer.
     ///
-    /// Existing groups can therefore keep committing after `max_offsets` or `max_live_bytes` is reached.
-    pub(super) fn check_offsets<'a>(
-        &self,
-        id: &str,
-        new: impl Iterator<Item = (&'a str, i32, &'a str)>,
-    ) -> Result<(), ErrorCode> {
+    /// A group with members may also add partitions of its topics, because a refusal would fail its whole commit.
+    fn check_offsets<'a>(&self, id: &str, new: impl Iterator<Item = (&'a str, i32, &'a str)>) -> Result<(), ErrorCode> {
         let group = self.groups.get(id);
-        let mut offsets = self.usage.offsets;
-        let mut live_bytes = self.usage.record_bytes;
+        let (mut bytes, mut last) = (if group.is_some() { 0 } else { GROUP_BYTES + id.len() }, None);
+        let running = group.filter(|group| group.has_members() && may_overdraw(&self.config.pools.stored));
         for (topic, partition, metadata) in new {
             let old = group.and_then(|group| group.metadata_len(topic, partition));
-            offsets += usize::from(old.is_none());
-            live_bytes = live_bytes.saturating_add(match old {
-                Some(old) => metadata.len().saturating_sub(old),
-                None => OFFSET_BYTES + id.len() + topic.len() + metadata.len(),
-            });
+            if let Some(old) = old.or_else(|| running?.has_topic(topic).then_some(0)) {
+                bytes += metadata.len().saturating_sub(old.max(SMALL_METADATA));
+                continue;
+            }
+            if last.replace(topic) != Some(topic) && !group.is_some_and(|group| group.has_topic(topic)) {
+                bytes += TOPIC_BYTES;
+            }
+            bytes += OFFSET_ENTRY_BYTES + OFFSET_BYTES + id.len() + topic.len() + metadata.len();
         }
-        let (max_offsets, max_bytes) = (self.config.max_offsets, self.config.max_live_bytes);
-        if offsets > max_offsets.max(self.usage.offsets) || live_bytes > max_bytes.max(self.usage.record_bytes) {
-            return Err(ErrorCode::PolicyViolation);
-        }
-        Ok(())
+        self.check_growth(&self.config.pools.stored, id, bytes).map_err(|_| ErrorCode::PolicyViolation)
     }
 }
 

@@ -32,7 +32,6 @@ use crate::outcome::Outcome;
 use crate::share::ShareGroups;
 use crate::state::GroupState;
 use crate::timers::Timers;
-use crate::work::ShardCapacity;
 
 /// The groups of one partition of `__consumer_offsets`. The crate documentation describes how a caller must drive the
 /// shard.
@@ -126,13 +125,12 @@ impl GroupShard {
         let group = self.groups.get_mut(id)?;
         let before = group.usage();
         let (first, was_consumer) = (out.records.len(), group.consumer().is_some());
-        let room = ShardCapacity {
-            members: self.config.max_members.saturating_sub(self.usage.members),
-            bytes: self.config.max_member_bytes.saturating_sub(self.usage.member_bytes),
-        };
-        let mut work =
-            GroupContext { now, config: &self.config, catalog: &*self.catalog, room, timers: &mut self.timers, out };
-        let result = act(group, &mut work);
+        let (config, catalog) = (&self.config, &*self.catalog);
+        let charges = config.pools.renew(group.charges.take(), catalog.version(), || catalog.group_owner(id));
+        let (account, allowance) = (charges.members.account(), charges.allowance(before.offsets));
+        let timers = &mut self.timers;
+        let result = act(group, &mut GroupContext { now, config, catalog, account, allowance, timers, out });
+        group.charge(charges);
         if (was_consumer || group.consumer().is_some()) && out.records.len() > first + 1 {
             out.atomic.push(first..out.records.len());
         }

@@ -78,7 +78,10 @@ impl GroupShard {
         }
         let Some(group) = self.groups.get_mut(id) else { return };
         let before = group.usage();
+        let catalog = &*self.catalog;
+        let charges = self.config.pools.renew(group.charges.take(), catalog.version(), || catalog.group_owner(id));
         change(group);
+        group.charge(charges);
         self.usage.change(before, group.usage());
         if group.is_unused() {
             self.groups.remove(id);

@@ -72,9 +72,7 @@ impl GroupShard {
 
     fn join(&mut self, now: Now, token: u64, request: &JoinGroup, out: &mut Outcome) {
         let mut checked = self.check_join(request);
-        let is_full = request.member_id.is_empty() && self.usage.members >= self.config.max_members;
-        if is_full && checked == Err(ErrorCode::GroupMaxSizeReached) {
-            self.revoke_pending_id(now, out);
+        if checked == Err(ErrorCode::GroupMaxSizeReached) && self.revoke_pending_ids(now, request, out) {
             checked = self.check_join(request);
         }
         if let Err(error) = checked {
@@ -88,16 +86,26 @@ impl GroupShard {
         self.ids = ids;
     }
 
-    /// Makes room for one member by revoking a pending id (handed out, but not yet used to join). The id is taken from
-    /// the group with the most pending ids.
+    /// Makes room for `request` by revoking pending ids (handed out, but not yet used to join), and returns whether it
+    /// has revoked any. They are taken from the owner's group with the most pending ids.
     ///
-    /// Otherwise clients that request ids and never join could use up `max_members`. A live client whose id is revoked
-    /// requests another id.
-    fn revoke_pending_id(&mut self, now: Now, out: &mut Outcome) {
-        let most = self.groups.iter().max_by_key(|(_, group)| group.pending());
-        if let Some(id) = most.filter(|(_, group)| group.pending() > 0).map(|(id, _)| Arc::clone(id)) {
-            self.with_group(now, &id, out, Group::revoke_pending_id);
+    /// Otherwise clients that request ids and never join could use up the owner's room. A live client whose id is
+    /// revoked requests another id.
+    fn revoke_pending_ids(&mut self, now: Now, request: &JoinGroup, out: &mut Outcome) -> bool {
+        let account = self.config.pools.members.account(&self.catalog.group_owner(&request.group));
+        let needed = self.join_growth(request);
+        if needed <= account.room() {
+            return false;
         }
+        let is_own =
+            |group: &Group| group.charges.as_ref().is_some_and(|it| it.members.account().owner() == account.owner());
+        let own = self.groups.iter().filter(|(_, group)| group.pending() > 0 && is_own(group));
+        let Some((mut left, id)) = own.map(|(id, group)| (group.pending(), Arc::clone(id))).max() else { return false };
+        while left > 0 && account.room() < needed {
+            self.with_group(now, &id, out, Group::revoke_pending_id);
+            left -= 1;
+        }
+        true
     }
 
     fn sync(&mut self, now: Now, token: u64, request: SyncGroup, out: &mut Outcome) {
@@ -156,7 +164,7 @@ impl GroupShard {
                 Some(consumer) => consumer.validate_commit(request, &*self.catalog),
                 None => group.validate_commit(request),
             },
-            None if request.generation < 0 => self.check_new_group(),
+            None if request.generation < 0 => Ok(()),
             None if request.knows_missing_group => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         }

@@ -10,7 +10,6 @@ use crate::request::share::ShareRequest;
 use crate::response::share::ShareResponse;
 use crate::response::{GroupResponse, Refusal};
 use crate::share::{DeadLetterCall, Env, QueueStats, ShareGroups};
-use crate::state::DelayCapacity;
 
 impl GroupShard {
     /// The number of share groups.
@@ -23,11 +22,6 @@ impl GroupShard {
     #[must_use]
     pub const fn queue_stats(&self) -> QueueStats {
         self.shares.queue_stats()
-    }
-
-    /// Tells the shard how much memory the broker has left for delayed jobs.
-    pub const fn set_delay_capacity(&mut self, room: DelayCapacity) {
-        self.shares.delay_capacity = room;
     }
 
     /// Returns the next call about dead letters, with its token and the partition whose leader gets it. The host makes
@@ -47,7 +41,7 @@ impl GroupShard {
         out: &mut Outcome,
         act: impl FnOnce(&mut ShareGroups, &mut Env<'_>) -> R,
     ) -> R {
-        act(&mut self.shares, &mut Env { now, config: &self.config, catalog: &*self.catalog, out })
+        act(&mut self.shares, &mut Env { now, config: &self.config, catalog: &*self.catalog, is_import: false, out })
     }
 
     /// Whether `id` belongs to a share group, so that no other kind of group may use it (share groups D6). Listing,

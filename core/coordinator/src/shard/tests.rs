@@ -36,9 +36,7 @@ fn config() -> GroupConfig {
         offsets_retention: Duration::from_secs(60),
         offsets_retention_check_interval: Duration::from_secs(10),
         max_group_size: 3,
-        max_members: 6,
-        max_groups: 3,
-        max_offsets: 12,
+        pools: crate::GroupPools::new(&millrace_pools::Pools::default(), 33_600, 0),
         ..GroupConfig::default()
     }
 }
@@ -59,9 +57,10 @@ fn replayed(config: &GroupConfig, log: &[Record]) -> GroupShard {
 
 impl Stage {
     fn new() -> Self {
+        let config = config();
         let mut stage = Self {
-            shard: GroupShard::new(config(), 1),
-            config: config(),
+            shard: GroupShard::new(config.clone(), 1),
+            config,
             now: Now { instant: Instant::from_micros(1), wall: 1_000_000 },
             log: Vec::new(),
             known: Vec::new(),
@@ -243,10 +242,9 @@ impl Stage {
             sum.change(Usage::default(), group.usage());
         }
         assert_eq!(self.shard.usage, sum);
-        assert!(
-            self.shard.len() <= 3 && self.shard.members() <= 6 && self.shard.offsets() <= 12,
-            "the limits are observed"
-        );
+        let pools = &self.config.pools;
+        assert!(pools.stored.used() <= pools.stored.size() * 5 / 4, "only running groups exceed the limit");
+        assert_eq!((pools.stored.used() == 0, pools.members.used() == 0), (self.shard.is_empty(), sum.members == 0));
         let timers = self.shard.members() + 2 * self.shard.len() + 1;
         assert!(self.shard.timers.len() <= timers, "a removed member or group has no timer: {:?}", self.shard.timers);
         let waiting: usize = self.shard.groups.values().map(Group::waiting_requests).sum();
@@ -292,7 +290,7 @@ proptest! {
     }
 }
 
-/// A client keeps requesting member ids (KIP-394) but never joins. It must not use up `max_members`: a member of
+/// A client keeps requesting member ids (KIP-394) but never joins. It must not use up its owner's room: a member of
 /// another group can still join.
 #[test]
 fn unused_member_ids_cannot_fill_a_shard() {
@@ -302,9 +300,42 @@ fn unused_member_ids_cannot_fill_a_shard() {
         stage.join("hog".into(), "".into(), None, 3 * number);
         stage.check();
     }
-    stage.join("orders".into(), "".into(), None, 1);
+    stage.join("hog-orders".into(), "".into(), None, 1);
     stage.check();
-    assert_eq!(stage.shard.groups["orders"].state(), GroupState::PreparingRebalance);
+    assert_eq!(stage.shard.groups["hog-orders"].state(), GroupState::PreparingRebalance);
+}
+
+#[test]
+fn abandoned_groups_leave_room_for_other_owners_also_after_a_restart() {
+    let mut stage = Stage::new();
+    let pool = stage.config.pools.stored.sized(200_000);
+    for round in 0..3 {
+        for number in 0..200 {
+            stage.commit(format!("red-{round}-{number}").into(), "".into(), -1, 0, 1);
+        }
+        assert!(pool.usage().is_full && pool.used() <= pool.size());
+        let blue: Arc<str> = format!("blue-{round}").into();
+        stage.commit(blue.clone(), "".into(), -1, 0, 1);
+        assert!(stage.shard.groups.contains_key(&blue));
+        let used = pool.used();
+        stage.restart();
+        assert_eq!(pool.used(), used);
+    }
+    stage.join("red-0-0".into(), "".into(), None, 1);
+    assert_eq!(stage.shard.members(), 1, "an existing group takes members");
+}
+
+#[test]
+fn a_group_with_offsets_takes_members_in_an_overfull_pool() {
+    let mut stage = Stage::new();
+    stage.commit("old".into(), "".into(), -1, 0, 1);
+    let pool = stage.config.pools.members.clone();
+    let _loaded = ["x", "y"].map(|name| pool.account(&millrace_pools::Owner::of_name(name)).charge(10_000));
+    stage.restart();
+    for (group, members) in [("new", 0), ("old", 1)] {
+        stage.join(group.into(), "".into(), None, 1);
+        assert_eq!(stage.shard.members(), members);
+    }
 }
 
 /// A corrupt record can list a member twice, or two members with the same instance id. Replay must not count such

@@ -13,6 +13,7 @@ use super::requests::refuse_topic;
 use super::{GroupShard, ReplayError};
 use crate::connections::{Connections, is_superseded};
 use crate::group::{Group, StagedOffset, staged_bytes};
+use crate::memory::COPIES;
 use crate::outcome::{Outcome, TransactionalWrite, WriteResult};
 use crate::record::{Key, OffsetValue};
 use crate::request::{CommitInTransaction, CommitOffsets};
@@ -21,8 +22,10 @@ use crate::response::{CommittedTopic, GroupResponse};
 /// An upper bound on the bytes that a batch adds to the key and value of each record.
 const RECORD_FRAME_BYTES: usize = 64;
 
-/// The maximum number of producers whose connection a shard remembers.
-const MAX_CONNECTIONS: usize = 16_384;
+/// The most producers whose connection a shard remembers. It follows the size of the pool for members.
+fn max_connections(pool_bytes: usize) -> usize {
+    (pool_bytes / 4_096).clamp(512, 16_384)
+}
 
 /// The open transactions of a shard, and its transactional writes that have no result yet.
 #[derive(Debug, Default)]
@@ -68,7 +71,7 @@ impl GroupShard {
         let CommitInTransaction { commit, producer, verified, connection } = request;
         if let Some(connection) = connection {
             let known = &mut self.transactions.connections;
-            if known.len() >= MAX_CONNECTIONS && !known.contains_key(&producer.id) {
+            if known.len() >= max_connections(self.config.pools.members.size()) && !known.contains_key(&producer.id) {
                 // Each broker hands out ids in rising order, so a low id is likely to belong to a former producer.
                 known.pop_first();
             }
@@ -97,9 +100,9 @@ impl GroupShard {
         out.transactional.push(TransactionalWrite::Offsets { producer, verified, records });
     }
 
-    /// Checks that the offsets fit into one batch, and that the shard has room to stage them.
+    /// Checks that the offsets fit into one batch, and that there is room to stage them.
     fn check_staging(&self, commit: &CommitOffsets) -> Result<(), ErrorCode> {
-        let (mut batch, mut staged) = (0, self.usage.staged_bytes);
+        let (mut batch, mut staged) = (0, 0);
         for topic in &commit.topics {
             for offset in &topic.partitions {
                 batch += RECORD_FRAME_BYTES + commit.group.len() + topic.name.len() + offset.metadata.len();
@@ -110,7 +113,7 @@ impl GroupShard {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
         // Room comes back when transactions end, so the error is one that clients retry.
-        if staged > self.config.max_live_bytes { Err(ErrorCode::CoordinatorNotAvailable) } else { Ok(()) }
+        self.check_members(&commit.group, COPIES * staged).map_err(|_| ErrorCode::CoordinatorNotAvailable)
     }
 
     /// Checks that the request may commit offsets. The rules are those of `OffsetCommit`, with Kafka's exceptions.

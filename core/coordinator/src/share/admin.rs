@@ -162,7 +162,6 @@ impl ShareGroups {
             group.waits.keys().cloned().collect::<Vec<_>>().into_iter().for_each(|key| group.end_wait(key, work));
             group.remove_partitions(work, |_, _| true);
             group.write(&ShareKey::Group, None, work);
-            work.usage.bytes -= id.len();
         });
         deleted.map(|()| self.groups.remove(id)).map_or_else(|refusal| refusal.error, |_| ErrorCode::None)
     }

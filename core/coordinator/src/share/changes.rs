@@ -5,13 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use millrace_mutation::mutation;
-use millrace_types::{ErrorCode, Offset, TopicId, TopicPartition};
+use millrace_types::{Offset, TopicId, TopicPartition};
 
-use super::delivery::{Delivery, RecordState};
+use super::delivery::{Delivery, RecordRun, RecordState};
+use super::keys::Keys;
 use super::leader::Leader;
 use super::record::{MemberValue, ShareKey, decode_page, encode_page};
+use super::work::{GROUP_BYTES, PARTITION_BYTES};
 use super::{Env, GroupDeadline, Member, ShareContext, ShareGroup, ShareGroups, Usage};
 use crate::catalog::Catalog;
+use crate::memory::{check_room, next_member_memory};
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::record::flexible::{decode, encode};
@@ -66,11 +69,10 @@ impl ShareGroups {
         if self.contains(id) {
             return Ok(());
         }
-        if self.groups.len() >= env.config.max_groups || self.usage.bytes >= env.config.max_live_bytes {
-            return Err(Refusal::new(ErrorCode::GroupMaxSizeReached, "The coordinator has no room for more groups."));
+        if !env.is_import {
+            check_room(&env.config.pools.stored.account(&env.catalog.group_owner(id)), GROUP_BYTES + id.len())?;
         }
         self.entry(id);
-        self.usage.bytes += id.len();
         self.with_group(id, env, ShareGroup::begin_epoch);
         Ok(())
     }
@@ -78,6 +80,7 @@ impl ShareGroups {
     /// Starts the groups after the replay. Every session and every lock gets its full time again.
     pub(crate) fn loaded(&mut self, env: &mut Env<'_>) {
         self.usage = Usage::default();
+        self.groups.values_mut().for_each(|group| group.charges = None);
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
             self.with_group(&id, env, ShareGroup::loaded);
         }
@@ -139,16 +142,14 @@ impl ShareGroup {
         let (now, settings) = (work.env.now.instant, work.settings);
         self.partitions.retain(|_, delivery| delivery.stored_bytes > 0 || delivery.queue.delayed.len() > 0);
         work.usage.members += self.members.len();
-        work.usage.partitions += self.partitions.len();
-        work.usage.bytes += self.id.len();
         for (id, member) in &mut self.members {
             member.epoch = self.epoch;
-            work.usage.bytes += member_bytes(&self.id, id, &member.value);
+            work.usage.bytes += member_memory(&self.id, id, &member.value);
             work.timers.set((self.id.clone(), GroupDeadline::Session(id.clone())), now.after(settings.session_timeout));
         }
         let (until, rules) = (now.after(settings.lock_duration), work.rules());
         for (partition, delivery) in &mut self.partitions {
-            work.usage.bytes += delivery.stored_bytes;
+            delivery.queue.charged = 0;
             if delivery.first_partitions == 0 {
                 delivery.first_partitions = partition_count(work.env.catalog, partition.topic);
             }
@@ -191,13 +192,13 @@ impl ShareGroup {
     pub(super) fn set_member(&mut self, id: &Arc<str>, value: Option<MemberValue>, work: &mut ShareContext<'_, '_>) {
         if let Some(old) = self.members.remove(id) {
             work.usage.members -= 1;
-            work.usage.bytes -= member_bytes(&self.id, id, &old.value);
+            work.usage.bytes -= member_memory(&self.id, id, &old.value);
             work.timers.cancel(&(self.id.clone(), GroupDeadline::Session(id.clone())));
         }
         let encoded = value.as_ref().map(MemberValue::encode);
         if let Some(value) = value {
             work.usage.members += 1;
-            work.usage.bytes += member_bytes(&self.id, id, &value);
+            work.usage.bytes += member_memory(&self.id, id, &value);
             self.members.insert(id.clone(), Member { value, epoch: 0 });
         }
         self.begin_epoch(work);
@@ -218,7 +219,7 @@ impl ShareGroup {
     }
 
     /// Sets the start offset of a partition, which refers to the log of the given leader, and forgets its records
-    /// in flight. Returns false if the shard has no room.
+    /// in flight. Returns false if the owner has no room.
     pub(super) fn begin_partition(
         &mut self,
         partition: TopicPartition,
@@ -227,12 +228,9 @@ impl ShareGroup {
         work: &mut ShareContext<'_, '_>,
     ) -> bool {
         let first_partitions = self.first_partitions(partition.topic);
-        let (usage, config) = (&mut *work.usage, work.env.config);
-        if !self.partitions.contains_key(&partition) {
-            if usage.partitions >= config.max_offsets || usage.bytes >= config.max_live_bytes {
-                return false;
-            }
-            usage.partitions += 1;
+        let needs_room = !self.partitions.contains_key(&partition) && !work.env.is_import;
+        if needs_room && work.charges.stored.grow(PARTITION_BYTES).is_err() {
+            return false;
         }
         let delivery = self.partitions.entry(partition).or_default();
         (delivery.next, delivery.runs, delivery.has_changed) = (next, Vec::new(), true);
@@ -250,6 +248,10 @@ impl ShareGroup {
         let rules = delivery.configure(work.rules());
         delivery.advance(&rules);
         delivery.report(&mut work.usage.queues);
+        delivery.runs.shrink_to(2 * delivery.runs.len());
+        let keys = delivery.queue.keys.as_ref().map_or(0, Keys::bytes);
+        let memory = delivery.runs.capacity() * size_of::<RecordRun>() + keys;
+        work.usage.bytes = work.usage.bytes + memory - std::mem::replace(&mut delivery.queue.charged, memory);
         if delivery.queue.counted.awaiting_dead_letters > 0 {
             work.dead_letter_writer.post((self.id.clone(), partition));
         }
@@ -258,9 +260,7 @@ impl ShareGroup {
             return;
         }
         let value = delivery.encode();
-        let bytes = self.id.len() + value.len();
-        work.usage.bytes = work.usage.bytes - delivery.stored_bytes + bytes;
-        (delivery.stored_bytes, delivery.has_changed) = (bytes, false);
+        (delivery.stored_bytes, delivery.has_changed) = (self.id.len() + value.len(), false);
         write_state(&self.id, partition, delivery, Some(value), work);
         self.set_timer(partition, work);
         self.wake(partition, work);
@@ -287,8 +287,7 @@ impl ShareGroup {
 
     pub(super) fn remove_partition(&mut self, partition: TopicPartition, work: &mut ShareContext<'_, '_>) {
         let Some(mut delivery) = self.partitions.remove(&partition) else { return };
-        work.usage.partitions -= 1;
-        work.usage.bytes -= delivery.stored_bytes;
+        work.usage.bytes -= delivery.queue.charged;
         delivery.runs.clear();
         delivery.queue.delayed.truncate(0);
         delivery.report(&mut work.usage.queues);
@@ -320,4 +319,9 @@ fn write_state(
 pub(super) fn member_bytes(group: &str, id: &str, value: &MemberValue) -> usize {
     let texts = [&value.client_id, &value.client_host].into_iter().chain(&value.rack).chain(&value.topics);
     16 + group.len() + id.len() + texts.map(|text| text.len() + 3).sum::<usize>()
+}
+
+/// The approximate memory of a member. Each name of a topic is an allocation and an entry of a set.
+pub(super) fn member_memory(group: &str, id: &str, value: &MemberValue) -> usize {
+    next_member_memory(1) + member_bytes(group, id, value) + 56 * value.topics.len()
 }

@@ -44,18 +44,17 @@ impl ShareGroups {
         &mut self,
         id: &Arc<str>,
         imported_in: Option<u64>,
-        mut starts: impl Iterator<Item = (TopicPartition, Offset)>,
+        starts: impl Iterator<Item = (TopicPartition, Offset)>,
         env: &mut Env<'_>,
     ) -> Result<(), ErrorCode> {
+        env.is_import = true;
         self.create(id, env).map_err(|refusal| refusal.error)?;
-        let had_capacity = self.with_group(id, env, |group, work| {
-            starts.all(|(at, start)| {
-                let source = Leader { imported_in, ..Leader::default() };
-                let has_capacity = group.begin_partition(at, start, source, work);
+        self.with_group(id, env, |group, work| {
+            for (at, start) in starts {
+                group.begin_partition(at, start, Leader { imported_in, ..Leader::default() }, work);
                 group.store(at, work);
-                has_capacity
-            })
+            }
         });
-        if had_capacity == Some(true) { Ok(()) } else { Err(ErrorCode::PolicyViolation) }
+        Ok(())
     }
 }

@@ -21,6 +21,11 @@ pub(super) struct Keys {
 }
 
 impl Keys {
+    /// The approximate memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.by_offset.len() * 64
+    }
+
     /// Adds a record in flight, and returns whether it is the first of its key.
     pub(super) fn add(&mut self, offset: Offset, key: u64) -> bool {
         if key == Job::NO_KEY {

@@ -11,10 +11,11 @@ use std::time::Duration;
 use millrace_types::{ErrorCode, TopicId};
 use siphasher::sip::SipHasher13;
 
-use super::changes::member_bytes;
+use super::changes::{member_bytes, member_memory};
 use super::record::MemberValue;
 use super::{Env, GroupDeadline, ShareContext, ShareGroup, ShareGroups};
 use crate::catalog::Catalog;
+use crate::memory::check_room;
 use crate::record::MAX_STRING_BYTES;
 use crate::request::share::{MAX_SHARE_MEMBER_ID, ShareHeartbeat};
 use crate::response::{ConsumerHeartbeatResult, Refusal};
@@ -108,10 +109,10 @@ impl ShareGroup {
         })
     }
 
-    /// Checks that the group and the shard have room for a new or changed member.
+    /// Checks that the group and its owner have room for a new or changed member.
     fn check_capacity(&self, id: &str, value: &MemberValue, work: &ShareContext<'_, '_>) -> Result<(), Refusal> {
         let (config, bytes) = (work.env.config, member_bytes(&self.id, id, value));
-        let old_bytes = self.members.get(id).map(|member| member_bytes(&self.id, id, &member.value));
+        let old_bytes = self.members.get(id).map(|member| member_memory(&self.id, id, &member.value));
         let full = |text: &str| Err(Refusal::new(ErrorCode::GroupMaxSizeReached, text));
         if bytes > config.max_record_bytes {
             return Err(Refusal::new(ErrorCode::InvalidRequest, "The subscription is too large to be stored."));
@@ -122,11 +123,9 @@ impl ShareGroup {
                 self.members.len()
             ));
         }
-        let grows_beyond = bytes > old_bytes.unwrap_or(0) && work.usage.bytes + bytes > config.max_live_bytes;
-        if grows_beyond || (old_bytes.is_none() && work.usage.members >= config.max_members) {
-            return full("The coordinator has no room for more members.");
-        }
-        Ok(())
+        let growth = member_memory(&self.id, id, value).saturating_sub(old_bytes.unwrap_or(0));
+        let allowance = work.charges.allowance(self.partitions.len());
+        Ok(check_room(work.charges.members.account(), growth.saturating_sub(allowance))?)
     }
 
     /// Removes a member whose session has ended, and releases its records.

@@ -46,7 +46,8 @@ use self::dead_letters::DeadLetterWriter;
 use self::delivery::Delivery;
 use self::record::MemberValue;
 use self::work::{ShareContext, Usage};
-use crate::state::{DelayCapacity, SharePosition};
+use crate::memory::Charges;
+use crate::state::SharePosition;
 use crate::timers::Timers;
 
 /// The share groups of one shard.
@@ -56,7 +57,6 @@ pub(crate) struct ShareGroups {
     timers: Timers<(Arc<str>, GroupDeadline)>,
     usage: Usage,
     dead_letter_writer: DeadLetterWriter,
-    pub(crate) delay_capacity: DelayCapacity,
 }
 
 /// A deadline of one group.
@@ -85,6 +85,8 @@ struct ShareGroup {
     partitions: BTreeMap<TopicPartition, Delivery>,
     /// The calls that wait for records, by member and calling broker.
     waits: BTreeMap<(Arc<str>, BrokerId), Wait>,
+    /// `None` during the replay, and while the group handles a call.
+    charges: Option<Charges>,
 }
 
 #[derive(Debug)]
@@ -102,9 +104,8 @@ struct Wait {
 
 impl ShareGroups {
     pub(crate) fn new() -> Self {
-        let (usage, dead_letter_writer, delay_capacity) =
-            (Usage::default(), DeadLetterWriter::default(), DelayCapacity::Ample);
-        Self { groups: BTreeMap::new(), timers: Timers::new(), usage, dead_letter_writer, delay_capacity }
+        let (usage, dead_letter_writer) = (Usage::default(), DeadLetterWriter::default());
+        Self { groups: BTreeMap::new(), timers: Timers::new(), usage, dead_letter_writer }
     }
 
     pub(crate) const fn queue_stats(&self) -> QueueStats {
@@ -127,21 +128,5 @@ impl ShareGroups {
 
     pub(crate) fn next_deadline(&self) -> Instant {
         self.timers.next()
-    }
-
-    /// Calls `act` on the group `id`. Returns `None` if the group does not exist.
-    fn with_group<R>(
-        &mut self,
-        id: &str,
-        env: &mut Env<'_>,
-        act: impl FnOnce(&mut ShareGroup, &mut ShareContext<'_, '_>) -> R,
-    ) -> Option<R> {
-        let group = self.groups.get_mut(id)?;
-        let settings = env.catalog.share_settings(id, env.config.share);
-        let Self { timers, usage, dead_letter_writer, delay_capacity, .. } = self;
-        Some(act(
-            group,
-            &mut ShareContext { env, settings, timers, usage, dead_letter_writer, delay_capacity: *delay_capacity },
-        ))
     }
 }

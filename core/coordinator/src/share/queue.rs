@@ -50,6 +50,8 @@ pub(super) struct Rules {
     /// The version of the metadata with these settings.
     pub(super) version: i64,
     pub(super) delay_capacity: DelayCapacity,
+    /// Whether [`OWN_DELAYED`] applies. It ends far above the pool's size, because many small queues add up.
+    pub(super) spares_small_queues: bool,
 }
 
 /// The part of a delivery state that only queues use.
@@ -71,6 +73,8 @@ pub(super) struct Queue {
     pub(super) given_up: u64,
     /// This partition's part of those statistics.
     pub(super) counted: QueueStats,
+    /// The memory that is charged for the records in flight and their keys.
+    pub(super) charged: usize,
 }
 
 impl Rules {
@@ -244,7 +248,8 @@ impl Delivery {
     }
 
     fn has_memory(&self, rules: &Rules) -> bool {
-        rules.delay_capacity != DelayCapacity::Full || self.queue.delayed.len() < OWN_DELAYED
+        rules.delay_capacity != DelayCapacity::Full
+            || (rules.spares_small_queues && self.queue.delayed.len() < OWN_DELAYED)
     }
 
     /// The room for the delayed jobs of this partition.

@@ -1,12 +1,15 @@
 //! The limits of a transaction coordinator, and its source of producer ids.
 
 use std::fmt::Debug;
+use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_pools::{Kind, Owner, Pool, Pools};
+use millrace_types::acl::ResourceType;
 use millrace_types::{ErrorCode, ProducerId};
 
 /// Settings of a [`TransactionShard`](super::TransactionShard).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`: the longest timeout that a producer may ask for.
     pub max_timeout: Duration,
@@ -14,23 +17,58 @@ pub struct TransactionConfig {
     pub id_expiration: Duration,
     /// The maximum size of a record (key plus value) that fits into a batch of `__transaction_state`.
     pub max_record_bytes: usize,
-    /// The maximum memory, in bytes, of the transactional ids of one shard. Above it, new ids and partitions are refused.
-    pub max_bytes: usize,
-    /// The maximum number of pairs of a producer and a partition whose markers one shard remembers.
-    pub max_histories: usize,
+    /// The memory of the ids.
+    pub pools: TransactionPools,
+    /// The source of owners. Without one, they follow from the names alone.
+    pub owners: Option<Arc<dyn Owners>>,
+}
+
+impl TransactionConfig {
+    pub(super) fn owner(&self, kind: ResourceType, name: &str) -> Owner {
+        self.owners.as_ref().map_or_else(|| Owner::of_name(name), |owners| owners.owner(kind, name))
+    }
 }
 
 impl Default for TransactionConfig {
-    /// Apache Kafka 4's defaults. The memory limit has room for more than 100,000 ids in each partition.
+    /// Apache Kafka 4's defaults.
     fn default() -> Self {
         Self {
             max_timeout: Duration::from_secs(900),
             id_expiration: Duration::from_secs(7 * 24 * 3_600),
             max_record_bytes: 1_000_000,
-            max_bytes: 64 << 20,
-            max_histories: 8_192,
+            pools: TransactionPools::new(&Pools::default(), usize::MAX),
+            owners: None,
         }
     }
+}
+
+/// The pools that all transaction coordinators of a broker share.
+#[derive(Debug, Clone)]
+pub struct TransactionPools {
+    /// Transactional ids.
+    pub ids: Pool,
+    /// The partitions of open transactions. With a pool of their own, idle ids stop no running producer.
+    pub open: Pool,
+    /// The histories of markers. This pool refuses nothing and is normally full, so health does not report it.
+    pub histories: Pool,
+}
+
+impl TransactionPools {
+    /// Divides `bytes` among the broker's pools.
+    #[must_use]
+    pub fn new(pools: &Pools, bytes: usize) -> Self {
+        Self {
+            ids: pools.get(Kind::Transactions).sized(bytes / 2),
+            open: pools.get(Kind::OpenTransactions).sized(bytes / 4),
+            histories: Pool::new(Kind::Transactions, bytes / 4),
+        }
+    }
+}
+
+/// Names the owners of transactional ids and topics.
+pub trait Owners: Debug + Send + Sync {
+    /// The owner of the resource `name`.
+    fn owner(&self, kind: ResourceType, name: &str) -> Owner;
 }
 
 /// Hands out producer ids that are unique in the cluster.

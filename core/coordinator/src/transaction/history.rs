@@ -65,6 +65,11 @@ impl History {
         Self { updated, start, runs }
     }
 
+    /// The approximate memory with all indexes, but without the topic's name.
+    pub(super) const fn memory(&self) -> usize {
+        480 + self.runs.len() * size_of::<Run>()
+    }
+
     pub(super) fn last_marker(&self) -> Option<LogPlace> {
         self.runs.last().map(|run| run.last_marker)
     }

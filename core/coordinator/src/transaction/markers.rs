@@ -89,7 +89,9 @@ impl Markers {
 
     /// Schedules another attempt after the attempt `token` has failed.
     pub(super) fn retry(&mut self, now: Instant, token: u64, delivery: Delivery) {
-        let at = now.after(delivery.pause);
+        // Many markers may wait long for room in their partitions. They get 2,000 attempts a second together.
+        let crowd = if delivery.pause == MAX_PAUSE { self.paused.len() as u64 } else { 0 };
+        let at = now.after(delivery.pause.max(Duration::from_micros(500 * crowd)));
         self.paused.insert((at, token), Delivery { pause: MAX_PAUSE.min(2 * delivery.pause), ..delivery });
     }
 

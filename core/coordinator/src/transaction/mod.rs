@@ -9,6 +9,7 @@
 
 mod config;
 mod history;
+mod ledger;
 mod markers;
 mod record;
 mod request;
@@ -19,7 +20,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-pub use config::{ProducerIdSource, TransactionConfig};
+pub use config::{Owners, ProducerIdSource, TransactionConfig, TransactionPools};
 pub use markers::MarkerToSend;
 pub use request::{AddPartitions, EndTransaction, InitProducer, NamedPartition, TransactionFilter, TransactionRequest};
 pub use response::{DescribedTransaction, ListedTransaction, TransactionResponse};

@@ -2,6 +2,7 @@
 
 mod format;
 mod lost_markers;
+mod memory;
 mod stories;
 mod walk;
 
@@ -52,6 +53,12 @@ struct Host {
 impl Host {
     fn new() -> Self {
         Self::with_config(TransactionConfig::default())
+    }
+
+    /// Half of `bytes` are for the ids.
+    fn with_memory(bytes: usize) -> Self {
+        let pools = TransactionPools::new(&millrace_pools::Pools::default(), bytes);
+        Self::with_config(TransactionConfig { pools, ..Default::default() })
     }
 
     fn with_config(config: TransactionConfig) -> Self {

@@ -88,17 +88,14 @@ impl Stage {
             |key, old: Duration| words.get(key).map_or(old, |value| Duration::from_millis(value.parse().unwrap()));
         let size = |key, old: usize| words.get(key).map_or(old, |value| value.parse().unwrap());
         let old = self.config.clone();
+        old.pools.stored.sized(size("stored-bytes", old.pools.stored.size()));
+        old.pools.members.sized(size("member-bytes", old.pools.members.size()));
         self.config = GroupConfig {
             initial_rebalance_delay: millis("initial-delay", old.initial_rebalance_delay),
             offsets_retention: millis("retention", old.offsets_retention),
             offsets_retention_check_interval: millis("check-interval", old.offsets_retention_check_interval),
             max_group_size: size("max-size", old.max_group_size),
-            max_groups: size("max-groups", old.max_groups),
-            max_members: size("max-members", old.max_members),
-            max_offsets: size("max-offsets", old.max_offsets),
             max_record_bytes: size("max-record", old.max_record_bytes),
-            max_member_bytes: size("max-member-bytes", old.max_member_bytes),
-            max_live_bytes: size("max-live-bytes", old.max_live_bytes),
             offset_metadata_max_bytes: size("max-metadata", old.offset_metadata_max_bytes),
             ..old
         };

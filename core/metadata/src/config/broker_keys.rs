@@ -73,6 +73,9 @@ keys! {
     CLUSTER_KEY_FILE: Option<String> = key("cluster.key.file", Kind::Text(None, Valid::NotEmpty),
         "A file with the secret keys of the cluster, one a line, as 'openssl rand -hex 32' prints them. Only brokers with a key can join, and it encrypts gossip. The broker sends with the first key, accepts all, and rereads the file while it runs.")
         .decided_at_start();
+    CONDITIONAL_APPEND_TOTAL_BYTES: Option<i64> = key("conditional.append.total.bytes",
+        Kind::Long(optional(1 << 16, i64::MAX)),
+        "Memory for the keys of all replicas on the broker. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
     CONNECTION_MAX_IN_FLIGHT_REQUESTS: i64 = key("connection.max.in.flight.requests", int(1, 64),
         "The most unanswered requests of one connection. Further ones are read when an answer was sent.");
     CONNECTIONS_MAX_IDLE_MS: i64 = key("connections.max.idle.ms", long(-1, 600_000),
@@ -157,6 +160,9 @@ keys! {
         .unit(Unit::Millis);
     GROUP_SHARE_SESSION_TIMEOUT_MS: i64 = key("group.share.session.timeout.ms", int(1, 45_000),
         "The time without a heartbeat after which a member of a share group is removed.").unit(Unit::Millis);
+    GROUP_STATE_TOTAL_BYTES: Option<i64> = key("group.state.total.bytes", Kind::Long(optional(1 << 16, i64::MAX)),
+        "Memory for the groups that the broker coordinates: half for groups and offsets, and half for members. By \
+         default a share of memory.budget.bytes.").unit(Unit::Bytes);
     INITIAL_TOPICS: Option<String> = key("initial.topics", Kind::Text(None, Valid::Any),
         "Topics that each start creates if they are missing, before the broker is ready: NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY between commas, as in orders:4,prices:2:1:compact. Only the name is required. An existing topic is never changed.");
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 = key("leader.imbalance.check.interval.seconds",
@@ -243,13 +249,18 @@ keys! {
         "Time without data from another broker after which it counts as unreachable and its partitions get other leaders. A part of a long message counts as data. Brokers send a keepalive four times in this interval.")
         .unit(Unit::Millis);
     PRODUCER_IDS_MAX_PER_PARTITION: i64 = key("producer.ids.max.per.partition", int(1, 100_000),
-        "The most idempotent producers that one partition remembers. The one that has been idle longest is removed first.");
+        "The most idempotent producers that one partition remembers. Near the limit, idle ones expire after 15 to 40 \
+         minutes. At the limit, new ones are refused.");
+    PRODUCER_IDS_TOTAL_BYTES: Option<i64> = key("producer.ids.total.bytes", Kind::Long(optional(1 << 16, i64::MAX)),
+        "Memory for the idempotent producers of all replicas on the broker. A producer counts 512 bytes in each of its \
+         partitions. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
     QUEUED_MAX_REQUEST_BYTES: i64 = key("queued.max.request.bytes", long(-1, 268_435_456),
         "Memory for the requests of all connections, from their first byte to their response; -1 for no limit. At the limit, \
          requests wait, and clients that send too slowly are disconnected. A small memory.budget.bytes lowers the default.")
         .unit(Unit::Bytes);
     SOCKET_REQUEST_MAX_BYTES: i64 = key("socket.request.max.bytes", int(1, 104_857_600),
-        "The largest request. A connection with a larger one is closed.").unit(Unit::Bytes);
+        "The largest request. A connection with a larger one is closed. The default is at most an eighth of \
+         memory.budget.bytes, or twice message.max.bytes if that is more.").unit(Unit::Bytes);
     STORAGE_FLUSH_THREADS: i64 = key("storage.flush.threads", int(1, 16), "Threads that flush logs to the disk.");
     STORAGE_JOURNAL_MAX_BYTES: i64 = key("storage.journal.max.bytes", long(0, 256 << 20),
         "The most disk space of the shared journal, in which one flush makes small appends to many partitions durable. \
@@ -267,6 +278,10 @@ keys! {
         "The topic key segment.bytes of __transaction_state. Applies when the topic is created. The default is lower \
          than Kafka's, because a new coordinator reads the whole active segment, which is never compacted. No batch \
          may be larger than a segment.").unit(Unit::Bytes);
+    TRANSACTION_STATE_TOTAL_BYTES: Option<i64> = key("transaction.state.total.bytes",
+        Kind::Long(optional(1 << 16, i64::MAX)),
+        "Memory for the transactions that the broker coordinates. Half is for transactional ids, and idle ones expire \
+         early if their owner lacks room. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
     TRANSACTIONAL_ID_EXPIRATION_MS: i64 = key("transactional.id.expiration.ms", int(1, 604_800_000),
         "How long a transactional id is kept after its last transaction.").unit(Unit::Millis);
     WITNESS_PLACEMENT: String = dynamic("witness.placement",

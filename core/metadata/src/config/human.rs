@@ -45,7 +45,7 @@ fn truth(text: &str) -> Option<bool> {
 fn spelled(text: &str, valid: Valid) -> String {
     let words = match valid {
         Valid::OneOf(words) | Valid::OneOfOrAfter(words) | Valid::OneOfOrDuration(words) => words,
-        Valid::Any | Valid::NotEmpty | Valid::Replicas => &[],
+        Valid::Any | Valid::NotEmpty | Valid::Replicas | Valid::TopicRules => &[],
     };
     let is_meant =
         |word: &str| [word, word.rsplit('.').next().unwrap_or(word)].iter().any(|it| it.eq_ignore_ascii_case(text));

@@ -101,6 +101,8 @@ pub enum Valid {
     Replicas,
     /// One of the listed strings, or `by_duration:` and an ISO 8601 duration.
     OneOfOrDuration(&'static [&'static str]),
+    /// Rules for topics by prefix.
+    TopicRules,
 }
 
 /// The unit of a number.
@@ -339,6 +341,9 @@ impl Key {
     fn text(&self, value: &str, valid: Valid) -> Result<(), ConfigError> {
         match valid {
             Valid::Any => Ok(()),
+            Valid::TopicRules => {
+                super::TopicRules::parse(value).map(drop).map_err(|why| self.invalid(&format!("{value:.300}"), &why))
+            }
             Valid::NotEmpty if value.is_empty() => Err(self.invalid(value, "String must be non-empty")),
             Valid::NotEmpty => Ok(()),
             Valid::OneOf(values) | Valid::OneOfOrAfter(values) if values.contains(&value) => Ok(()),

@@ -35,12 +35,22 @@ pub enum Share {
     Compaction,
     /// Fetch sessions.
     FetchSessions,
+    /// Share sessions.
+    ShareSessions,
     /// The large responses that clients share.
     ResponseCache,
     /// Records that leaders have streamed, and their followers have not appended yet.
     Streams,
     /// The newest bytes of segments, and the copies that their readers hold.
     WriteBuffers,
+    /// The state of idempotent producers.
+    Producers,
+    /// Groups and their offsets.
+    Groups,
+    /// Transactional ids.
+    Transactions,
+    /// The state of replicas, without their producers and keys.
+    Replicas,
 }
 
 /// The shares that have a key of their own.
@@ -52,16 +62,16 @@ const KEYED: [(Share, BrokerKey<i64>); 4] = [
 ];
 
 impl Share {
-    /// The share in 64ths. Two more are left for the rest of the process.
+    /// The share in 64ths.
     const fn parts(self) -> i64 {
         match self {
-            Self::Connections => 14,
-            Self::Requests => 12,
-            Self::Keys => 8,
-            Self::Searches => 6,
-            Self::Responses | Self::RemoteCache | Self::Schemas => 4,
-            Self::Compaction | Self::Delayed | Self::FetchSessions | Self::Streams => 2,
-            Self::ResponseCache | Self::WriteBuffers => 1,
+            Self::Connections => 12,
+            Self::Requests | Self::Keys => 8,
+            Self::Replicas => 6,
+            Self::Searches | Self::RemoteCache | Self::Schemas => 4,
+            Self::Groups => 3,
+            Self::Responses | Self::Producers | Self::Transactions | Self::Compaction | Self::Delayed => 2,
+            Self::FetchSessions | Self::ShareSessions | Self::Streams | Self::ResponseCache | Self::WriteBuffers => 1,
         }
     }
 }
@@ -71,7 +81,14 @@ impl BrokerConfig {
     #[must_use]
     pub fn memory(&self, share: Share) -> usize {
         let budget = self.get(MEMORY_BUDGET_BYTES).unwrap_or(i64::MAX);
-        usize::try_from(budget / 64 * share.parts()).unwrap_or(usize::MAX)
+        let own = match share {
+            Share::Keys => self.get(super::CONDITIONAL_APPEND_TOTAL_BYTES),
+            Share::Groups => self.get(super::GROUP_STATE_TOTAL_BYTES),
+            Share::Transactions => self.get(super::TRANSACTION_STATE_TOTAL_BYTES),
+            Share::Producers => self.get(super::PRODUCER_IDS_TOTAL_BYTES),
+            _ => None,
+        };
+        usize::try_from(own.unwrap_or_else(|| budget / 64 * share.parts())).unwrap_or(usize::MAX)
     }
 
     /// Decides the budget of a process that may use `available` bytes, and lowers the default of each key to its share.
@@ -83,6 +100,12 @@ impl BrokerConfig {
             self.values
                 .entry(MEMORY_BUDGET_BYTES.name.to_owned())
                 .or_insert_with(|| (available / 4 * 3).max(MIN_BUDGET).to_string());
+        }
+        // A request may exceed its pool, so its size needs a bound within the budget.
+        let (largest, message) = (super::SOCKET_REQUEST_MAX_BYTES, self.get(super::MESSAGE_MAX_BYTES));
+        let bytes = i64::try_from(self.memory(Share::Requests)).unwrap_or(i64::MAX).max(2 * message);
+        if bytes < self.get(largest) {
+            self.values.entry(largest.name.to_owned()).or_insert_with(|| bytes.to_string());
         }
         for (share, key) in KEYED {
             let bytes = self.memory(share);
@@ -111,11 +134,19 @@ mod tests {
     }
 
     #[test]
+    fn the_largest_request_fits_the_budget_and_the_largest_message() {
+        let key = crate::config::SOCKET_REQUEST_MAX_BYTES;
+        for (pair, mib) in [(("node.id", "1"), 8), (("message.max.bytes", "10MiB"), 20), ((key.name, "50MiB"), 50)] {
+            assert_eq!(BrokerConfig::new([pair]).unwrap().with_memory(Some(1)).get(key) >> 20, mib);
+        }
+    }
+
+    #[test]
     fn a_budget_lowers_the_defaults_and_no_key_that_is_set() {
         assert_eq!(mib(&[], 16_384), [12_288, 256, 256, 128]);
-        assert_eq!(mib(&[], 1_024), [768, 144, 48, 24]);
-        assert_eq!(mib(&[], 1), [64, 12, 4, 2]);
-        assert_eq!(mib(&[(MEMORY_BUDGET_BYTES.name, "512 MiB")], 16_384), [512, 96, 32, 16]);
+        assert_eq!(mib(&[], 1_024), [768, 96, 48, 24]);
+        assert_eq!(mib(&[], 1), [64, 8, 4, 2]);
+        assert_eq!(mib(&[(MEMORY_BUDGET_BYTES.name, "512 MiB")], 16_384), [512, 64, 32, 16]);
         assert_eq!(mib(&[(KEYED[0].1.name, "-1"), (KEYED[1].1.name, "1GiB")], 1_024), [768, -1, 1_024, 24]);
     }
 }

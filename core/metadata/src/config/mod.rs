@@ -30,7 +30,9 @@ mod startup_values;
 mod store_keys;
 pub(crate) mod switches;
 mod tiering;
+mod topic_bounds;
 mod topic_keys;
+pub(crate) mod topic_rules;
 mod typed;
 
 pub use adoption_keys::*;
@@ -60,6 +62,7 @@ pub use startup_values::BrokerConfig;
 pub use store_keys::*;
 pub use tiering::*;
 pub use topic_keys::*;
+pub use topic_rules::TopicRules;
 pub use typed::{BrokerKey, ClientMetricsKey, GroupKey, KeyValue, TopicKey, TypedKey, ValueType, owner};
 
 /// Looks up a topic configuration key by name.

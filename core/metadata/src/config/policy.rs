@@ -7,31 +7,43 @@ use std::collections::BTreeMap;
 use super::startup_values::BrokerConfig;
 use super::switches;
 use super::{
-    AUTO_CREATE_TOPICS_ENABLE, DEFAULT_REPLICATION_FACTOR, DELETE_TOPIC_ENABLE, NUM_PARTITIONS,
-    OFFSETS_TOPIC_NUM_PARTITIONS, OFFSETS_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_NUM_PARTITIONS,
-    TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+    AUTO_CREATE_TOPICS_ENABLE, DEFAULT_REPLICATION_FACTOR, DELETE_TOPIC_ENABLE, MAX_REPLICAS, MEMORY_BUDGET_BYTES,
+    NUM_PARTITIONS, OFFSETS_TOPIC_NUM_PARTITIONS, OFFSETS_TOPIC_REPLICATION_FACTOR, Share, TOPIC_RULES,
+    TRANSACTION_STATE_LOG_NUM_PARTITIONS, TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
 };
 use crate::broker::Broker;
 
 /// The keys. None deletes records, so a stray value on a new broker can do no lasting harm.
-pub const POLICY_KEYS: [&str; 8] = [
+pub const POLICY_KEYS: [&str; 9] = [
     AUTO_CREATE_TOPICS_ENABLE.name,
     DEFAULT_REPLICATION_FACTOR.name,
     DELETE_TOPIC_ENABLE.name,
     NUM_PARTITIONS.name,
     OFFSETS_TOPIC_NUM_PARTITIONS.name,
     OFFSETS_TOPIC_REPLICATION_FACTOR.name,
+    TOPIC_RULES.name,
     TRANSACTION_STATE_LOG_NUM_PARTITIONS.name,
     TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
 ];
 
+/// The memory of an idle replica.
+const REPLICA_BYTES: usize = 12 << 10;
+
 impl BrokerConfig {
-    /// The values that are set for [`POLICY_KEYS`] and for the safety switches.
+    /// The size of the broker's pool of replicas, if it has a limit.
+    #[must_use]
+    pub fn max_replicas(&self) -> Option<usize> {
+        let set = self.get(MAX_REPLICAS).and_then(|count| usize::try_from(count).ok());
+        set.or_else(|| self.get(MEMORY_BUDGET_BYTES).map(|_| self.memory(Share::Replicas) / REPLICA_BYTES))
+    }
+
+    /// The values that are set for [`POLICY_KEYS`] and for the safety switches, and the limit of replicas.
     #[must_use]
     pub fn policy(&self) -> BTreeMap<String, String> {
         let defaults = POLICY_KEYS.iter().filter_map(|key| Some(((*key).to_owned(), self.values.get(*key)?.clone())));
         let named = switches::shared().filter_map(|switch| Some((switch.key.name.to_owned(), switch.named(self)?)));
-        defaults.chain(named).collect()
+        let limit = self.max_replicas().map(|count| (MAX_REPLICAS.name.to_owned(), count.to_string()));
+        defaults.chain(named).chain(limit).collect()
     }
 }
 

@@ -15,7 +15,7 @@ keys! {
     DEAD_LETTER_AUTO_CREATE: bool = dynamic("errors.deadletterqueue.auto.create.topics.enable", Kind::Boolean(false),
         "Whether a missing dead-letter topic is created at its first dead letter, if the user who has configured the group may create it.");
     DEAD_LETTER_PREFIX: String = dynamic("errors.deadletterqueue.topic.name.prefix", Kind::Text(Some("dlq."), Valid::Any),
-        "The name of a dead-letter topic must begin with this; empty allows all names.");
+        "The name of a dead-letter topic must begin with this; empty allows all names. The default also allows each prefix that has an ACL for topics.");
 }
 
 /// Whether `key` is a key of groups that only queues have.

@@ -1,7 +1,7 @@
-//! The broker keys of replication between brokers.
+//! The broker keys of replicas: their limits, and the replication between brokers.
 
 use super::broker_keys::{dynamic, int, key, long};
-use super::key::{Kind, Unit, Valid};
+use super::key::{Kind, Unit, Valid, optional};
 use super::typed::keys;
 
 /// The value of `replica.selector.class` that lets consumers fetch from a replica in their own rack. It is the name of
@@ -18,6 +18,13 @@ keys! {
     LEADER_REPLICATION_THROTTLED_RATE: i64 = dynamic("leader.replication.throttled.rate", long(0, i64::MAX),
         "The rate at which a broker sends the moving partitions that leader.replication.throttled.replicas names.")
         .unit(Unit::Bytes);
+    MAX_LOG_BYTES: Option<i64> = key("max.log.bytes", Kind::Long(optional(1 << 20, i64::MAX)),
+        "The disk space that all topics share. One owner gets seven eighths. Unset: the logs and the free space, \
+         if topics belong to several users.")
+        .unit(Unit::Bytes);
+    MAX_REPLICAS: Option<i64> = key("max.replicas", Kind::Int(optional(3, i32::MAX as i64)),
+        "The most replicas on this broker. One owner can create seven eighths. Unset: one for \
+         each 128 KiB of memory.budget.bytes.");
     REPLICA_CATCH_UP_BYTES_PER_SECOND: i64 = key("replica.catch.up.bytes.per.second", long(65_536, 104_857_600),
         "Rate of records to each other broker for replicas that are far behind, because they were down or are new, and for repairs.")
         .unit(Unit::Bytes);
@@ -34,4 +41,7 @@ keys! {
         Kind::Text(None, Valid::OneOf(&[RACK_AWARE_SELECTOR])),
         "Which replica serves consumers. Unset: the leader. With the only supported class: an in-sync follower in the \
          consumer's rack, if there is one.");
+    TOPIC_RULES: String = dynamic("topic.rules", Kind::Text(Some(""), Valid::TopicRules),
+        "Bounds for the partitions, replicas, settings and deletion of topics by prefix, such as \
+         'red.*: partitions=..50, retention.ms=1h..7d'.");
 }

@@ -76,6 +76,11 @@ keys! {
         "A token must have one of these audiences. OAUTHBEARER needs this key.");
     SASL_OAUTHBEARER_EXPECTED_ISSUER: Option<String> = text("sasl.oauthbearer.expected.issuer",
         "The issuer that a token must have. OAUTHBEARER needs this key.");
+    SASL_OAUTHBEARER_GROUPS_CLAIM_NAME: String = key("sasl.oauthbearer.groups.claim.name",
+        Kind::Text(Some("groups"), Valid::NotEmpty),
+        "The claim of a token that lists the user's groups, for ACLs of Group:NAME. Dots lead into nested claims.");
+    SASL_OAUTHBEARER_ID_TOKENS_ENABLE: bool = key("sasl.oauthbearer.id.tokens.enable", Kind::Boolean(true),
+        "Whether a token is accepted whose claim typ or token_use marks it as an ID token. Some sign-on proxies send these.");
     SASL_OAUTHBEARER_JWKS_ENDPOINT_REFRESH_MS: i64 = key("sasl.oauthbearer.jwks.endpoint.refresh.ms",
         long(1, 3_600_000),
         "How often the keys that sign tokens are read again. A token with an unknown key also causes a read.")
@@ -88,6 +93,10 @@ keys! {
     SASL_OAUTHBEARER_SUB_CLAIM_NAME: String = key("sasl.oauthbearer.sub.claim.name",
         Kind::Text(Some("sub"), Valid::NotEmpty),
         "The claim of a token that names the user.");
+    SASL_OAUTHBEARER_SUB_FALLBACK_CLAIM_NAME: Option<String> = text("sasl.oauthbearer.sub.fallback.claim.name",
+        "The claim that names the user if a token lacks that of sasl.oauthbearer.sub.claim.name.");
+    SASL_OAUTHBEARER_SUB_PREFIX: Option<String> = text("sasl.oauthbearer.sub.prefix",
+        "A text before the name of each token's user, which keeps these users apart from those with passwords.");
     SASL_PLAIN_USERS: Vec<String> = list("sasl.plain.users", "",
         "The users who may log in to a Kafka listener with PLAIN; empty for all. A listener's JAAS settings set it to their users.");
     SASL_SERVER_MAX_RECEIVE_SIZE: i64 = key("sasl.server.max.receive.size", int(1, 524_288),

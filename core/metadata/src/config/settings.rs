@@ -208,6 +208,7 @@ impl TopicSettings {
             gone_folder: 0,
             origin: Origin::Own,
         }
+        .bounded(layers)
     }
 }
 
@@ -298,6 +299,8 @@ pub struct Defaults {
     pub max_connections_per_ip: i32,
     /// The settings of a topic without configuration of its own.
     pub topic: TopicSettings,
+    /// The operator's rules for topics.
+    pub rules: super::TopicRules,
 }
 
 impl Defaults {
@@ -317,6 +320,12 @@ impl Defaults {
     #[must_use]
     pub fn is_of_registry(&self, name: &str) -> bool {
         self.schema_registry && name == SCHEMAS
+    }
+
+    /// Whether the cluster keeps its own state in the topic `name`. No rule or pool limits such a topic.
+    #[must_use]
+    pub fn is_of_cluster(&self, name: &str) -> bool {
+        crate::name::holds_state(name) || self.is_of_registry(name)
     }
 
     /// The defaults on a broker with these `layers`.
@@ -344,6 +353,7 @@ impl Defaults {
             max_connections: int(MAX_CONNECTIONS),
             max_connections_per_ip: int(MAX_CONNECTIONS_PER_IP),
             topic: TopicSettings::resolve(&BTreeMap::new(), layers),
+            rules: super::TopicRules::parse(&layers.get(super::TOPIC_RULES)).unwrap_or_default(),
         }
     }
 }

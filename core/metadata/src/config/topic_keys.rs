@@ -74,7 +74,8 @@ keys! {
         "Codec of stored batches: the name of a codec, 'uncompressed', or 'producer' to keep the codec of the producer.")
         .synonyms(&[of(DEFAULT_COMPRESSION_TYPE)]);
     COMPRESSION_ZSTD_LEVEL: i64 = key("compression.zstd.level", ZSTD_LEVEL,
-        "Level of Zstandard, used when compression.type is zstd and the producer has sent another codec.")
+        "Level of Zstandard, used when compression.type is zstd and the producer has sent another codec. At most 19, \
+         or 9 with a memory budget below 2 GiB, unless the broker's default is higher.")
         .synonyms(&[of(DEFAULT_COMPRESSION_ZSTD_LEVEL)]);
     CONDITIONAL_APPEND_ENABLE: bool = key("conditional.append.enable", Kind::Boolean(false),
         "Whether the leader checks the conditions in record headers, such as millrace.expected.offset. With \
@@ -108,7 +109,8 @@ keys! {
     TAKES_DEAD_LETTERS: bool = key("errors.deadletterqueue.group.enable", Kind::Boolean(false),
         "Whether share groups may write dead letters to the topic.");
     FILE_DELETE_DELAY_MS: i64 = key("file.delete.delay.ms", long(0, 60_000),
-        "How long the file of a segment stays on the disk after the segment was deleted.").unit(Unit::Millis)
+        "How long the file of a segment stays on the disk after the segment was deleted. At most a minute, or \
+         log.segment.delete.delay.ms if that is more.").unit(Unit::Millis)
         .synonyms(&[of(LOG_SEGMENT_DELETE_DELAY_MS)]);
     FLUSH_MESSAGES: i64 = key("flush.messages", long(1, 1),
         "Number of records after which the log is flushed to the disk. With 1, the default unlike in Kafka, records are \
@@ -121,7 +123,9 @@ keys! {
         Kind::List("", Valid::Replicas),
         THROTTLED);
     INDEX_INTERVAL_BYTES: i64 = key("index.interval.bytes", int(0, 4096),
-        "Bytes of batches between two entries of a segment's offset index.").unit(Unit::Bytes)
+        "Bytes of batches between two entries of a segment's offset index. It is kept between 4 KiB and 1 MiB, \
+         unless log.index.interval.bytes is outside that range. A segment.index.bytes of up to 4 KiB allows less. \
+         At 16,384 entries, the older ones are thinned.").unit(Unit::Bytes)
         .synonyms(&[of(LOG_INDEX_INTERVAL_BYTES)]);
     LEADER_REPLICATION_THROTTLED_REPLICAS: Vec<String> = key("leader.replication.throttled.replicas",
         Kind::List("", Valid::Replicas),
@@ -158,7 +162,8 @@ keys! {
         .synonyms(&[of(DEFAULT_MIN_INSYNC_REPLICAS)]);
     PREALLOCATE: bool = key("preallocate", Kind::Boolean(false),
         "Whether the file of a segment is allocated with its full size at once; otherwise it grows in steps, from \
-         log.segment.initial.bytes on.").synonyms(&[of(LOG_PREALLOCATE)]);
+         log.segment.initial.bytes on. True has an effect only if log.preallocate is true too.")
+        .synonyms(&[of(LOG_PREALLOCATE)]);
     REMOTE_LOG_COPY_DISABLE: bool = key("remote.log.copy.disable", Kind::Boolean(false),
         "Whether a topic with remote.storage.enable stops copying segments; without effect on others.");
     REMOTE_LOG_DELETE_ON_DISABLE: bool = key("remote.log.delete.on.disable", Kind::Boolean(false),

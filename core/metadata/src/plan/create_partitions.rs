@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use millrace_types::ErrorCode;
 
+use super::limits::Limits;
 use super::manual::{check_replicas, too_few_brokers};
 use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, kinds};
 use crate::command::{CreatePartitions, NewPartitions};
@@ -19,7 +20,7 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> CommandPlan {
     let mut answered: BTreeSet<&str> = BTreeSet::new();
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut total = 0;
+    let (mut total, mut limits) = (0, Limits::new(image));
     for topic in &request.topics {
         if !answered.insert(&topic.name) {
             continue;
@@ -27,7 +28,7 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> CommandPlan {
         let added = if twice.contains(topic.name.as_str()) {
             Err(ItemError::new(ErrorCode::InvalidRequest, "Duplicate topic in request."))
         } else {
-            add(image, topic, &mut total)
+            add(image, topic, &mut total, &mut limits)
         };
         let outcome = added.map(|added| changes.push(Change::CreatePartitions(added)));
         results.push((topic.name.clone(), outcome));
@@ -38,11 +39,18 @@ pub(super) fn plan(image: &Image, request: CreatePartitions) -> CommandPlan {
     CommandPlan::new(changes, CommandResult::CreatedPartitions(results))
 }
 
-fn add(image: &Image, request: &NewPartitions, total: &mut usize) -> Result<NewAssignments, ItemError> {
+fn add(
+    image: &Image,
+    request: &NewPartitions,
+    total: &mut usize,
+    limits: &mut Limits<'_>,
+) -> Result<NewAssignments, ItemError> {
     let unknown = ErrorCode::UnknownTopicOrPartition;
     let topic = image.topic(&request.name).ok_or_else(|| ItemError::new(unknown, unknown.message()))?;
     kinds::check(image, topic, kinds::Request::AddPartitions)?;
-    grow(image, topic, request, total)
+    let added = grow(image, topic, request, total)?;
+    limits.add(&topic.name, topic.partitions.len(), &added.partitions)?;
+    Ok(added)
 }
 
 /// Places further partitions of `topic`. `total` counts the new partitions of the whole command.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use millrace_types::{BrokerId, ErrorCode, TopicId};
 
+use super::limits::Limits;
 use super::manual::{check_replicas, too_few_brokers};
 use super::{CommandPlan, MAX_PARTITIONS_PER_COMMAND, duplicates, internal_config, topic_config};
 use crate::command::{CreateTopics, NewTopic};
@@ -18,12 +19,17 @@ use crate::placement::{Placement, Witnesses, place};
 use crate::topic::Assignment;
 use crate::topic_ids::TopicIds;
 
-pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> CommandPlan {
+pub(super) fn plan<'a>(
+    image: &'a Image,
+    ids: &mut TopicIds,
+    request: CreateTopics,
+    limits: Option<Limits<'a>>,
+) -> CommandPlan {
     let CreateTopics { topics, validate_only } = request;
     let names = topics.iter().map(|topic| topic.name.as_str());
     let mut twice: BTreeMap<String, bool> =
         duplicates(names).into_iter().map(|name| (name.to_owned(), false)).collect();
-    let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false };
+    let mut draft = Draft { image, names: BTreeSet::new(), partitions: 0, is_copy: false, limits };
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
@@ -49,7 +55,7 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: CreateTopics) -> 
             }
         }
     }
-    CommandPlan::new(changes, CommandResult::CreatedTopics(results))
+    super::tiering::above_lost_cluster(image, CommandPlan::new(changes, CommandResult::CreatedTopics(results)))
 }
 
 /// The topics of the command that are accepted so far.
@@ -60,12 +66,14 @@ pub(super) struct Draft<'a> {
     pub(super) partitions: usize,
     /// A restore or a link may also create the topic of the schema registry.
     is_copy: bool,
+    /// A restore or a link has none, since its topics exist already.
+    limits: Option<Limits<'a>>,
 }
 
 impl<'a> Draft<'a> {
     /// A draft for topics that are restored or mirrored.
     pub(super) const fn of_copies(image: &'a Image) -> Self {
-        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true }
+        Self { image, names: BTreeSet::new(), partitions: 0, is_copy: true, limits: None }
     }
 
     pub(super) fn create(&mut self, ids: &mut TopicIds, topic: NewTopic) -> Outcome<(TopicRecord, CreatedTopic)> {
@@ -78,9 +86,6 @@ impl<'a> Draft<'a> {
             manual(self.image, &topic)?
         };
         self.partitions += partitions.len();
-        if ByCollidingName::is_possible(&topic.name) {
-            self.names.insert(ByCollidingName(Arc::from(topic.name.as_str())));
-        }
         let id = fresh_id(self.image, ids);
         let factor = partitions.first().map_or(0, |first| first.replicas.len());
         let created = CreatedTopic {
@@ -89,7 +94,14 @@ impl<'a> Draft<'a> {
             replication_factor: i16::try_from(factor).unwrap_or(i16::MAX),
             overrides: overrides.clone(),
         };
-        Ok((TopicRecord { id, name: topic.name, partitions, overrides }, created))
+        let record = TopicRecord { id, name: topic.name, partitions, overrides };
+        if let Some(limits) = &mut self.limits {
+            limits.create(&record)?;
+        }
+        if ByCollidingName::is_possible(&record.name) {
+            self.names.insert(ByCollidingName(Arc::from(record.name.as_str())));
+        }
+        Ok((record, created))
     }
 
     fn check_name(&self, name: &str) -> Result<(), ItemError> {

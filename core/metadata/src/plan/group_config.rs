@@ -1,6 +1,8 @@
 //! Plans changes to group configuration (KIP-848).
 
+use millrace_pools::{Charge, Full, Kind, Pool};
 use millrace_types::ErrorCode;
+use millrace_types::acl::ResourceType;
 
 use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
@@ -9,18 +11,44 @@ use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
 
-/// The maximum number of groups with a configuration. Kafka has no limit, but every broker holds them in memory.
-const MAX_GROUPS: usize = 10_000;
+/// The places for the configurations of groups. Kafka has no limit, but every broker holds them in memory.
+const MAX_PLACES: usize = 10_000;
 /// The longest name of a group in bytes.
 const MAX_NAME_LEN: usize = 1_024;
 
-/// Plans the configuration change of the group `name`; `None` if nothing changes. `groups` counts the groups that have
-/// a configuration, and is incremented if this group had none.
+/// The places of the groups that have a configuration, including those that the current command adds.
+pub(super) struct Places {
+    pool: Pool,
+    taken: Vec<Charge>,
+}
+
+/// The places of one configuration. With the tables around it, a place is about 1 KiB of memory.
+fn places_of(name: &str, configs: &Configs) -> usize {
+    let bytes: usize = configs.iter().map(|(key, value)| 32 + key.len() + value.len()).sum();
+    if bytes == 0 { 0 } else { (name.len() + bytes).div_ceil(512) }
+}
+
+impl Places {
+    fn of(image: &Image) -> Self {
+        let pool = Pool::new(Kind::Groups, MAX_PLACES);
+        let account = |name: &str| pool.account(&image.name_owner(ResourceType::Group, name));
+        let taken = image.group_configs().iter().map(|(name, it)| account(name).charge(places_of(name, it))).collect();
+        Self { pool, taken }
+    }
+
+    fn take(&mut self, image: &Image, name: &str, count: usize) -> Result<(), Full> {
+        self.taken.push(self.pool.account(&image.name_owner(ResourceType::Group, name)).take(count)?);
+        Ok(())
+    }
+}
+
+/// Plans the configuration change of the group `name`; `None` if nothing changes. The command's first growth
+/// counts the `places`.
 pub(super) fn plan(
     image: &Image,
     name: &str,
     operation: &ConfigOperation,
-    groups: &mut usize,
+    places: &mut Option<Places>,
 ) -> Result<Option<Change>, ItemError> {
     let refused = |code, text: &str| Err(ItemError::new(code, text));
     if name.is_empty() {
@@ -46,11 +74,12 @@ pub(super) fn plan(
     }
     check_group_limits(&overrides, &image.layers())
         .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
-    if current.is_empty() {
-        if *groups >= MAX_GROUPS {
-            return refused(ErrorCode::PolicyViolation, &format!("{MAX_GROUPS} groups have a configuration already"));
-        }
-        *groups += 1;
+    let more = places_of(name, &overrides).saturating_sub(places_of(name, current));
+    if more > 0
+        && let Err(Full { owner, held, .. }) = places.get_or_insert_with(|| Places::of(image)).take(image, name, more)
+    {
+        let text = format!("No room for group configurations of {owner}, which has {held} of {MAX_PLACES} places");
+        return refused(ErrorCode::PolicyViolation, &text);
     }
     Ok(Some(Change::SetGroupConfig { group: name.to_owned(), overrides }))
 }

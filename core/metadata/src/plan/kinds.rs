@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use millrace_types::ErrorCode;
 
 use super::edit::invalid;
-use super::{adoption, internal_config, tiering};
+use super::{adoption, internal_config, limits, tiering};
 use crate::config::{CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, TopicSettings, is_tiered};
 use crate::image::Image;
 use crate::name::{TRANSACTION_STATE, holds_state};
 use crate::outcome::{ItemError, Outcome};
 use crate::topic::Topic;
 
-/// The store that `millrace lock` creates on its first use.
+/// The store that `millrace lock` creates on its first use, also under a team's prefix.
 pub const LOCKS: &str = "millrace-locks";
 
 /// The things that a client can ask of an existing topic, reads aside.
@@ -50,7 +50,7 @@ pub enum Request<'a> {
 /// # Errors
 /// The first refusal, with its reason.
 pub fn check(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
-    [internal, of_registry, mirror, compacted, tiered, with_keys]
+    [internal, of_registry, mirror, compacted, tiered, with_keys, under_rules]
         .iter()
         .try_for_each(|kind| kind(image, topic, request))
 }
@@ -141,7 +141,7 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
         Request::AddPartitions => {
             (ErrorCode::InvalidPartitions, "clients would send a key to another partition, where a held lock is free")
         }
-        Request::Delete if &*topic.name == LOCKS && !topic.is_mirror() => {
+        Request::Delete if topic.name.ends_with(LOCKS) && !topic.is_mirror() => {
             (ErrorCode::PolicyViolation, "the next lock would create it anew, and give earlier tokens again")
         }
         Request::Inherit { compacts: false } if old.compact && inherits_policy(topic) => {
@@ -163,6 +163,18 @@ fn with_keys(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> 
     let text =
         format!("Topic '{name}' has conditions on keys: {cause}. Set conditional.append.max.bytes=0 to give them up.");
     Err(ItemError::new(code, text))
+}
+
+fn under_rules(image: &Image, topic: &Topic, request: Request<'_>) -> Outcome<()> {
+    match request {
+        Request::Delete | Request::DeleteRecords { passes_corruption: false } => {
+            image.defaults().rules.check_deletion(&topic.name)
+        }
+        Request::Configure(new) => {
+            limits::check_settings(image, &topic.name, topic.partitions.len(), Some(&topic.overrides), new)
+        }
+        _ => Ok(()),
+    }
 }
 
 fn inherits_policy(topic: &Topic) -> bool {

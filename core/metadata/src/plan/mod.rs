@@ -15,6 +15,7 @@ mod group_config;
 mod internal_config;
 mod internal_topic;
 pub mod kinds;
+mod limits;
 mod manual;
 mod membership;
 mod operations;
@@ -75,7 +76,10 @@ pub fn plan(image: &Image, ids: &mut TopicIds, command: Command) -> CommandPlan 
             ErrorCode::BrokerNotAvailable,
             "The cluster is new, and waits for its founders to join.",
         ),
-        Command::CreateTopics(request) => tiering::above_lost_cluster(image, create_topics::plan(image, ids, request)),
+        Command::CreateTopics(request) => create_topics::plan(image, ids, request, Some(limits::Limits::new(image))),
+        Command::CreateTopicsInReserve(request) => {
+            create_topics::plan(image, ids, request, Some(limits::Limits::with_reserve(image)))
+        }
         Command::DeleteTopics(request) => delete_topics::plan(image, request),
         Command::CreatePartitions(request) => create_partitions::plan(image, request),
         Command::SetConfigs(request) => set_configs::plan(image, request),

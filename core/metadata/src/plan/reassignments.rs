@@ -61,6 +61,9 @@ fn target(
                 let text = format!("The replication factor is changed from {present} to {}", replicas.len());
                 return Err(ItemError::new(ErrorCode::InvalidReplicationFactor, text));
             }
+            if present != replicas.len() {
+                super::limits::check_factor(image, &topic.name, replicas.len())?;
+            }
             replicas.clone()
         }
     };

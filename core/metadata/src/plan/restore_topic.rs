@@ -4,7 +4,8 @@ use millrace_types::{ErrorCode, TopicId};
 
 use super::CommandPlan;
 use super::create_topics::Draft;
-use crate::command::{Command, DeleteTopics, NewTopic, RestoreTopic, TopicRef};
+use super::limits::Limits;
+use crate::command::{Command, CreateTopics, DeleteTopics, NewTopic, RestoreTopic, TopicRef};
 use crate::config::REMOTE_STORAGE_ENABLE;
 use crate::entry::{Change, TopicRecord};
 use crate::image::Image;
@@ -21,10 +22,13 @@ const MAX_COPIES: usize = 100_000;
 
 pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> CommandPlan {
     let RestoreTopic { topic, path, generation, validate_only } = request;
+    if path.is_empty() && generation == 0 {
+        return super::create_topics::plan(image, ids, CreateTopics { topics: vec![topic], validate_only }, None);
+    }
     let (name, mut changes) = (topic.name.clone(), Vec::new());
     let copy = image.tiering().copies.get(&name).filter(|copy| copy.folder == path);
-    let replaces = copy.and_then(|copy| copy.running_undo()?.replaces);
-    let outcome = draft(image, ids, topic, replaces).and_then(|(deletion, mut record, mut created)| {
+    let undo = copy.and_then(TopicCopy::running_undo);
+    let outcome = draft(image, ids, topic, undo).and_then(|(deletion, mut record, mut created)| {
         let id = check_restored_folder(image, &path, generation)?;
         (record.id, created.id) = (id, id);
         // The topic is new here, so every later folder gets a greater id than 1.
@@ -42,12 +46,13 @@ pub(super) fn plan(image: &Image, ids: &mut TopicIds, request: RestoreTopic) -> 
     CommandPlan::new(changes, CommandResult::CreatedTopics(vec![(name, outcome)]))
 }
 
-/// Returns the deletion of the topic that `topic` `replaces`, and its creation. It is tiered unless it says otherwise.
+/// Returns the deletion of the topic that an `undo` replaces, and the creation of `topic`. It is tiered unless it says
+/// otherwise. A team can order an undo, so that must keep the limits, at its beginning and at its end.
 fn draft(
     image: &Image,
     ids: &mut TopicIds,
     mut topic: NewTopic,
-    replaces: Option<TopicId>,
+    undo: Option<&Undo>,
 ) -> Outcome<(Vec<Change>, TopicRecord, CreatedTopic)> {
     super::tiering::check_new_folder(&topic.name, image)?;
     let is_tiered = topic
@@ -57,8 +62,9 @@ fn draft(
     if is_tiered || !image.membership().supports(Feature::Undo) {
         topic.configs.push((REMOTE_STORAGE_ENABLE.name.to_owned(), Some("true".to_owned())));
     }
+    let old = image.topic(&topic.name).filter(|old| undo.is_some_and(|undo| undo.replaces == Some(old.id)));
     let (mut image, mut deletion) = (image.clone(), Vec::new());
-    if image.topic(&topic.name).is_some_and(|old| Some(old.id) == replaces) {
+    if old.is_some() {
         let topics = vec![TopicRef::Name(topic.name.clone())];
         let planned = super::plan(&image, ids, Command::DeleteTopics(DeleteTopics { topics }));
         let refuse = |cause: String| {
@@ -76,6 +82,11 @@ fn draft(
         }
     }
     let (record, created) = Draft::of_copies(&image).create(ids, topic)?;
+    match old {
+        Some(old) => Limits::new(&image).replace(old, &record)?,
+        None if undo.is_some() => Limits::new(&image).create(&record)?,
+        None => {}
+    }
     Ok((deletion, record, created))
 }
 
@@ -104,7 +115,7 @@ pub(super) fn begin_copy(
     if let Some(undo) = &copy.undo {
         let mut begun = image.clone();
         std::sync::Arc::make_mut(&mut begun.tiering).copies.insert(name.clone(), copy.clone());
-        draft(&begun, ids, undo.topic.clone(), undo.replaces)?;
+        draft(&begun, ids, undo.topic.clone(), Some(undo))?;
         let mut undos = tiering.copies.iter().filter(|(_, other)| other.undo.is_some());
         if undos.clone().count() >= MAX_UNDOS {
             let Some((failed, _)) = undos.find(|(_, other)| other.running_undo().is_none()) else {

@@ -5,7 +5,9 @@ use millrace_types::{BrokerId, ErrorCode};
 use super::edit::{Configs, changed};
 use super::{CommandPlan, adoption, client_metrics, duplicates, group_config, kinds, topic_config};
 use crate::command::{ConfigOperation, ConfigOperationKind, ConfigResource, ResourceChange, SetConfigs};
-use crate::config::{LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, broker_key, startup_key, topic_key, why_no_effect};
+use crate::config::{
+    LOG_CLEANUP_POLICY, Layers, POLICY_KEYS, TOPIC_RULES, broker_key, startup_key, topic_key, why_no_effect,
+};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::membership::Feature;
@@ -19,7 +21,7 @@ pub(super) fn plan(image: &Image, request: SetConfigs) -> CommandPlan {
     let twice = duplicates(request.resources.iter().map(|change| &change.resource));
     let mut changes = Vec::new();
     let mut results = Vec::with_capacity(request.resources.len());
-    let mut counts = Counts { subscriptions: image.client_metrics().len(), groups: image.group_configs().len() };
+    let mut counts = Counts { subscriptions: image.client_metrics().len(), groups: None };
     for change in &request.resources {
         let planned = if twice.contains(&change.resource) {
             Err(ItemError::new(ErrorCode::InvalidRequest, "Each resource must appear at most once."))
@@ -39,7 +41,7 @@ pub(super) fn plan(image: &Image, request: SetConfigs) -> CommandPlan {
 /// command adds.
 struct Counts {
     subscriptions: usize,
-    groups: usize,
+    groups: Option<group_config::Places>,
 }
 
 /// Plans the configuration change of one resource; `None` if nothing changes.
@@ -156,6 +158,7 @@ fn broker_value(key: &str, value: &str, image: &Image) -> Result<String, ItemErr
     if (POLICY_KEYS.contains(&key) && !image.membership().supports(Feature::SharedDefaults))
         || (key.ends_with(".throttled.rate") && !image.membership().supports(Feature::ThrottledRates))
         || (key.starts_with("broker.lost.timeout") && !image.membership().supports(Feature::LostBrokers))
+        || (key == TOPIC_RULES.name && !image.membership().supports(Feature::TopicRules))
     {
         let text = format!(
             "Cannot update these configs dynamically: Set({key}). Upgrade all brokers, then run `millrace cluster finalize`."

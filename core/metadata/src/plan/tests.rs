@@ -8,6 +8,7 @@ mod create_topics;
 mod delete_topics;
 mod kinds;
 mod later_release;
+mod limits;
 mod operations;
 mod racks;
 mod reassignments;

@@ -1,10 +1,13 @@
 //! The ACLs of a cluster, sorted in two ways so that no decision has to scan them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
+use millrace_types::Principal;
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType, WILDCARD};
 
+use super::host::{AddressRange, ip_address};
 use super::sorted::Sorted;
 
 /// The resources to which an ACL applies. The name is in bytes, because the search for prefixes may cut a character.
@@ -19,6 +22,8 @@ pub struct Acls {
     by_resource: Sorted<Acl>,
     /// The same ACLs, for the question whether a principal may use any resource of a type.
     by_principal: Sorted<Acl>,
+    /// The hosts that are ranges, each with the number of its ACLs.
+    ranges: Arc<BTreeMap<String, (AddressRange, usize)>>,
     text_bytes: usize,
 }
 
@@ -28,6 +33,11 @@ pub(super) fn pattern(acl: &Acl) -> Pattern<'_> {
 
 fn subject(acl: &Acl) -> Subject<'_> {
     (&acl.principal, &acl.host)
+}
+
+/// Orders the principal of `acl` relative to those of all groups.
+fn group_order(acl: &Acl) -> std::cmp::Ordering {
+    acl.principal.bytes().take(Principal::GROUP.len()).cmp(Principal::GROUP.bytes())
 }
 
 fn resource_order(acl: &Acl) -> (Pattern<'_>, Subject<'_>, Operation, Permission) {
@@ -63,7 +73,7 @@ impl Acls {
 
     /// Returns a superset of the ACLs that `filter` selects. It is small if the filter names a resource or a principal.
     pub(crate) fn candidates<'a>(&'a self, filter: &'a AclFilter) -> Box<dyn Iterator<Item = &'a Acl> + 'a> {
-        let of_pattern = |wanted: Pattern<'a>| self.by_resource.range(move |acl| pattern(acl).cmp(&wanted));
+        let of_pattern = |wanted: Pattern<'a>| self.of_pattern(wanted);
         match (filter.resource_type, &filter.resource_name, &filter.principal, &filter.host) {
             (Some(kind), Some(name), ..) if filter.pattern == PatternFilter::Match => {
                 Box::new(self.patterns(kind, name).flat_map(of_pattern))
@@ -86,6 +96,29 @@ impl Acls {
         let literals = [Some(name).filter(|name| *name != WILDCARD), Some(WILDCARD)].into_iter().flatten();
         let literals = literals.map(move |name| (kind, PatternType::Literal, name.as_bytes()));
         literals.filter(|literal| self.has_pattern(*literal)).chain(self.prefixes(kind, name.as_bytes()))
+    }
+
+    pub(super) fn of_pattern<'a>(&'a self, wanted: Pattern<'a>) -> impl Iterator<Item = &'a Acl> {
+        self.by_resource.range(move |acl| pattern(acl).cmp(&wanted))
+    }
+
+    /// Whether any ACL names a group of users.
+    #[must_use]
+    pub fn has_groups(&self) -> bool {
+        self.by_principal.get(group_order).is_some()
+    }
+
+    /// Returns the ACLs with exactly this pattern that name a group of users.
+    pub(super) fn of_groups<'a>(&'a self, wanted: Pattern<'a>) -> impl Iterator<Item = &'a Acl> {
+        self.by_resource.range(move |acl| pattern(acl).cmp(&wanted).then_with(|| group_order(acl)))
+    }
+
+    /// Returns the ranges of ACLs that contain the IP address `host`.
+    pub(super) fn ranges_of(&self, host: &str) -> Vec<&str> {
+        let Some(address) = Some(host).filter(|_| !self.ranges.is_empty()).and_then(ip_address) else {
+            return Vec::new();
+        };
+        self.ranges.iter().filter(|(_, (range, _))| range.contains(address)).map(|(text, _)| text.as_str()).collect()
     }
 
     pub(super) fn has_pattern(&self, wanted: Pattern<'_>) -> bool {
@@ -143,6 +176,9 @@ impl Acls {
         self.by_principal.put(Arc::clone(&shared), |known| principal_order(known).cmp(&principal_order(acl)));
         if self.by_resource.put(shared, |known| resource_order(known).cmp(&resource_order(acl))) {
             self.text_bytes += Self::text_bytes_of(acl);
+            if let Some(range) = AddressRange::parse(&acl.host) {
+                Arc::make_mut(&mut self.ranges).entry(acl.host.clone()).or_insert((range, 0)).1 += 1;
+            }
         }
     }
 
@@ -150,6 +186,13 @@ impl Acls {
         self.by_principal.remove(|known| principal_order(known).cmp(&principal_order(acl)));
         if self.by_resource.remove(|known| resource_order(known).cmp(&resource_order(acl))) {
             self.text_bytes -= Self::text_bytes_of(acl);
+            match self.ranges.get(&acl.host).copied() {
+                Some((_, 1)) => _ = Arc::make_mut(&mut self.ranges).remove(&acl.host),
+                Some((range, count)) => {
+                    _ = Arc::make_mut(&mut self.ranges).insert(acl.host.clone(), (range, count - 1))
+                }
+                None => {}
+            }
         }
     }
 

@@ -82,7 +82,8 @@ impl Authorizer {
             return true;
         }
         let (acls, host) = (security.acls(), canonical_host(host));
-        self.verdict(Findings::of(acls, acls.patterns(resource_type, name), &subjects(principal, &host), operation))
+        let client = Client { principal, host: &host, ranges: acls.ranges_of(&host) };
+        self.verdict(Findings::of(acls, acls.patterns(resource_type, name), &client, operation))
     }
 
     /// Whether `principal` may perform `operation` on at least one name of `resource_type`. No resource needs to have
@@ -100,11 +101,11 @@ impl Authorizer {
             return true;
         }
         let (acls, host) = (security.acls(), canonical_host(host));
-        let subjects = subjects(principal, &host);
+        let client = Client { principal, host: &host, ranges: acls.ranges_of(&host) };
         // Only wildcard ACLs apply to all names, so they alone decide about a name that no other ACL mentions.
         let wildcard = (resource_type, PatternType::Literal, WILDCARD.as_bytes());
         let wildcard = acls.has_pattern(wildcard).then_some(wildcard);
-        let unmentioned = Findings::of(acls, wildcard.into_iter(), &subjects, operation);
+        let unmentioned = Findings::of(acls, wildcard.into_iter(), &client, operation);
         if unmentioned.is_denied || self.verdict(unmentioned) {
             return !unmentioned.is_denied;
         }
@@ -112,9 +113,12 @@ impl Authorizer {
             let name = grant.resource_name.as_bytes();
             let literal = (grant.pattern_type == PatternType::Literal).then_some(pattern(grant));
             let patterns = literal.into_iter().chain(acls.prefixes(resource_type, name));
-            !Findings::of(acls, patterns, &subjects, operation).is_denied
+            !Findings::of(acls, patterns, &client, operation).is_denied
         };
         let mut sufficient = Operation::EVERY.iter().filter(|granted| implies(**granted, operation));
+        let groups = principal.groups().filter(|group| *group != Principal::UNKNOWN_GROUPS);
+        let names = [principal.as_str(), ANY_USER].into_iter().chain(groups);
+        let subjects: Vec<Subject<'_>> = names.flat_map(|name| client.hosts().map(move |host| (name, host))).collect();
         sufficient
             .any(|granted| subjects.iter().any(|named| acls.grants(*named, *granted, resource_type).any(survives)))
     }
@@ -147,13 +151,17 @@ impl Findings {
     fn of<'a>(
         acls: &'a Acls,
         patterns: impl Iterator<Item = Pattern<'a>>,
-        subjects: &[Subject<'a>],
+        client: &'a Client<'a>,
         operation: Operation,
     ) -> Self {
         let mut found = Self::default();
         for matching in patterns {
             found.has_acls = true;
-            for acl in subjects.iter().flat_map(|named| acls.rules(matching, *named)) {
+            let names = [client.principal.as_str(), ANY_USER].into_iter();
+            let subjects = names.flat_map(|name| client.hosts().map(move |host| (name, host)));
+            let of_groups = client.principal.groups().take(1).flat_map(|_| acls.of_groups(matching));
+            let of_groups = of_groups.filter(|acl| client.is_member_for(acl));
+            for acl in subjects.flat_map(|named| acls.rules(matching, named)).chain(of_groups) {
                 match acl.permission {
                     Permission::Allow => found.is_allowed |= implies(acl.operation, operation),
                     Permission::Deny => found.is_denied |= forbids(acl.operation, operation),
@@ -164,10 +172,25 @@ impl Findings {
     }
 }
 
-/// Returns the four ways in which an ACL can name a client.
-fn subjects<'a>(principal: &'a Principal, host: &'a str) -> [Subject<'a>; 4] {
-    let name = principal.as_str();
-    [(name, host), (name, WILDCARD), (ANY_USER, host), (ANY_USER, WILDCARD)]
+/// The properties by which an ACL can name a client.
+struct Client<'a> {
+    principal: &'a Principal,
+    host: &'a str,
+    /// The ranges of ACLs that contain `host`.
+    ranges: Vec<&'a str>,
+}
+
+impl Client<'_> {
+    fn hosts(&self) -> impl Iterator<Item = &str> {
+        [self.host, WILDCARD].into_iter().chain(self.ranges.iter().copied())
+    }
+
+    /// Whether the ACL of a group applies. A client with unknown groups may be in any, so every denial does.
+    fn is_member_for(&self, acl: &Acl) -> bool {
+        let is_member = self.principal.is_in(&acl.principal) && acl.principal != Principal::UNKNOWN_GROUPS;
+        let may_be_denied = acl.permission == Permission::Deny && self.principal.is_in(Principal::UNKNOWN_GROUPS);
+        (is_member || may_be_denied) && self.hosts().any(|host| host == acl.host)
+    }
 }
 
 /// Whether an ALLOW of `granted` allows `wanted`. A client that may use a resource may also see it (security S11).

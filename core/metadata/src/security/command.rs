@@ -42,6 +42,18 @@ pub struct UserChange {
     pub credentials: Vec<(ScramMechanism, Option<Credential>)>,
 }
 
+impl UserChange {
+    /// If this replaces one of a user's two credentials, returns the mechanism of the other. That one is deleted,
+    /// since it would keep the old password valid.
+    #[must_use]
+    pub fn outdates(&self, security: &super::Security) -> Option<ScramMechanism> {
+        let [(mechanism, Some(new))] = &self.credentials[..] else { return None };
+        let is_replaced = security.credential(&self.name, *mechanism)? != new;
+        let other = *ScramMechanism::EVERY.iter().find(|other| *other != mechanism)?;
+        (is_replaced && security.credential(&self.name, other).is_some()).then_some(other)
+    }
+}
+
 /// The changes of one entity's quotas. Either all of them take effect, or none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaChange {

@@ -28,3 +28,28 @@ pub fn canonical_host(host: &str) -> Cow<'_, str> {
     }
     ip_address(host).map_or(Cow::Borrowed(host), |address| Cow::Owned(address.to_string()))
 }
+
+/// A range of IP addresses, such as `10.0.0.0/8`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AddressRange {
+    base: IpAddr,
+    bits: u32,
+}
+
+impl AddressRange {
+    /// Parses the CIDR notation.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (base, bits) = text.trim().split_once('/')?;
+        let (base, bits) = (base.parse::<IpAddr>().ok()?.to_canonical(), bits.parse::<u32>().ok()?);
+        (bits <= if base.is_ipv4() { 32 } else { 128 }).then_some(Self { base, bits })
+    }
+
+    pub(super) fn contains(self, address: IpAddr) -> bool {
+        match (self.base, address) {
+            (IpAddr::V4(base), IpAddr::V4(other)) => (base.to_bits() ^ other.to_bits()).leading_zeros() >= self.bits,
+            (IpAddr::V6(base), IpAddr::V6(other)) => (base.to_bits() ^ other.to_bits()).leading_zeros() >= self.bits,
+            _ => false,
+        }
+    }
+}

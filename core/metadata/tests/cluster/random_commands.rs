@@ -208,7 +208,7 @@ proptest! {
         let mut journal = vec![entry_record(&genesis, &image).unwrap()];
         for (number, command) in commands.into_iter().enumerate() {
             let items = match &command {
-                Command::CreateTopics(request) => request.topics.len(),
+                Command::CreateTopics(request) | Command::CreateTopicsInReserve(request) => request.topics.len(),
                 Command::DeleteTopics(request) => request.topics.len(),
                 Command::CreatePartitions(request) => request.topics.len(),
                 Command::SetConfigs(request) => request.resources.len(),

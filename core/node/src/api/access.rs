@@ -7,6 +7,7 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use millrace_metadata::membership::Feature;
 use millrace_metadata::security::Authorizer;
 use millrace_metadata::{Image, Topic};
 use millrace_mutation::mutation;
@@ -106,6 +107,19 @@ impl Context<'_> {
 
     pub(super) fn authorizer(&self) -> &Authorizer {
         self.deciding_image().authorizer()
+    }
+
+    /// Returns the client's principal as a text for later checks. Earlier releases cannot read groups, so these are
+    /// left out until the cluster is finalized or an ACL names one.
+    pub(super) fn stored_principal(&self) -> String {
+        let (image, principal) = (self.deciding_image(), &self.connection.principal);
+        let needs_groups = image.membership().supports(Feature::AclGroups) || image.security().acls().has_groups();
+        if needs_groups { principal.to_text() } else { principal.to_string() }
+    }
+
+    /// Checks again, after a wait, that the client may perform the operation. No error is injected a second time.
+    pub(super) fn confirm(&mut self, operation: Operation, resource: Resource<'_>) -> Result<(), ErrorCode> {
+        if self.may(operation, resource) { Ok(()) } else { Err(resource.refusal()) }
     }
 
     /// Whether the broker has no metadata yet. It then cannot know if its cluster has ACLs on (security S26).

@@ -16,10 +16,10 @@ use kafka_protocol::messages::{
     DescribeAclsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host, ip_address};
+use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host, why_unmatchable};
 use millrace_metadata::{CommandResult, ItemError, Outcome};
 use millrace_types::ErrorCode;
-use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType, WILDCARD};
+use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType};
 
 use super::answer::Source;
 use super::metadata_call::error_of;
@@ -99,10 +99,20 @@ fn create(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
     let image = cx.image();
     let checked = |creation| check_denial(image.security().acls(), read_acl(creation)?);
     let acls = request.creations.iter().map(|creation| admitted.clone().and_then(|()| checked(creation)));
+    let acls: Vec<Outcome<Acl>> = acls.collect();
+    let warn = |acl: &Acl| {
+        let reason = image.acl_warning(acl)?;
+        tracing::warn!(acl = in_words(acl), reason, "a client creates a doubtful ACL");
+        Some(StrBytes::from_string(reason))
+    };
+    let warnings: Vec<Option<StrBytes>> = acls.iter().map(|acl| warn(acl.as_ref().ok()?)).collect();
     let changes = |acl: &Acl| vec![format!("created the ACL {}", in_words(acl))];
-    security_call::alter(cx, acls, SecurityCommand::CreateAcls, changes, |outcomes| {
-        let result = |(code, message)| AclCreationResult::default().with_error_code(code).with_error_message(message);
-        CreateAclsResponse::default().with_results(outcomes.iter().map(code_and_message).map(result).collect())
+    security_call::alter(cx, acls.into_iter(), SecurityCommand::CreateAcls, changes, |outcomes| {
+        // The protocol has no field for a warning, so it is the message of a success.
+        let results = outcomes.iter().map(code_and_message).zip(warnings).map(|((code, message), warning)| {
+            AclCreationResult::default().with_error_code(code).with_error_message(message.or(warning))
+        });
+        CreateAclsResponse::default().with_results(results.collect())
     })
 }
 
@@ -160,13 +170,12 @@ fn read_acl(creation: &AclCreation) -> Outcome<Acl> {
 
 /// Refuses a new DENY that would deny nothing. Copies and restores keep such ACLs, since they close their resources.
 fn check_denial(known: &Acls, acl: Acl) -> Outcome<Acl> {
-    let matches_nobody = acl.host.trim() != WILDCARD && ip_address(&acl.host).is_none();
-    if acl.permission == Permission::Deny && matches_nobody && !known.contains(&acl) {
-        return Err(invalid(
-            "The host of a DENY must be * or one IP address: a host name or a range matches no client",
-        ));
+    match why_unmatchable(&acl) {
+        Some(why) if acl.permission == Permission::Deny && !known.contains(&acl) => {
+            Err(invalid(format!("The DENY would have no effect: {why}")))
+        }
+        _ => Ok(acl),
     }
-    Ok(acl)
 }
 
 fn read_filter(filter: &DeleteAclsFilter) -> Outcome<AclFilter> {

@@ -68,7 +68,7 @@ pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) ->
     let is_of_dead_letters =
         matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(DEAD_LETTER_KEYS));
     if is_of_dead_letters && !names_user {
-        let user = Some(format!("{}@{}", cx.connection.principal, cx.connection.origin.client_host));
+        let user = Some(format!("{}@{}", cx.stored_principal(), cx.connection.origin.client_host));
         match &mut change.operation {
             ConfigOperation::Replace(values) => {
                 values.retain(|(key, _)| key != DEAD_LETTER_USER.name);

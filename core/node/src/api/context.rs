@@ -167,8 +167,8 @@ impl Context<'_> {
     /// Returns the records of `view` in both tiers. If a read needs a download, then
     /// [`downloaded`](super::Waiting::downloaded) is called later.
     pub(crate) fn tiers<'a>(&'a mut self, view: &'a PartitionView) -> BothTiers<'a> {
-        let consumer = self.connection.serial;
-        BothTiers { front: self.shared, view, consumer, now: self.now.instant, downloads: &mut self.out.downloads }
+        let (consumer, client, now) = (self.connection.serial, Some(&*self.connection), self.now.instant);
+        BothTiers { front: self.shared, view, consumer, client, now, downloads: &mut self.out.downloads }
     }
 
     /// Queues a job that validates records on a worker thread; [`checked`](super::Waiting::checked) gets the result.

@@ -60,7 +60,7 @@ fn begin(
     lookup::led(&view, -1)?;
     // The leader may know of a promotion before the metadata do.
     let is_promoted = topic.is_mirror() && !adopted::is_read_only(topic, &view);
-    if !is_promoted || !topic.settings.delete {
+    if !is_promoted || !topic.settings.delete || image.defaults().rules.check_deletion(&topic.name).is_err() {
         allowed?;
     }
     if wanted.offset < -1 {

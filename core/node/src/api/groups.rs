@@ -8,8 +8,8 @@ use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::coordinator_partition;
 use millrace_coordinator::{GroupRequest, GroupResponse};
 use millrace_metadata::{CONSUMER_OFFSETS, Image};
-use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Instant};
 
 use super::access::Resource;
 use super::{Context, Step, gather};
@@ -45,6 +45,14 @@ where
     F: FnOnce(i16, Answered) -> Result<Frame, WireError> + Send + 'static,
 {
     match partition_for(cx, operation, group) {
+        // These wait for the other members, and then reveal subscriptions and assignments.
+        Ok(partition) if matches!(request, GroupRequest::Join(_) | GroupRequest::Sync(_)) => {
+            let group = group.to_owned();
+            gather::until(cx, std::iter::once(Call::Group(partition, request)), Instant::NEVER, move |cx, answers| {
+                let answer = answers.into_iter().next().map_or(Err(ErrorCode::UnknownServerError), read);
+                finish(cx.version, cx.confirm(operation, Resource::Group(&group)).and(answer)).map(Step::Reply)
+            })
+        }
         Ok(partition) => gather(cx, vec![(partition, request)], move |version, answers| {
             finish(version, answers.into_iter().next().unwrap_or(Err(ErrorCode::UnknownServerError)))
         }),

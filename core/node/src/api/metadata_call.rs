@@ -1,6 +1,7 @@
 //! A request that waits for one command of the metadata core.
 
 use millrace_metadata::{Command, CommandResult, DeleteTopics, ItemError};
+use millrace_pools::Owner;
 use millrace_types::{ErrorCode, Instant};
 
 use super::mutation_quota::Charges;
@@ -49,6 +50,15 @@ pub(super) fn then(cx: &mut Context<'_>, command: Command, timeout_ms: i32, fini
 fn submit(cx: &mut Context<'_>, mut command: Command, timeout_ms: i32, finish: Continue) -> Step {
     let charges = Charges::of(cx, &mut command);
     let is_audited = matches!(command, Command::Security(_));
+    let image = cx.image();
+    let command = match command {
+        Command::CreateTopics(request)
+            if image.has_passable_limits() && matches!(cx.connection.owner(&image), Owner::Administrator(_)) =>
+        {
+            Command::CreateTopicsInReserve(request)
+        }
+        other => other,
+    };
     let token = cx.call(Call::Metadata(command));
     let deadline = deadline::after_ms(cx.now, timeout_ms);
     Step::Wait(Box::new(PendingCommand { token, deadline, charges, is_audited, finish: Some(finish) }))
@@ -105,6 +115,7 @@ struct PendingCommand {
 
 impl PendingCommand {
     fn finish(&mut self, cx: &mut Context<'_>, mut result: CommandResult) -> Result<Resume, WireError> {
+        cx.shared.logs.count_refusals(&result);
         if let Some(charges) = self.charges.take() {
             charges.settle(cx, &mut result);
         }

@@ -92,6 +92,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                     acks: acks?,
                     deadline,
                     topic: writable(cx, &image, topic)?,
+                    image: &image,
                     is_of_registry,
                     may_be_outdated,
                 })
@@ -127,6 +128,7 @@ struct Target<'a> {
     acks: Acks,
     deadline: Instant,
     topic: &'a Topic,
+    image: &'a Image,
     is_of_registry: bool,
     may_be_outdated: bool,
 }
@@ -186,6 +188,8 @@ fn accept(
     if target.topic.settings.is_scheduled {
         check_delay_capacity(cx, partition, &records)?;
     }
+    let admitted = cx.shared.logs.admit(target.image, target.topic, &records);
+    admitted.map_err(|why| PartitionResult::explained(ErrorCode::KafkaStorageError, why))?;
     let (at, records) = if target.is_of_registry { take_base_offset(&records) } else { (None, records) };
     let mut limits = limits(target.topic, cx.version);
     // The refusal of a timestamp is final, and this broker's time may be the wrong one.
@@ -196,7 +200,8 @@ fn accept(
     let check = CheckJob::new(records, limits, cx.now.wall);
     let is_undecided = target.may_be_outdated && target.topic.settings.conditional_bytes.is_none();
     let check = if is_undecided { check.refusing_conditions() } else { check };
-    Ok((Append { partition, acks: target.acks, deadline: target.deadline, at, id: None, is_pipelined: false }, check))
+    let Target { acks, deadline, .. } = target;
+    Ok((Append { partition, acks, deadline, at, id: None, is_pipelined: false, awaits_election: !leads }, check))
 }
 
 /// Refuses the jobs for which a share group has no memory.

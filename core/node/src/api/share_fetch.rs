@@ -39,7 +39,7 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         is_exact: mode == RECORD_LIMIT,
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes,
-        deadline: deadline::after_ms(cx.now, request.max_wait_ms),
+        deadline: deadline::after_ms(cx.now, request.max_wait_ms).min(cx.connection.session_end),
     };
     let forgotten = |topic: ForgottenTopic| {
         topic.partitions.into_iter().map(move |partition| TopicPartition::new(TopicId(topic.topic_id), partition))

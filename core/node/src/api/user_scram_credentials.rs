@@ -109,7 +109,13 @@ fn alter(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
         }
     }
     let names: Vec<_> = users.keys().copied().map(text).collect();
-    security_call::alter(cx, users.into_values(), SecurityCommand::AlterUsers, in_words, |outcomes| {
+    let image = cx.image();
+    let changes = |user: &UserChange| {
+        let mut whole = user.clone();
+        whole.credentials.extend(user.outdates(image.security()).map(|other| (other, None)));
+        in_words(&whole)
+    };
+    security_call::alter(cx, users.into_values(), SecurityCommand::AlterUsers, changes, |outcomes| {
         let results = names.into_iter().zip(outcomes.iter().map(code_and_message)).map(|(name, (code, message))| {
             AlterUserScramCredentialsResult::default().with_user(name).with_error_code(code).with_error_message(message)
         });

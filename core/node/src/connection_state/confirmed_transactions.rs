@@ -14,6 +14,11 @@ const MAX_TRANSACTIONS: usize = 10_000;
 pub(crate) struct ConfirmedTransactions(BTreeMap<TopicPartition, InheritedTransaction>);
 
 impl ConfirmedTransactions {
+    /// The bytes in use, with half-empty nodes.
+    pub(crate) fn memory(&self) -> usize {
+        self.0.len() * 2 * size_of::<(TopicPartition, InheritedTransaction)>()
+    }
+
     /// Remembers a confirmation, if it is tied to a leader's epoch. The log can lose no marker within that epoch.
     pub(crate) fn add(&mut self, partition: TopicPartition, open: InheritedTransaction) {
         if self.0.len() >= MAX_TRANSACTIONS {

@@ -36,6 +36,11 @@ pub(crate) struct Decisions {
 }
 
 impl Decisions {
+    /// The bytes in use. Half of the table can be empty.
+    pub(crate) const fn memory(&self) -> usize {
+        2 * self.bytes
+    }
+
     /// Returns the remembered decision, or else calls `decide`.
     ///
     /// A full cache takes no further names. Evicting would be worse: a client that cycles through more names than fit

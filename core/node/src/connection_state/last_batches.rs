@@ -37,6 +37,11 @@ impl BatchId {
 pub(crate) struct LastBatches(BTreeMap<Key, (i16, i32)>);
 
 impl LastBatches {
+    /// The bytes in use, with half-empty nodes.
+    pub(crate) fn memory(&self) -> usize {
+        self.0.len() * 56
+    }
+
     /// Remembers `batch`, and returns whether it follows an unacknowledged one. A repeated batch does not, so a client
     /// that has given the earlier one up is refused only once.
     #[mutation(OvertakeRefusedBatch => false)]

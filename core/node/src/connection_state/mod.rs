@@ -9,6 +9,8 @@ mod watches;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use millrace_metadata::Image;
+use millrace_pools::Owner;
 use millrace_replica::ConnectionId;
 use millrace_types::{Instant, Principal, SecurityProtocol};
 
@@ -63,6 +65,8 @@ pub struct ConnectionState {
     pub origin: Origin,
     /// The identity whose permissions and quotas apply: that of the SASL login, or else that of `origin`.
     pub principal: Principal,
+    /// When the SASL session expires. No fetch waits longer, since its client logs in again only between requests.
+    pub(crate) session_end: Instant,
     /// The beginning of the client id of the first request.
     pub(crate) client_id: Option<Arc<str>>,
     /// The remembered ACL decisions for `principal`.
@@ -96,6 +100,7 @@ impl ConnectionState {
             serial: 0,
             principal: origin.principal.clone(),
             origin,
+            session_end: Instant::NEVER,
             client_id: None,
             decisions: Decisions::default(),
             throttle: Throttle::default(),
@@ -108,5 +113,10 @@ impl ConnectionState {
             share_sessions: BTreeMap::new(),
             injected: None,
         }
+    }
+
+    /// The owner to which the pools charge this client.
+    pub(crate) fn owner(&self, image: &Image) -> Owner {
+        image.client_owner(&self.principal, &self.origin.client_host)
     }
 }

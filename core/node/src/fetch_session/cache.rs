@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_pools::{Account, Charge, Kind, Owner, Pool};
 use millrace_replica::ConnectionId;
 use millrace_types::Instant;
 use parking_lot::Mutex;
@@ -17,10 +18,16 @@ const EVICTION_AGE: Duration = Duration::from_secs(120);
 
 /// The maximum number of partitions of a session; a fetch of more partitions is served without a session.
 const MAX_PARTITIONS: usize = 100_000;
-/// The memory of a partition in a session, with the longest topic name.
-const PARTITION_BYTES: usize = 300;
-/// The maximum number of partitions of all sessions.
-const MAX_TOTAL_PARTITIONS: usize = 1_000_000;
+/// The memory of a partition in a session, with its watch.
+const PARTITION_BYTES: usize = 500;
+/// The memory of a session without partitions.
+const SESSION_BYTES: usize = 2_500;
+/// The most memory of all sessions, however large the budget is.
+const MAX_BYTES: usize = 10 * bytes_of(MAX_PARTITIONS);
+
+const fn bytes_of(partitions: usize) -> usize {
+    SESSION_BYTES + partitions * PARTITION_BYTES
+}
 
 /// A fetch session, shared between the cache and the connections. The lock is never held beyond the current step.
 pub(crate) type SharedSession = Arc<Mutex<FetchSession>>;
@@ -29,11 +36,11 @@ pub(crate) type SharedSession = Arc<Mutex<FetchSession>>;
 ///
 /// The cache holds at most `slots` sessions (`max.incremental.fetch.session.cache.slots`). Each has at most 100,000
 /// partitions, and all together at most a million. A client that gets no session is served by full fetches, as KIP-227
-/// provides.
+/// provides. One owner may fill the cache, since the others evict its sessions.
 #[derive(Debug)]
 pub struct FetchSessions {
-    slots: usize,
-    max_partitions: usize,
+    slots: Pool,
+    memory: Pool,
     cache: Mutex<Cache>,
 }
 
@@ -52,6 +59,8 @@ struct Entry {
     created: Instant,
     used: Instant,
     partitions: usize,
+    slot: Charge,
+    memory: Charge,
 }
 
 impl FetchSessions {
@@ -62,16 +71,16 @@ impl FetchSessions {
     #[must_use]
     pub fn new(slots: usize, seed: u64) -> Self {
         Self {
-            slots,
-            max_partitions: MAX_TOTAL_PARTITIONS,
+            slots: Pool::new(Kind::FetchSessions, slots),
+            memory: Pool::new(Kind::FetchSessions, MAX_BYTES),
             cache: Mutex::new(Cache { entries: BTreeMap::new(), partitions: 0, seed }),
         }
     }
 
-    /// Lowers the number of partitions of all sessions to those that fit into `bytes`.
+    /// Charges the sessions to `pool`, which gets at most `bytes`.
     #[must_use]
-    pub(crate) fn within(self, bytes: usize) -> Self {
-        Self { max_partitions: self.max_partitions.min(bytes / PARTITION_BYTES), ..self }
+    pub(crate) fn within(self, bytes: usize, pool: &Pool) -> Self {
+        Self { memory: pool.sized(bytes.min(MAX_BYTES)), ..self }
     }
 
     /// Returns the number of sessions, for the metric.
@@ -93,32 +102,32 @@ impl FetchSessions {
     }
 
     /// Creates an empty session and reserves room for `partitions` partitions, which the caller then adds. May evict
-    /// another session. Returns `None` if there is no room.
+    /// other sessions. Returns `None` if there is no room.
     pub(crate) fn create(
         &self,
         now: Instant,
         uses_topic_ids: bool,
-        owner: ConnectionId,
+        connection: ConnectionId,
         viewer: Option<Viewer>,
+        owner: &Owner,
         partitions: usize,
     ) -> Option<SharedSession> {
-        if self.slots == 0 || partitions > MAX_PARTITIONS {
+        if self.slots.size() == 0 || partitions > MAX_PARTITIONS {
             return None;
         }
-        let mut cache = self.cache.lock();
-        if cache.entries.len() >= self.slots {
-            let victim = cache.victim(now, partitions)?;
-            cache.remove(victim);
-        }
-        if cache.partitions + partitions > self.max_partitions {
+        let (slots, memory, mut cache) = (self.slots.account(owner), self.memory.account(owner), self.cache.lock());
+        let has_slot = cache.make_room(now, &slots, 1) || cache.evict_smaller(now, &slots, partitions);
+        if !has_slot || !cache.make_room(now, &memory, bytes_of(partitions)) {
+            drop(memory.refuse());
             return None;
         }
         let id = cache.draw_id();
-        let session = Arc::new(Mutex::new(FetchSession::new(id, uses_topic_ids, owner, viewer)));
-        let entry = Entry { session: Arc::clone(&session), created: now, used: now, partitions };
+        let session = Arc::new(Mutex::new(FetchSession::new(id, uses_topic_ids, connection, viewer)));
+        let (slot, memory) = (slots.charge(1), memory.charge(bytes_of(partitions)));
+        let entry = Entry { session: Arc::clone(&session), created: now, used: now, partitions, slot, memory };
         cache.entries.insert(id, entry);
         cache.partitions += partitions;
-        debug_assert!(cache.entries.len() <= self.slots, "sessions <= slots");
+        debug_assert!(cache.entries.len() <= self.slots.size(), "sessions <= slots");
         Some(session)
     }
 
@@ -135,8 +144,13 @@ impl FetchSessions {
         let Some(entry) = cache.entries.get_mut(&id) else { return true };
         entry.used = now;
         let former = std::mem::replace(&mut entry.partitions, partitions);
+        if former == partitions {
+            return true;
+        }
+        entry.memory.set(bytes_of(partitions));
+        let account = entry.memory.account().clone();
         cache.partitions = cache.partitions - former + partitions;
-        let fits = partitions <= MAX_PARTITIONS && cache.partitions <= self.max_partitions;
+        let fits = partitions <= MAX_PARTITIONS && cache.make_room(now, &account, 0);
         if !fits {
             cache.remove(id);
         }
@@ -156,18 +170,34 @@ impl Cache {
         }
     }
 
-    /// Chooses a session to evict for a new session with `partitions` partitions.
+    /// Evicts sessions until `amount` more fits into the pool of `account`. Returns whether it does.
     ///
-    /// Picks the least recently used session if it has been unused for longer than `EVICTION_AGE`. Otherwise picks the
-    /// smallest of the sessions that are older than `EVICTION_AGE`, provided that it is smaller than the new session.
-    fn victim(&self, now: Instant, partitions: usize) -> Option<i32> {
-        let (id, oldest) = self.entries.iter().min_by_key(|(_, entry)| entry.used)?;
-        if now.since(oldest.used) > EVICTION_AGE {
-            return Some(*id);
+    /// Sessions that were unused for `EVICTION_AGE` go first. Then the largest owner loses its longest unused ones,
+    /// provided that it stays the largest.
+    fn make_room(&mut self, now: Instant, account: &Account, amount: usize) -> bool {
+        let pool = account.pool();
+        while let lack @ 1.. = (pool.used() + amount).saturating_sub(pool.size()) {
+            let largest = pool.largest().filter(|largest| largest.held() >= account.held() + amount + lack);
+            let may_go = |entry: &Entry| {
+                now.since(entry.used) > EVICTION_AGE
+                    || largest.as_ref().is_some_and(|largest| largest.owner() == entry.slot.account().owner())
+            };
+            let victims = self.entries.iter().filter(|(_, entry)| may_go(entry));
+            let Some((&id, _)) = victims.min_by_key(|(_, entry)| entry.used) else { return false };
+            self.remove(id);
         }
+        true
+    }
+
+    /// Evicts the smallest session that is older than `EVICTION_AGE` and has fewer than `partitions`, if there is one.
+    /// Owners with fewer slots than `own` are spared.
+    fn evict_smaller(&mut self, now: Instant, own: &Account, partitions: usize) -> bool {
         let mature = self.entries.iter().filter(|(_, entry)| now.since(entry.created) > EVICTION_AGE);
-        let (id, smallest) = mature.min_by_key(|(_, entry)| entry.partitions)?;
-        (smallest.partitions < partitions).then_some(*id)
+        let victims =
+            mature.filter(|(_, entry)| entry.partitions < partitions && entry.slot.account().held() >= own.held());
+        let Some((&id, _)) = victims.min_by_key(|(_, entry)| entry.partitions) else { return false };
+        self.remove(id);
+        true
     }
 
     /// Returns a positive id that no session has. `entries` is far smaller than the id space, so the loop ends soon.
@@ -201,7 +231,19 @@ mod tests {
     }
 
     fn create(cache: &FetchSessions, seconds: u64, partitions: usize) -> Option<i32> {
-        cache.create(at(seconds), false, OWNER, None, partitions).map(|session| session.lock().id())
+        cache
+            .create(at(seconds), false, OWNER, None, &Owner::User("red".into()), partitions)
+            .map(|session| session.lock().id())
+    }
+
+    #[test]
+    fn a_second_owner_gets_half_of_the_slots_or_of_the_memory() {
+        for (slots, partitions) in [(10, 1), (100, MAX_PARTITIONS)] {
+            let (cache, blue) = (FetchSessions::new(slots, 7), Owner::User("blue".into()));
+            assert_eq!((0..20).filter_map(|_| create(&cache, 0, partitions)).count(), 10);
+            assert_eq!((0..20).filter_map(|_| cache.create(at(0), false, OWNER, None, &blue, partitions)).count(), 5);
+            assert_eq!(create(&cache, 0, partitions), None);
+        }
     }
 
     #[test]
@@ -246,14 +288,14 @@ mod tests {
     fn all_sessions_together_are_bounded() {
         let cache = FetchSessions::new(100, 7);
         let ids: Vec<i32> = (0..10).map(|_| create(&cache, 0, MAX_PARTITIONS).expect("room")).collect();
-        assert_eq!(cache.partitions(), MAX_TOTAL_PARTITIONS);
+        assert_eq!(cache.partitions(), 10 * MAX_PARTITIONS);
         assert_eq!(create(&cache, 0, 1), None);
-        assert!(cache.touch(ids[0], at(0), MAX_PARTITIONS - 1));
+        assert!(cache.touch(ids[0], at(0), MAX_PARTITIONS - bytes_of(1) / PARTITION_BYTES));
         let last = create(&cache, 0, 1).expect("room for one partition");
         assert!(!cache.touch(last, at(0), 2), "a session that outgrows the room is closed");
         assert!(cache.get(last).is_none());
         cache.remove(ids[1]);
-        assert_eq!(cache.partitions(), MAX_TOTAL_PARTITIONS - MAX_PARTITIONS - 1);
+        assert_eq!(cache.partitions(), 9 * MAX_PARTITIONS - bytes_of(1) / PARTITION_BYTES);
     }
 
     #[test]

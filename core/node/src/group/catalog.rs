@@ -12,6 +12,7 @@ use millrace_metadata::config::{
 };
 use millrace_metadata::membership::Feature;
 use millrace_metadata::{Image, Topic};
+use millrace_pools::Owner;
 use millrace_types::acl::{Operation, ResourceType};
 use millrace_types::{Principal, TopicId};
 
@@ -98,6 +99,10 @@ impl Catalog for ImageCatalog {
     fn may_describe(&self, principal: &Principal, host: &str, name: &str) -> bool {
         let authorizer = self.image.authorizer();
         authorizer.allows(self.image.security(), principal, host, Operation::Describe, ResourceType::Topic, name)
+    }
+
+    fn group_owner(&self, group: &str) -> Owner {
+        self.image.name_owner(ResourceType::Group, group)
     }
 
     fn timing(&self, group: &str, defaults: ConsumerTiming) -> ConsumerTiming {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::{
-    Catalog, CheckpointCursor, DelayCapacity, FetchOffsets, GroupConfig, GroupRequest, GroupResponse, GroupShard,
-    Outcome, WriteResult,
+    Catalog, CheckpointCursor, FetchOffsets, GroupConfig, GroupPools, GroupRequest, GroupResponse, GroupShard, Outcome,
+    WriteResult,
 };
 use millrace_metadata::config::OFFSETS_RETENTION_MINUTES;
 use millrace_metadata::membership::Feature;
@@ -63,9 +63,11 @@ impl GroupCoordinator {
         }
     }
 
-    /// Tells the groups how much memory the broker has left for delayed jobs.
-    pub(crate) fn set_delay_capacity(&mut self, room: DelayCapacity) {
-        self.config_and_shard().1.into_iter().for_each(|shard| shard.set_delay_capacity(room));
+    /// Charges the groups to the broker's pools. Otherwise they have no limit.
+    pub(crate) fn with_pools(mut self, pools: GroupPools) -> Self {
+        let ((config, _), _) = self.config_and_shard();
+        config.pools = pools;
+        self
     }
 }
 

@@ -33,6 +33,11 @@ impl HostedConnection {
         &self.core
     }
 
+    /// Frees the part of [`Connection::remembered_bytes`] that only saves work.
+    pub fn clear_caches(&mut self) {
+        self.core.clear_caches();
+    }
+
     /// Passes an event to the core and carries out its effects.
     pub fn step(&mut self, now: Now, event: ConnectionEvent, socket: &mut impl ClientSocket, host: &mut impl Host) {
         let (id, caller) = (self.id, Caller::Connection(self.id));

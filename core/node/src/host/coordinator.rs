@@ -27,8 +27,6 @@ pub struct HostedCoordinator {
     partition: TopicPartition,
     kind: Kind,
     stopped: bool,
-    /// This coordinator's part of the memory for delayed jobs.
-    delayed_bytes: usize,
 }
 
 impl HostedCoordinator {
@@ -38,13 +36,14 @@ impl HostedCoordinator {
         let front = &host.context().front;
         let kind = match id {
             CoordinatorId::Group(_) => {
-                Kind::Group(Box::new(GroupCoordinator::new(view, &front.settings, seed)), Vec::new())
+                let core = GroupCoordinator::new(view, &front.settings, seed).with_pools(front.group_pools.clone());
+                Kind::Group(Box::new(core), Vec::new())
             }
             CoordinatorId::Transaction(_) => {
                 Kind::Transaction(Box::new(TransactionCoordinator::for_transactions(view, front)), Vec::new())
             }
         };
-        Self { id, partition, kind, stopped: false, delayed_bytes: 0 }
+        Self { id, partition, kind, stopped: false }
     }
 
     /// Returns the coordinator's id.
@@ -86,7 +85,6 @@ impl HostedCoordinator {
             Kind::Group(core, _) => {
                 core.set_image(image);
                 core.set_clock_doubt(doubt);
-                core.set_delay_capacity(host.context().front.delays.room());
             }
             Kind::Transaction(core, _) => {
                 core.set_image(&image);
@@ -105,8 +103,6 @@ impl HostedCoordinator {
                 .map(|event| core.step(now, event, effects))
                 .map(|()| carry_out(now, self.id, effects, Answer::Transaction, host)),
         };
-        let bytes = self.group_stats().queues.delayed_bytes;
-        host.context().front.delays.resize(std::mem::replace(&mut self.delayed_bytes, bytes), bytes);
         match stopped {
             Ok(stopped) => self.stopped |= stopped,
             Err(caller) => reply(caller, Answer::Gone(ErrorCode::NotCoordinator), host),

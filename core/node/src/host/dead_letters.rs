@@ -79,8 +79,14 @@ fn compose(
     };
     let (mut downloads, mut read) = (Downloads::default(), Read::default());
     if envelope.copies {
-        let mut tiers =
-            BothTiers { front: &front, view: &view, consumer: READER, now: now.instant, downloads: &mut downloads };
+        let mut tiers = BothTiers {
+            front: &front,
+            view: &view,
+            consumer: READER,
+            client: None,
+            now: now.instant,
+            downloads: &mut downloads,
+        };
         let found = jobs.iter().take_while(|job| read.find(&mut tiers, &view, job)).count();
         jobs.truncate(found);
     }

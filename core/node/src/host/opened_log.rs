@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_raft::{ReplicaInstance, Settings, Voter};
-use millrace_replica::{HardState, ReplicaEvent, ReplicaParts, Replication, SendBudget, log_config};
+use millrace_replica::{HardState, ReplicaEvent, ReplicaMemory, ReplicaParts, Replication, SendBudget, log_config};
 use millrace_storage::{Activity, Disk, Failure, Log, LogConfig, Recovery, partition_dir};
 use millrace_types::{Now, TopicPartition};
 
@@ -99,7 +99,7 @@ impl OpenedLog {
             send_budget,
             space: Arc::clone(node.directory.space()),
             store: Arc::clone(node.directory.store()),
-            key_memory: Arc::clone(&node.key_memory),
+            memory: ReplicaMemory::new(&node.pools, &image.topic_owner(&topic.name)),
         })
     }
 }

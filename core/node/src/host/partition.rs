@@ -44,6 +44,8 @@ pub struct HostedPartition {
     permit: Permit,
     /// The version of the conditions that the replica knows.
     conditions: u64,
+    /// The directory's generation and the image's epoch at which the topic's owner was last looked up.
+    owner_at: (u64, u64),
     stopped: bool,
 }
 
@@ -58,7 +60,15 @@ impl HostedPartition {
     }
 
     const fn new(partition: TopicPartition, member: Member) -> Self {
-        Self { partition, member, handing_over: false, permit: Permit::Unneeded, conditions: 0, stopped: false }
+        Self {
+            partition,
+            member,
+            handing_over: false,
+            permit: Permit::Unneeded,
+            conditions: 0,
+            owner_at: (0, 0),
+            stopped: false,
+        }
     }
 
     /// Passes an event to the core and carries out its effects.
@@ -67,6 +77,15 @@ impl HostedPartition {
         let (now, doubt) = directory.clock().read(now);
         if let Member::Replica(core, _) = &mut self.member {
             core.set_clock_doubt(doubt);
+            let generation = directory.generation();
+            if generation != self.owner_at.0 {
+                let image = directory.image();
+                if std::mem::replace(&mut self.owner_at, (generation, image.epoch())).1 != image.epoch()
+                    && let Some(topic) = image.topic_by_id(self.partition.topic)
+                {
+                    core.set_owner(&image.topic_owner(&topic.name));
+                }
+            }
             if let Some(conditions) = directory.vitals().newer_conditions(&mut self.conditions) {
                 core.set_conditions(now.instant, conditions);
             }

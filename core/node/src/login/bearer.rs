@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use millrace_mutation::mutation;
-use millrace_types::{Secret, Timestamp};
+use millrace_types::{Principal, Secret, Timestamp};
 
 use super::credentials::may_log_in;
 use super::decision::{Evidence, Identity, LoginDecision, LoginJob, Refusal};
@@ -31,6 +31,8 @@ pub trait TokenVerifier: fmt::Debug + Send + Sync {
 pub struct Claims {
     /// The user: the claim that `sasl.oauthbearer.sub.claim.name` names.
     pub subject: Option<String>,
+    /// The user's groups: the claim that `sasl.oauthbearer.groups.claim.name` names.
+    pub groups: Vec<String>,
     /// The claim `iss`.
     pub issuer: Option<String>,
     /// The claim `aud`.
@@ -89,7 +91,7 @@ impl TokenCheck {
         require(gs2::acts_as_itself(authorization, user), gs2::OTHER_AUTHORIZATION)?;
         // A token that is accepted only because of the tolerated skew would otherwise begin a session that is over.
         let ends = if expires > self.now { expires } else { expires.saturating_add(self.rules.skew_ms) };
-        Ok(Identity { user: user.to_owned(), evidence: Evidence::Token(ends) })
+        Ok(Identity { principal: Principal::user(user).with_groups(&claims.groups), evidence: Evidence::Token(ends) })
     }
 
     /// An identity provider may sign the tokens of all its tenants with the same keys. Only the issuer tells them apart.
@@ -125,10 +127,10 @@ pub fn user_of_token(
     rules: TokenRules,
     now: Timestamp,
     token: &Secret,
-) -> Result<String, TokenError> {
+) -> Result<Principal, TokenError> {
     let claims = verifier.verify(listener, token.expose())?;
     let judged = TokenCheck { verifier, listener: listener.into(), rules, now }.judge(&claims, "");
-    judged.map(|identity| identity.user).map_err(|refusal| TokenError::Invalid(refusal.reason))
+    judged.map(|identity| identity.principal).map_err(|refusal| TokenError::Invalid(refusal.reason))
 }
 
 /// Finds the token in `^Aauth=Bearer TOKEN^Akey=value^A^A`, where `^A` is the byte 1.

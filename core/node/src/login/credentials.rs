@@ -82,8 +82,8 @@ impl Candidate {
     }
 
     /// Returns the identity of a client that has proved that it knows the password.
-    pub(super) fn into_identity(self, user: String) -> Identity {
-        Identity { user, evidence: Evidence::Credential(self.mechanism, self.credential) }
+    pub(super) fn into_identity(self, user: &str) -> Identity {
+        Identity { principal: Principal::user(user), evidence: Evidence::Credential(self.mechanism, self.credential) }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use millrace_metadata::security::Credential;
-use millrace_types::{ScramMechanism, Timestamp};
+use millrace_types::{Principal, ScramMechanism, Timestamp};
 
 /// The most characters of a claimed user name that a [`Refusal`] keeps for the audit log.
 const KEPT_NAME_CHARS: usize = 256;
@@ -23,7 +23,7 @@ pub enum LoginDecision {
 /// A user who has proved who it is.
 #[derive(Debug)]
 pub struct Identity {
-    pub(super) user: String,
+    pub(super) principal: Principal,
     pub(super) evidence: Evidence,
 }
 

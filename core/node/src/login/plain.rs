@@ -47,7 +47,7 @@ impl PasswordCheck {
             scram::are_equal(keys.stored_key.expose(), credential.stored_key.expose()) && *is_real
         };
         match candidates.into_iter().find(fits) {
-            Some(candidate) => LoginDecision::Accepted(Box::new(candidate.into_identity(user))),
+            Some(candidate) => LoginDecision::Accepted(Box::new(candidate.into_identity(&user))),
             None => LoginDecision::Refused(Refusal::of(&user, reason)),
         }
     }

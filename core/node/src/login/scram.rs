@@ -77,7 +77,7 @@ impl Challenge {
         }
         let Candidate { mechanism, credential, .. } = &self.candidate;
         let signature = scram::hmac(*mechanism, credential.server_key.expose(), signed.as_bytes());
-        Ok((self.candidate.into_identity(self.user), format!("v={}", STANDARD.encode(signature))))
+        Ok((self.candidate.into_identity(&self.user), format!("v={}", STANDARD.encode(signature))))
     }
 
     /// The proof does not sign the header of the first message. It signs the copy in the last message, so the two must

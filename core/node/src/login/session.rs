@@ -32,16 +32,20 @@ impl Session {
     }
 
     pub(crate) fn user(&self) -> &str {
-        &self.identity.user
+        self.identity.principal.name()
     }
 
     pub(crate) fn principal(&self) -> Principal {
-        Principal::user(self.user())
+        self.identity.principal.clone()
     }
 
     /// Whether the session has a lifetime. As in Kafka, only such a session can be extended by another login.
     pub(crate) const fn expires(&self) -> bool {
         self.lifetime.is_some()
+    }
+
+    pub(crate) fn expiry(&self) -> Instant {
+        self.lifetime.map_or(Instant::NEVER, |lifetime| self.began.after(lifetime))
     }
 
     /// Returns the lifetime as SaslAuthenticate reports it: in milliseconds, and 0 if the session does not expire.
@@ -61,6 +65,11 @@ impl Session {
         if self.has_expired(now) {
             return Some("the session has expired");
         }
+        self.revocation(directory)
+    }
+
+    /// Like [`Self::end`], without regard to the lifetime.
+    pub(crate) fn revocation(&mut self, directory: &Directory) -> Option<&'static str> {
         (!self.has_its_credential(directory)).then_some("the credential of the session was changed or removed")
     }
 
@@ -77,7 +86,7 @@ impl Session {
         // The counter is read before the image. So a change between the two reads causes another lookup next time.
         let generation = Some(directory.generation());
         if self.checked != generation
-            && directory.image().security().credential(&self.identity.user, *mechanism) == Some(credential)
+            && directory.image().security().credential(self.user(), *mechanism) == Some(credential)
         {
             self.checked = generation;
         }

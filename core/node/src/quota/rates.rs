@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use millrace_cluster::Directory;
 use millrace_metadata::Image;
-use millrace_metadata::config::MAX_CONNECTION_CREATION_RATE;
+use millrace_metadata::config::{MAX_CONNECTION_CREATION_RATE, Share};
 use millrace_mutation::mutation;
+use millrace_pools::{Kind, Owner, Pool};
 use millrace_types::quota::{EntityName, QuotaEntity, QuotaKey};
 use millrace_types::{Instant, Principal};
 use parking_lot::Mutex;
@@ -20,6 +21,8 @@ use crate::settings::Settings;
 
 /// The most rates of client ids, and also of addresses. Clients choose these freely.
 pub(super) const MAX_RATES: usize = if cfg!(test) { 64 } else { 65_536 };
+/// A smaller budget allows one such rate for so many bytes of the connections' share: one for each connection.
+const SHARE_PER_RATE: usize = 16 << 10;
 /// Client ids that agree in this many bytes share their rates. A client id can be 32 KiB long.
 const CLIENT_ID_BYTES: usize = 256;
 
@@ -102,6 +105,9 @@ pub struct Quotas {
     window: Window,
     version: AtomicU64,
     clients: Table<Key>,
+    /// The places of invented client ids in `clients`. One user gets about `most` of them.
+    client_ids: Pool,
+    most: usize,
     /// The key `None` stands for all addresses for which the table had no room.
     addresses: Table<Option<IpAddr>>,
     /// The value of `max.connection.creation.rate`, and the meter of all new connections.
@@ -112,11 +118,14 @@ pub struct Quotas {
 
 impl Quotas {
     pub(crate) fn new(directory: Arc<Directory>, settings: &Settings) -> Self {
+        let most = MAX_RATES.min(settings.memory(Share::Connections) / SHARE_PER_RATE);
         let quotas = Self {
             directory,
             window: Window { samples: settings.quota_samples, sample: settings.quota_sample },
             version: AtomicU64::new(0),
             clients: Table::new(),
+            client_ids: Pool::new(Kind::Connections, most + most.div_ceil(7)),
+            most,
             addresses: Table::new(),
             connections: (AtomicI64::new(0), Arc::default()),
             waits: QuotaKey::EVERY.iter().map(|kind| (*kind, Waits::default())).collect(),
@@ -150,7 +159,8 @@ impl Quotas {
         let mut limit = |kind| {
             let found = image.security().quota(kind, principal.name(), client_id);
             let (bound, entity) = found.filter(|_| !principal.is_broker())?;
-            let meter = self.own_meter(key_of(kind, entity, principal, client_id), entity).unwrap_or_else(|| {
+            let key = key_of(kind, entity, principal, client_id);
+            let meter = self.own_meter(key, entity, principal).unwrap_or_else(|| {
                 version = None;
                 self.surplus_meter(kind, principal)
             });
@@ -162,11 +172,13 @@ impl Quotas {
         Account { version, principal, client_id, produce, fetch, request, mutation }
     }
 
-    /// Returns the meter of `key` if the table has room. Invented client ids can fill only half of the table, so they
+    /// Returns the meter of `key` if the table has room. Invented client ids can fill only part of the table, so they
     /// do not displace users. A quota without a default has only one key, and always gets a meter.
-    fn own_meter(&self, key: Key, entity: &QuotaEntity) -> Option<Arc<Mutex<Meter>>> {
+    fn own_meter(&self, key: Key, entity: &QuotaEntity, principal: &Principal) -> Option<Arc<Mutex<Meter>>> {
         match (&entity.user, &entity.client_id) {
-            (_, Some(EntityName::Default)) => self.clients.meter_within(key, MAX_RATES),
+            (_, Some(EntityName::Default)) => {
+                self.clients.meter_of(key, &self.client_ids.account(&Owner::User(principal.as_str().into())))
+            }
             (Some(EntityName::Default), _) => self.clients.meter_within(key, 2 * MAX_RATES),
             _ => Some(self.clients.meter(key)),
         }
@@ -175,7 +187,7 @@ impl Quotas {
     /// Returns the meter that a user's client ids share while the table is full.
     fn surplus_meter(&self, kind: QuotaKey, principal: &Principal) -> Arc<Mutex<Meter>> {
         let key = |user| Key { kind, user, client: Client::Surplus };
-        let of_user = self.clients.meter_within(key(Some(principal.clone())), 2 * MAX_RATES);
+        let of_user = self.clients.meter_within(key(Some(principal.without_groups())), 2 * MAX_RATES);
         of_user.unwrap_or_else(|| self.clients.meter(key(None)))
     }
 
@@ -204,12 +216,43 @@ impl Quotas {
         Admission::Serve(pause)
     }
 
+    /// Counts a new HTTP connection, or returns the delay if `address` is over its quota. The rate of the whole broker
+    /// is left out: HTTP clients would use it up, and pause the listeners of Kafka clients.
+    pub fn admit_http(&self, now: Instant, address: IpAddr) -> Option<Duration> {
+        let limit = self.address_limit(address)?;
+        limit.add(now, 1.0);
+        let delay = Some(limit.short_wait(now)).filter(|delay| !delay.is_zero())?;
+        limit.add(now, -1.0);
+        self.count_wait(QuotaKey::ConnectionCreationRate, delay);
+        Some(delay)
+    }
+
+    /// Counts thread `time` of a client without a Kafka connection.
+    pub fn count_time(&self, now: Instant, user: &Principal, client_id: &str, time: Duration) {
+        if let Some(limit) = self.request_limit(user, client_id) {
+            limit.add(now, time.as_secs_f64() * 100.0);
+        }
+    }
+
+    /// Returns the wait that its thread time imposes on such a client.
+    pub fn request_wait(&self, now: Instant, user: &Principal, client_id: &str) -> Duration {
+        let wait = self.request_limit(user, client_id).map_or(Duration::ZERO, |limit| limit.short_wait(now));
+        if !wait.is_zero() {
+            self.count_wait(QuotaKey::RequestPercentage, wait);
+        }
+        wait
+    }
+
+    fn request_limit(&self, user: &Principal, client_id: &str) -> Option<Limit> {
+        if self.exist() { self.account(user, client_id).request } else { None }
+    }
+
     fn address_limit(&self, address: IpAddr) -> Option<Limit> {
         if !self.exist() {
             return None;
         }
         let bound = self.directory.image().security().ip_quota(&address.to_string())?;
-        let meter = self.addresses.meter_within(Some(address), MAX_RATES);
+        let meter = self.addresses.meter_within(Some(address), self.most);
         Some(Limit::new(bound, self.window, meter.unwrap_or_else(|| self.addresses.meter(None))))
     }
 
@@ -246,5 +289,5 @@ fn version_of(image: &Image) -> u64 {
 fn key_of(kind: QuotaKey, entity: &QuotaEntity, principal: &Principal, client_id: &str) -> Key {
     let id = || Client::Id(client_id.bytes().take(CLIENT_ID_BYTES).collect());
     let client = if entity.client_id.is_some() { id() } else { Client::Any };
-    Key { kind, user: entity.user.as_ref().map(|_| principal.clone()), client }
+    Key { kind, user: entity.user.as_ref().map(|_| principal.without_groups()), client }
 }

@@ -8,11 +8,14 @@ use std::time::Duration;
 use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
 use millrace_coordinator::Outcome;
 use millrace_coordinator::transaction::{
-    MarkerToSend, ProducerIdSource, TransactionConfig, TransactionRequest, TransactionResponse, TransactionShard,
+    MarkerToSend, Owners, ProducerIdSource, TransactionConfig, TransactionRequest, TransactionResponse,
+    TransactionShard,
 };
 use millrace_metadata::TRANSACTION_STATE;
 use millrace_metadata::config::TRANSACTIONAL_ID_EXPIRATION_MS;
+use millrace_pools::Owner;
 use millrace_protocol::Record;
+use millrace_types::acl::ResourceType;
 use millrace_types::field::{BigEndian, Reader};
 use millrace_types::{ErrorCode, Instant, LeaderEpoch, Now, Offset, ProducerId};
 
@@ -25,6 +28,12 @@ type Out = Outcome<TransactionResponse>;
 impl ProducerIdSource for FrontState {
     fn next_id(&self) -> Result<ProducerId, ErrorCode> {
         self.producer_ids.next()
+    }
+}
+
+impl Owners for FrontState {
+    fn owner(&self, kind: ResourceType, name: &str) -> Owner {
+        self.directory.image().name_owner(kind, name)
     }
 }
 
@@ -41,6 +50,8 @@ impl Shard for TransactionShard {
             id_expiration: Duration::from_millis(
                 front.directory.image().layers().get(TRANSACTIONAL_ID_EXPIRATION_MS).unsigned_abs(),
             ),
+            pools: front.transaction_pools.clone(),
+            owners: Some(Arc::clone(front) as _),
             ..TransactionConfig::default()
         };
         Self::new(config, epoch, Arc::clone(front) as _)

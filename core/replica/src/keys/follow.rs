@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
@@ -13,7 +12,6 @@ use millrace_types::{Instant, LeaderEpoch, Offset};
 use super::check::check;
 use super::index::Index;
 use super::load::{Load, Loaded};
-use super::memory::{KeyMemory, MemoryGuard};
 use super::range::KeyRange;
 
 /// The time between two loads of a follower that has caught up.
@@ -64,7 +62,6 @@ enum Loading {
 pub(crate) struct Keys {
     config: ConditionalConfig,
     index: Index,
-    counted: MemoryGuard,
     start: Offset,
     next: Offset,
     removed: (Offset, u64),
@@ -83,11 +80,10 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    pub(crate) fn new(config: ConditionalConfig, memory: Arc<KeyMemory>) -> Self {
+    pub(crate) fn new(config: ConditionalConfig) -> Self {
         Self {
             config,
             index: Index::new(config.keeps_values),
-            counted: MemoryGuard::new(memory),
             start: 0,
             next: 0,
             removed: (0, 0),
@@ -124,7 +120,6 @@ impl Keys {
         if std::mem::replace(&mut self.led, source.led) != source.led && source.led.is_some() {
             self.index.leases.restart(now);
         }
-        self.counted.set(self.index.bytes());
         freeing
     }
 
@@ -247,7 +242,6 @@ impl Keys {
                 self.has_deleted |= record.value.is_none();
             }
         }
-        self.counted.set(self.index.bytes());
     }
 
     /// The time of the next load.
@@ -264,10 +258,14 @@ impl Keys {
         }
     }
 
-    /// Checks `batch` for an append at the offset `end`.
-    pub(crate) fn check(&self, batch: &KeyedBatch, end: Offset) -> Result<(), Refusal> {
-        let max_bytes = self.config.max_bytes;
-        self.problem.map_or_else(|| check(batch, end, &self.index, max_bytes, self.counted.most(max_bytes)), Err)
+    /// Checks `batch` for an append at the offset `end`. The broker has memory for an index of `room` bytes.
+    pub(crate) fn check(&self, batch: &KeyedBatch, end: Offset, room: u64) -> Result<(), Refusal> {
+        self.problem.map_or_else(|| check(batch, end, &self.index, self.config.max_bytes, room), Err)
+    }
+
+    /// The memory that the index takes now.
+    pub(crate) const fn memory(&self) -> u64 {
+        self.index.bytes()
     }
 
     pub(crate) fn read(&self, query: &Query, now: Instant) -> Result<Page, Refusal> {

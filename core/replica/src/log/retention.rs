@@ -64,6 +64,16 @@ impl LogWriter {
         self.log.set_clock_doubt(doubt);
     }
 
+    /// See [`millrace_storage::Log::forget_producers`].
+    pub(crate) fn forget_producers(&mut self, idle_below: Offset) {
+        self.log.forget_producers(idle_below);
+    }
+
+    /// See [`millrace_storage::Log::note_forgotten_producers`].
+    pub(crate) fn note_forgotten_producers(&mut self, idle_below: Offset) {
+        self.log.note_forgotten_producers(idle_below);
+    }
+
     /// The time between two checks of retention.
     pub(crate) fn check_interval(&self) -> Duration {
         let most = if self.log.is_disk_full() { FULL_DISK_CHECK } else { Duration::MAX };

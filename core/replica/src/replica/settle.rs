@@ -86,7 +86,17 @@ impl Replica {
         }
         self.state.log.watch_disk(now);
         self.serving.windows.follow(&self.state.raft);
+        self.count_memory(now);
         self.schedule(now, out);
+    }
+
+    /// The check of retention wakes an idle replica often enough for the early expiry of its producers.
+    fn count_memory(&mut self, now: Now) {
+        let may_refuse = self.state.leads() && self.state.takes_writes();
+        let State { memory, log, view, lifecycle, .. } = &mut self.state;
+        let leader = view.leader().filter(|_| lifecycle.phase() == Phase::Running);
+        memory.settle(now, leader.map(|(_, epoch)| epoch), may_refuse, log);
+        memory.count_keys(self.requests.key_memory());
     }
 
     /// Handles the deadlines that have passed.

@@ -1,6 +1,5 @@
 //! The requests to a topic with conditional appends, and the tombstones that end its leases (rules C1 to C4, C7, C9, C10).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use millrace_mutation::mutation;
@@ -24,6 +23,8 @@ use crate::state::State;
 
 /// The time after which a tombstone that could not be appended is tried again.
 const EXPIRY_PAUSE: Duration = Duration::from_millis(100);
+/// Up to this size, pages may wait although their owner has no room. So a full store can still be read.
+const FREE_PAGE_BYTES: u64 = 64 << 10;
 
 /// The state of a replica whose topic has or had the setting. It stays, because a load may still be running.
 #[derive(Debug)]
@@ -37,6 +38,10 @@ pub(super) struct Conditional {
 }
 
 impl Conditional {
+    const fn memory(&self) -> u64 {
+        self.keys.memory() + self.held.bytes()
+    }
+
     pub(super) fn refuse_all(&mut self, error: ErrorCode, out: &mut Vec<ReplicaEffect>) {
         self.held.take().chain(self.contenders.take()).for_each(|from| refuse(out, from, error));
     }
@@ -83,19 +88,18 @@ impl Requests {
         self.conditional.is_some() || state.log.stored().config().conditional.is_some()
     }
 
+    /// The memory of the key index, and of the pages that wait.
+    pub(crate) fn key_memory(&self) -> u64 {
+        self.conditional.as_deref().map_or(0, Conditional::memory)
+    }
+
     /// Lets the keys follow the log and the topic's settings.
     pub(crate) fn follow_log(&mut self, now: Now, state: &State, out: &mut Vec<ReplicaEffect>) {
         let (log, compacted) = (state.log.stored(), state.log.compacted());
         let config = log.config().conditional.unwrap_or(ConditionalConfig { max_bytes: 0, keeps_values: false });
         let Conditional { keys, .. } = &mut **self.conditional.get_or_insert_with(|| {
             let (held, contenders, removals) = Default::default();
-            Box::new(Conditional {
-                keys: Keys::new(config, Arc::clone(&state.key_memory)),
-                held,
-                contenders,
-                removals,
-                expire_from: Instant::ZERO,
-            })
+            Box::new(Conditional { keys: Keys::new(config), held, contenders, removals, expire_from: Instant::ZERO })
         });
         let may_load = state.lifecycle.phase() == Phase::Running && !state.log.is_truncating();
         let source = Source {
@@ -145,6 +149,11 @@ impl Requests {
             refuse(out, from, ErrorCode::NotLeaderOrFollower);
             return Next::Nothing;
         };
+        if conditional.held.bytes() > FREE_PAGE_BYTES && conditional.memory() >= state.memory.most_key_bytes() {
+            state.memory.count_key_refusal();
+            refuse(out, from, ErrorCode::RequestTimedOut);
+            return Next::Nothing;
+        }
         match conditional.keys.read(query, now.instant) {
             Ok(page) => return conditional.hold(now, from, PartitionAnswer::Page(page.encode()), state, out),
             Err(refusal) => answer(out, from, PartitionAnswer::Declined(refusal)),
@@ -172,8 +181,11 @@ impl Requests {
         if let (Some(conditional), Entry::Batches(batches, ..), Ok(_)) =
             (conditional, &mut entry, append_epoch(acks, state))
             && let Some(batch) = batches.keyed().filter(|_| is_new(batches, log))
-            && let Err(refusal) = conditional.keys.check(batch, log.log_end())
+            && let Err(refusal) = conditional.keys.check(batch, log.log_end(), state.memory.most_key_bytes())
         {
+            if matches!(refusal, Refusal::NoMemory) {
+                state.memory.count_key_refusal();
+            }
             let key = awaited_key(batch, refusal).filter(|_| conditional.contenders.has_capacity_for(batches.memory()));
             let Some(key) = key else {
                 return conditional.hold(now, from, PartitionAnswer::Declined(refusal), state, out);
@@ -195,8 +207,12 @@ impl Requests {
         now: Now,
         state: &mut State,
     ) -> Result<Appended, AppendError> {
+        state.memory.admit(&entry, now, &mut state.log)?;
         let keyed = self.conditional.as_mut().zip(entry.keyed().cloned());
         let appended = state.log.append(entry, epoch, now)?;
+        if appended.duplicate {
+            state.memory.note_retry(appended.base_offset);
+        }
         if let Some((conditional, batch)) = keyed.filter(|_| !appended.duplicate) {
             conditional.keys.appended(&batch, appended.base_offset, appended.last_offset + 1, now.instant);
         }

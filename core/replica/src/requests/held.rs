@@ -37,6 +37,11 @@ impl HeldAnswers {
         self.answers.len() >= MAX_ANSWERS || self.bytes >= MAX_BYTES
     }
 
+    /// The size of the waiting pages.
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes as u64
+    }
+
     /// Holds an answer. The caller must then ask Raft for a probe.
     pub(super) fn push(&mut self, to: ReplyTo, answer: PartitionAnswer, state: &State, now: Instant) {
         let (end, probe) = (state.log.stored().log_end(), state.raft.next_probe());

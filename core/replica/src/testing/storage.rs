@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_pools::{Owner, Pools};
 use millrace_raft::{Configuration, ReplicaInstance, ReplicaKey, Voter, VoterRole};
 use millrace_storage::wal::{self, NewStart, Wal};
 use millrace_storage::{
@@ -63,6 +64,8 @@ pub struct Storage {
     pub send_budget: Arc<SendBudget>,
     /// The free space of the disk, as far as a test has published it.
     pub space: Arc<crate::DiskSpace>,
+    /// The pools of this process. They have no limit unless a test sets one.
+    pub pools: Pools,
     /// Whether the remote store is verified.
     pub store: Arc<millrace_tier::StoreHealth>,
     /// The calls to the remote store that the test has not answered yet.
@@ -128,6 +131,7 @@ impl Storage {
             memory: Arc::default(),
             send_budget,
             space: Arc::default(),
+            pools: Pools::default(),
             store: Arc::default(),
             calls: Vec::new(),
             flushes: 0,
@@ -180,7 +184,7 @@ impl Storage {
             send_budget: Arc::clone(&self.send_budget),
             space: Arc::clone(&self.space),
             store: Arc::clone(&self.store),
-            key_memory: Arc::new(crate::KeyMemory::new(u64::MAX)),
+            memory: crate::ReplicaMemory::new(&self.pools, &Owner::Topic(partition.to_string().into())),
         })
     }
 

@@ -17,6 +17,7 @@ mod giving_up;
 mod holding;
 mod leaving;
 mod lifecycle;
+mod memory;
 mod moving;
 mod peers;
 mod policy;

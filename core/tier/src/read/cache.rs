@@ -1,11 +1,12 @@
 //! The cached parts, the queue of downloads, and the one bound on both (rule B12).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use millrace_pools::{Account, Charge, Pool};
 use millrace_types::{Instant, Offset};
 
 use super::part::{CachePermit, Level, Loaded, LogId, Part, PartId};
@@ -39,6 +40,8 @@ pub(super) struct Slot {
     kept_until: Instant,
     /// When a consumer last read the blocks to their end, and its read-ahead in bytes.
     pub(super) finished: Option<(Instant, usize)>,
+    /// Lives while a response holds the part.
+    pub(super) charge: Weak<Charge>,
     waiters: BTreeSet<u64>,
 }
 
@@ -54,6 +57,8 @@ pub(super) struct Cache {
     queue: VecDeque<PartId>,
     /// Since when the next download has lacked room.
     blocked_since: Option<Instant>,
+    /// Whether only its owner lacks room, so that the others may still read ahead.
+    is_owner_blocked: bool,
     loading: BTreeSet<PartId>,
     pub(super) shares: CacheShares,
     wakes: BTreeMap<u64, Wake>,
@@ -64,8 +69,9 @@ pub(super) struct Cache {
 }
 
 impl Cache {
-    pub(super) fn new(capacity: usize) -> Self {
-        Self { stats: ReadStats { capacity, ..ReadStats::default() }, ..Self::default() }
+    pub(super) fn new(pool: Pool) -> Self {
+        let stats = ReadStats { capacity: pool.size(), ..ReadStats::default() };
+        Self { stats, shares: CacheShares::new(pool), ..Self::default() }
     }
 
     pub(super) fn stats(&self) -> ReadStats {
@@ -78,11 +84,20 @@ impl Cache {
         self.slots.range(ending(offset.saturating_add(1))..=ending(Offset::MAX)).next().map(|(_, slot)| slot)
     }
 
+    /// The last eighth of the queue is for owners with few downloads in it.
+    fn may_enqueue(&self, consumer: u64) -> bool {
+        let owner = |consumer| self.shares.account(consumer).map(Account::owner);
+        let queued = self.queue.iter().filter_map(|id| self.slots.get(id));
+        let mut own = queued.filter(|slot| owner(slot.consumer) == owner(consumer));
+        let free = Reader::MAX_QUEUED.saturating_sub(self.queue.len());
+        free > Reader::MAX_QUEUED / 8 || (free > 0 && own.nth(MAX_LOADING).is_none())
+    }
+
     /// Queues the download of `part` in place of the slots that it overlaps, unless the queue is full. Returns the
     /// download to wait for, which is an earlier one if that overlaps.
     pub(super) fn enqueue(&mut self, now: Instant, consumer: u64, part: Part) -> Option<PartId> {
         let id = part.id;
-        if self.queue.len() >= Reader::MAX_QUEUED {
+        if !self.may_enqueue(consumer) {
             return None;
         }
         while let Some(old) = self.after(id.log, id.level, part.base).filter(|old| old.part.base < id.end) {
@@ -92,8 +107,8 @@ impl Cache {
             self.evict(old.part.id);
         }
         self.queue.push_back(id);
-        let (part, waiters) = (Arc::new(part), BTreeSet::new());
-        let slot = Slot { part, loaded: None, consumer, since: now, kept_until: now, finished: None, waiters };
+        let (part, charge, waiters) = (Arc::new(part), Weak::new(), BTreeSet::new());
+        let slot = Slot { part, loaded: None, consumer, since: now, kept_until: now, finished: None, charge, waiters };
         self.slots.insert(id, slot);
         Some(id)
     }
@@ -110,30 +125,40 @@ impl Cache {
         all
     }
 
-    /// The place in the queue of the oldest download of the consumer that has least, among those within their share.
-    fn next_in_turn(&self, now: Instant) -> Option<usize> {
+    /// The place in the queue of the oldest download of the owner and the consumer that have least, among the consumers
+    /// within their share. Also returns whether that owner lacks room.
+    fn next_in_turn(&self, now: Instant) -> Option<(usize, bool)> {
         if self.queue.is_empty() || self.loading.len() >= MAX_LOADING {
             return None;
         }
-        let (all, [bytes, calls]) =
-            (self.usage(now), [self.stats.capacity, MAX_LOADING].map(|it| self.shares.part_of(it)));
+        let all = self.usage(now);
+        // Unread blocks become evictable without an event, so they are charged only for this decision.
+        let _unread: Vec<Charge> =
+            all.iter().filter_map(|(consumer, own)| Some(self.shares.account(*consumer)?.charge(own.bytes))).collect();
         let mut seen = BTreeSet::new();
         let slots = self.queue.iter().enumerate().filter_map(|(at, id)| Some((at, self.slots.get(id)?)));
         let turns = slots.filter(|(_, slot)| seen.insert(slot.consumer)).filter_map(|(at, slot)| {
+            let [bytes, calls] = [self.stats.capacity, MAX_LOADING].map(|it| self.shares.part_of(slot.consumer, it));
             let own = all.get(&slot.consumer).copied().unwrap_or_default();
             let used = own.bytes + self.shares.held(slot.consumer);
             // Any consumer may have one block, and indexes are small.
             let has_capacity = own.bytes == 0 && used <= bytes || used + slot.part.size() <= bytes;
-            (own.calls < calls.max(1) && (has_capacity || slot.part.id.level != Level::Blocks)).then_some((used, at))
+            let is_index = slot.part.id.level != Level::Blocks;
+            let lacks_room = !is_index && !self.shares.has_room(slot.consumer, slot.part.size());
+            let of_owner = self.shares.account(slot.consumer).map_or(0, Account::held);
+            (own.calls < calls.max(1) && (has_capacity || is_index)).then_some((lacks_room, of_owner, used, at))
         });
-        turns.min().map(|(_, at)| at)
+        turns.min().map(|(lacks_room, _, _, at)| (at, lacks_room))
     }
 
     /// Takes the next download from the queue if it has room.
     pub(super) fn begin(&mut self, now: Instant) -> Option<(Arc<Part>, CachePermit)> {
-        let at = self.next_in_turn(now)?;
-        let part = Arc::clone(&self.slots.get(&self.queue[at])?.part);
-        if !self.make_room(now, part.size()) {
+        let (at, lacks_room) = self.next_in_turn(now)?;
+        let slot = self.slots.get(&self.queue[at])?;
+        let (part, consumer) = (Arc::clone(&slot.part), slot.consumer);
+        self.is_owner_blocked = lacks_room;
+        if lacks_room || !self.make_room(now, part.size()) {
+            drop(self.shares.account(consumer).filter(|_| self.blocked_since.is_none()).map(Account::refuse));
             if now.since(*self.blocked_since.get_or_insert(now)) >= STARVED {
                 self.blocked_since = None;
                 self.pause(now, &part);
@@ -226,11 +251,12 @@ impl Cache {
         let is_own = |slot: &&Slot| slot.consumer == consumer;
         let queued = || self.queue.iter().filter_map(|id| self.slots.get(id)).filter(is_own);
         let own = self.usage(now).remove(&consumer).unwrap_or_default();
-        if self.blocked_since.is_some() || own.calls + queued().count() >= self.shares.part_of(MAX_LOADING) {
+        let is_full = self.blocked_since.is_some() && !self.is_owner_blocked;
+        if is_full || own.calls + queued().count() >= self.shares.part_of(consumer, MAX_LOADING) {
             return 0;
         }
         let taken = own.bytes + queued().map(|slot| slot.part.size()).sum::<usize>();
-        self.shares.part_of(self.stats.capacity).saturating_sub(taken)
+        self.shares.part_of(consumer, self.stats.capacity).saturating_sub(taken)
     }
 
     pub(super) fn wait(&mut self, waiter: u64, awaited: &[PartId], wake: Wake) -> bool {

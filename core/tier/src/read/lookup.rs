@@ -6,7 +6,7 @@ use std::time::Duration;
 use millrace_types::{Instant, Offset};
 
 use super::cache::{Cache, Slot};
-use super::part::{Level, Loaded, LogId, Part, PartId};
+use super::part::{Level, Loaded, LogId, Part, PartId, ResponseShare};
 use super::{Miss, RemoteLog};
 
 /// How often a waiting request tries again. No event reports that a response has released its room.
@@ -31,7 +31,7 @@ impl Cache {
         mut skips: impl FnMut(&Part) -> bool,
     ) -> Result<Option<Arc<Loaded>>, Miss> {
         let (id, consumer) = (LogId::of(log), log.consumer);
-        self.shares.note_read(consumer, now);
+        self.shares.note_read(consumer, log.owner, now);
         'parts: while *from < log.offsets.end {
             let Some(slot) = self.lowest(id, *from) else {
                 return Err(self.request(now, consumer, Part::listing(id, log)));
@@ -70,6 +70,22 @@ impl Cache {
             }
         }
         Ok(None)
+    }
+
+    /// Counts the blocks `part` for a response to `consumer`. It must wait if its owner's responses hold too much.
+    pub(super) fn hold(&mut self, now: Instant, consumer: u64, part: &Part) -> Result<ResponseShare, Miss> {
+        let later = miss(now, None, false);
+        let (slot, account) = self.slots.get_mut(&part.id).zip(self.shares.account(consumer)).ok_or(later)?;
+        let charge = match slot.charge.upgrade() {
+            Some(charge) => charge,
+            None if self.shares.has_room(consumer, part.size()) => Arc::new(account.charge(part.size())),
+            None => {
+                drop(account.refuse());
+                return Err(later);
+            }
+        };
+        slot.charge = Arc::downgrade(&charge);
+        Ok(ResponseShare { _consumer: self.shares.hold(consumer, part.size()).ok_or(later)?, _owner: charge })
     }
 
     /// Queues the download of `part`, unless it pauses after a failure.

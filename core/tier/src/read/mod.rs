@@ -19,6 +19,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use millrace_pools::{Owner, Pool};
 use millrace_types::{Instant, LeaderEpoch, Offset, Tiered, TopicPartition};
 use parking_lot::Mutex;
 
@@ -36,6 +37,8 @@ pub struct Reader(Arc<Mutex<Cache>>);
 pub struct RemoteLog<'a> {
     /// The connection that reads. Each gets its share of the cache and of the calls.
     pub consumer: u64,
+    /// Looks up the connection's owner.
+    pub owner: &'a dyn Fn() -> Owner,
     /// The partition.
     pub partition: TopicPartition,
     /// The topic's folder.
@@ -91,10 +94,10 @@ impl Reader {
     /// The most downloads that wait for room. Requests for further ones try again.
     pub const MAX_QUEUED: usize = 4_096;
 
-    /// Creates a reader that uses up to `capacity` bytes.
+    /// Creates a reader that uses up to the size of `pool`. It charges the blocks that responses hold.
     #[must_use]
-    pub fn new(capacity: usize) -> Self {
-        Self(Arc::new(Mutex::new(Cache::new(capacity))))
+    pub fn new(pool: Pool) -> Self {
+        Self(Arc::new(Mutex::new(Cache::new(pool))))
     }
 
     /// Begins the queued downloads that have room. The host makes these calls after each read or search.

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use millrace_pools::Charge;
 use millrace_storage::AbortedTransaction;
 use millrace_types::{FolderId, LeaderEpoch, Offset, Timestamp, TopicPartition};
 
@@ -156,6 +157,13 @@ impl Drop for CachePermit {
     }
 }
 
+/// The cost of blocks that a response holds.
+pub(super) struct ResponseShare {
+    pub(super) _consumer: CachePermit,
+    /// All responses with the same blocks share one charge, to the owner of the first.
+    pub(super) _owner: Arc<Charge>,
+}
+
 /// A downloaded and verified part.
 #[derive(Debug)]
 pub(super) struct Loaded {
@@ -206,7 +214,7 @@ impl Loaded {
 
     /// Returns the batches from the block with `offset` on. They keep the room taken for as long as they live, and also
     /// that in their consumer's `share`.
-    pub(super) fn batches(self: &Arc<Self>, offset: Offset, share: Option<CachePermit>) -> Bytes {
+    pub(super) fn batches(self: &Arc<Self>, offset: Offset, share: Option<ResponseShare>) -> Bytes {
         let Kind::Blocks(Footer { blocks, .. }) = &self.part.kind else { return Bytes::new() };
         let earlier = blocks.iter().take(block_at(blocks, offset).unwrap_or(0));
         let held = Held { loaded: Arc::clone(self), _share: share };
@@ -224,7 +232,7 @@ impl Loaded {
 
 struct Held {
     loaded: Arc<Loaded>,
-    _share: Option<CachePermit>,
+    _share: Option<ResponseShare>,
 }
 
 impl AsRef<[u8]> for Held {

@@ -31,7 +31,7 @@ impl Reader {
     ) -> Result<(Slice, Vec<AbortedTransaction>), Miss> {
         for skips in 0..=MAX_SKIPS {
             let Some(blocks) = self.0.lock().find(now, log, &mut from, |_| false)? else { break };
-            let share = self.0.lock().shares.hold(log.consumer, blocks.part.size());
+            let share = self.0.lock().hold(now, log.consumer, &blocks.part)?;
             let (part, mut rest) = (&blocks.part, blocks.batches(from, Some(share)));
             let first = Walk::new(&rest).find(|one| one.header.last_offset() >= from);
             let Some(first) = first.filter(|one| one.header.base_offset <= from) else {

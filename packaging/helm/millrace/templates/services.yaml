@@ -23,7 +23,7 @@ metadata:
 spec:
   selector: {{- include "millrace.selector" . | nindent 4 }}
   {{- if or .Values.dev .Values.security.brokerSecret }}
-  # A login of the console is valid on one broker.
+  # Up to release 0.1.3, a login of the console is valid on one broker.
   sessionAffinity: ClientIP
   {{- end }}
   ports:

@@ -28,6 +28,13 @@ const PRESETS = {
 export const KINDS = { TOPIC: "Topic", GROUP: "Group", TRANSACTIONAL_ID: "Transactional id", CLUSTER: "Cluster" };
 
 const bareName = (typed) => typed.trim().replace(/^user:/i, "");
+const principalOf = (name) => (/^group:/i.test(name) ? name.replace(/^group/i, "Group") : `User:${name}`);
+
+/** Creates an ACL. A warning keeps the dialog open, so that it is read. */
+async function addAcl(body) {
+  const answer = await ask("acls", { method: "POST", body });
+  if (answer?.warning) throw new Error(`Stored, with a warning. ${answer.warning}`);
+}
 
 /** Reads `orders`, `orders.*` or `*` as the name and pattern of an ACL. */
 function resourceOf(kind, typed) {
@@ -50,8 +57,8 @@ function presetFields(preset, firstOptions) {
 async function grantPreset(user, values) {
   const { isRole, on = {} } = PRESETS[values.preset] ?? {};
   for (const [kind, operations] of Object.entries(on).filter(([one]) => isRole || values[one].trim())) {
-    const acl = { principal: `User:${user}`, ...resourceOf(kind, isRole ? "*" : values[kind]) };
-    for (const operation of operations) await ask("acls", { method: "POST", body: { ...acl, operation } });
+    const acl = { principal: principalOf(user), ...resourceOf(kind, isRole ? "*" : values[kind]) };
+    for (const operation of operations) await addAcl({ ...acl, operation });
   }
 }
 
@@ -111,7 +118,7 @@ export const createAcl = () => openForm({
   ],
   action: "Create",
   submit: ({ user, kind, name, ...rest }) =>
-    ask("acls", { method: "POST", body: { principal: `User:${bareName(user)}`, ...resourceOf(kind, name), ...rest } }),
+    addAcl({ principal: principalOf(bareName(user)), ...resourceOf(kind, name), ...rest }),
 });
 
 export function resource({ resource_type: kind, resource_name: name, pattern_type: pattern }) {

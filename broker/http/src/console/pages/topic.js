@@ -126,7 +126,7 @@ function facts({ partitions, replication_factor: replicas }, rows) {
 export function Topic({ name }) {
   const [entry, rights] = [read(at`topics/${name}`), read(at`session?topic=${name}`)];
   const partitions = read(at`topics/${name}/partitions`);
-  const explanation = mayOnCluster("DESCRIBE") && read(at`topics/${name}/explain`).data;
+  const explanation = read(at`topics/${name}/explain`).data;
   const topic = entry.data;
   const isRefused = (operation) => topic?.mirror && ["WRITE", "ALTER"].includes(operation);
   const may = (operation) => rights.data?.topic_operations.includes(operation) && !isRefused(operation);

@@ -2,6 +2,12 @@
 
 let csrfToken = null;
 
+// Only a request after the user's input keeps the session alive.
+let hasInput = true;
+for (const type of ["pointerdown", "keydown", "wheel"]) {
+  globalThis.addEventListener?.(type, () => { hasInput = true; }, { capture: true, passive: true });
+}
+
 /** Sets the token that changes need in a session with a cookie. */
 export function setCsrfToken(token) {
   csrfToken = token;
@@ -24,6 +30,8 @@ export function withQuery(path, parameters) {
 export async function send(path, { method = "GET", body, signal, headers: more } = {}) {
   // This header is sent even without a token. It tells the broker not to make the browser ask for a password.
   const headers = { "x-csrf-token": csrfToken ?? "none", ...more };
+  if (!hasInput) headers["x-automatic"] = "true";
+  hasInput = false;
   const isJson = body !== undefined && !(body instanceof Uint8Array);
   if (isJson) headers["content-type"] = "application/json";
   const url = path.startsWith("/") ? `.${path}` : `api/v1/${path}`;

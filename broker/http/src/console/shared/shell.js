@@ -25,8 +25,8 @@ const icon = (name) =>
   h("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": true }, h("path", { d: ICONS[name] }));
 export const brand = () => h("a", { class: "brand", href: "#/" }, icon("Millrace"), "Millrace");
 
-function cause({ status, kind, summary, advice, broker, topics }) {
-  return h("li", { key: `${kind} ${broker}`, class: status === "healthy" ? "warn" : toneOf(status) },
+function cause({ status, kind, summary, advice, broker, topics }, place) {
+  return h("li", { key: `${kind} ${broker} ${place}`, class: status === "healthy" ? "warn" : toneOf(status) },
     h("strong", null, sentence(summary)),
     advice && h("p", null, sentence(advice)),
     topics?.length > 0 && h("p", null, "Topics: ",

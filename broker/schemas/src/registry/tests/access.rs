@@ -1,10 +1,10 @@
 //! Tests of the permissions.
 
 use super::*;
-use crate::registry::{Level, Mode};
+use crate::registry::{Level, Mode, topic_of};
 
 fn only(operation: Operation, topic: Option<&'static str>) -> impl Fn(Operation, Option<&str>) -> bool {
-    move |wanted, name| wanted == operation && name == topic
+    move |wanted, name| wanted == operation && name.and_then(topic_of) == topic
 }
 
 fn is_denied(outcome: Outcome) -> bool {
@@ -86,7 +86,9 @@ fn a_schema_of_the_same_structure_does_not_reveal_a_hidden_text() {
         ..Draft::default()
     };
     let register = |subject: &str, draft| Change::Register(subject.to_owned(), draft);
-    let user = |operation: Operation, topic: Option<&str>| topic == Some("mine") || operation == Operation::Write;
+    let user = |operation: Operation, subject: Option<&str>| {
+        subject.and_then(topic_of) == Some("mine") || operation == Operation::Write
+    };
     let mut fixture = Fixture::default();
     assert_eq!(fixture.register("secret-value", proto("hidden")), placed(1, 1));
     assert_eq!(fixture.change_as(&user, &register("mine-value", proto("own"))), placed(2, 1));

@@ -118,6 +118,21 @@ fn a_lookup_finds_the_forms_that_java_sends() {
 }
 
 #[test]
+fn a_removed_id_counts_for_its_subject_also_after_compaction() {
+    let mut fixture = Fixture::default();
+    for _ in 0..3 {
+        fixture.register("s", record("a")).unwrap();
+        fixture.change(&delete("s", None, false)).unwrap();
+        fixture.change(&delete("s", None, true)).unwrap();
+    }
+    for _ in 0..2 {
+        fixture.log.follow(&mut fixture.registry);
+        assert_eq!((fixture.registry.view().sizes()["s"], fixture.registry.bytes()), (513, 513));
+        fixture.restart();
+    }
+}
+
+#[test]
 fn schemas_within_the_limit_load_whatever_their_history() {
     let mut fixture = Fixture::default();
     for number in 0..30 {

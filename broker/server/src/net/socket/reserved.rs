@@ -8,10 +8,11 @@ use std::sync::Arc;
 use actix_rt::task::JoinHandle;
 use bytes::Bytes;
 use millrace_node::connection::ConnectionLoad;
+use millrace_pools::{Charge, Owner};
 
 use super::Socket;
 use crate::net::frame::{FrameError, FrameReader};
-use crate::net::memory::{ClientMemory, Progress};
+use crate::net::memory::{Accounts, ClientMemory, Progress};
 use crate::net::pool::Reservation;
 
 /// The most uncounted buffers of a connection that hold unanswered requests.
@@ -24,6 +25,8 @@ const FREE_BYTES: usize = 8 << 10;
 #[derive(Debug)]
 pub(super) struct SocketMemory {
     all: Arc<ClientMemory>,
+    /// Nothing is reserved before [`Socket::charge_to`] has named the owner.
+    accounts: Accounts,
     /// That of the reader's buffer. The smallest buffers have none.
     current: Option<Reservation>,
     /// Whether that buffer is for one frame only. Its memory is not spare, so others may be waiting for it.
@@ -39,7 +42,7 @@ pub(super) struct SocketMemory {
     awaits_response: bool,
     /// For the state of the unanswered requests, that of a waiting fetch, and the queued responses.
     state: Option<Reservation>,
-    fetch: Option<Reservation>,
+    fetch: Option<(Reservation, Charge)>,
     responses: Option<Reservation>,
     /// The memory of the queued responses, unless more were queued since it was counted.
     pub(super) queued: Option<usize>,
@@ -77,6 +80,7 @@ impl Drop for Wait {
 impl SocketMemory {
     pub(super) fn new(all: Arc<ClientMemory>) -> Self {
         Self {
+            accounts: all.accounts(&Owner::Broker),
             all,
             current: None,
             is_exact: false,
@@ -137,12 +141,12 @@ impl SocketMemory {
 
     /// Whether responses must be taken before further requests are read.
     pub(super) fn lacks_room_for_responses(&self) -> bool {
-        self.all.responses.is_crowded()
+        self.accounts.responses.crowds()
     }
 
     /// Whether the next request must wait for a response, because the state of requests has overdrawn the main pool.
     pub(super) fn must_await_response(&mut self) -> bool {
-        let must = self.frames > self.answered && self.all.main.is_overdrawn();
+        let must = self.frames > self.answered && self.accounts.main.is_overdrawn();
         self.awaits_response |= must;
         must
     }
@@ -159,8 +163,10 @@ impl SocketMemory {
         self.retired.drain(..self.retired.partition_point(|(frames, _)| *frames <= self.answered));
         let bytes = load.memory / FREE_BYTES * FREE_BYTES;
         if bytes != self.state.as_ref().map_or(0, Reservation::bytes) {
-            let pool = self.buffers().next().map_or(&self.all.main, Reservation::pool);
-            self.state = (bytes > 0).then(|| pool.charge(bytes));
+            self.state = (bytes > 0).then(|| match self.buffers().next() {
+                Some(buffer) => buffer.charge_beside(bytes),
+                None => self.accounts.main.charge(bytes),
+            });
         }
         self.answered > before
     }
@@ -168,12 +174,11 @@ impl SocketMemory {
     /// Counts the waiting fetch. Returns whether it must end, because it does not fit or others wait for its buffer.
     fn ends_fetch(&mut self, load: &ConnectionLoad) -> bool {
         let needed = Some(load.fetch_memory).filter(|bytes| *bytes > FREE_BYTES);
-        if needed != self.fetch.as_ref().map(Reservation::bytes) {
+        if needed != self.fetch.as_ref().map(|(held, _)| held.bytes()) {
             self.fetch = None;
-            self.fetch = needed.and_then(|bytes| self.all.responses.try_spare(bytes));
+            self.fetch = needed.and_then(|bytes| self.accounts.try_fetch(bytes));
         }
-        let is_awaited =
-            |(_, held): &(u64, Option<Reservation>)| held.as_ref().is_some_and(|held| held.pool().waiting() > 0);
+        let is_awaited = |(_, held): &(u64, Option<Reservation>)| held.as_ref().is_some_and(Reservation::is_awaited);
         (needed.is_some() && self.fetch.is_none()) || (load.fetches > 0 && self.retired.iter().any(is_awaited))
     }
 
@@ -183,6 +188,27 @@ impl SocketMemory {
 }
 
 impl Socket {
+    /// Charges all further reservations to `owner`.
+    pub(crate) fn charge_to(&self, owner: &Owner) {
+        let own = &mut *self.reserved.borrow_mut();
+        own.accounts = own.all.accounts(owner);
+    }
+
+    /// Gives up the memory for bytes that have not arrived, since a quota keeps the broker from reading them.
+    ///
+    /// A begun request keeps an exact buffer. That is not spare memory, so it must not wait for more later.
+    pub(crate) fn release_unused(&self) {
+        let (reader, own) = (&mut *self.reader.borrow_mut(), &mut *self.reserved.borrow_mut());
+        own.wait = None;
+        let (Some(held), (unhandled, _)) = (&own.current, reader.progress()) else { return };
+        if unhandled <= reader.smallest() {
+            own.shrink(reader);
+        } else if !own.is_exact && unhandled < held.bytes() / 2 {
+            let smaller = held.charge_beside(unhandled);
+            own.replace(reader, unhandled, Some(smaller));
+        }
+    }
+
     /// Gives `reader` room for the next read, or returns `false` and wakes the actor later.
     pub(super) fn make_room(
         self: &Rc<Self>,
@@ -199,7 +225,7 @@ impl Socket {
         // The buffers of a client that has not logged in have a limit of their own.
         if self.restricted.get() || (wanted <= smallest && has_free) {
             own.replace(reader, wanted, None);
-        } else if let Some(spare) = own.all.main.try_spare(wanted) {
+        } else if let Some(spare) = own.accounts.main.try_spare(wanted) {
             own.replace(reader, wanted, Some(spare));
         } else if reader.has_capacity() {
             // An announced length alone must not reserve memory.
@@ -209,21 +235,22 @@ impl Socket {
                 own.replace(reader, smallest, None);
             }
             return Ok(has_free);
-        } else if let Some(reservation) = own.all.main.try_reserve(least) {
+        } else if let Some(reservation) = own.accounts.main.try_reserve(least) {
             own.replace_exactly(reader, reservation);
         } else {
             own.shrink(reader);
-            own.wait = Some(self.wait_for(Arc::clone(&own.all), least, reader.progress().1));
+            own.wait = Some(self.wait_for(own, least, reader.progress().1));
             return Ok(false);
         }
         Ok(true)
     }
 
-    fn wait_for(self: &Rc<Self>, all: Arc<ClientMemory>, bytes: usize, missing: usize) -> Wait {
+    fn wait_for(self: &Rc<Self>, own: &SocketMemory, bytes: usize, missing: usize) -> Wait {
+        let (all, main) = (Arc::clone(&own.all), own.accounts.main.clone());
         let granted = Rc::new(Cell::new(None));
         let (slot, stream, socket) = (Rc::clone(&granted), Arc::clone(&self.stream), Rc::downgrade(self));
         let task = actix_rt::spawn(async move {
-            let reservation = all.reserve(bytes, missing, &stream).await;
+            let reservation = all.reserve(&main, bytes, missing, &stream).await;
             if let Some(socket) = socket.upgrade() {
                 socket.has_left.set(reservation.is_none());
                 slot.set(reservation);
@@ -251,13 +278,13 @@ impl Socket {
         if is_between_frames
             && own.current.is_some()
             && is_clients_turn
-            && own.all.main.used() > own.all.main.size() / 8
+            && own.all.main.pool.used() > own.all.main.pool.size() / 8
         {
             own.shrink(reader);
         }
         let stalls = match own.current.as_ref().filter(|_| is_clients_turn && !is_between_frames && own.wait.is_none())
         {
-            Some(held) => own.received.is_behind(own.all.pace(held), self.clock.instant()) && held.pool().waiting() > 0,
+            Some(held) => own.received.is_behind(own.all.pace(held), self.clock.instant()) && held.is_awaited(),
             None => {
                 own.received.rest();
                 false
@@ -266,7 +293,8 @@ impl Socket {
         let refusal = self.reserve_responses(own).or_else(|| stalls.then_some("it sends a request too slowly"));
         if let Some(reason) = refusal.filter(|_| !self.broken.replace(true)) {
             let client = self.stream.peer_addr().ok().map(tracing::field::display);
-            tracing::warn!(client, reason, "closed a client for lack of memory; see memory.budget.bytes");
+            let owner = own.accounts.main.owner();
+            tracing::warn!(client, %owner, reason, "closed a client for lack of memory; see memory.budget.bytes");
             own.all.count_closed();
         }
         let is_measured = own.received.is_measured() || own.sent.is_measured();
@@ -291,7 +319,7 @@ impl Socket {
         let Some(needed) = self.unsent_memory(own).filter(|_| !self.restricted.get()) else { return true };
         if own.responses.as_ref().map(Reservation::bytes) != Some(needed) {
             own.responses = None;
-            own.responses = own.all.responses.try_spare(needed);
+            own.responses = own.accounts.responses.try_spare(needed);
         }
         if own.responses.is_none() {
             own.queued = None;
@@ -304,13 +332,16 @@ impl Socket {
         let needed = if self.is_drained() || self.broken.get() { None } else { self.unsent_memory(own) };
         if needed != own.responses.as_ref().map(Reservation::bytes) {
             own.responses = None;
-            own.responses = needed.and_then(|bytes| own.all.responses.try_reserve(bytes));
+            own.responses = needed.and_then(|bytes| own.accounts.responses.try_reserve(bytes));
         }
         match &own.responses {
-            None if needed.is_some() => Some("its responses do not fit"),
+            None if needed.is_some() => {
+                own.accounts.responses.count_refusal();
+                Some("its responses do not fit")
+            }
             Some(held) => {
                 let is_behind = self.blocked.get() && own.sent.is_behind(own.all.pace(held), self.clock.instant());
-                (is_behind && held.pool().is_crowded()).then_some("it reads its responses too slowly")
+                (is_behind && own.accounts.responses.crowds()).then_some("it reads its responses too slowly")
             }
             None => {
                 own.sent.rest();

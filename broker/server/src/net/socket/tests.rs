@@ -5,6 +5,7 @@ use std::io::{Read, Write};
 use millrace_kit::pki::Ca;
 use millrace_metadata::config::BrokerConfig;
 use millrace_node::Settings;
+use millrace_pools::{Kind, Pools};
 use millrace_types::SecurityProtocol;
 
 use super::*;
@@ -16,13 +17,14 @@ trait Duplex: Read + Write + Send {}
 
 impl<T: Read + Write + Send> Duplex for T {}
 
-fn pair(has_tls: bool) -> (Rc<Socket>, Box<dyn Duplex>) {
+fn pair(has_tls: bool, pools: &Pools) -> (Rc<Socket>, Box<dyn Duplex>) {
     let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let client = std::net::TcpStream::connect(port.local_addr().unwrap()).unwrap();
     let (server, _) = port.accept().unwrap();
     server.set_nonblocking(true).unwrap();
     let hang_up = Arc::new(HangUps::default()).add(&server).unwrap();
-    let memory = ClientMemory::new(&Settings::new(&BrokerConfig::new([("node.id", "1")]).unwrap(), 1, String::new()));
+    let settings = Settings::new(&BrokerConfig::new([("node.id", "1")]).unwrap(), 1, String::new());
+    let memory = ClientMemory::new(&settings, pools);
     let socket = Socket::new(TcpStream::from_std(server).unwrap(), 8 << 20, memory, &hang_up, Clock::start());
     if !has_tls {
         return (socket, Box::new(client));
@@ -57,7 +59,7 @@ async fn echo(socket: &Rc<Socket>) {
 fn a_large_frame_moves_in_pieces_in_both_directions_with_and_without_tls() {
     for has_tls in [false, true] {
         actix_rt::System::new().block_on(async {
-            let (socket, mut client) = pair(has_tls);
+            let (socket, mut client) = pair(has_tls, &Pools::default());
             actix_rt::spawn(Rc::clone(&socket).wait_ready(|| {}));
             let client = std::thread::spawn(move || {
                 let sent = b"7 bytes".repeat(500_000);
@@ -71,4 +73,32 @@ fn a_large_frame_moves_in_pieces_in_both_directions_with_and_without_tls() {
             assert!(client.join().unwrap());
         });
     }
+}
+
+#[test]
+fn a_muted_socket_keeps_only_the_received_bytes_and_completes_their_frame_later() {
+    actix_rt::System::new().block_on(async {
+        let (pools, body) = (Pools::default(), b"7 bytes".repeat(100_000));
+        let ((socket, mut client), pool) = (pair(false, &pools), pools.get(Kind::Requests));
+        actix_rt::spawn(Rc::clone(&socket).wait_ready(|| {}));
+        let (resume, resumed) = std::sync::mpsc::sync_channel(1);
+        let client = std::thread::spawn(move || {
+            client.write_all(&[&700_000_u32.to_be_bytes()[..], &body[..200_000]].concat()).unwrap();
+            resumed.recv().unwrap();
+            client.write_all(&body[200_000..]).unwrap();
+            let mut received = vec![0; body.len()];
+            client.read_exact(&mut received).unwrap();
+            received == body
+        });
+        while socket.reader.borrow().progress().0 < 200_004 {
+            assert!(matches!(socket.receive(Instant::NEVER), ReadOutcome::Nothing));
+            tokio::task::yield_now().await;
+        }
+        assert!(pool.used() > 700_000);
+        socket.release_unused();
+        assert_eq!(pool.used(), 200_004);
+        resume.send(()).unwrap();
+        echo(&socket).await;
+        assert!(client.join().unwrap());
+    });
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 
 use super::partition::KvPartition;
-use crate::capacity::RenderedBody;
+use crate::capacity::{Purpose, RenderedBody};
 use crate::error::Reply;
 use crate::records::form::key_document;
 
@@ -33,10 +33,10 @@ pub struct KeyPage {
 /// Returns a [`KeyPage`] with at most `limit` of the entries that `query` finds.
 pub fn page(kv_store: KvPartition, query: Query, limit: usize, only_locks: bool) -> Reply<'static, RenderedBody> {
     Box::pin(async move {
-        let place = kv_store.topic.caller.records.lists.take().await?;
+        let place = kv_store.topic.take(Purpose::List).await?;
         let Page { end, keys, bytes, has_more, entries, .. } = kv_store.read(&query).await?;
         let max_bytes = kv_store.max_bytes;
-        let answer = kv_store.topic.caller.records.work(move || {
+        let answer = kv_store.topic.work(move || {
             let mut wanted = entries.iter().filter(|entry| !only_locks || entry.lease.is_some());
             let shown = wanted.by_ref().take(limit).map(document).collect();
             let after_last = || entries.last().filter(|_| has_more).map(|last| [&last.key[..], &[0]].concat());
@@ -44,7 +44,7 @@ pub fn page(kv_store: KvPartition, query: Query, limit: usize, only_locks: bool)
             let cursor = next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key));
             serde_json::to_string(&KeyPage { entries: shown, cursor, next_revision: end, keys, bytes, max_bytes })
         });
-        Ok(RenderedBody { json: answer.await?.unwrap_or_default(), place })
+        Ok(RenderedBody::new(answer.await?.unwrap_or_default(), place))
     })
 }
 

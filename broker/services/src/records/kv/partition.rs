@@ -11,6 +11,7 @@ use millrace_protocol::conditional::{Entry, Page, Query, Refusal};
 use millrace_types::{ErrorCode, Offset};
 
 use crate::caller::Caller;
+use crate::capacity::Purpose;
 use crate::error::{Reply, ServiceError, StatusCode};
 use crate::records::conditional::{append, refusal};
 use crate::records::topic::{REPLICA_WAIT, TIMEOUT, Topic};
@@ -67,7 +68,7 @@ impl KvPartition {
     /// Sends `write` once, and returns its revision. It may `wait` for the deletion of its key.
     pub fn write(&self, write: Write, wait: Duration) -> Reply<'_, Offset> {
         Box::pin(async move {
-            let _place = if wait.is_zero() { None } else { Some(self.topic.caller.records.acquires.take().await?) };
+            let _place = if wait.is_zero() { None } else { Some(self.topic.take(Purpose::Acquire).await?) };
             // The leader lets a batch wait for half of the request's time.
             let (wall, timeout) = (self.topic.caller.host.now().wall, REPLICA_WAIT + 2 * wait);
             let request = kv::produce_request(&self.place(), &[write.wait(wait)], ProducerStamp::NONE, wall, timeout);

@@ -29,6 +29,12 @@ pub(super) struct Fetcher<'a> {
     failing: BTreeMap<i32, (Instant, Instant)>,
     /// The moment from which each broker may be asked again, by the user's quota and the pace of all readers.
     pauses: BTreeMap<BrokerId, Instant>,
+    /// The end of the last pause that a quota has imposed.
+    quota_end: Instant,
+    /// Set if [`Self::next`] has returned nothing because of a quota: the moment of the next fetch.
+    pub(super) throttled: Option<Instant>,
+    /// The most bytes of one fetch, unless its first batch is larger.
+    fetch_bytes: usize,
     /// The partitions that were given up.
     pub(super) unreachable: Reasons,
 }
@@ -39,14 +45,26 @@ impl<'a> Fetcher<'a> {
         ranges: &BTreeMap<i32, Range<Offset>>,
         order: Order,
         preferred: Vec<i32>,
+        memory: usize,
     ) -> Self {
-        let lanes =
-            ranges.iter().map(|(partition, range)| (*partition, PartitionCursor::new(order, range.clone()))).collect();
-        let (failing, pauses, unreachable) = Default::default();
-        Self { source, lanes, preferred, failing, pauses, unreachable }
+        let fetch_bytes = FETCH_BYTES.min(memory / 6);
+        let lane = |range: &Range<Offset>| PartitionCursor::new(order, range.clone()).within(fetch_bytes);
+        let lanes = ranges.iter().map(|(partition, range)| (*partition, lane(range))).collect();
+        let (failing, pauses, throttled, unreachable) = Default::default();
+        Self {
+            source,
+            lanes,
+            preferred,
+            failing,
+            pauses,
+            quota_end: Instant::ZERO,
+            throttled,
+            fetch_bytes,
+            unreachable,
+        }
     }
 
-    /// Returns the next pieces. The list is empty when nothing is left to fetch, or at `deadline`.
+    /// Returns the next pieces. The list is empty when nothing is left to fetch, at `deadline`, or if a quota delays.
     pub(super) async fn next(&mut self, deadline: Instant) -> Result<Vec<RecordRange>, ServiceError> {
         let time = deadline.since(self.source.topic.now());
         self.source.topic.caller.host.within(time, self.find_pieces()).await.unwrap_or_else(|| Ok(Vec::new()))
@@ -63,6 +81,10 @@ impl<'a> Fetcher<'a> {
             if pieces.is_empty() && !self.lanes.is_empty() {
                 match self.plan() {
                     Ok((leader, partitions)) => pieces = self.fetch(leader, &partitions).await?,
+                    Err(ready) if ready <= self.quota_end => {
+                        self.throttled = Some(ready);
+                        return Ok(pieces);
+                    }
                     Err(ready) => {
                         self.source.topic.caller.host.sleep(ready.since(self.source.topic.now()).min(WAIT_MAX)).await
                     }
@@ -83,7 +105,7 @@ impl<'a> Fetcher<'a> {
         let mut queue: Vec<_> = self.lanes.iter().map(place).collect();
         queue.sort_unstable();
         let (now, mut ready) = (self.source.topic.now(), Instant::NEVER);
-        let (mut broker, mut chosen, mut room) = (None, Vec::new(), FETCH_BYTES);
+        let (mut broker, mut chosen, mut room) = (None, Vec::new(), self.fetch_bytes);
         for (_, _, partition, bytes) in queue {
             let leader = self.source.topic.leader(partition);
             let retry = self.failing.get(&partition).map(|(_, next)| *next);
@@ -120,7 +142,9 @@ impl<'a> Fetcher<'a> {
         let bytes = answers.iter().flatten().filter_map(|one| one.records.as_ref()).map(|records| records.len()).sum();
         let (now, throttle) = (self.source.topic.now(), u64::try_from(throttle_time_ms).unwrap_or(0));
         let paced = self.source.topic.caller.records.pace(now, bytes);
-        self.pauses.insert(leader, paced.max(now.after(Duration::from_millis(throttle))));
+        let allowed = now.after(Duration::from_millis(throttle));
+        self.quota_end = self.quota_end.max(allowed);
+        self.pauses.insert(leader, paced.max(allowed));
         let is_transactional = |answer: &PartitionData| {
             batches(answer.records.as_deref().unwrap_or_default()).any(|(header, _)| header.is_transactional())
         };
@@ -153,7 +177,7 @@ impl<'a> Fetcher<'a> {
     /// Makes one attempt, since other lanes go on while a partition waits for its next one.
     async fn request(&self, leader: BrokerId, reads: &[Read], is_committed: bool) -> Fetched {
         let topic = &self.source.topic;
-        let limits = FetchLimits { max_bytes: FETCH_BYTES as i32, wait: Duration::ZERO, is_committed };
+        let limits = FetchLimits { max_bytes: self.fetch_bytes as i32, wait: Duration::ZERO, is_committed };
         let (brokers, leaders) = (&self.source.client(), &|_: &str, _| Some(topic.at(leader)));
         LeaderClient { brokers, leaders, retry_budget: RetryBudget::NONE }.fetch(&topic.name, reads, limits).await
     }

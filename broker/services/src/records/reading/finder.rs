@@ -90,7 +90,9 @@ pub(super) struct Finder {
     host: Arc<dyn Host>,
     partitions: BTreeMap<i32, Progress>,
     hits: BTreeMap<Rank, Hit>,
-    hit_bytes: usize,
+    pub(super) hit_bytes: usize,
+    /// The bytes at which the answer is full. Scarce memory lowers them, but cuts no record.
+    pub(super) answer_bytes: usize,
     /// Once the answer is full, a hit must rank below this.
     bar: Option<Rank>,
     /// Whether decoding has run out of time.
@@ -127,6 +129,7 @@ impl Finder {
         let (hits, skipped) = Default::default();
         Self {
             topic,
+            answer_bytes: goal.answer_bytes,
             goal,
             host,
             partitions,
@@ -358,7 +361,7 @@ impl Finder {
         hit.transaction = self.transaction;
         self.hit_bytes += hit.bytes;
         self.hits.insert(rank, hit);
-        while self.hits.len() > self.goal.records || self.hits.len() > 1 && self.hit_bytes > self.goal.answer_bytes {
+        while self.hits.len() > self.goal.records || self.hits.len() > 1 && self.hit_bytes > self.answer_bytes {
             self.drop_last();
         }
         if self.hits.len() == self.goal.records {
@@ -423,7 +426,7 @@ impl Finder {
                 hit.json(decoder, MAX_RECORD_FACTOR * self.goal.answer_bytes)
             };
             bytes += json.len();
-            if bytes > self.goal.answer_bytes && !answer.is_empty() {
+            if bytes > self.answer_bytes && !answer.is_empty() {
                 break;
             }
             answer.push((hit.record.partition, hit.record.offset, json));

@@ -30,6 +30,8 @@ pub(super) struct PartitionCursor {
     pub(super) log_start: Offset,
     /// The bytes to ask for.
     pub(super) bytes: usize,
+    /// The limit of `bytes`.
+    most: usize,
     /// The number of offsets to ask for, when reading backwards.
     window: i64,
     /// The rank of the timestamp that the lane has reached. The lane that is furthest behind is fetched next.
@@ -38,7 +40,20 @@ pub(super) struct PartitionCursor {
 
 impl PartitionCursor {
     pub(super) const fn new(order: Order, unfetched: Range<Offset>) -> Self {
-        Self { order, unfetched, log_start: 0, bytes: FIRST_BYTES, window: FIRST_WINDOW, frontier: i64::MIN }
+        Self {
+            order,
+            unfetched,
+            log_start: 0,
+            bytes: FIRST_BYTES,
+            most: FETCH_BYTES,
+            window: FIRST_WINDOW,
+            frontier: i64::MIN,
+        }
+    }
+
+    /// Lets no fetch ask for more than `most` bytes.
+    pub(super) fn within(self, most: usize) -> Self {
+        Self { bytes: self.bytes.min(most), most, ..self }
     }
 
     /// Returns the offset of the next fetch.
@@ -63,7 +78,7 @@ impl PartitionCursor {
     pub(super) fn accept(&mut self, response: &[u8]) -> Option<Range<Offset>> {
         let (from, end, asked) = (self.offset(), self.unfetched.end, self.bytes);
         // An empty response means that the next batch is larger than `bytes`, so this grows in any case.
-        self.bytes = (self.bytes * 4).min(FETCH_BYTES);
+        self.bytes = (self.bytes * 4).min(self.most);
         let (first, _) = batches(response).next()?;
         let (mut last, mut used, mut largest) = (first, 0, 0);
         for (header, batch) in batches(response) {

@@ -15,11 +15,15 @@ use super::finder::Finder;
 use super::piece::RecordRange;
 use super::report::{Reasons, SkippedOffsets, Stopped};
 use super::source::Source;
-use crate::capacity::Capacity;
+use crate::capacity::Place;
 use crate::error::ServiceError;
+use crate::records::topic::Topic;
 use crate::registry::Lookup;
 
 pub(crate) use super::finder::SearchGoal;
+
+/// With more bytes of hits, a scan ends instead of waiting for a quota.
+const PAUSED_BYTES: usize = 32 << 10;
 
 /// The result of a scan.
 #[derive(Debug)]
@@ -37,22 +41,34 @@ pub(crate) struct ScanResult {
     pub(crate) unreachable: Reasons,
 }
 
+/// The memory of `place` decides the size of the steps. Afterwards, `place` covers only the hits.
 pub(crate) async fn scan(
     source: &Source,
     ranges: &BTreeMap<i32, Range<Offset>>,
     goal: SearchGoal,
+    place: &mut Place,
 ) -> Result<ScanResult, ServiceError> {
     let (topic, deadline) = (&source.topic, goal.deadline);
-    let workers = &topic.caller.records;
-    let mut fetcher = Fetcher::new(source, ranges, goal.order, likely(goal.filter.key.as_deref(), topic.partitions()?));
+    let preferred = likely(goal.filter.key.as_deref(), topic.partitions()?);
+    let mut fetcher = Fetcher::new(source, ranges, goal.order, preferred, place.bytes());
     let mut lookup = Lookup::new(&topic.caller, &topic.name);
     let decoding = if lookup.is_on() { Decoding::of(&goal.filter) } else { Decoding::default() };
     let mut finder = Finder::new(topic.name.clone(), ranges, goal, topic.caller.host.clone());
     finder.decoding = decoding;
+    finder.answer_bytes = finder.answer_bytes.min(place.bytes() / 4);
     let mut pieces = fetcher.next(deadline).await?;
-    while !pieces.is_empty() {
+    while !finder.is_done() {
         fetcher.lanes.retain(|partition, _| finder.wants(*partition));
-        let reading = pin!(read(workers, &mut lookup, finder, pieces.into()));
+        if pieces.is_empty() {
+            let Some(until) = fetcher.throttled.take().filter(|_| finder.hit_bytes <= PAUSED_BYTES) else { break };
+            let wait = until.min(deadline).since(topic.now());
+            if !topic.caller.records.pause(&topic.caller.requester, place, wait).await || until >= deadline {
+                break;
+            }
+            pieces = fetcher.next(deadline).await?;
+            continue;
+        }
+        let reading = pin!(read(topic, &mut lookup, finder, pieces.into()));
         (finder, pieces) = match select(reading, pin!(fetcher.next(deadline))).await {
             Either::Left((read, fetching)) => match read? {
                 read if read.is_done() => (read, Vec::new()),
@@ -60,12 +76,10 @@ pub(crate) async fn scan(
             },
             Either::Right((fetched, reading)) => (reading.await?, fetched?),
         };
-        if finder.is_done() {
-            break;
-        }
     }
     let (decoder, _) = lookup.find(finder.schema_ids()).await;
-    let (hits, mut finder) = workers.work(move || (finder.answer(&decoder), finder)).await?;
+    let (hits, mut finder) = topic.work(move || (finder.answer(&decoder), finder)).await?;
+    place.set(hits.iter().map(|hit| hit.2.capacity()).sum());
     let (unread, mut unreachable) = (finder.unread(), fetcher.unreachable);
     unreachable.append(&mut finder.unreachable);
     let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));
@@ -76,13 +90,13 @@ pub(crate) async fn scan(
 
 /// Reads `pieces` on a worker, and looks up the schemas that the filter needs for them.
 async fn read(
-    workers: &Capacity,
+    topic: &Topic,
     lookup: &mut Lookup<'_>,
     mut finder: Finder,
     mut pieces: VecDeque<RecordRange>,
 ) -> Result<Finder, ServiceError> {
     loop {
-        let reading = workers.work(move || {
+        let reading = topic.work(move || {
             finder.read_all(&mut pieces);
             (finder, pieces)
         });

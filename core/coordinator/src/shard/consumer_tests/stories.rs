@@ -211,7 +211,7 @@ fn invalid_requests_and_limits_leave_no_trace() {
 
 #[test]
 fn an_assignment_that_exceeds_the_memory_limit_is_not_made() {
-    let mut stage = Stage::new(|config| config.max_member_bytes = 2_000);
+    let mut stage = Stage::new(|config| drop(config.pools.members.sized(21_000)));
     stage.beat(full("one", 0, &[])).unwrap();
     stage.set_topic("a", 1_000);
     assert_eq!(told(stage.beat(full("one", 2, &[]))), (2, Some(vec![0, 1, 2, 3])));

@@ -48,7 +48,8 @@ pub(super) fn a_group_id_has_one_type() {
 
 #[test]
 fn only_an_empty_group_is_reset_or_deleted() {
-    let mut stage = Stage::new(|config| config.max_offsets = 2);
+    // The group and two partitions fit.
+    let mut stage = Stage::new(|config| drop(config.pools.stored.sized(10_500)));
     let alter = |stage: &mut Stage| {
         let offsets = vec![("t".into(), vec![(0, 7, 1), (1, 8, 1), (2, 9, 1), (3, 0, 1)])];
         let ShareResponse::Offsets(result) = stage.share(ShareRequest::AlterOffsets("g".into(), offsets)) else {

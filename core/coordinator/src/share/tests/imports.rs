@@ -215,10 +215,12 @@ fn a_late_import_does_nothing_and_an_early_one_is_repeated() {
 }
 
 #[test]
-fn an_import_obeys_the_limits_and_the_kind_of_its_group() {
-    let mut stage = Stage::new(|config| config.max_offsets = 1);
+fn an_import_needs_no_room_and_obeys_the_kind_of_its_group() {
+    let mut stage = Stage::new(|_| {});
     stage.reload(MIRROR);
-    assert_eq!(["c", "d"].map(|group| stage.import(group, 6, 5)), [Ok((1, 0)), Err(ErrorCode::PolicyViolation)]);
+    assert_eq!(stage.import("c", 6, 5), Ok((1, 0)));
+    stage.config.pools.stored.sized(0);
+    assert_eq!(stage.import("d", 6, 5), Ok((1, 0)));
     for (group, is_share, length, error) in [
         ("c", true, 0, ErrorCode::InconsistentGroupProtocol),
         ("g", false, 0, ErrorCode::InconsistentGroupProtocol),

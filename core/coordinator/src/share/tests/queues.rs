@@ -326,13 +326,23 @@ fn only_newer_metadata_switch_the_dead_letters_off() {
 fn without_memory_only_a_large_queue_stops_and_only_until_its_next_job_is_due() {
     let delays = [9_000; 300].into_iter().chain([0]).chain([9_000; 212]).chain([900, 0]);
     let mut queue = Queue::new(delays.map(|delay| (0, delay)), |_| {});
-    queue.stage.shard.set_delay_capacity(DelayCapacity::Full);
+    queue.stage.config.pools.delayed.sized(0);
     assert_eq!(
         (queue.fetch("a", 9), queue.fetch("a", 9), queue.counts().room),
         (vec![300], vec![], DelayCapacity::Full)
     );
     queue.pass(900);
     assert_eq!((queue.fetch("a", 9), queue.counts().room), (vec![513, 514], DelayCapacity::Scarce));
+}
+
+#[test]
+fn the_delayed_jobs_of_another_owner_stop_no_queue() {
+    let mut queue = Queue::new([9_000; 513].into_iter().chain([0]).map(|delay| (0, delay)), |_| {});
+    let pool = queue.stage.config.pools.delayed.sized(1 << 20);
+    let flood = pool.account(&millrace_pools::Owner::of_name("red")).charge(2 << 20);
+    assert_eq!((queue.fetch("a", 9), queue.counts().room), (vec![513], DelayCapacity::Ample));
+    queue.stage.restart();
+    assert_eq!(pool.used() - flood.amount(), queue.stage.shard.queue_stats().delayed_bytes);
 }
 
 #[test]

@@ -30,6 +30,8 @@ pub(super) enum Timer {
     Parked(Arc<str>),
     /// Some deadlines were set by a doubted clock, and may be too late.
     Doubt,
+    /// An owner may have run short of room in another shard.
+    Sweep,
 }
 
 /// A request that waits, with its token and the time at which it fails.
@@ -50,6 +52,8 @@ impl TransactionShard {
     /// transaction again, because the log does not show which of them were written.
     pub fn loaded(&mut self, now: Now, out: &mut Out) {
         self.stamp.0 = now.instant.as_micros();
+        self.delete_skipped(out);
+        self.schedule_sweep(now);
         self.connections.retain(|id, _| self.entries.contains_key(id));
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
             self.schedule(now, &id);
@@ -78,6 +82,7 @@ impl TransactionShard {
                     self.timers.set(Timer::Doubt, now.instant.after(DOUBT_CHECK));
                 }
                 Some(Timer::Doubt) => self.schedule_idle(now),
+                Some(Timer::Sweep) => self.sweep(now, out),
                 None => break,
             }
         }
@@ -93,6 +98,7 @@ impl TransactionShard {
 
     /// Sets the deadline that follows from the state of `id`.
     pub(super) fn schedule(&mut self, now: Now, id: &Arc<str>) {
+        self.schedule_sweep(now);
         let Some(stored) = self.entries.get(id) else { return };
         if self.clock_doubt > 0 {
             self.timers.set(Timer::Doubt, now.instant.after(DOUBT_CHECK));
@@ -112,10 +118,8 @@ impl TransactionShard {
     fn time_out(&mut self, now: Now, id: &Arc<str>, out: &mut Out) {
         let Some(stored) = self.entries.get(id) else { return };
         if stored.state != TransactionState::Ongoing {
-            self.push_record(id, None, out);
-            self.connections.remove(id);
-            self.expire_histories(now, out);
-            return self.apply(id, None);
+            self.expire(id, out);
+            return self.expire_histories(now, out);
         }
         tracing::info!(id = &**id, timeout_ms = stored.timeout_ms, "aborting a transaction that has timed out");
         let abort = stored.prepared(TransactionOutcome::Abort, stored.flow);

@@ -4,42 +4,85 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use millrace_mutation::mutation;
+use millrace_pools::Account;
+use millrace_types::acl::ResourceType;
 use millrace_types::{InheritedTransaction, LogPlace, MarkerSpan, Now, Timestamp, TransactionOutcome};
 
 use super::TransactionShard;
+use super::memory::Skipped;
 use crate::outcome::Record;
 use crate::record::FormatError;
 use crate::transaction::Out;
+use crate::transaction::config::TransactionConfig;
 use crate::transaction::history::{History, HistoryKey, MAX_RECORD_BYTES, encode_key};
+use crate::transaction::ledger::Ledger;
 use crate::transaction::stored::time_left;
 
-/// The histories of a shard. Invariant: `by_age` has exactly the keys of `all`.
+/// Loads and sweeps keep the histories of this many milliseconds, whose markers are the likeliest to be lost.
+const RECENT_MS: Timestamp = 60_000;
+
+/// The histories of a shard. Invariant: `by_age` and `ledger` have exactly the keys of `all`.
 #[derive(Debug, Default)]
 pub(super) struct Histories {
     /// Whether all brokers can read the records of histories.
     is_enabled: bool,
     all: BTreeMap<HistoryKey, History>,
     by_age: BTreeSet<(Timestamp, HistoryKey)>,
+    ledger: Ledger<HistoryKey>,
+    /// Whether the log has histories for which the load had no room.
+    has_dropped: bool,
+}
+
+/// The record of a history names no transactional id, so the topic's owner is charged.
+fn account_of(key: &HistoryKey, config: &TransactionConfig) -> Account {
+    let (_, (topic, _)) = key;
+    config.pools.histories.account(&config.owner(ResourceType::Topic, topic))
+}
+
+/// The time up to which an owner's histories give way to new ones. Only a flood costs recent ones.
+fn replaceable(account: &Account, now: Now) -> Timestamp {
+    let pool = account.pool();
+    let is_flood = account.held() / 2 > pool.size() || pool.used() / 4 > pool.size();
+    if is_flood { Timestamp::MAX } else { now.wall.saturating_sub(RECENT_MS) }
 }
 
 impl Histories {
-    pub(super) fn replay(&mut self, key: HistoryKey, value: Option<&[u8]>) -> Result<(), FormatError> {
+    pub(super) fn replay(
+        &mut self,
+        key: &HistoryKey,
+        value: Option<&[u8]>,
+        config: &TransactionConfig,
+        skipped: &mut Skipped,
+    ) -> Result<(), FormatError> {
         let history = value.map(History::decode).transpose()?;
-        self.remove(&key);
+        self.remove(key);
         if let Some(history) = history {
-            self.insert(key, history);
+            let old = history.updated.saturating_sub(RECENT_MS);
+            self.insert(key.clone(), history, &account_of(key, config));
+            while let Some(oldest) = self.ledger.overflow(key, old) {
+                self.remove(&oldest);
+                self.has_dropped = true;
+                skipped.add(encode_key(&oldest), config.pools.ids.size());
+            }
         }
         Ok(())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
     }
 
     fn remove(&mut self, key: &HistoryKey) -> Option<History> {
         let history = self.all.remove(key)?;
         self.by_age.remove(&(history.updated, key.clone()));
+        self.ledger.remove(key);
         Some(history)
     }
 
     /// Adds a history under a key that has none.
-    fn insert(&mut self, key: HistoryKey, history: History) {
+    fn insert(&mut self, key: HistoryKey, history: History, account: &Account) {
+        let (_, (topic, _)) = &key;
+        self.ledger.set(&key, account.charge(history.memory() + topic.len()), Some(history.updated));
         self.by_age.insert((history.updated, key.clone()));
         self.all.insert(key, history);
     }
@@ -73,8 +116,17 @@ impl TransactionShard {
     ) {
         let earlier = self.histories.remove(&key);
         match span.filter(|_| self.histories.is_enabled && MAX_RECORD_BYTES <= self.config.max_record_bytes) {
-            Some(span) => self.histories.insert(key, History::with_marker(earlier, span, outcome, now.wall)),
-            None if earlier.is_some() => self.push_history(&key, out),
+            Some(span) => {
+                let account = account_of(&key, &self.config);
+                if earlier.is_none()
+                    && account.room() == 0
+                    && let Some(oldest) = self.histories.ledger.oldest(account.owner(), replaceable(&account, now))
+                {
+                    self.delete_history(&oldest, out);
+                }
+                self.histories.insert(key, History::with_marker(earlier, span, outcome, now.wall), &account);
+            }
+            None if earlier.is_some() || self.histories.has_dropped => self.push_history(&key, out),
             None => {}
         }
     }
@@ -89,16 +141,27 @@ impl TransactionShard {
         }
     }
 
-    /// Deletes the histories that are as old as an expired id, and the oldest ones above the limit.
+    /// Deletes the histories that are as old as an expired id.
     pub(super) fn expire_histories(&mut self, now: Now, out: &mut Out) {
         while let Some((updated, key)) = self.histories.by_age.first()
-            && (self.histories.all.len() > self.config.max_histories
-                || time_left(self.config.id_expiration, *updated, now.wall.saturating_sub(self.clock_doubt)).is_zero())
+            && time_left(self.config.id_expiration, *updated, now.wall.saturating_sub(self.clock_doubt)).is_zero()
         {
             let key = key.clone();
-            self.histories.remove(&key);
-            self.push_history(&key, out);
+            self.delete_history(&key, out);
         }
+    }
+
+    /// Deletes the oldest histories of the owners that are short of room.
+    pub(super) fn sweep_histories(&mut self, now: Now, out: &mut Out) {
+        self.expire_histories(now, out);
+        for key in self.histories.ledger.surplus(&self.config.pools.histories, now.wall.saturating_sub(RECENT_MS)) {
+            self.delete_history(&key, out);
+        }
+    }
+
+    fn delete_history(&mut self, key: &HistoryKey, out: &mut Out) {
+        self.histories.remove(key);
+        self.push_history(key, out);
     }
 
     fn push_history(&mut self, key: &HistoryKey, out: &mut Out) {

@@ -3,6 +3,7 @@
 mod completion;
 mod due;
 mod histories;
+mod memory;
 mod requests;
 mod views;
 
@@ -34,6 +35,8 @@ pub struct TransactionShard {
     coordinator_epoch: LeaderEpoch,
     entries: BTreeMap<Arc<str>, TransactionMetadata>,
     counts: TransactionCounts,
+    charges: memory::Charges,
+    skipped: memory::Skipped,
     /// The decided transactions whose markers are being written, each with the partitions that still lack theirs.
     completing: BTreeMap<Arc<str>, BTreeSet<NamedPartition>>,
     /// The requests that wait for the markers of their id's previous transaction, in the order of their arrival.
@@ -69,6 +72,8 @@ impl TransactionShard {
             coordinator_epoch,
             entries: BTreeMap::new(),
             counts: TransactionCounts::default(),
+            charges: memory::Charges::default(),
+            skipped: memory::Skipped::default(),
             completing: BTreeMap::new(),
             parked: BTreeMap::new(),
             connections: BTreeMap::new(),
@@ -100,8 +105,9 @@ impl TransactionShard {
     /// # Errors
     /// When the record is not in Kafka's format. The shard does not change then.
     pub fn replay(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), FormatError> {
+        self.skipped.remove(key);
         if let Some(key) = history::decode_key(key)? {
-            return self.histories.replay(key, value);
+            return self.histories.replay(&key, value, &self.config, &mut self.skipped);
         }
         let id = record::decode_key(key)?;
         let stored = value.map(record::decode_value).transpose()?;
@@ -111,16 +117,8 @@ impl TransactionShard {
             self.replayed_decisions.remove(&id);
         }
         self.apply(&id, stored);
+        self.drop_overflow(&id);
         Ok(())
-    }
-
-    fn apply(&mut self, id: &Arc<str>, stored: Option<TransactionMetadata>) {
-        stored.iter().for_each(|stored| self.counts.add(id, stored));
-        let before = match stored {
-            Some(stored) => self.entries.insert(Arc::clone(id), stored),
-            None => self.entries.remove(id),
-        };
-        before.iter().for_each(|stored| self.counts.subtract(id, stored));
     }
 
     /// Changes the state of `id`, and returns its record in `out`.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use millrace_types::{ErrorCode, InheritedTransaction, Now, Producer, TransactionFlow, TransactionOutcome};
 
-use super::views::memory_of;
 use super::{ParkedRequest, TransactionShard};
 use crate::connections::is_superseded;
 use crate::record::MAX_STRING_BYTES;
@@ -77,6 +76,9 @@ impl TransactionShard {
                     return Ok(None);
                 }
             }
+        } else if init.current.is_some() && self.may_have_expired_early(&init.id) {
+            // This producer may have a successor, whose place it would take.
+            return Err(ErrorCode::ProducerFenced);
         }
         let next = TransactionMetadata::initialized(
             entry.map(|stored| stored.producer),
@@ -84,7 +86,7 @@ impl TransactionShard {
             init.timeout_ms,
             &*self.ids,
         )?;
-        self.check_capacity(&init.id, &next)?;
+        self.check_capacity(now, &init.id, &next, out)?;
         let producer = next.producer;
         self.write(now, &init.id, next, out);
         Ok(Some(TransactionResponse::Producer(producer)))
@@ -115,7 +117,7 @@ impl TransactionShard {
                 return Err(ErrorCode::InvalidRequest);
             }
             let next = stored.with_partitions(&add.partitions, add.flow, now.wall);
-            self.check_capacity(&add.id, &next)?;
+            self.check_capacity(now, &add.id, &next, out)?;
             self.write(now, &add.id, next, out);
         }
         Ok(Some(TransactionResponse::Done))
@@ -185,17 +187,20 @@ impl TransactionShard {
         Ok(Some(TransactionResponse::Producer(producer)))
     }
 
-    /// Checks that the state `next` of `id` fits into a record and into the shard's memory.
-    fn check_capacity(&self, id: &str, next: &TransactionMetadata) -> Result<(), ErrorCode> {
+    /// Checks that the state `next` of `id` fits into a record and into its owner's memory.
+    fn check_capacity(
+        &mut self,
+        now: Now,
+        id: &str,
+        next: &TransactionMetadata,
+        out: &mut Out,
+    ) -> Result<(), ErrorCode> {
         if record::max_size(id, next) > self.config.max_record_bytes {
             tracing::warn!(id, "a transaction has too many partitions for max.message.bytes of __transaction_state");
             return Err(ErrorCode::UnknownServerError);
         }
-        let before = self.entries.get(id).map(|stored| memory_of(id, stored));
-        // New ids get only three quarters of the memory. The rest is for the partitions of open transactions.
-        let limit = if before.is_some() { self.config.max_bytes } else { self.config.max_bytes / 4 * 3 };
-        let growth = memory_of(id, next).saturating_sub(before.unwrap_or(0));
-        if growth > 0 && self.counts.bytes + growth > limit { Err(ErrorCode::CoordinatorNotAvailable) } else { Ok(()) }
+        // Room comes back when transactions end and ids grow old, so the error is one that clients retry.
+        self.make_room(now, id, next, out).map_err(|_| ErrorCode::CoordinatorNotAvailable)
     }
 }
 

@@ -5,16 +5,13 @@ use std::sync::Arc;
 use millrace_types::{ErrorCode, InheritedTransaction, Now, ProducerId};
 
 use super::TransactionShard;
+use super::memory::{id_memory, open_memory};
 use crate::transaction::request::{NamedPartition, TransactionFilter};
 use crate::transaction::response::{DescribedTransaction, ListedTransaction, TransactionResponse};
 use crate::transaction::state::TransactionState;
 use crate::transaction::stored::{TransactionMetadata, by_topic};
 
-/// The estimated memory of an id without its name, and of one partition of a transaction without its topic's name.
-const ID_BYTES: usize = 384;
-const PARTITION_BYTES: usize = 64;
-
-/// The size of a shard, for its limits and for metrics.
+/// The size of a shard, for metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct TransactionCounts {
     /// The number of transactional ids.
@@ -44,8 +41,8 @@ impl TransactionCounts {
 }
 
 /// Estimates the memory of one id in bytes.
-pub(super) fn memory_of(id: &str, stored: &TransactionMetadata) -> usize {
-    ID_BYTES + id.len() + stored.partitions.iter().map(|(topic, _)| PARTITION_BYTES + topic.len()).sum::<usize>()
+fn memory_of(id: &str, stored: &TransactionMetadata) -> usize {
+    id_memory(id) + open_memory(stored)
 }
 
 impl TransactionShard {

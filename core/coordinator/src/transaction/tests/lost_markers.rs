@@ -87,9 +87,12 @@ fn a_history_ends_at_a_gap_at_the_limit_and_with_its_id() {
         host.write_markers();
     };
     let expiry: fn(&mut Host, Producer) = |host, _| host.advance(7 * 24 * 3_600_000);
-    let nothing: fn(&mut Host, Producer) = |_, _| {};
-    for (max_histories, then) in [(1, gap), (1, expiry), (0, nothing)] {
-        let mut host = Host::with_config(TransactionConfig { max_histories, ..Default::default() });
+    let limit: fn(&mut Host, Producer) = |host, _| {
+        host.config.pools.histories.sized(0);
+        host.advance(60_000);
+    };
+    for then in [gap, expiry, limit] {
+        let mut host = Host::with_memory(1 << 20);
         let producer = run(&mut host, V1, &[Commit]);
         then(&mut host, producer);
         host.commit(usize::MAX);

@@ -268,9 +268,10 @@ fn a_list_applies_each_filter() {
 
 #[test]
 fn limits_are_enforced_and_a_full_shard_serves_its_ids() {
-    let mut host =
-        Host::with_config(TransactionConfig { max_bytes: 1_000, max_record_bytes: 200, ..Default::default() });
+    let mut host = Host::with_config(TransactionConfig { max_record_bytes: 200, ..Default::default() });
+    host.config.pools.open.sized(2_000);
     let producer = host.begin(V1);
+    host.config.pools.ids.sized(0);
     for (id, timeout_ms, error) in [
         (String::new(), 1, ErrorCode::InvalidRequest),
         ("x".repeat(32_768), 1, ErrorCode::InvalidRequest),

@@ -36,6 +36,7 @@ pub(super) fn alter(security: &Security, ids: &TopicIds, users: &[UserChange]) -
         }
         count = check(security, user, count)?;
         let before = set.len() + removed.len();
+        removed.extend(user.outdates(security).map(|other| (name.clone(), other)));
         for (mechanism, credential) in credentials {
             let (name, mechanism) = (name.clone(), *mechanism);
             match credential {

@@ -146,7 +146,9 @@ fn a_store_keeps_the_compaction_that_it_has_inherited() {
 fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_dead_letters() {
     let refusal = |level, key: &str, value: &str| {
         let operation = crate::ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
-        crate::plan::group_config::plan(&at_level(level, &[]).image, "g", &operation, &mut 0).err().map(|it| it.message)
+        crate::plan::group_config::plan(&at_level(level, &[]).image, "g", &operation, &mut None)
+            .err()
+            .map(|it| it.message)
     };
     let has = |text: Option<String>, cause| text.is_some_and(|text| text.contains(cause));
     assert!(has(refusal(2, "share.ordering", "key"), "finalized"));
@@ -154,4 +156,13 @@ fn queues_need_a_finalized_upgrade_and_a_legal_name_for_their_dead_letters() {
     assert!(has(refusal(FEATURE_LEVEL, crate::config::DEAD_LETTER_TOPIC.name, "__consumer_offsets"), "'__'"));
     assert!(has(refusal(FEATURE_LEVEL, crate::config::DEAD_LETTER_TOPIC.name, "dlq. x"), "topic.name"));
     assert_eq!(refusal(FEATURE_LEVEL, crate::config::DEAD_LETTER_TOPIC.name, ""), None);
+}
+
+#[test]
+fn one_owner_cannot_take_all_places_for_the_configuration_of_groups() {
+    let (cluster, mut places) = (at_level(FEATURE_LEVEL, &[]), None);
+    let operation = crate::ConfigOperation::Replace(vec![("share.ordering".to_owned(), Some("key".to_owned()))]);
+    let mut fits = |name: &str| crate::plan::group_config::plan(&cluster.image, name, &operation, &mut places).is_ok();
+    assert_eq!((0..10_000).find(|number| !fits(&format!("red-{number}"))), Some(8_333));
+    assert!(fits("blue"));
 }

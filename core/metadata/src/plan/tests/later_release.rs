@@ -33,7 +33,7 @@ fn the_settings_of_queues_are_accepted_before_the_finalization() {
     assert_eq!(set(&mut cluster, "t", "delivery.mode=scheduled"), Ok(()));
     for (key, value) in [("share.ordering", "key"), (DEAD_LETTER_TOPIC.name, "")] {
         let operation = ConfigOperation::Replace(vec![(key.to_owned(), Some(value.to_owned()))]);
-        assert_eq!(group_config::plan(&cluster.image, "g", &operation, &mut 0).err(), None);
+        assert_eq!(group_config::plan(&cluster.image, "g", &operation, &mut None).err(), None);
     }
 }
 

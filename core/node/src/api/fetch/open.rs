@@ -106,8 +106,8 @@ fn outside(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
 
 /// Opens a full fetch and creates a session for it. Falls back to a sessionless fetch if the session cache is full.
 fn first(cx: &mut Context<'_>, targets: Vec<Target>) -> OpenedFetch {
-    let (owner, by_id) = (cx.connection.id, cx.version >= TOPIC_ID_FROM);
-    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, owner, cx.viewer(), targets.len())
+    let (id, by_id, owner) = (cx.connection.id, cx.version >= TOPIC_ID_FROM, cx.connection.owner(&cx.image()));
+    let Some(session) = cx.shared.fetch_sessions.create(cx.now.instant, by_id, id, cx.viewer(), &owner, targets.len())
     else {
         return outside(cx, targets);
     };

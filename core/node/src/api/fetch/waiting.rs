@@ -75,7 +75,7 @@ impl PendingFetch {
                 any_replica: cx.version >= FOLLOWERS_FROM,
                 rack: request.rack_id.clone(),
             },
-            deadline: deadline::after_ms(cx.now, request.max_wait_ms),
+            deadline: deadline::after_ms(cx.now, request.max_wait_ms).min(cx.connection.session_end),
             warming: BTreeMap::new(),
             warm_rounds: 0,
             election: None,

@@ -10,6 +10,7 @@ use millrace_types::ErrorCode;
 use millrace_types::acl::Operation;
 
 use super::{CODEC_MAX, DEFAULT_TIMEOUT_MS};
+use crate::api::access::Resource;
 use crate::api::{Context, Resume, Step, Waiting, lookup};
 use crate::call::Answer;
 use crate::deadline;
@@ -76,7 +77,9 @@ impl Waiting for PendingRead {
             Answer::Gone(error) => PartitionAnswer::Failed(error),
             _ => PartitionAnswer::Failed(ErrorCode::UnknownServerError),
         };
-        self.reply(cx, answer).map(Resume::Reply)
+        let refusal =
+            self.0.topics.first().and_then(|topic| cx.confirm(Operation::Read, Resource::Topic(&topic.name)).err());
+        self.reply(cx, refusal.map_or(answer, PartitionAnswer::Failed)).map(Resume::Reply)
     }
 
     /// The replica gets the calls of a connection in their order, so a later write cannot change this read.

@@ -106,7 +106,9 @@ impl Waiting for PendingCreation {
         let Some(internal) = self.calls.remove(&token) else {
             return Ok(Resume::Wait);
         };
-        match (metadata_call::result(answer), internal) {
+        let result = metadata_call::result(answer);
+        cx.shared.logs.count_refusals(&result);
+        match (result, internal) {
             (CommandResult::CreatedTopics(outcomes), _) => {
                 for (name, outcome) in outcomes {
                     if let Err(ItemError { code, .. }) = outcome {

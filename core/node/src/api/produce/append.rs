@@ -16,6 +16,8 @@ pub(super) struct Append {
     pub(super) id: Option<BatchId>,
     /// Whether the producer's previous batch is unacknowledged.
     pub(super) is_pipelined: bool,
+    /// Whether the replica keeps the batch until its partition has a leader.
+    pub(super) awaits_election: bool,
 }
 
 /// The topic index and partition index of an entry in the response.

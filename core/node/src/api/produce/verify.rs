@@ -50,7 +50,7 @@ struct Question {
 
 /// The batches of one Produce request that wait for the coordinator.
 pub(super) struct Verifier {
-    transactional_id: Option<Arc<str>>,
+    pub(super) transactional_id: Option<Arc<str>>,
     /// By the tokens of their calls.
     asked: BTreeMap<u64, (Batch, Question)>,
 }

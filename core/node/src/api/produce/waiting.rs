@@ -1,18 +1,21 @@
 //! A produce request that waits for its partitions.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{ProduceResponse, TopicName};
 use millrace_protocol::{BatchError, CheckJob, ValidBatches};
 use millrace_replica::PartitionOp;
-use millrace_types::{Instant, TopicPartition};
+use millrace_types::acl::Operation;
+use millrace_types::{ErrorCode, Instant, TopicPartition};
 use uuid::Uuid;
 
 use super::append::{Append, ResponseIndex};
 use super::respond::{self, PartitionResult};
 use super::schemas::{ValidatedBatch, Validation};
 use super::verify::{Admission, Batch, Verifier};
+use crate::api::access::Resource;
 use crate::api::elections::Wait;
 use crate::api::leaders::Leaders;
 use crate::api::step::STEP_BYTES;
@@ -23,6 +26,12 @@ use crate::wire::{self, WireError};
 /// The reason given for closing the connection when a produce with acks 0 fails. The client gets no response, so it
 /// cannot learn of the failure in any other way. Kafka does the same.
 const CLOSING: &str = "a produce request with acks 0 failed";
+
+/// The replica may have appended such a batch already, so no error code would be true.
+const REVOKED: &str = "a waiting produce request has lost its permission";
+
+/// The time between two checks of the permissions while a replica keeps a batch waiting.
+const RECHECK: Duration = Duration::from_millis(100);
 
 /// The memory for one partition of a request, until it is answered.
 const PARTITION_BYTES: usize = 600;
@@ -60,6 +69,10 @@ pub(super) struct PendingProduce {
     later: VecDeque<(Append, ResponseIndex, CheckJob, usize)>,
     validation: Validation,
     verifier: Verifier,
+    /// Whether the step that has checked the permissions is over.
+    has_waited: bool,
+    /// When the batches that wait in their replicas are checked again.
+    recheck: Instant,
     /// The number of partitions without a result.
     left: usize,
     /// The number of invalid records that the response names.
@@ -83,6 +96,8 @@ impl PendingProduce {
             later: VecDeque::new(),
             validation: Validation::default(),
             verifier,
+            has_waited: false,
+            recheck: Instant::NEVER,
             left: 0,
             named: 0,
             memory: 0,
@@ -149,14 +164,44 @@ impl PendingProduce {
         match admission {
             Admission::Send(Batch { append, response_index, mut batches }, token) => {
                 let Append { partition, acks, deadline, at, .. } = append;
+                if self.has_waited
+                    && let Err(refusal) = self.confirm(cx, partition)
+                {
+                    return self.conclude(cx, append, response_index, PartitionResult::refused(refusal));
+                }
                 batches.set_pipelined(append.is_pipelined);
                 let may_wait = batches.keyed().is_some_and(|batch| !batch.wait().is_zero());
+                // The HTTP interface checks the waits of its own clients.
+                if (may_wait || append.awaits_election) && !cx.connection.origin.is_local && cx.viewer().is_some() {
+                    self.recheck = cx.now.instant.after(RECHECK);
+                }
                 let op = PartitionOp::Produce { batches, token, at, acks, deadline };
                 self.slots.push(Slot { token: cx.call_partition(partition, op), append, response_index, may_wait });
             }
             Admission::Refuse(batch, result) => self.conclude(cx, batch.append, batch.response_index, result),
             Admission::Asked => {}
         }
+    }
+
+    /// Checks that the client may still write to `partition`.
+    fn confirm(&self, cx: &mut Context<'_>, partition: TopicPartition) -> Result<(), ErrorCode> {
+        if let Some(id) = &self.verifier.transactional_id {
+            cx.confirm(Operation::Write, Resource::TransactionalId(id))?;
+        }
+        let image = cx.image();
+        let Some(topic) = image.topic_by_id(partition.topic) else { return Ok(()) };
+        cx.confirm(Operation::Write, Resource::Topic(&topic.name))
+    }
+
+    /// Takes the batches that have lost their permission back from their replicas. Returns whether there are any.
+    fn withdraw_revoked(&self, cx: &mut Context<'_>) -> bool {
+        let before = cx.out.cancelled.len();
+        for slot in &self.slots {
+            if self.confirm(cx, slot.append.partition).is_err() {
+                cx.out.cancelled.push((slot.token, slot.append.partition));
+            }
+        }
+        cx.out.cancelled.len() > before
     }
 
     /// Hands the next queued batch to a worker thread for validation, unless a validation is already running.
@@ -189,6 +234,7 @@ impl PendingProduce {
     /// Called once all partitions are added. Starts the first queued validation, if any. Then waits for the partitions
     /// that have no result yet, or finishes the request if all have one.
     pub(super) fn begin(mut self, cx: &mut Context<'_>) -> Result<Step, WireError> {
+        self.has_waited = true;
         self.check_next(cx);
         if self.left > 0 {
             return Ok(Step::Wait(Box::new(self)));
@@ -206,6 +252,9 @@ impl PendingProduce {
     /// Called once every partition has a result. Responds, unless acks is 0. If a partition that this broker does not
     /// lead is electing a leader, first waits for that election, so as to name the new leader.
     fn finish(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        if self.recheck != Instant::NEVER && self.withdraw_revoked(cx) {
+            return Ok(Resume::Close(REVOKED));
+        }
         if self.silent {
             return Ok(if self.failed { Resume::Close(CLOSING) } else { Resume::Silent });
         }
@@ -333,10 +382,14 @@ impl Waiting for PendingProduce {
     }
 
     fn deadline(&self) -> Instant {
-        self.wait.as_ref().map_or(Instant::NEVER, Wait::deadline)
+        self.wait.as_ref().map_or(self.recheck, Wait::deadline)
     }
 
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        self.go_on(cx)
+        if self.wait.is_some() {
+            return self.go_on(cx);
+        }
+        self.recheck = cx.now.instant.after(RECHECK);
+        Ok(if self.withdraw_revoked(cx) { Resume::Close(REVOKED) } else { Resume::Wait })
     }
 }

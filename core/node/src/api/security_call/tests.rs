@@ -146,7 +146,7 @@ fn a_denial_for_a_host_that_matches_no_client_is_refused() {
     let mut admin = finalized(&[ACLS, SUPER_USER]);
     let denials =
         ["*", "10.0.0.1", "[::1]", "db.example", "10.0.0.0/8", ""].map(|host| acl("a", host).with_permission_type(2));
-    assert_eq!(create(&mut admin, 3, denials.to_vec()), [0, 0, 0, 42, 42, 42]);
+    assert_eq!(create(&mut admin, 3, denials.to_vec()), [0, 0, 0, 42, 0, 42]);
     assert_eq!(create(&mut admin, 3, vec![acl("a", "db.example")]), [0], "an ALLOW without effect opens nothing");
 }
 
@@ -289,4 +289,18 @@ fn a_change_is_audited_if_its_client_leaves_before_the_answer() {
     admin.world.disconnect(connection);
     admin.audits = std::mem::take(&mut admin.world.audits);
     assert!(matches!(changes(&admin)[..], [change] if change.starts_with("may have created the ACL")));
+}
+
+#[test]
+fn a_new_password_for_one_mechanism_ends_the_old_one_of_the_other() {
+    let mut admin = finalized(&[]);
+    for (mechanism, iterations, left) in [
+        (1, 4_096, "a 0 [(1, 4096)]"),
+        (2, 4_096, "a 0 [(1, 4096), (2, 4096)]"),
+        (1, 5_000, "a 0 [(1, 5000)]"),
+        (2, 5_000, "a 0 [(1, 5000), (2, 5000)]"),
+    ] {
+        assert_eq!(alter_users(&mut admin, &[], vec![upsertion("a", mechanism, iterations)]), ["a 0"]);
+        assert_eq!(describe_users(&mut admin, None).1, [left]);
+    }
 }

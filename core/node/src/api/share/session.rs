@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kafka_protocol::protocol::StrBytes;
 use millrace_cluster::calls::RoutedCall;
 use millrace_coordinator::{MAX_SHARE_MEMBER_ID, Refusal, ShareCall, ShareOrigin};
+use millrace_pools::Kind;
 use millrace_replica::ConnectionId;
 use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Offset, TopicPartition};
@@ -60,7 +61,6 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         id(request.member, MAX_SHARE_MEMBER_ID).ok_or_else(|| invalid("The member id is empty or too long."))?;
     cx.require(Operation::Read, Resource::Group(&group))?;
     let (key, closes) = ((group, member), request.epoch == CLOSE_EPOCH);
-    let sessions = &mut cx.connection.share_sessions;
     if request.epoch == OPEN_EPOCH {
         if !is_fetch {
             return Err(ErrorCode::InvalidShareSessionEpoch.into());
@@ -68,10 +68,11 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         if request.named.iter().any(|(_, batches)| !batches.is_empty()) {
             return Err(invalid("The first request of a share session cannot acknowledge records."));
         }
-        sessions.remove(&key);
-        let session = ShareSession::open(&cx.shared.share_sessions, cx.settings.max_share_sessions, cx.out.token())?;
-        sessions.insert(key.clone(), session);
+        let account = cx.shared.pools.get(Kind::ShareSessions).account(&cx.connection.owner(&cx.directory.image()));
+        let session = ShareSession::open(&cx.shared.share_sessions, &account, cx.out.token());
+        cx.connection.share_sessions.insert(key.clone(), session);
     }
+    let sessions = &mut cx.connection.share_sessions;
     let session = sessions.get_mut(&key).ok_or(ErrorCode::ShareSessionNotFound)?;
     if request.epoch != OPEN_EPOCH && !closes {
         session.advance(request.epoch)?;
@@ -81,8 +82,18 @@ pub(super) fn open(cx: &mut Context<'_>, request: Request, is_fetch: bool) -> Re
         named.entry(partition).or_default().extend(batches);
     }
     let added = named.keys().filter(|partition| !session.partitions.contains_key(partition)).count();
-    if session.partitions.len() + added > MAX_PARTITIONS {
-        return Err(invalid("A share session has at most 10000 partitions."));
+    let reserved = if session.partitions.len() + added > MAX_PARTITIONS {
+        Err(invalid("A share session has at most 10000 partitions."))
+    } else {
+        let kept = if is_fetch && !closes { added } else { 0 };
+        let reserved = session.reserve(&key, kept, cx.settings);
+        reserved.map_err(|full| Refusal::new(ErrorCode::ShareSessionLimitReached, &format!("Refused: {full}.")))
+    };
+    if let Err(refusal) = reserved {
+        if request.epoch == OPEN_EPOCH {
+            sessions.remove(&key);
+        }
+        return Err(refusal);
     }
     if is_fetch && !closes {
         named.keys().for_each(|partition| _ = session.partitions.entry(*partition).or_default());

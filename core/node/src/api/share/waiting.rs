@@ -13,11 +13,13 @@ use std::time::Duration;
 
 use millrace_cluster::calls::RoutedAnswer;
 use millrace_coordinator::{PartitionExchange, Refusal, ShareAnswer, ShareCall, ShareOrigin, SharePosition};
+use millrace_types::acl::Operation;
 use millrace_types::{ErrorCode, Instant, TopicPartition};
 
 use super::offer::{Offers, ReadSettings, Wanted};
 use super::part::Part;
 use super::session::{self, Opened, Request, to_coordinator};
+use crate::api::access::Resource;
 use crate::api::{Context, Resume, Step, Waiting};
 use crate::call::Answer;
 use crate::connection_state::{ShareSessionKey, SharedPartition};
@@ -54,7 +56,7 @@ pub(in crate::api) fn serve(
         Err(refusal) => {
             let is_full = refusal.error == ErrorCode::ShareSessionLimitReached;
             return match wanted.filter(|wanted| is_full && cx.now.instant < wanted.deadline) {
-                Some(wanted) => Ok(Step::Wait(Box::new(NoRoom { deadline: wanted.deadline, respond }))),
+                Some(wanted) => Ok(Step::Wait(Box::new(NoRoom { deadline: wanted.deadline, refusal, respond }))),
                 None => respond(cx, Err(refusal)).map(Step::Reply),
             };
         }
@@ -89,6 +91,7 @@ pub(in crate::api) fn serve(
 /// at the end of its wait, as in Kafka.
 struct NoRoom {
     deadline: Instant,
+    refusal: Refusal,
     respond: Respond,
 }
 
@@ -102,7 +105,7 @@ impl Waiting for NoRoom {
     }
 
     fn expire(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
-        (self.respond)(cx, Err(ErrorCode::ShareSessionLimitReached.into())).map(Resume::Reply)
+        (self.respond)(cx, Err(self.refusal.clone())).map(Resume::Reply)
     }
 }
 
@@ -150,6 +153,9 @@ impl PendingShareRequest {
 
     /// Reads the partitions, then calls the coordinator, waits or responds.
     fn go_on(&mut self, cx: &mut Context<'_>) -> Result<Resume, WireError> {
+        if let Err(refusal) = cx.confirm(Operation::Read, Resource::Group(&self.key.0)) {
+            return (self.respond)(cx, Err(refusal.into())).map(Resume::Reply);
+        }
         let until = self.waits_until(cx.now.instant);
         let (mut exchanges, offers) = self.read(cx, until.is_some() || self.late_calls < MAX_LATE_CALLS);
         if let Some(offers) = offers {

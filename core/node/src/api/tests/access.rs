@@ -6,7 +6,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     CreateTopicsRequest, DeleteTopicsRequest, DescribeClusterRequest, DescribeTopicPartitionsRequest, FetchRequest,
-    FetchResponse, FindCoordinatorRequest, MetadataRequest,
+    FetchResponse, FindCoordinatorRequest, MetadataRequest, ProduceRequest,
 };
 use millrace_metadata::Command;
 use millrace_replica::ConnectionId;
@@ -272,4 +272,29 @@ fn changes_are_audited_without_acls_unless_a_broker_makes_them() {
         world.send(client, 7, 1, &request);
     }
     assert_eq!(audited(&mut world), ["ANONYMOUS CreateTopics true CREATE n"]);
+}
+
+#[test]
+fn an_expired_certificate_ends_its_connection() {
+    let (mut world, _) = fixture();
+    let wall = world.now.wall;
+    for (expires, is_closed) in [(wall + 3_600_000, false), (wall - 1, true)] {
+        let ann = world.connect_as(Principal::user("ann").certified_until(Some(expires)));
+        world.send(ann, 12, 1, &fetch("a", &[(0, 0)]));
+        assert_eq!(world.closed(ann).is_some(), is_closed);
+    }
+}
+
+#[test]
+fn a_batch_that_has_waited_for_its_validation_needs_its_permission_still() {
+    let (mut world, ann) = fixture();
+    world.topic("packed", 1, &[("compression.type", "gzip")]);
+    world.acl(Permission::Allow, "ann", Operation::Write, ResourceType::Topic, "packed");
+    world.hold = true;
+    world.send(ann, 9, 1, &produce(-1, "packed", &[(0, batch(&["x"]))]));
+    world.acl(Permission::Deny, "ann", Operation::Write, ResourceType::Topic, "packed");
+    world.hold = false;
+    world.run();
+    let response = world.receive::<ProduceRequest>(ann, 9).unwrap().1;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, REFUSED);
 }

@@ -147,3 +147,18 @@ fn a_closed_connection_gets_no_lock() {
     let (_, granted) = world.receive::<ProduceRequest>(next, 9).unwrap();
     assert_eq!(granted.responses[0].partition_responses[0].base_offset, 2);
 }
+
+#[test]
+fn a_client_that_loses_its_permission_gets_no_lock() {
+    let (mut world, root) = fixture();
+    world.acl(Permission::Allow, "ann", Operation::All, ResourceType::Topic, "store");
+    let ann = world.connect_as(Principal::user("ann"));
+    world.send(ann, 9, 1, &put("store", "k=me expected.key.offset=-1 wait.ms=400"));
+    world.advance(100);
+    assert_eq!(world.closed(ann), None);
+    world.acl(Permission::Deny, "ann", Operation::Write, ResourceType::Topic, "store");
+    world.advance(100);
+    assert!(world.closed(ann).is_some());
+    write(&mut world, root, 9, &put("store", "k"));
+    assert_eq!(write(&mut world, root, 9, &put("store", "k=next")).base_offset, 2);
+}

@@ -72,7 +72,8 @@ impl Fixture {
         let overrides = group_config.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         apply(&mut image, &Entry::new(vec![Change::SetGroupConfig { group: "g".to_owned(), overrides }])).unwrap();
         world.shared.directory.publish_image(image.into());
-        let mut shard = GroupShard::new(GroupConfig::default(), 1);
+        let config = GroupConfig { pools: world.shared.group_pools.clone(), ..GroupConfig::default() };
+        let mut shard = GroupShard::new(config, 1);
         shard.set_catalog(Arc::new(ImageCatalog::new(world.shared.directory.image())));
         let sessions = ["a", "b", "c"].into_iter().map(|member| (member, (world.connect(), 0))).collect();
         let mut fixture =
@@ -475,4 +476,14 @@ fn a_call_reads_two_mebibytes_however_much_the_client_allows() {
     fixture.produce(0, &[&"x".repeat(1_500_000)]);
     fixture.produce(1, &[&"x".repeat(900_000)]);
     assert_eq!([(); 2].map(|()| acquired(&fixture.fetch("a", 100)).len()), [1, 1]);
+}
+
+#[test]
+fn a_waiting_fetch_needs_its_group_still() {
+    let mut fixture = Fixture::new(&[EARLIEST]);
+    fixture.send("a", |_| {});
+    fixture.world.acl(Permission::Deny, "ANONYMOUS", Operation::Read, ResourceType::Group, "g");
+    fixture.produce(0, &["x"]);
+    let response = fixture.received("a").expect("the waiting fetch ends");
+    assert_eq!((response.error_code, acquired(&response)), (ErrorCode::GroupAuthorizationFailed.code(), vec![]));
 }

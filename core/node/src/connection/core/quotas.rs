@@ -1,5 +1,6 @@
 //! The state of a connection's quotas, as its host needs it.
 
+use millrace_pools::Owner;
 use millrace_types::Principal;
 
 use super::Connection;
@@ -10,6 +11,22 @@ impl Connection {
     #[must_use]
     pub const fn principal(&self) -> &Principal {
         &self.state.principal
+    }
+
+    /// Looks up the owner to which the pools charge this client.
+    #[must_use]
+    pub fn owner(&self) -> Owner {
+        self.state.owner(&self.shared.directory.image())
+    }
+
+    /// The memory of the ACL decisions, batches and transactions that the connection remembers.
+    #[must_use]
+    pub fn remembered_bytes(&self) -> usize {
+        self.state.decisions.memory() + self.state.last_batches.memory() + self.state.confirmed.memory()
+    }
+
+    pub(crate) fn clear_caches(&mut self) {
+        (self.state.decisions, self.state.confirmed) = Default::default();
     }
 
     /// Whether the client has exceeded a quota, so that the connection neither accepts nor begins requests for a while.

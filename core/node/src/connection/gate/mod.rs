@@ -5,6 +5,7 @@
 //! further frame meanwhile. So a request that a client sends behind its password is not read until that password is
 //! accepted.
 
+mod after_wait;
 mod asked;
 mod phases;
 mod report;
@@ -83,6 +84,9 @@ impl Gate {
     /// The requests before it are still answered. When none of them is left (`is_first`), the result is an error with
     /// the reason to close the connection.
     pub(super) fn admits(&mut self, is_first: bool, mut turn: GateContext<'_>) -> Result<bool, &'static str> {
+        if turn.has_expired_certificate() {
+            return if is_first { Err(after_wait::CERTIFICATE_EXPIRED) } else { Ok(false) };
+        }
         let Some(login) = &mut self.0 else { return Ok(true) };
         let end = login.session.as_mut().and_then(|session| session.end(turn.now.instant, &login.shared.directory));
         match end {

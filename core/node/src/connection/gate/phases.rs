@@ -9,6 +9,7 @@ use millrace_types::{ErrorCode, Instant, SaslMechanism};
 
 use super::GateContext;
 use super::asked::{Content, LoginFrame};
+use crate::audit::Decision;
 use crate::connection::ConnectionEffect;
 use crate::front_state::FrontState;
 use crate::login::{
@@ -239,7 +240,8 @@ impl Login {
         }
         self.count(if self.session.is_some() { LoginResult::Renewed } else { LoginResult::Accepted }, turn);
         let answer = self.asked.token(token, session.lifetime_ms());
-        turn.state.principal = session.principal();
+        (turn.state.principal, turn.state.session_end) = (session.principal(), session.expiry());
+        self.record(ApiKey::SaslAuthenticate, Decision::LoggedIn { mechanism: mechanism.name() }, turn);
         (self.session, self.phase) = (Some(session), Phase::Serving);
         send(answer, turn)
     }

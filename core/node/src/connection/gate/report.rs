@@ -40,13 +40,18 @@ impl Login {
     }
 
     fn audit(&self, request: ApiKey, Refusal { user, reason }: Refusal, turn: &mut GateContext<'_>) {
+        let decision = Decision::LoginFailed { mechanism: self.mechanism_name(), user, reason: reason.to_owned() };
+        self.record(request, decision, turn);
+    }
+
+    pub(super) fn record(&self, request: ApiKey, decision: Decision, turn: &mut GateContext<'_>) {
         turn.out.push(ConnectionEffect::Audit(Box::new(AuditEvent {
             principal: turn.state.principal.clone(),
             host: Arc::clone(&turn.state.origin.client_host),
             listener: Arc::clone(&turn.state.origin.listener),
             client_id: self.client_id.clone(),
             request: format!("{request:?}"),
-            decision: Decision::LoginFailed { mechanism: self.mechanism_name(), user, reason: reason.to_owned() },
+            decision,
         })));
     }
 

@@ -52,6 +52,18 @@ fn a_consumer_that_holds_its_responses_starves_no_other() {
 }
 
 #[test]
+fn an_owner_with_many_such_consumers_starves_no_other() {
+    let (mut fixture, mut held) = (Fixture::new(100_000, 16), Vec::new());
+    for consumer in 0..100 {
+        (fixture.consumer, fixture.topic) = (consumer, consumer.into());
+        held.extend(fixture.read(0, usize::MAX).ok());
+    }
+    assert!((10..20).contains(&held.len()), "{}", held.len());
+    (fixture.consumer, fixture.topic) = (1_000, 100);
+    (0..16).for_each(|offset| assert!(fixture.read(offset, 1).is_ok(), "offset {offset}"));
+}
+
+#[test]
 fn a_download_takes_its_room_first_and_keeps_it_for_ten_seconds() {
     let mut fixture = Fixture::new(8_000, 8);
     fixture.read(0, usize::MAX).unwrap();

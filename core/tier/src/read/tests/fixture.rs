@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_pools::{Kind, Owner, Pool};
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, crc32c};
 use millrace_storage::{AbortedTransaction, Slice};
 use millrace_types::{Instant, LeaderEpoch, Offset, Tiered, TopicId, TopicPartition};
@@ -37,6 +38,7 @@ pub(super) struct Fixture {
     pub(super) now: Instant,
     /// Selects the topic that is read. All topics share one folder.
     pub(super) topic: u128,
+    /// Each thousand consumers have one owner.
     pub(super) consumer: u64,
     pub(super) offsets: Range<Offset>,
     pub(super) manifest: Manifest,
@@ -52,7 +54,7 @@ pub(super) struct Fixture {
 impl Fixture {
     pub(super) fn new(capacity: usize, records: Offset) -> Self {
         let mut fixture = Self {
-            reader: Reader::new(capacity),
+            reader: Reader::new(Pool::new(Kind::RemoteCache, capacity)),
             store: MemoryStore { page_len: 1, ..MemoryStore::default() },
             now: Instant::ZERO,
             topic: 0,
@@ -138,6 +140,7 @@ impl Fixture {
     fn ask<T>(&self, ask: impl FnOnce(&Reader, Instant, &RemoteLog<'_>) -> T) -> T {
         let log = RemoteLog {
             consumer: self.consumer,
+            owner: &|| Owner::User((self.consumer / 1_000).to_string().into()),
             partition: TopicPartition::new(TopicId(uuid::Uuid::from_u128(self.topic)), 0),
             folder: "f/",
             restored_in: 0,

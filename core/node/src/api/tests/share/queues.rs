@@ -4,8 +4,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_protocol::messages::{FetchRequest, IncrementalAlterConfigsRequest};
-use millrace_coordinator::{Cause, DeadJob, DelayCapacity};
+use millrace_coordinator::{Cause, DeadJob};
 use millrace_metadata::config::{DEAD_LETTER_COPY, DEAD_LETTER_TOPIC, DEAD_LETTER_USER, TAKES_DEAD_LETTERS};
+use millrace_pools::Owner;
 use millrace_protocol::{BatchBuilder, CRC_START, Codec, HEADER_LEN, RecordFields, RecordIter, crc32c};
 use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{ErrorCode, Principal};
@@ -93,12 +94,9 @@ fn a_partition_refuses_jobs_while_its_coordinator_lacks_memory() {
     let mut fixture = Fixture::with_topic(&[EARLIEST], SCHEDULED);
     fixture.schedule(Codec::None, &[("a", 60_000); 600]);
     let (taken, refused) = (ErrorCode::None, ErrorCode::PolicyViolation);
-    for (room, codes) in [
-        (DelayCapacity::Full, [refused; 2]),
-        (DelayCapacity::Scarce, [refused, taken]),
-        (DelayCapacity::Ample, [taken; 2]),
-    ] {
-        fixture.shard.set_delay_capacity(room);
+    let account = fixture.world.shared.group_pools.delayed.sized(100 << 20).account(&Owner::of_name("g"));
+    for (percent, codes) in [(100, [refused; 2]), (95, [refused, taken]), (0, [taken; 2])] {
+        let _other_queues = account.charge(percent << 20);
         fixture.fetch("a", 9);
         assert_eq!([60_000, 0].map(|delay| fixture.schedule(Codec::None, &[("b", delay)])), codes);
     }

@@ -35,6 +35,7 @@ impl TokenVerifier for Unsigned {
         match token.split(';').collect::<Vec<_>>()[..] {
             [subject, issuer, audience, expires, not_before] => Ok(Claims {
                 subject: Some(subject.to_owned()),
+                groups: Vec::new(),
                 issuer: Some(issuer.to_owned()),
                 audiences: vec!["other".to_owned(), audience.to_owned()],
                 expires: time(expires),
@@ -169,6 +170,9 @@ impl Client {
                 }
                 ConnectionEffect::Verify(job) => assert!(self.job.replace(job).is_none(), "one job at a time"),
                 ConnectionEffect::Timer(at) => self.timer = at,
+                ConnectionEffect::Audit(event) if matches!(event.decision, Decision::LoggedIn { .. }) => {
+                    assert_eq!(&event.principal, self.core.principal());
+                }
                 ConnectionEffect::Audit(event) => self.audits.push(*event),
                 ConnectionEffect::LoginEnded(_, result) => self.results.push(result),
                 ConnectionEffect::Close(why) => self.closed = Some(why),

@@ -62,7 +62,8 @@ fn earlier_requests_are_answered_before_a_new_login_or_the_close() {
         let mut client = Client::new(&broker(LIMIT));
         assert_eq!(client.log_in(Plain, "alice", "a"), Ok(()));
         client.send(frame(12, &fetch("t", &[(0, 0)])));
-        client.advance(450);
+        // The fetch asks for 500 ms, but waits only until the session expires.
+        client.advance(350);
         client
     };
     let (mut renewing, mut expired) = (waiting(), waiting());
@@ -132,4 +133,15 @@ fn a_password_that_changes_during_the_login_is_refused() {
     set_password(&shared, "alice", Sha256, "new");
     assert_eq!(client.token(&proof), Err(Some(58)));
     assert!(!client.core.is_authenticated());
+}
+
+#[test]
+fn a_waiting_fetch_ends_with_its_password() {
+    let shared = broker(&[]);
+    let mut client = Client::new(&shared);
+    assert_eq!(client.log_in(ScramSha256, "alice", "a"), Ok(()));
+    client.send(frame(12, &fetch("t", &[(0, 0)])));
+    set_password(&shared, "alice", Sha256, "new");
+    client.advance(500);
+    assert!(client.received.is_empty() && client.closed.is_some() && client.reason().contains("changed or removed"));
 }

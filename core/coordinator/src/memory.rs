@@ -1,0 +1,109 @@
+//! Charges the memory of groups to their owners (`docs/internals/groups.md`).
+//!
+//! The sizes include the allocator's overhead, and B-tree nodes that are half full.
+
+use std::collections::BTreeMap;
+
+use millrace_pools::{Account, Charge, Full, Kind, Owner, Pool, Pools};
+
+/// The memory of a group without its name, members and offsets.
+pub(crate) const GROUP_BYTES: usize = 1_536;
+/// The first node of a topic's offsets.
+pub(crate) const TOPIC_BYTES: usize = 1_024;
+/// The memory of an offset beyond the size of its record.
+pub(crate) const OFFSET_ENTRY_BYTES: usize = 128;
+/// The memory of a partition that the coordinator has assigned, beyond its records.
+pub(crate) const ASSIGNED_BYTES: usize = 128;
+/// The memory for each byte of a member or a staged offset, which is kept decoded, indexed and as a record.
+pub(crate) const COPIES: usize = 3;
+
+/// The memory of `count` members of one group, without their data. The first one allocates a node in each table.
+pub(crate) const fn members_memory(count: usize) -> usize {
+    if count == 0 { 0 } else { 4_096 + count * 768 }
+}
+
+/// The memory that one more member adds to `count` others, without its data.
+pub(crate) const fn next_member_memory(count: usize) -> usize {
+    members_memory(count + 1) - members_memory(count)
+}
+
+/// Checks that `account` has room for `bytes`. The caller charges them after the change.
+pub(crate) fn check_room(account: &Account, bytes: usize) -> Result<(), Full> {
+    if bytes <= account.room() { Ok(()) } else { Err(account.refuse()) }
+}
+
+/// Whether running groups may still exceed their owners' room. A failover can bring more than a pool holds.
+pub(crate) fn may_overdraw(pool: &Pool) -> bool {
+    pool.used() / 2 < pool.size()
+}
+
+/// Frees the node that a map keeps after its last entry is removed.
+pub(crate) fn shrink<K, V>(map: &mut BTreeMap<K, V>) {
+    if map.is_empty() {
+        map.clear();
+    }
+}
+
+/// The pools that all group coordinators of a broker share. The default has no limits.
+#[derive(Debug, Clone)]
+pub struct GroupPools {
+    /// Groups and their offsets, which outlast their clients.
+    pub stored: Pool,
+    /// Members, staged offsets and records in flight. With a pool of their own, abandoned groups stop no rebalance.
+    pub members: Pool,
+    /// Delayed jobs.
+    pub delayed: Pool,
+}
+
+impl GroupPools {
+    /// Gives the broker's pools their sizes.
+    #[must_use]
+    pub fn new(pools: &Pools, group_bytes: usize, delayed_bytes: usize) -> Self {
+        Self {
+            stored: pools.get(Kind::Groups).sized(group_bytes / 2),
+            members: pools.get(Kind::GroupMembers).sized(group_bytes / 2),
+            delayed: pools.get(Kind::Delayed).sized(delayed_bytes),
+        }
+    }
+
+    /// Returns a group's charges under the metadata of `version`, whose ACLs may name another `owner`.
+    pub(crate) fn renew(&self, known: Option<Charges>, version: i64, owner: impl FnOnce() -> Owner) -> Charges {
+        let Some(mut charges) = known else {
+            let owner = owner();
+            let open = |pool: &Pool| pool.account(&owner).charge(0);
+            let (stored, members, delayed) = (open(&self.stored), open(&self.members), open(&self.delayed));
+            return Charges { version, stored, members, delayed };
+        };
+        if std::mem::replace(&mut charges.version, version) != version {
+            let owner = owner();
+            for charge in [&mut charges.stored, &mut charges.members, &mut charges.delayed] {
+                charge.move_to(&owner);
+            }
+        }
+        charges
+    }
+}
+
+impl Default for GroupPools {
+    fn default() -> Self {
+        Self::new(&Pools::default(), usize::MAX, usize::MAX)
+    }
+}
+
+/// One group's part of each of the [`GroupPools`].
+#[derive(Debug)]
+pub(crate) struct Charges {
+    version: i64,
+    pub(crate) stored: Charge,
+    pub(crate) members: Charge,
+    pub(crate) delayed: Charge,
+}
+
+impl Charges {
+    /// The memory for members that a group with so many `offsets` may add without room. It suffices for a member and a
+    /// staged offset in each partition, so a full pool stops neither the group's restarts nor its transactions.
+    pub(crate) fn allowance(&self, offsets: usize) -> usize {
+        let is_granted = offsets > 0 && may_overdraw(self.members.account().pool());
+        if is_granted { ((offsets + 4) * 4_096).saturating_sub(self.members.amount()) } else { 0 }
+    }
+}

@@ -1,0 +1,202 @@
+//! Charges this broker's replicas, their bytes and their small segments to the owners of their topics.
+//!
+//! The host measures the logs periodically. While room is scarce, each batch is charged in between too, since a fast
+//! producer could otherwise take the reserve of a small disk. The planner of the metadata refuses new replicas.
+//! An owner without room for small segments gets larger ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use millrace_cluster::Directory;
+use millrace_metadata::config::MAX_LOG_BYTES;
+use millrace_metadata::{CommandResult, Image, ItemError, Topic};
+use millrace_pools::{Charge, Kind, Owner, Pools};
+use millrace_protocol::RecordIter;
+use millrace_replica::PartitionView;
+use millrace_types::acl::{Operation, Permission, ResourceType};
+use millrace_types::{Instant, TopicId};
+use parking_lot::Mutex;
+
+/// The pause between measurements grows with their cost. It is longer while no limit is near and the metadata stay.
+const PAUSE_PER_REPLICA: Duration = Duration::from_micros(50);
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
+/// No owner writes so many bytes between two measurements.
+const AMPLE: u64 = 32 << 30;
+/// With less free space, the replicas refuse records themselves, and then hand over their leaderships.
+const FULL: u64 = 1 << 20;
+/// The blocks of a sealed segment's index file and producer snapshot.
+const SEGMENT_OVERHEAD: usize = 8 << 10;
+/// The memory of one place in the pool of replicas includes so many sealed segments.
+const SEGMENTS_PER_REPLICA: usize = 2;
+/// The most bytes that are decompressed to recognize tombstones.
+const MAX_UNPACKED: usize = 1 << 20;
+
+/// The user of the pools of replicas, disk space and segments.
+#[derive(Debug)]
+pub struct LogPools {
+    pools: Pools,
+    /// Whether an owner may lack disk space before the next measurement. Otherwise a batch only reads this flag.
+    is_scarce: AtomicBool,
+    ledger: Mutex<Ledger>,
+}
+
+#[derive(Debug, Default)]
+struct Ledger {
+    /// The time and the metadata epoch of the last measurement.
+    measured: Option<(Instant, u64)>,
+    has_small_segments: bool,
+    charges: BTreeMap<(Kind, Owner), Charge>,
+    /// The owners of the topics that were written since the last measurement.
+    owners: BTreeMap<TopicId, Owner>,
+}
+
+#[derive(Debug, Default)]
+struct Measurement {
+    amounts: BTreeMap<(Kind, Owner), usize>,
+    /// The size of all logs.
+    bytes: u64,
+    /// The replicas whose settings make their segments small.
+    small: BTreeMap<Owner, Vec<Arc<PartitionView>>>,
+}
+
+impl LogPools {
+    pub(crate) fn new(pools: &Pools, max_replicas: Option<usize>) -> Self {
+        if let Some(size) = max_replicas {
+            pools.get(Kind::Replicas).sized(size);
+            pools.get(Kind::Segments).sized(size.saturating_mul(SEGMENTS_PER_REPLICA));
+        }
+        Self { pools: pools.clone(), is_scarce: AtomicBool::new(false), ledger: Mutex::default() }
+    }
+
+    /// Measures the logs if that is due. The host calls this whenever it has read the free space.
+    pub fn refresh(&self, directory: &Directory, now: Instant) {
+        let image = directory.image();
+        let Some(free) = directory.space().free().filter(|_| self.is_due(directory.len(), image.epoch(), now)) else {
+            return;
+        };
+        let Measurement { amounts, bytes, small } = measure(directory, &image);
+        let space = free.saturating_add(bytes);
+        let present = amounts.keys().filter(|(kind, _)| *kind == Kind::Replicas).map(|(_, owner)| owner);
+        let size = match image.local().config.get(MAX_LOG_BYTES) {
+            Some(most) => space.min(most.unsigned_abs()),
+            None if is_shared(&image, present) => space,
+            None => u64::MAX,
+        };
+        self.pools.get(Kind::Disk).sized(usize::try_from(size).unwrap_or(usize::MAX));
+        let mut ledger = self.ledger.lock();
+        (ledger.measured, ledger.has_small_segments) = (Some((now, image.epoch())), !small.is_empty());
+        ledger.owners.clear();
+        ledger.charges.retain(|key, _| amounts.contains_key(key));
+        for (key, amount) in amounts {
+            self.charge_of(&mut ledger, key).set(amount);
+        }
+        let mut on_disk = ledger.charges.iter().filter(|((kind, _), _)| *kind == Kind::Disk);
+        let is_scarce = size < AMPLE || on_disk.any(|(_, charge)| AMPLE > charge.account().room() as u64);
+        self.is_scarce.store(free >= FULL && is_scarce, Relaxed);
+        drop(ledger);
+        for (owner, views) in small {
+            let is_short = self.pools.get(Kind::Segments).account(&owner).room() == 0;
+            for view in views {
+                view.log.set_short_of_segments(is_short);
+            }
+        }
+    }
+
+    fn is_due(&self, replicas: usize, epoch: u64, now: Instant) -> bool {
+        let ledger = self.ledger.lock();
+        let Some((last, known)) = ledger.measured else { return true };
+        let pause = PAUSE_PER_REPLICA * u32::try_from(replicas).unwrap_or(u32::MAX);
+        let is_ample = self.pools.get(Kind::Disk).size() as u64 >= AMPLE && !self.is_scarce.load(Relaxed);
+        let is_idle = is_ample && known == epoch && !ledger.has_small_segments;
+        now >= last.after(if is_idle { pause + IDLE_PAUSE } else { pause })
+    }
+
+    fn charge_of<'a>(&self, ledger: &'a mut Ledger, key: (Kind, Owner)) -> &'a mut Charge {
+        ledger.charges.entry(key).or_insert_with_key(|(kind, owner)| self.pools.get(*kind).account(owner).charge(0))
+    }
+
+    /// Charges a client's `batch`, or returns the reason for its refusal. Tombstones pass, since they make room.
+    pub(crate) fn admit(&self, image: &Image, topic: &Topic, batch: &Bytes) -> Result<(), String> {
+        if !self.is_scarce.load(Relaxed) || image.defaults().is_of_cluster(&topic.name) {
+            return Ok(());
+        }
+        match self.charge(image, topic, batch.len()) {
+            Err(_) if topic.settings.compact && has_only_tombstones(batch) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
+    fn charge(&self, image: &Image, topic: &Topic, bytes: usize) -> Result<(), String> {
+        let mut ledger = self.ledger.lock();
+        let owner = ledger.owners.entry(topic.id).or_insert_with(|| image.topic_owner(&topic.name)).clone();
+        let grown = self.charge_of(&mut ledger, (Kind::Disk, owner)).grow(bytes);
+        grown.map_err(|full| format!("{full}: delete records or topics, or lower their retention"))
+    }
+
+    /// Counts the refusals of replicas in `result`, which another broker may have planned.
+    pub(crate) fn count_refusals(&self, result: &CommandResult) {
+        let errors: Vec<&ItemError> = match result {
+            CommandResult::CreatedTopics(all) => all.iter().filter_map(|(_, one)| one.as_ref().err()).collect(),
+            CommandResult::CreatedPartitions(all) => all.iter().filter_map(|(_, one)| one.as_ref().err()).collect(),
+            _ => return,
+        };
+        for _ in errors.iter().filter(|error| error.is_lack_of_replica_room()) {
+            let _counted = self.pools.get(Kind::Replicas).account(&Owner::Broker).refuse();
+        }
+    }
+}
+
+fn measure(directory: &Directory, image: &Image) -> Measurement {
+    let mut all = Measurement::default();
+    let views = directory.partitions_where(|_| true);
+    for views in views.chunk_by(|one, next| one.partition.topic == next.partition.topic) {
+        let Some(topic) = views.first().and_then(|view| image.topic_by_id(view.partition.topic)) else { continue };
+        let sealed: usize = views.iter().map(|view| view.log.sealed_segments()).sum();
+        let bytes = views.iter().map(|view| view.log.size_bytes() as usize).sum::<usize>() + sealed * SEGMENT_OVERHEAD;
+        all.bytes += bytes as u64;
+        let mut add = |kind: Kind, owner: Owner, amount: usize| {
+            if amount > 0 {
+                *all.amounts.entry((kind, owner)).or_default() += amount;
+            }
+        };
+        let owner = image.log_owner(&topic.name);
+        if owner == Owner::Broker {
+            add(Kind::Disk, owner, bytes);
+            continue;
+        }
+        add(Kind::Disk, image.topic_owner(&topic.name), bytes);
+        add(Kind::Replicas, owner.clone(), views.len());
+        if topic.settings.has_small_segments(&image.defaults().topic) {
+            add(Kind::Segments, owner.clone(), sealed);
+            all.small.entry(owner).or_default().extend_from_slice(views);
+        } else {
+            for view in views {
+                view.log.set_short_of_segments(false);
+            }
+        }
+    }
+    all
+}
+
+/// Whether two owners have logs here, or may create topics. A lone owner has nobody to leave a reserve for.
+///
+/// The topics without a user count as one here. Only a disk that is really full makes room at once and gives up its
+/// leaderships, and a cluster without teams relies on that.
+fn is_shared<'a>(image: &Image, present: impl Iterator<Item = &'a Owner>) -> bool {
+    let grants = image.security().acls().iter().filter(|acl| {
+        (acl.resource_type, acl.permission) == (ResourceType::Topic, Permission::Allow)
+            && matches!(acl.operation, Operation::All | Operation::Create)
+    });
+    let mut owners = BTreeSet::new();
+    let possible = grants.filter(|acl| acl.resource_name != "*").map(|acl| image.log_owner(&acl.resource_name));
+    present.cloned().chain(possible).any(|owner| owner != Owner::Broker && owners.insert(owner) && owners.len() > 1)
+}
+
+fn has_only_tombstones(batch: &Bytes) -> bool {
+    RecordIter::with_limit(batch, MAX_UNPACKED)
+        .is_ok_and(|mut records| records.all(|record| record.is_ok_and(|record| record.value.is_none())))
+}

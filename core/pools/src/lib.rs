@@ -1,0 +1,16 @@
+//! One kind of pool for everything that a client can make a broker hold (`docs/internals/memory.md`).
+//!
+//! A [`Pool`] only counts and decides. Its user holds the memory or the place, and refuses, waits or evicts.
+
+#![forbid(unsafe_code)]
+
+mod kind;
+mod owner;
+mod pool;
+
+pub use kind::{Kind, Pools, Unit, WhenFull};
+pub use owner::Owner;
+pub use pool::{Account, Charge, Full, Pool, Usage};
+
+#[cfg(test)]
+mod tests;
