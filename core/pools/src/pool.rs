@@ -190,12 +190,19 @@ impl Account {
     /// The first unit does not count as held, so that a newcomer gets the last place.
     fn room_at(&self, used: usize) -> usize {
         let size = self.pool().size();
-        // One client can invent any number of prefixes, so all of them together leave a part to the users too.
-        let parts = if matches!(self.owner(), Owner::Prefix(_)) { PARTS / 4 } else { PARTS };
+        // One client can invent any number of names, so all of them together leave a part to the users too.
+        let parts = match self.owner() {
+            Owner::Prefix(_) => PARTS / 4,
+            Owner::Topic(name) if &**name != "*" => PARTS / 4,
+            _ => PARTS,
+        };
         let reserve = if self.owner().is_privileged() || size < 3 { 0 } else { size.div_ceil(parts) };
         let counted = used.saturating_sub(self.pool().0.excess.load(Relaxed));
         let free = (size - reserve).saturating_sub(counted);
-        free.saturating_mul(FACTOR).saturating_add(1).saturating_sub(self.held()) / (FACTOR + 1)
+        let room = free.saturating_mul(FACTOR).saturating_add(1).saturating_sub(self.held()) / (FACTOR + 1);
+        // The stored data of several owners can exceed the size, and an administrator must still be able to mend that.
+        let is_mending = counted > size && matches!(self.owner(), Owner::Administrator(_));
+        if is_mending { (size / PARTS).saturating_sub(self.held()) } else { room }
     }
 
     /// Adds a `change` that wraps around if it is negative.

@@ -66,3 +66,14 @@ fn generated_names_have_one_owner() {
         assert!(names.iter().all(|name| Owner::of_name(name) == Owner::Prefix(letters.into())), "{names:?}");
     }
 }
+
+#[test]
+fn invented_names_leave_room_for_users_and_stored_data_for_the_administrator() {
+    let pool = Pool::new(Kind::Keys, 6_400);
+    for owner in [Owner::Topic, Owner::Prefix] {
+        let _held: Vec<_> = (0..20).map(|name| fill(&pool.account(&owner(name.to_string().into())))).collect();
+        assert_eq!(user(&pool, "blue").room(), 266);
+    }
+    let _stored = ["red", "blue"].map(|name| user(&pool, name).charge(5_000));
+    assert_eq!(fill(&pool.account(&Owner::Administrator("a".into()))).amount(), 100);
+}
