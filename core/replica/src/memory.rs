@@ -2,12 +2,15 @@
 //!
 //! Every replica counts, but only a leader refuses. A follower must take its leader's records.
 
+mod traces;
+
 use std::time::Duration;
 
 use millrace_pools::{Charge, Kind, Owner, Pools};
 use millrace_storage::AppendError;
 use millrace_types::{Instant, LeaderEpoch, Now, Offset};
 
+use self::traces::Traces;
 use crate::log::{Entry, LogWriter};
 
 /// The memory of a producer: its entries in two half-full maps, five batches, and a part of a snapshot in progress.
@@ -19,7 +22,7 @@ pub(crate) const IDLE_MS: u64 = 15 * 60_000;
 /// The time for clients to repeat their batches at a new leader. Java gives up a refused batch after twice as much.
 pub(crate) const GRACE_MS: u64 = 60_000;
 
-/// The age of a timestamp that stands for idleness, where a replica has not watched the producer itself.
+/// The age of a timestamp from which a producer that the replica has not watched may shrink to a trace.
 const STALE_MS: i64 = 3_600_000;
 
 /// So many latest producers of a log may await an answer, whatever their timestamps say.
@@ -67,6 +70,7 @@ pub struct ReplicaMemory {
     producers: Charge,
     keys: Charge,
     idle: Idle,
+    traces: Traces,
 }
 
 impl ReplicaMemory {
@@ -74,7 +78,7 @@ impl ReplicaMemory {
     #[must_use]
     pub fn new(pools: &Pools, owner: &Owner) -> Self {
         let [producers, keys] = [Kind::Producers, Kind::Keys].map(|kind| pools.get(kind).account(owner).charge(0));
-        Self { producers, keys, idle: Idle::UNKNOWN }
+        Self { producers, keys, idle: Idle::UNKNOWN, traces: Traces::default() }
     }
 
     pub(crate) fn move_to(&mut self, owner: &Owner) {
@@ -98,16 +102,22 @@ impl ReplicaMemory {
 
     /// Follows the producers of `log` after a step. `epoch` is that of the leader, if one is known.
     pub(crate) fn settle(&mut self, now: Now, epoch: Option<LeaderEpoch>, may_refuse: bool, log: &mut LogWriter) {
-        let (end, has_changed) = (log.stored().log_end(), self.producers.amount() != producer_bytes(log));
+        self.traces.follow(log);
+        let (end, has_changed) = (log.stored().log_end(), self.producers.amount() != self.producer_bytes(log));
         let has_ended = self.idle.follow(now.instant, epoch, log.high_watermark(), end);
+        if has_ended {
+            self.traces.age(may_refuse);
+        }
         if has_changed || has_ended || self.idle.grace_end <= now.instant {
-            self.count_producers(now, log);
+            self.count_producers(now, may_refuse, log);
         }
         // A replica that starts or catches up meets the producers of many hours at once, and cannot watch them all.
         let pool = self.producers.account().pool();
         if has_changed && !may_refuse && pool.used() / 2 > pool.size() && self.is_short() && may_forget(log) {
-            log.forget_producers(stale_below(now, LATEST, end, log));
-            self.producers.set(producer_bytes(log));
+            // An eviction passes over all producers and traces, so it must free a part of them.
+            let few = self.producers.amount() / PRODUCER_BYTES / 32;
+            self.traces.evict(now, stale_below(now, LATEST, end, log), few, log);
+            self.producers.set(self.producer_bytes(log));
         }
     }
 
@@ -117,31 +127,39 @@ impl ReplicaMemory {
         self.idle.next = self.idle.next.min(offset);
     }
 
+    fn producer_bytes(&self, log: &LogWriter) -> usize {
+        log.stored().producer_count() * PRODUCER_BYTES + self.traces.bytes()
+    }
+
     fn is_short(&self) -> bool {
         let account = self.producers.account();
         account.room() < account.held() / 4 + PRODUCER_BYTES
     }
 
     /// Forgets idle producers well before the limits, so that a steady flow of new ones is not refused.
-    fn count_producers(&mut self, now: Now, log: &mut LogWriter) {
-        self.producers.set(producer_bytes(log));
+    fn count_producers(&mut self, now: Now, sees_retries: bool, log: &mut LogWriter) {
+        self.producers.set(self.producer_bytes(log));
         let most = log.stored().config().max_producers;
         let is_crowded = self.is_short() || log.stored().producer_count() >= most - most / 4;
         if is_crowded && self.idle.grace_end <= now.instant && may_forget(log) {
-            self.idle.below = stale_below(now, 0, self.idle.next, log);
+            self.idle.grace_end = now.instant.after(Duration::from_millis(GRACE_MS));
+            self.traces.evict(now, stale_below(now, 0, self.idle.next, log), 0, log);
+            self.producers.set(self.producer_bytes(log));
         }
         if self.idle.below == 0 || !may_forget(log) {
             return;
         }
-        if is_crowded {
+        if is_crowded && sees_retries {
             log.forget_producers(self.idle.below);
+        } else if is_crowded {
+            self.traces.evict(now, self.idle.below, 0, log);
         }
         // A start would also load the producers that have expired in the usual way.
         let account = self.producers.account();
         if is_crowded || account.held() > account.pool().size() / 64 {
             log.note_forgotten_producers(self.idle.below);
         }
-        self.producers.set(producer_bytes(log));
+        self.producers.set(self.producer_bytes(log));
     }
 
     /// Checks that a leader has room for the producer of `entry`. The marker of an unknown producer ends no
@@ -154,7 +172,11 @@ impl ReplicaMemory {
         if producer < 0 || log.stored().knows_producer(producer) || *self.producers.account().owner() == Owner::Broker {
             return Ok(());
         }
-        self.count_producers(now, log);
+        if let Entry::Batches(batches, ..) = entry {
+            self.traces.follow(log);
+            self.traces.check(batches.header(), log.high_watermark())?;
+        }
+        self.count_producers(now, true, log);
         let (account, most) = (self.producers.account(), log.stored().config().max_producers);
         // A producer whose batch was refused should be able to abort.
         let may_exceed = is_marker && account.pool().used() < account.pool().size() / 16 * 15;
@@ -176,10 +198,6 @@ fn may_forget(log: &LogWriter) -> bool {
 /// The offset, up to `most`, below which all producers are stale and none is among the `latest`.
 fn stale_below(now: Now, latest: usize, most: Offset, log: &LogWriter) -> Offset {
     log.stored().first_active_producer(log.stored().certain(now.wall) - STALE_MS, latest, most)
-}
-
-fn producer_bytes(log: &LogWriter) -> usize {
-    log.stored().producer_count() * PRODUCER_BYTES
 }
 
 #[cfg(test)]

@@ -11,14 +11,37 @@ use crate::memory::{GRACE_MS, IDLE_MS, PRODUCER_BYTES};
 use crate::testing::{Cluster, START_WALL, sequenced};
 
 const REFUSED: Result<Offset, ErrorCode> = Err(ErrorCode::NotEnoughReplicas);
+const REPEATED: Result<Offset, ErrorCode> = Err(ErrorCode::DuplicateSequenceNumber);
 
 fn send(fixture: &mut Fixture, producer: i64, sequence: i32) -> Result<Offset, ErrorCode> {
     let token = fixture.produce_with(sequenced(producer, 0, sequence, &["x"]), Acks::All, Instant::NEVER);
-    match fixture.answer(token) {
+    outcome(fixture.answer(token))
+}
+
+fn outcome(answer: Option<PartitionAnswer>) -> Result<Offset, ErrorCode> {
+    match answer {
         Some(PartitionAnswer::Produced { base_offset, .. }) => Ok(base_offset),
         Some(PartitionAnswer::Refused { error, .. }) => Err(error.error_code()),
         other => panic!("{other:?}"),
     }
+}
+
+/// Stops the leader, and repeats the first batch of producer 0 at the next one.
+fn retry_after_failover(cluster: &mut Cluster) -> Result<Offset, ErrorCode> {
+    cluster.crash(cluster.leader().unwrap(), CrashKind::Process);
+    cluster.run_until("another broker leads", |cluster| cluster.leader().is_some());
+    cluster.run(2_000);
+    let token = cluster.produce(cluster.leader().unwrap(), sequenced(0, 0, 0, &["x"]), Acks::All, Instant::NEVER);
+    cluster.run(1_000);
+    outcome(cluster.answers.remove(&token))
+}
+
+/// Returns a cluster whose followers have no room, its leader, and the pool of a follower.
+fn with_full_followers() -> (Cluster, usize, Pool) {
+    let cluster = Cluster::led(1, 3, LogConfig::default(), 2);
+    let leader = cluster.leader().unwrap();
+    let [pool, _] = [1, 2].map(|nth| cluster.nodes[(leader + nth) % 3].storage.pools.get(Kind::Producers).sized(1));
+    (cluster, leader, pool)
 }
 
 fn limit(fixture: &Fixture, producers: usize) -> Pool {
@@ -79,19 +102,34 @@ fn stale_producers_make_room_soon_after_a_start() {
     assert_eq!([end, end - 1].map(|producer| send(&mut fixture, producer, 0)), [REFUSED, Ok(end - 1)]);
     fixture.world.advance(GRACE_MS + 1_000);
     assert_eq!([end, end - 1].map(|producer| send(&mut fixture, producer, 0)), [Ok(end), Ok(end - 1)]);
+    assert_eq!([0, 1].map(|sequence| send(&mut fixture, 1, sequence)), [REPEATED, Ok(end + 1)]);
+    for _ in 0..8 {
+        assert_eq!(send(&mut fixture, 0, 0), REPEATED, "each retry keeps the trace");
+        fixture.world.advance(IDLE_MS / 2);
+    }
+    assert_eq!(limit(&fixture, 50).used() % PRODUCER_BYTES, 16, "the other traces are gone");
 }
 
 #[test]
-fn a_follower_far_above_its_limit_keeps_only_the_latest_stale_producers() {
-    let mut cluster = Cluster::led(1, 3, LogConfig::default(), 2);
-    let leader = cluster.leader().unwrap();
-    let pool = cluster.nodes[(leader + 1) % 3].storage.pools.get(Kind::Producers).sized(1);
+fn a_follower_far_above_its_limit_keeps_traces_of_a_backfill() {
+    let (mut cluster, leader, pool) = with_full_followers();
     for producer in 0..100 {
         let batch = BatchBuilder::new(START_WALL - 7_200_000, Codec::None).producer(producer, 0, 0);
         cluster.produce(leader, batch.push(None, None).build().unwrap(), Acks::All, Instant::NEVER);
     }
     cluster.run(2_000);
-    assert_eq!(pool.used(), 64 * PRODUCER_BYTES);
+    assert!((64..=66).any(|whole| pool.used() == whole * PRODUCER_BYTES + (100 - whole) * 16), "{}", pool.used());
+    assert_eq!(retry_after_failover(&mut cluster), REPEATED);
+}
+
+#[test]
+fn a_follower_keeps_the_trace_of_a_producer_that_only_seems_idle() {
+    let (mut cluster, leader, pool) = with_full_followers();
+    for _ in 0..5 {
+        cluster.produce(leader, sequenced(0, 0, 0, &["x"]), Acks::All, Instant::NEVER);
+        cluster.run(IDLE_MS * 3 / 5);
+    }
+    assert_eq!((pool.used(), retry_after_failover(&mut cluster)), (16, REPEATED));
 }
 
 #[test]
