@@ -108,6 +108,9 @@ pub(super) fn advice(error: &ClientError) -> (u8, &'static str) {
             "Start that broker, or let it advertise an address that this machine reaches: `millrace serve --advertise`.",
         ),
         ClientError::NoLeader { .. } => (EXIT_UNREACHABLE, NO_LEADER),
+        ClientError::Broker { api: "OffsetCommit", code: ErrorCode::PolicyViolation, .. } => {
+            (EXIT_REFUSED, "The group's owner has no room. Delete groups, or raise group.state.total.bytes.")
+        }
         ClientError::Timeout { cause: Some(cause), .. } | ClientError::NotDelivered { cause, .. } => advice(cause),
         ClientError::Timeout { cause: None, .. } => (
             EXIT_UNREACHABLE,

@@ -245,7 +245,15 @@ pub(crate) async fn set_starts(caller: &Caller, id: &str, offsets: &[(&str, i32,
     let response = caller.ask(coordinators::find(caller, id).await?, &request, 0).await?;
     ServiceError::check(response.error_code, response.error_message.as_deref())?;
     let mut rows = response.responses.iter().flat_map(|topic| &topic.partitions);
-    rows.try_for_each(|row| ServiceError::check(row.error_code, row.error_message.as_deref()))
+    rows.try_for_each(|row| check_stored(id, row.error_code, row.error_message.as_deref()))
+}
+
+/// A coordinator without room answers with a bare code, so this adds the cause.
+fn check_stored(id: &str, code: i16, message: Option<&str>) -> Result<(), ServiceError> {
+    let full = (code == ErrorCode::PolicyViolation.code()).then(|| {
+        format!("the owner of group {id} has no room for offsets; delete groups, or raise group.state.total.bytes")
+    });
+    ServiceError::check(code, full.as_deref().or(message))
 }
 
 async fn commit(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<(), ServiceError> {
@@ -267,7 +275,7 @@ async fn commit(caller: &Caller, id: &str, offsets: &[MovedOffset]) -> Result<()
                 Some(&format!("members have just joined the group; {MEMBERS}")),
             )?;
         }
-        ServiceError::check(code, None)?;
+        check_stored(id, code, None)?;
     }
     Ok(())
 }

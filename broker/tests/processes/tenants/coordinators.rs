@@ -10,7 +10,7 @@ use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartiti
 use kafka_protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
     AddPartitionsToTxnRequest, AlterShareGroupOffsetsRequest, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest,
-    GroupId, InitProducerIdRequest, InitProducerIdResponse, OffsetCommitRequest, ShareFetchRequest,
+    GroupId, InitProducerIdRequest, InitProducerIdResponse, OffsetCommitRequest, ProduceRequest, ShareFetchRequest,
     ShareGroupHeartbeatRequest, TopicName, TransactionalId,
 };
 use millrace_protocol::{BatchBuilder, Codec};
@@ -87,13 +87,19 @@ pub(super) const OPEN_TRANSACTIONS: Trial = Trial {
 
 pub(super) const DELAYED: Trial = Trial {
     settings: &[],
-    flood: |teams, _| {
+    flood: |teams, size| {
         let mut queue = Queue::new(teams, "red");
         let refusal = until("a refusal", || {
             queue.has_job();
             Some(queue.send(4_000, 600_000)).filter(|code| *code != 0)
         });
         assert_eq!(refusal, POLICY_VIOLATION);
+        // A job takes at least 24 bytes.
+        let request = queue.request(40_000, 600_000);
+        for _ in 0..=10 * size / (24 * 40_000) {
+            queue.has_job();
+            assert_eq!(queue.client.call(&request, 9).responses[0].partition_responses[0].error_code, refusal);
+        }
         Box::new(())
     },
     work: |teams, user| {
@@ -195,12 +201,17 @@ impl Queue {
         Self { client, name, fetch: fetch.with_topics(topics).with_max_records(500).with_max_wait_ms(30) }
     }
 
-    fn send(&mut self, count: usize, delay_ms: i64) -> i16 {
+    fn request(&self, count: usize, delay_ms: i64) -> ProduceRequest {
         let now = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_millis();
         let batch = BatchBuilder::new(i64::try_from(now).expect("fits") + delay_ms, Codec::None);
         let batch = (0..count).fold(batch, |batch, _| batch.push(None, Some(b"j"))).build().expect("fits");
         let mut request = produce_request(&self.name, 0, &["j"], -1);
         request.topic_data[0].partition_data[0].records = Some(batch);
+        request
+    }
+
+    fn send(&mut self, count: usize, delay_ms: i64) -> i16 {
+        let request = self.request(count, delay_ms);
         self.client.call(&request, 9).responses[0].partition_responses[0].error_code
     }
 

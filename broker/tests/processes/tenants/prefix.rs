@@ -19,14 +19,14 @@ fn register(teams: &Teams, user: &str, subject: &str, doc: &str) -> (u16, String
 }
 
 fn flood(teams: &Teams, size: usize) -> Box<dyn Any> {
-    for bytes in [size / 10, size / 100] {
+    for (bytes, count) in [(size / 10, 100), (size / 100, 20)] {
         let attempt = |_| {
             let subject = teams.fresh("red");
             register(teams, "red", &subject, &format!("{subject}{}", "x".repeat(bytes)))
         };
-        let refusals: Vec<_> = (0..20).map(attempt).filter(|(status, _)| *status != 200).collect();
+        let refusals: Vec<_> = (0..count).map(attempt).filter(|(status, _)| *status != 200).collect();
         let are_clear = refusals.iter().all(|(status, text)| *status == 422 && text.contains("no room for User:red"));
-        assert!(are_clear && (5..20).contains(&refusals.len()), "{refusals:?}");
+        assert!(are_clear && (count - 15..count).contains(&refusals.len()), "{refusals:?}");
     }
     Box::new(())
 }

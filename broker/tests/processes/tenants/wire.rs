@@ -14,11 +14,11 @@ use super::rig::{Teams, Trial};
 use crate::common::{Client, fetch_request, produce_request, text, until};
 
 pub(super) const CONNECTIONS: Trial = Trial {
-    settings: &["max.connections=72"],
+    settings: &["max.connections=32"],
     flood: |teams, size| {
         let leaked: Vec<Client> = (0..size).map_while(|_| teams.try_wire("red")).collect();
         assert!((size * 3 / 4..size).contains(&leaked.len()), "{} of {size}", leaked.len());
-        assert!((0..5).all(|_| teams.try_wire("red").is_none()));
+        assert!((leaked.len()..10 * size).all(|_| teams.try_wire("red").is_none()));
         let strangers: Vec<Client> = (0..size).map(|_| teams.broker.connect()).collect();
         Box::new((leaked, strangers))
     },
@@ -46,10 +46,14 @@ pub(super) const REQUESTS: Trial = Trial {
 
 pub(super) const RESPONSES: Trial = Trial {
     settings: &[],
-    flood: |teams, _| {
+    flood: |teams, size| {
         teams.topic("red", "red.idle", 1, &[]);
         let waiting: Vec<Client> = (0..100).map_while(|_| waiting_fetch(teams, "red", 500)).collect();
         assert!((3..100).contains(&waiting.len()), "{} fetches wait", waiting.len());
+        // A refusal pauses its connection, so each fetch has its own. A call fails if its fetch waits.
+        let each = teams.metric(RESPONSE_BYTES) as usize / waiting.len();
+        let fetch = wide_fetch("red", std::iter::repeat_n(0, 500), 600_000);
+        (waiting.len()..=10 * size / each).for_each(|_| assert_eq!(teams.wire("red").call(&fetch, 12).error_code, 0));
         assert_eq!(teams.metric("millrace_memory_closed_connections_total"), 0.0);
         Box::new(waiting)
     },
@@ -145,7 +149,7 @@ fn tiered_topic(teams: &Teams, user: &str, records: i64) -> String {
 
 /// Each of red's consumers asks for one record more often than its socket takes, and reads nothing.
 fn hold_remote_blocks(teams: &Teams, size: usize) -> Box<dyn Any> {
-    let records = i64::try_from(size / REMOTE_RECORD + 2).expect("small");
+    let records = i64::try_from(10 * size / REMOTE_RECORD + 1).expect("small");
     let topic = tiered_topic(teams, "red", records);
     let stall = |offset| {
         let mut client = teams.wire("red");

@@ -404,6 +404,14 @@ impl PartitionQueue {
         while self.waiting.front().is_some_and(|batch| batch.created <= before) {
             expired.extend(self.waiting.pop_front());
         }
+        // A batch that was never sent is late for the same reason as the one before it.
+        let mut cause: Option<ClientError> = None;
+        for batch in expired.iter_mut().chain(self.waiting.front_mut()) {
+            if batch.attempts == 0 && cause.is_some() {
+                batch.last_error.clone_from(&cause);
+            }
+            cause.clone_from(&batch.last_error);
+        }
         for batch in &expired {
             self.gave_up(batch);
         }
@@ -413,6 +421,12 @@ impl PartitionQueue {
     /// Removes and returns all waiting batches.
     pub(super) fn drain(&mut self) -> Vec<Batch> {
         self.waiting.drain(..).collect()
+    }
+
+    /// The error of the oldest batch that is being retried.
+    pub(super) fn last_error(&self) -> Option<ClientError> {
+        let in_flight = self.in_flight.iter().filter_map(|sent| sent.batch.as_ref());
+        in_flight.chain(self.waiting.front()).find_map(|batch| batch.last_error.clone())
     }
 
     /// Creation time of the oldest batch.

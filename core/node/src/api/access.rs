@@ -110,11 +110,15 @@ impl Context<'_> {
     }
 
     /// Returns the client's principal as a text for later checks. Earlier releases cannot read groups, so these are
-    /// left out until the cluster is finalized or an ACL names one.
-    pub(super) fn stored_principal(&self) -> String {
+    /// left out until the cluster is finalized. There is no such text if that could hide an ACL of a group.
+    pub(super) fn stored_principal(&self) -> Option<String> {
         let (image, principal) = (self.deciding_image(), &self.connection.principal);
-        let needs_groups = image.membership().supports(Feature::AclGroups) || image.security().acls().has_groups();
-        if needs_groups { principal.to_text() } else { principal.to_string() }
+        if image.membership().supports(Feature::AclGroups) {
+            return Some(principal.to_text());
+        }
+        let needs_groups =
+            principal.groups().next().is_some() && image.security().acls().has_groups() && self.viewer().is_some();
+        (!needs_groups).then(|| principal.to_string())
     }
 
     /// Checks again, after a wait, that the client may perform the operation. No error is injected a second time.

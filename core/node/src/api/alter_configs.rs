@@ -32,11 +32,8 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
                     .iter()
                     .map(|config| (config.name.to_string(), config.value.as_ref().map(ToString::to_string)))
                     .collect();
-                resources.push(sign_dead_letters(
-                    cx,
-                    ResourceChange { resource: parsed, operation: ConfigOperation::Replace(values) },
-                ));
-                None
+                let change = ResourceChange { resource: parsed, operation: ConfigOperation::Replace(values) };
+                sign_dead_letters(cx, change).map(|change| resources.push(change)).err().map(Err)
             }
         };
         slots.push((named, done));

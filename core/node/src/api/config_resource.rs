@@ -1,7 +1,7 @@
 //! Config resource types and names, shared by the APIs that describe and alter configurations.
 
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_USER};
+use millrace_metadata::config::{DEAD_LETTER_KEYS, DEAD_LETTER_TOPIC, DEAD_LETTER_USER};
 use millrace_metadata::{
     CommandResult, ConfigOperation, ConfigOperationKind, ConfigResource, ItemError, Outcome, ResourceChange,
 };
@@ -59,7 +59,7 @@ pub(super) fn check_alter(cx: &mut Context<'_>, kind: i8, name: &str) -> Outcome
 
 /// Makes the client the user of a group's dead letters if it changes one of their keys (queues Q2). A client that may
 /// do everything can name another user, so that a restore keeps the old one.
-pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> ResourceChange {
+pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) -> Outcome<ResourceChange> {
     let keys: Vec<&String> = match &change.operation {
         ConfigOperation::Replace(values) => values.iter().map(|(key, _)| key).collect(),
         ConfigOperation::Incremental(operations) => operations.iter().map(|(key, ..)| key).collect(),
@@ -68,7 +68,13 @@ pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) ->
     let is_of_dead_letters =
         matches!(change.resource, ConfigResource::Group(_)) && keys.iter().any(|key| key.starts_with(DEAD_LETTER_KEYS));
     if is_of_dead_letters && !names_user {
-        let user = Some(format!("{}@{}", cx.stored_principal(), cx.connection.origin.client_host));
+        let Some(principal) = cx.stored_principal() else {
+            let text = "An ACL names a group, and brokers of earlier releases cannot check dead letters against it. \
+                        Run `millrace cluster finalize` first, or log in without groups.";
+            let refusal = ItemError::new(ErrorCode::PolicyViolation, text);
+            return ends_dead_letters(&change.operation).then_some(change).ok_or(refusal);
+        };
+        let user = Some(format!("{principal}@{}", cx.connection.origin.client_host));
         match &mut change.operation {
             ConfigOperation::Replace(values) => {
                 values.retain(|(key, _)| key != DEAD_LETTER_USER.name);
@@ -80,7 +86,14 @@ pub(super) fn sign_dead_letters(cx: &Context<'_>, mut change: ResourceChange) ->
             }
         }
     }
-    change
+    Ok(change)
+}
+
+/// Whether `operation` only deletes keys, and the dead-letter topic is among them. That needs no user.
+fn ends_dead_letters(operation: &ConfigOperation) -> bool {
+    let ConfigOperation::Incremental(operations) = operation else { return false };
+    operations.iter().all(|(_, kind, _)| matches!(kind, ConfigOperationKind::Delete))
+        && operations.iter().any(|(key, ..)| key == DEAD_LETTER_TOPIC.name)
 }
 
 /// Returns the error `INVALID_REQUEST`.

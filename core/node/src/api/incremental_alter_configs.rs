@@ -28,10 +28,10 @@ fn handle(cx: &mut Context<'_>, body: Bytes) -> Result<Step, WireError> {
             let me = cx.settings.broker_id;
             Some(broker_loggers::alter(&cx.shared.loggers, me, &resource, request.validate_only))
         } else {
-            match change(&resource) {
+            match change(&resource).and_then(|change| sign_dead_letters(cx, change)) {
                 Err(error) => Some(Err(error)),
                 Ok(change) => {
-                    resources.push(sign_dead_letters(cx, change));
+                    resources.push(change);
                     None
                 }
             }

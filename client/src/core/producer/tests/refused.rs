@@ -52,6 +52,32 @@ fn a_batch_that_is_too_large_is_sent_in_smaller_ones() {
 }
 
 #[test]
+fn the_batches_behind_a_refused_one_wait_and_time_out_with_its_message() {
+    let (mut net, mut config) = (Net::new(&[("t", &[(1, 1)])]), config());
+    (config.linger, config.batch_size) = (Duration::ZERO, 1);
+    (config.client.request_timeout, config.delivery_timeout) = (300 * MILLI, 400 * MILLI);
+    let mut core = start(config, &mut net);
+    for value in ["a", "b"] {
+        send(&mut core, &net, 0, value);
+    }
+    net.run(&mut core);
+    identify(&mut core, &mut net, 7);
+    for _ in 0..50 {
+        while let Some(sent) = net.next_of(ApiKey::Produce) {
+            assert_eq!(values(&sent), ["a"]);
+            let mut answer = reply(&sent, ErrorCode::NotEnoughReplicas, -1);
+            if let ResponseKind::Produce(answer) = &mut answer {
+                answer.responses[0].partition_responses[0].error_message = Some(crate::wire::text("no room"));
+            }
+            net.answer(&mut core, &sent, answer);
+        }
+        net.pass(&mut core, 10 * MILLI);
+    }
+    let texts: Vec<_> = outcomes(&mut core).into_iter().map(|(_, it)| it.expect_err("late").to_string()).collect();
+    assert!(texts.len() == 2 && texts.iter().all(|text| text.contains("no room")), "{texts:?}");
+}
+
+#[test]
 fn only_a_record_that_is_too_large_fails() {
     let mut net = Net::new(&[("t", &[(1, 1)])]);
     let huge = "x".repeat(900);

@@ -137,7 +137,8 @@ impl ProducerCore {
     pub fn transaction_obstacle(&self) -> Option<ClientError> {
         let call = self.transactions.as_ref().and_then(|transactions| transactions.call.as_ref());
         let refusal = call.and_then(|(call, _)| self.calls.last_error(*call));
-        refusal.or_else(|| self.obstacle()).or_else(|| self.cluster.problem())
+        let of_batch = || self.active().into_iter().find_map(|index| self.accumulator.peek(index)?.last_error());
+        refusal.or_else(|| self.obstacle()).or_else(|| self.cluster.problem()).or_else(of_batch)
     }
 
     fn usable_transactions(&mut self) -> Result<&mut Transactions> {
