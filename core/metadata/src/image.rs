@@ -1,6 +1,7 @@
 //! The replicated cluster metadata at one metadata epoch.
 
 mod adoption;
+mod owners;
 mod switches;
 
 use std::collections::{BTreeMap, BTreeSet};

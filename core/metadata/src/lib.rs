@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod acceptor_choice;
+pub mod acl_flaws;
 pub mod adoption;
 mod apply;
 mod ballot;

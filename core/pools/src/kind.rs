@@ -1,7 +1,5 @@
 //! The list of a broker's pools.
 
-use crate::pool::Pool;
-
 /// The unit of a pool's amounts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unit {
@@ -98,27 +96,4 @@ kinds! {
     Segments, "segments", Places, Refuses;
     /// The logs in the data directory.
     Disk, "disk", Bytes, Refuses;
-}
-
-/// One pool of each kind. Each is without a limit until its user [sets the size](Pool::sized).
-#[derive(Debug, Clone)]
-pub struct Pools(Vec<Pool>);
-
-impl Default for Pools {
-    fn default() -> Self {
-        Self(Kind::EVERY.iter().map(|kind| Pool::new(*kind, usize::MAX)).collect())
-    }
-}
-
-impl Pools {
-    /// The pool of `kind`.
-    #[must_use]
-    pub fn get(&self, kind: Kind) -> &Pool {
-        &self.0[kind as usize]
-    }
-
-    /// All pools.
-    pub fn iter(&self) -> impl Iterator<Item = &Pool> {
-        self.0.iter()
-    }
 }

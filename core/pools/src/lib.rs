@@ -8,9 +8,9 @@ mod kind;
 mod owner;
 mod pool;
 
-pub use kind::{Kind, Pools, Unit, WhenFull};
+pub use kind::{Kind, Unit, WhenFull};
 pub use owner::Owner;
-pub use pool::{Account, Charge, Full, Pool, Usage};
+pub use pool::{Account, Charge, Full, Pool, Pools, Usage};
 
 #[cfg(test)]
 mod tests;

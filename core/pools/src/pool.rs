@@ -313,3 +313,26 @@ impl fmt::Display for Full {
 }
 
 impl std::error::Error for Full {}
+
+/// One pool of each kind. Each is without a limit until its user [sets the size](Pool::sized).
+#[derive(Debug, Clone)]
+pub struct Pools(Vec<Pool>);
+
+impl Default for Pools {
+    fn default() -> Self {
+        Self(Kind::EVERY.iter().map(|kind| Pool::new(*kind, usize::MAX)).collect())
+    }
+}
+
+impl Pools {
+    /// The pool of `kind`.
+    #[must_use]
+    pub fn get(&self, kind: Kind) -> &Pool {
+        &self.0[kind as usize]
+    }
+
+    /// All pools.
+    pub fn iter(&self) -> impl Iterator<Item = &Pool> {
+        self.0.iter()
+    }
+}

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use clap::{Args, ValueEnum};
-use millrace_metadata::security::{AddressRange, operations_of};
+use millrace_metadata::acl_flaws::operations_of;
+use millrace_metadata::security::AddressRange;
 use millrace_types::acl::Operation::{All, Create, Describe, DescribeConfigs, Read, Write};
 use millrace_types::acl::ResourceType::{Cluster, Group, Topic, TransactionalId};
 use millrace_types::acl::{ANY_USER, Acl, CLUSTER, Operation, PatternType, Permission, ResourceType, WILDCARD};

@@ -54,17 +54,7 @@ pub(super) fn answer(cx: &Asking<'_>, query: &Query, options: ResponseOptions) -
         Query::WithMetadata(subject, properties, deleted) => {
             with_metadata(cx, &cx.unalias(subject), properties, *deleted, options)
         }
-        Query::ReferencedBy(subject, at) => {
-            let subject = cx.unalias(subject);
-            cx.require_read(&subject)?;
-            let among = if *at == Selector::Latest { DeletedFilter::Without } else { DeletedFilter::With };
-            let (number, _) = cx.catalog.select(&subject, *at, among)?;
-            // The owner must learn which ids block a deletion.
-            let sees_all = (cx.access)(Operation::Delete, Some(&subject));
-            let referrers = cx.catalog.referrers(&(subject, number));
-            let live = referrers.filter(|key| cx.catalog.version_keys(key, DeletedFilter::Without).next().is_some());
-            Ok(live.filter(|key| sees_all || cx.may_read_any([*key])).map(|key| key.id).collect())
-        }
+        Query::ReferencedBy(subject, at) => referenced_by(cx, subject, *at),
         Query::Schema(wanted) => {
             let stored = records::find(cx, wanted)?;
             let SchemaSelector::Id(_, asked) = wanted else {
@@ -93,6 +83,18 @@ pub(super) fn answer(cx: &Asking<'_>, query: &Query, options: ResponseOptions) -
         Query::Level(subject, or_global) => settings::get(cx, subject.as_deref(), *or_global),
         Query::Mode(subject, or_global) => settings::mode(cx, subject.as_deref(), *or_global),
     }
+}
+
+fn referenced_by(cx: &Asking<'_>, subject: &str, at: Selector) -> Answer {
+    let subject = cx.unalias(subject);
+    cx.require_read(&subject)?;
+    let among = if at == Selector::Latest { DeletedFilter::Without } else { DeletedFilter::With };
+    let (number, _) = cx.catalog.select(&subject, at, among)?;
+    // The owner must learn which ids block a deletion.
+    let sees_all = (cx.access)(Operation::Delete, Some(&subject));
+    let referrers = cx.catalog.referrers(&(subject, number));
+    let live = referrers.filter(|key| cx.catalog.version_keys(key, DeletedFilter::Without).next().is_some());
+    Ok(live.filter(|key| sees_all || cx.may_read_any([*key])).map(|key| key.id).collect())
 }
 
 pub(super) fn version<'a>(

@@ -209,8 +209,8 @@ keys! {
         "The most partitions in the answer to one DescribeTopicPartitions request. The client requests the others with the returned cursor.");
     MEMORY_BUDGET_BYTES: Option<i64> = key("memory.budget.bytes",
         Kind::Long(Number { default: None, min: super::memory::MIN_BUDGET, max: i64::MAX }),
-        "The memory of the broker, without the page cache. Connections, requests, responses, caches, searches, schemas and \
-         keys have shares of it. By default three quarters of the cgroup's limit, or else of the machine's memory.")
+        "The memory of the broker, without the page cache. Each pool, such as connections, producers or groups, \
+         has a share of it. By default three quarters of the cgroup's limit, or else of the machine's memory.")
         .unit(Unit::Bytes).decided_at_start();
     MONITORING_LISTENER: String = key("monitoring.listener", Kind::Text(Some(""), Valid::Any),
         "Address that serves only /health/live, /health/ready and /metrics, without TLS or a login; empty for none. It may be any address, and :PORT selects all interfaces.")

@@ -11,7 +11,7 @@ use super::host::{AddressRange, ip_address};
 use super::sorted::Sorted;
 
 /// The resources to which an ACL applies. The name is in bytes, because the search for prefixes may cut a character.
-pub(super) type Pattern<'a> = (ResourceType, PatternType, &'a [u8]);
+pub(crate) type Pattern<'a> = (ResourceType, PatternType, &'a [u8]);
 
 /// A principal and a host as an ACL names them. Either can be a wildcard.
 pub(super) type Subject<'a> = (&'a str, &'a str);
@@ -98,7 +98,7 @@ impl Acls {
         literals.filter(|literal| self.has_pattern(*literal)).chain(self.prefixes(kind, name.as_bytes()))
     }
 
-    pub(super) fn of_pattern<'a>(&'a self, wanted: Pattern<'a>) -> impl Iterator<Item = &'a Acl> {
+    pub(crate) fn of_pattern<'a>(&'a self, wanted: Pattern<'a>) -> impl Iterator<Item = &'a Acl> {
         self.by_resource.range(move |acl| pattern(acl).cmp(&wanted))
     }
 
@@ -126,7 +126,7 @@ impl Acls {
     }
 
     /// Returns each prefixed pattern that has an ACL and with which `name` begins, the longest first.
-    pub(super) fn prefixes<'a>(&'a self, kind: ResourceType, name: &'a [u8]) -> impl Iterator<Item = Pattern<'a>> {
+    pub(crate) fn prefixes<'a>(&'a self, kind: ResourceType, name: &'a [u8]) -> impl Iterator<Item = Pattern<'a>> {
         let mut rest = name;
         std::iter::from_fn(move || {
             while !rest.is_empty() {

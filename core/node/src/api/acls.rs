@@ -16,7 +16,8 @@ use kafka_protocol::messages::{
     DescribeAclsResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host, why_unmatchable};
+use millrace_metadata::acl_flaws::why_unmatchable;
+use millrace_metadata::security::{Acls, SecurityCommand, SecurityResult, canonical_host};
 use millrace_metadata::{CommandResult, ItemError, Outcome};
 use millrace_types::ErrorCode;
 use millrace_types::acl::{Acl, AclFilter, Operation, PatternFilter, PatternType, Permission, ResourceType};

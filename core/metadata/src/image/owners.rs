@@ -36,13 +36,14 @@ impl Image {
     /// The owner for a name of which one application can have thousands, such as a group or a transactional id.
     #[must_use]
     pub fn name_owner(&self, kind: ResourceType, name: &str) -> Owner {
-        self.resource_owner(kind, name).unwrap_or_else(|| {
-            // A super user has no ACLs, so its own name and a dot are its prefix.
-            let mut users = self.authorizer().super_users().iter();
-            let first = name.split_once('.').map(|(first, _)| first);
-            let user = first.and_then(|first| users.find(|user| user.strip_prefix("User:") == Some(first)));
-            user.map_or_else(|| Owner::of_name(name), |user| Owner::Administrator(user.as_str().into()))
-        })
+        self.resource_owner(kind, name).or_else(|| self.super_user_of(name)).unwrap_or_else(|| Owner::of_name(name))
+    }
+
+    /// A super user has no ACLs, so its own name and a dot are its prefix.
+    fn super_user_of(&self, name: &str) -> Option<Owner> {
+        let (first, _) = name.split_once('.')?;
+        let user = self.authorizer().super_users().iter().find(|user| user.strip_prefix("User:") == Some(first))?;
+        Some(Owner::Administrator(user.as_str().into()))
     }
 
     /// The owner for the topic `name`.
@@ -51,7 +52,8 @@ impl Image {
         if crate::is_internal(name) {
             return Owner::Broker;
         }
-        self.resource_owner(ResourceType::Topic, name).unwrap_or_else(|| Owner::Topic(name.into()))
+        let user = self.resource_owner(ResourceType::Topic, name).or_else(|| self.super_user_of(name));
+        user.unwrap_or_else(|| Owner::Topic(name.into()))
     }
 }
 

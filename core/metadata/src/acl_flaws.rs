@@ -6,10 +6,10 @@
 use millrace_types::Principal;
 use millrace_types::acl::{ANY_USER, Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
-use super::host::{AddressRange, ip_address};
 use crate::Image;
 use crate::config::SASL_OAUTHBEARER_JWKS_ENDPOINT_URL;
 use crate::membership::Feature;
+use crate::security::{AddressRange, ip_address};
 
 const STAR: &str = "* is a wildcard only as the whole of a LITERAL name. For a prefix, leave it out and use PREFIXED";
 
