@@ -97,8 +97,9 @@ fn any_broker_serves_keys_and_locks_under_the_acls_of_the_topic() {
 fn locking(roots: &[Http]) {
     assert_eq!(ask(&roots[1], "PUT s/locks/job?ttl=1h30m 7", 200).body, json!({"token": 1, "ttl_ms": 5_400_000}));
     assert_eq!(ask(&roots[2], "PUT s/locks/job?ttl=1h&wait=50ms 8", 409).body["error"], "LOCK_HELD");
-    let crowd: Vec<TcpStream> = [&roots[1]; 32].into_iter().chain([&roots[0]]).map(contender).collect();
-    await_contenders(&roots[0], 33);
+    // An administrator gets one place more than other users.
+    let crowd: Vec<TcpStream> = [&roots[1]; 33].into_iter().chain([&roots[0]]).map(contender).collect();
+    await_contenders(&roots[0], 34);
     ask(&roots[1], "PUT s/locks/job?ttl=1h&wait=1s 8", 429);
     assert_eq!(ask(&roots[1], "PUT s/locks/job?ttl=1d&token=1 7", 200).body["token"], 1);
     drop(crowd);

@@ -292,7 +292,8 @@ fn each_listener_returns_its_own_address() {
 #[test]
 fn few_descriptors_serve_many_partitions_and_leave_the_admin_interface_reachable() {
     let directory = tempdir().expect("a directory");
-    let limited = crate::common::launch::with_descriptors(256, &command(directory.path(), &[]));
+    // Without the key, one address would leave a reserve for others.
+    let limited = crate::common::launch::with_descriptors(256, &command(directory.path(), &["max.connections=152"]));
     let broker = Starting::run(limited).within(Duration::from_secs(30)).unwrap_or_else(|late| late.give_up());
     let mut client = broker.connect();
     // Set `flush.messages` to `i64::MAX`, so that all 600 partitions keep unflushed records.
