@@ -178,8 +178,8 @@ impl ReplicaMemory {
         }
         self.count_producers(now, true, log);
         let (account, most) = (self.producers.account(), log.stored().config().max_producers);
-        // A producer whose batch was refused should be able to abort.
-        let may_exceed = is_marker && account.pool().used() < account.pool().size() / 32 * 29;
+        // A producer whose batch was refused must be able to abort. The excess takes no room from other owners.
+        let may_exceed = is_marker && account.held() / 2 < account.pool().size();
         let reason = if account.room() < PRODUCER_BYTES && !may_exceed {
             account.refuse().to_string()
         } else if log.stored().producer_count() >= most {

@@ -134,15 +134,16 @@ fn a_follower_keeps_the_trace_of_a_producer_that_only_seems_idle() {
 
 #[test]
 fn markers_of_unknown_producers_wait_for_room() {
-    let (mut fixture, _) = filled();
+    let (mut fixture, end) = filled();
     let mut abort = |id| {
         let (producer, outcome, flow) = (Producer { id, epoch: 0 }, TransactionOutcome::Abort, TransactionFlow::V1);
         let marker = Marker { producer, outcome, flow, coordinator_epoch: 1, decided_at: Some(0) };
         let token = fixture.call(PartitionOp::WriteMarker { marker, token: None, deadline: Instant::NEVER });
         matches!(fixture.answer(token), Some(PartitionAnswer::MarkerCommitted { .. }))
     };
-    let taken = (100..200).filter(|id| abort(*id)).count();
-    assert!((1..10).contains(&taken) && abort(0), "{taken}");
+    let taken = (100..300).filter(|id| abort(*id)).count();
+    assert!(end as usize + taken == 200 && abort(0), "{taken}");
+    assert!(limit(&fixture, 100).account(&Owner::Topic("other".into())).room() >= 4 * PRODUCER_BYTES);
 }
 
 #[test]
