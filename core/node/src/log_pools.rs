@@ -137,6 +137,18 @@ impl LogPools {
         grown.map_err(|full| format!("{full}: delete records or topics, or lower their retention"))
     }
 
+    /// The pool in which the owner of `topic` lacks the room for a usual write.
+    pub(crate) fn refusing(&self, image: &Image, topic: &Topic) -> Option<Kind> {
+        let keys = if topic.settings.conditional_bytes.is_some() { 1 << 20 } else { 0 };
+        let is_short = |(kind, usual): &(Kind, usize)| {
+            let pool = self.pools.get(*kind);
+            let room = || pool.account(&image.topic_owner(&topic.name)).room();
+            pool.used() > pool.size() / 2 && !topic.internal && room() < (pool.size() / 16).min(*usual)
+        };
+        let needs = [(Kind::Disk, 1 << 20), (Kind::Keys, keys), (Kind::Producers, 1 << 10)];
+        needs.into_iter().find(is_short).map(|(kind, _)| kind)
+    }
+
     /// Counts the refusals of replicas in `result`, which another broker may have planned.
     pub(crate) fn count_refusals(&self, result: &CommandResult) {
         let errors: Vec<&ItemError> = match result {

@@ -25,7 +25,7 @@ pub enum Health {
     UnderReplicated,
     /// It is a mirror that has stopped copying its source.
     Stopped,
-    /// It has a leader, but refuses either all writes or those with acks=all.
+    /// It has a leader, but refuses all writes, those with acks=all, or those that need room in a full pool.
     Unwritable,
     /// The responding broker knows no leader that it can name to clients.
     Unavailable,

@@ -46,6 +46,11 @@ fn check_leader(findings: &mut Findings<'_>, leader: BrokerId) {
         findings.say(format!("Clients that ask broker {me} for the leader get none; other brokers may serve them."));
         findings.wait(Health::Unavailable, &awaited);
     }
+    if let Some(pool) = findings.partition.reports.get(&leader).and_then(|report| report.full_pool.clone()) {
+        findings.say(format!("Broker {leader} refuses writes that need room in its pool `{pool}`."));
+        findings.advise("Let the topic's owner use less of that pool, or ask the operator to enlarge it.".to_owned());
+        findings.wait(Health::Unwritable, &format!("room in the pool `{pool}` of broker {leader}"));
+    }
     if let Some(awaited) = findings.name_faults(leader) {
         let has = |fault| findings.partition.reports.get(&leader).is_some_and(|report| report.faults.contains(&fault));
         let health = match (has(DiskFault::Full) || has(DiskFault::Failed), has(DiskFault::Corrupt)) {

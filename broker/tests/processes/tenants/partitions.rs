@@ -40,6 +40,7 @@ fn flood_producers(teams: &Teams, size: usize) -> Box<dyn Any> {
     assert!(message.contains("`producers` has no room for User:red"), "{message:?}");
     assert_eq!(red(10 * most, 1).error_code, 19, "no batch overtakes a refused one");
     assert_eq!((red(0, 0).base_offset, red(0, 1).error_code), (0, 0), "the oldest producer is still known");
+    assert!(teams.cli("red", "explain red.events").1.contains("room in its pool `producers`"));
     Box::new(())
 }
 

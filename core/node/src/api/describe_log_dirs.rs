@@ -83,13 +83,17 @@ fn described(
     numbers: Option<&BTreeSet<i32>>,
     with_reports: bool,
 ) -> Option<DescribeLogDirsTopic> {
+    let full_pool = cx.shared.logs.refusing(&cx.directory.image(), topic);
     let partition = |at: TopicPartition| {
         if numbers.is_some_and(|numbers| !numbers.contains(&at.partition)) {
             return None;
         }
         let view = cx.directory.partition(&at)?;
         let size = i64::try_from(view.log.size_bytes()).unwrap_or(i64::MAX);
-        let report = || ReplicaReport::of(&view, cx.directory.observed().failure(at));
+        let report = || ReplicaReport {
+            full_pool: full_pool.map(|kind| kind.name().to_owned()),
+            ..ReplicaReport::of(&view, cx.directory.observed().failure(at))
+        };
         let tags = if with_reports { report().write() } else { Tags::new() };
         let partition = DescribeLogDirsPartition::default().with_partition_index(at.partition);
         Some(partition.with_partition_size(size).with_unknown_tagged_fields(tags))

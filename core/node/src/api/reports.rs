@@ -30,6 +30,9 @@ const VOTERS_TAG: i32 = 10_004;
 /// The tag of the field with [`ReplicaReport::reopening`], as text. Earlier releases ignore it.
 const REOPENING_TAG: i32 = 10_005;
 
+/// The tag of the field with [`ReplicaReport::full_pool`], as text. Earlier releases ignore it.
+const POOL_TAG: i32 = 10_007;
+
 /// The tagged fields of a struct in a Kafka request or response, by tag.
 pub type Tags = BTreeMap<i32, Bytes>;
 
@@ -73,6 +76,8 @@ pub struct ReplicaReport {
     pub violation: Option<String>,
     /// The passing failure after which the replica opens again. It is then the cause of [`DiskFault::Failed`].
     pub reopening: Option<String>,
+    /// The name of a pool in which the topic's owner lacks the room for writes.
+    pub full_pool: Option<String>,
     /// The voters, if the replica knows any.
     pub voters: Option<ReportedVoters>,
 }
@@ -126,6 +131,7 @@ impl ReplicaReport {
         });
         Self {
             voters,
+            full_pool: None,
             log_end: view.log.log_end(),
             epoch: view.epoch(),
             leader: view.leader().map(|(leader, _)| leader),
@@ -144,6 +150,7 @@ impl ReplicaReport {
         let mut tags = tagged(bytes);
         tags.extend(self.violation.clone().map(|text| (VIOLATION_TAG, Bytes::from(text))));
         tags.extend(self.reopening.clone().map(|text| (REOPENING_TAG, Bytes::from(text))));
+        tags.extend(self.full_pool.clone().map(|text| (POOL_TAG, Bytes::from(text))));
         if let Some(voters) = &self.voters {
             let mut bytes = Vec::new();
             Writer::<Reports>(&mut bytes).put(voters);
@@ -161,11 +168,11 @@ impl ReplicaReport {
         let (max_lag, bits): (u64, u8) = from.get("state").ok()?;
         let all = [DiskFault::Hung, DiskFault::Full, DiskFault::Failed, DiskFault::Corrupt, DiskFault::NoRoom];
         let faults = all.into_iter().filter(|fault| bits & *fault as u8 != 0).collect();
-        let [violation, reopening] = [VIOLATION_TAG, REOPENING_TAG]
+        let [violation, reopening, full_pool] = [VIOLATION_TAG, REOPENING_TAG, POOL_TAG]
             .map(|tag| tags.get(&tag).map(|text| String::from_utf8_lossy(text).into_owned()));
         let in_sync = from.get("in sync").ok()?;
         let voters = tags.get(&VOTERS_TAG).and_then(|bytes| Reader::<Reports>::sharing(bytes).get("voters").ok());
-        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync, violation, reopening, voters })
+        Some(Self { log_end, epoch, leader, max_lag, faults, in_sync, violation, reopening, full_pool, voters })
     }
 }
 
