@@ -25,6 +25,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(80);
 /// # Errors
 /// When it cannot start, or a copy of its data directory has taken its place.
 pub fn run(config: Config) -> Result<(), StartError> {
+    // Huge pages make 60 MiB or more of untouched memory resident, for which a small budget has no room.
+    #[cfg(target_os = "linux")]
+    if config.broker.get(millrace_metadata::config::MEMORY_BUDGET_BYTES).is_some_and(|budget| budget < 512 << 20) {
+        let _only_larger = rustix::thread::disable_transparent_huge_pages(true);
+    }
     let filter = logging::start(&config.broker, &config.notices)?;
     config.warn_of_clear_logins();
     logging::abort_on_panic();
