@@ -123,7 +123,9 @@ impl World {
         let marked = if has_started { markers::check(raft, view.log.log_end()) } else { Ok(()) };
         let state = raft.check().map_err(|broken| format!("{} does not hold: {status:?}", broken.0));
         // Skip the log checks if a failed or corrupt disk cannot return the batches that were in the log.
-        let is_unreadable = is_corrupted && (followed.is_err() || !is_known);
+        // Until its crash, a process without power can still append to a write buffer.
+        let is_off = machine.power_armed && followed.as_ref().is_err_and(|why| why.ends_with("the power is off"));
+        let is_unreadable = is_off || (is_corrupted && (followed.is_err() || !is_known));
         let intact = view.readable_end() == Offset::MAX && !is_unreadable;
         if intact {
             self.judge("matching", partition, followed);
