@@ -30,6 +30,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     if config.broker.get(millrace_metadata::config::MEMORY_BUDGET_BYTES).is_some_and(|budget| budget < 512 << 20) {
         let _only_larger = rustix::thread::disable_transparent_huge_pages(true);
     }
+    millrace_protocol::RecordIter::limit_process(config.broker.max_unpacked());
     let filter = logging::start(&config.broker, &config.notices)?;
     config.warn_of_clear_logins();
     logging::abort_on_panic();

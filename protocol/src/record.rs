@@ -1,6 +1,7 @@
 //! Reads the records of a batch one by one.
 
 use std::borrow::Cow;
+use std::sync::OnceLock;
 
 use bytes::{Buf, Bytes};
 use millrace_types::{Offset, Timestamp};
@@ -10,6 +11,9 @@ use crate::compress::{Codec, CodecError};
 use crate::header::{BatchHeader, HEADER_LEN, HeaderError};
 use crate::raw_record::RawRecord;
 use crate::varint::FieldError;
+
+/// See [`RecordIter::limit_process`].
+static PROCESS_LIMIT: OnceLock<usize> = OnceLock::new();
 
 /// A record of a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,12 +87,29 @@ impl RecordIter {
     /// Maximum bytes of a batch's records after decompression. Kafka's clients write batches of one or a few megabytes.
     pub const MAX_DECOMPRESSED: usize = 64 << 20;
 
+    /// Lowers the default limits of decompression in this process to `bytes`. Only the first call has an effect.
+    pub fn limit_process(bytes: usize) {
+        PROCESS_LIMIT.get_or_init(|| bytes);
+    }
+
+    /// Lowers `limit` to that of [`Self::limit_process`].
+    #[must_use]
+    pub fn affordable(limit: usize) -> usize {
+        PROCESS_LIMIT.get().map_or(limit, |most| limit.min(*most))
+    }
+
+    /// [`Self::MAX_DECOMPRESSED`], unless the process has a lower limit.
+    #[must_use]
+    pub fn max_decompressed() -> usize {
+        Self::affordable(Self::MAX_DECOMPRESSED)
+    }
+
     /// The records of the batch at the start of `bytes`.
     ///
     /// # Errors
-    /// The batch is incomplete, or its records cannot be decompressed within [`Self::MAX_DECOMPRESSED`].
+    /// The batch is incomplete, or its records cannot be decompressed within [`Self::max_decompressed`].
     pub fn new(bytes: &Bytes) -> Result<Self, RecordError> {
-        Self::with_limit(bytes, Self::MAX_DECOMPRESSED)
+        Self::with_limit(bytes, Self::max_decompressed())
     }
 
     /// The records of the batch at the start of `bytes`. Compressed records may have up to `limit` bytes after

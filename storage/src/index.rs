@@ -25,9 +25,9 @@ const EPOCH_LEN: usize = 12;
 const ENTRY_LEN: usize = 16;
 const CRC_LEN: usize = 4;
 /// An index is thinned at this length, so it takes 256 KiB at most.
-const MAX_ENTRIES: u32 = 16_384;
-/// So many latest entries are never thinned, because small reads are near the end.
-const DENSE_ENTRIES: usize = 2_048;
+const MAX_ENTRIES: usize = 16_384;
+/// A read ignores the walk between two entries that are at most so many bytes apart.
+const SHORT_GAP: u64 = 16 << 10;
 
 /// The position of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,16 +52,32 @@ impl Index {
     /// Adds `entry`, unless it is less than `interval` bytes after the previous entry.
     pub(crate) fn add(&mut self, entry: Entry, interval: u32) {
         if self.needs_entry(entry.position, interval) {
-            if self.entries.len() >= MAX_ENTRIES as usize {
-                self.thin(entry.position.div_ceil(MAX_ENTRIES / 2));
+            if self.entries.len() >= MAX_ENTRIES {
+                self.thin(MAX_ENTRIES);
             }
             self.entries.push(entry);
         }
     }
 
-    /// Leaves the older entries at least `stride` bytes apart.
-    fn thin(&mut self, stride: u32) {
-        let dense_from = self.floor(self.entries.len().saturating_sub(DENSE_ENTRIES)).position;
+    /// The bytes that the entries take.
+    pub(crate) const fn memory(&self) -> usize {
+        self.entries.capacity() * ENTRY_LEN
+    }
+
+    /// Gives half of the memory back.
+    pub(crate) fn halve(&mut self) {
+        let places = self.entries.capacity() / 2;
+        self.thin(places);
+        // An allocator may keep the whole block of a vector that shrinks.
+        let old = std::mem::replace(&mut self.entries, Vec::with_capacity(places));
+        self.entries.extend(old);
+    }
+
+    /// Spreads half of `places` evenly. Another eighth keeps the latest entries, because small reads are near the end.
+    fn thin(&mut self, places: usize) {
+        let spread = u32::try_from(places / 2).unwrap_or(u32::MAX).max(1);
+        let stride = self.floor(self.entries.len()).position.div_ceil(spread);
+        let dense_from = self.floor(self.entries.len().saturating_sub(places / 8)).position;
         let mut due = 0;
         self.entries.retain(|entry| {
             let stays = entry.position >= dense_from.min(due);
@@ -99,6 +115,15 @@ impl Index {
     /// The last entry at or below `relative`; the segment's start if there is none.
     pub(crate) fn floor_offset(&self, relative: u32) -> Entry {
         self.floor(self.entries.partition_point(|entry| entry.relative <= relative))
+    }
+
+    /// The most bytes that a read passes on its way from `floor` to the offset `relative`, or 0 if they are few.
+    pub(crate) fn long_walk(&self, floor: Entry, relative: u32) -> u64 {
+        if floor.relative == relative {
+            return 0;
+        }
+        let gap = self.above_offset(relative).map_or(0, |next| u64::from(next.position - floor.position));
+        if gap > SHORT_GAP { gap } else { 0 }
     }
 
     /// The last entry at or below `position`.
@@ -315,10 +340,12 @@ mod tests {
         for at in 0..1 << 18 {
             index.add(Entry { relative: at, position: at * 4_096, max_before: NO_MAX }, 4_096);
         }
-        assert!(index.entries.capacity() <= MAX_ENTRIES as usize);
+        assert!(index.entries.capacity() <= MAX_ENTRIES);
         assert_eq!(index.len() + index.thinned as usize, 1 << 18);
         assert!(index.entries.windows(2).all(|pair| pair[1].position - pair[0].position <= 384 << 10));
         assert_eq!(index.floor_offset(261_001).relative, 261_001);
+        let floor = index.floor_offset(9);
+        assert!(u64::from(floor.position) + index.long_walk(floor, 9) > 9 * 4_096, "a read loads its own batch");
     }
 
     #[test]

@@ -75,13 +75,21 @@ impl PoolState {
     }
 }
 
+/// The configurations of groups are in the metadata, so their pool is none of the broker's.
+pub(crate) fn group_configs_concern(image: &millrace_metadata::Image) -> Option<Concern> {
+    let owner = image.owner_without_room_for_group_configs()?;
+    let summary = format!("the room for configurations of groups is full: {owner} holds the most");
+    Some(Concern::new("pool-full", summary, "Let that owner delete the configurations of unused groups."))
+}
+
 fn advice(kind: Kind) -> String {
     let release = match kind {
         Kind::Disk => return "Lower the retention of the largest owner's topics, or enlarge the disk.".to_owned(),
         Kind::Connections | Kind::HttpConnections => "close the connections that it no longer uses",
         Kind::Producers => "reuse its producers",
         Kind::Transactions | Kind::OpenTransactions => {
-            return "Let the largest owner use fewer transactional ids, or raise transaction.state.total.bytes.".into();
+            return "Let the largest owner use fewer transactional ids, lower transactional.id.expiration.ms, or raise \
+                    transaction.state.total.bytes.".into();
         }
         Kind::Groups | Kind::GroupMembers => {
             return "Let the largest owner remove unused groups and members, or raise group.state.total.bytes.".into();

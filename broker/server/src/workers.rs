@@ -53,13 +53,17 @@ pub(crate) struct Workers {
 
 impl Default for Workers {
     fn default() -> Self {
-        let cores = available_parallelism().map_or(1, usize::from);
-        let slots = (cores / 2).max(1);
-        Self { slots: Arc::new(Semaphore::new(slots)), turns: Mutex::default(), per_owner: 2 * slots }
+        Self::at_most(usize::MAX)
     }
 }
 
 impl Workers {
+    pub(crate) fn at_most(threads: usize) -> Self {
+        let cores = available_parallelism().map_or(1, usize::from);
+        let slots = (cores / 2).min(threads).max(1);
+        Self { slots: Arc::new(Semaphore::new(slots)), turns: Mutex::default(), per_owner: 2 * slots }
+    }
+
     fn turns_of(&self, owner: &Owner) -> Arc<Semaphore> {
         let mut turns = self.turns.lock();
         if let Some(known) = turns.get(owner) {

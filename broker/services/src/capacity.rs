@@ -96,6 +96,18 @@ impl Place {
         self.charge.amount()
     }
 
+    /// The size of the pool.
+    pub(crate) fn pool_bytes(&self) -> usize {
+        self.charge.account().pool().size()
+    }
+
+    /// As [`Self::set`] for an answer that can be asked for again. Fails with 429 if it does not fit.
+    pub(crate) fn fit(&mut self, bytes: usize) -> Result<(), ServiceError> {
+        grow_to(&mut self.charge, bytes).map_err(|full| too_many(&full))?;
+        self.set(bytes);
+        Ok(())
+    }
+
     /// Replaces the estimate by the bytes that the request really holds.
     pub(crate) fn set(&mut self, bytes: usize) {
         self.charge.set(bytes);
@@ -111,15 +123,28 @@ impl Drop for Place {
 }
 
 impl RenderedBody {
-    pub(crate) fn new(json: String, mut place: Place) -> Self {
-        place.set(json.capacity());
-        Self { json, place }
+    pub(crate) fn new(mut json: String, mut place: Place) -> Result<Self, ServiceError> {
+        json.shrink_to_fit();
+        place.fit(json.len())?;
+        Ok(Self { json, place })
     }
 }
 
 fn too_many(full: &Full) -> ServiceError {
     let message = format!("{full}; try again, or ask another broker");
     ServiceError::new(StatusCode::TOO_MANY_REQUESTS, "TOO_MANY_READERS", message)
+}
+
+/// An answer of any size passes while the pool is nearly empty, where it leaves the reserve. So does the only answer of
+/// an administrator.
+fn grow_to(charge: &mut Charge, bytes: usize) -> Result<(), Full> {
+    let (account, own) = (charge.account(), charge.amount());
+    let is_alone = account.pool().used().saturating_sub(own) <= account.pool().size() / 32;
+    if bytes <= own || is_alone || (account.held() == own && account.owner().is_privileged()) {
+        charge.set(bytes);
+        return Ok(());
+    }
+    charge.grow(bytes - own)
 }
 
 /// Takes `wanted` bytes. An owner that holds little gets fewer if the pool is nearly full, and reads in smaller steps.
@@ -130,7 +155,7 @@ fn grant(account: &Account, wanted: usize) -> Option<Charge> {
     } else if room / 2 >= held.max(LEAST_BYTES) {
         account.take(room / 2).ok()
     } else {
-        // Records that exceed their readers' estimates can fill even the reserve.
+        // Answers that cannot be asked for again can fill even the reserve.
         (held == 0 && account.owner().is_privileged()).then(|| account.charge(LEAST_BYTES))
     }
 }
@@ -208,13 +233,12 @@ impl Capacity {
     }
 
     /// Charges an answer until its client has read it. If the request `may_repeat`, this fails with 429 for a user
-    /// whose earlier answers have used up its room.
+    /// without the room.
     pub fn hold_answer(&self, user: &Requester, bytes: usize, may_repeat: bool) -> Result<Place, ServiceError> {
-        let account = self.account(Kind::Searches, user);
-        if may_repeat && account.held() > 0 && account.room() == 0 {
-            return Err(too_many(&account.refuse()));
-        }
-        Ok(self.place(Purpose::Other, account.charge(bytes)))
+        let charge = self.account(Kind::Searches, user).charge(if may_repeat { 0 } else { bytes });
+        let mut place = self.place(Purpose::Other, charge);
+        place.fit(bytes)?;
+        Ok(place)
     }
 
     /// Charges a command of `bytes` from a Kafka connection, if its user has room. A least charge bounds their number.
@@ -284,5 +308,23 @@ impl ThrottleDeadlines {
             return Err(ServiceError::new(StatusCode::TOO_MANY_REQUESTS, "THROTTLING_QUOTA_EXCEEDED", message));
         }
         Ok(wait)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_pools::Owner;
+
+    use super::*;
+
+    #[test]
+    fn large_answers_of_two_users_leave_room_for_a_third() {
+        let pool = millrace_pools::Pool::new(Kind::Searches, 4 << 20);
+        let begin = |user: &str| grant(&pool.account(&Owner::User(user.into())), 1 << 20).unwrap();
+        let mut red = begin("red");
+        grow_to(&mut red, 6 << 20).unwrap();
+        let mut blue = begin("blue");
+        assert!(grow_to(&mut blue, 6 << 20).is_err());
+        assert!(begin("green").amount() >= LEAST_BYTES);
     }
 }

@@ -108,7 +108,11 @@ impl Fixture {
                     break;
                 }
             }
-            self.take_the_rest();
+            // Until then the pool `disk` refuses records for which a segment still has room.
+            until("the broker sees the full disk", || {
+                self.take_the_rest();
+                (self.broker.metric("millrace_disk_free_bytes") < 1e6).then_some(())
+            });
         }
         topics.retain(|topic| self.produce(topic, 0) != KAFKA_STORAGE_ERROR);
         assert!(topics.is_empty(), "{topics:?} take records on a full disk");

@@ -193,3 +193,14 @@ fn invalid_batches_are_rejected_with_kafkas_codes() {
         broker.is_sound(288 << 20);
     }
 }
+
+#[test]
+fn a_small_budget_limits_decompression_whatever_the_topic_allows() {
+    let directory = tempdir().expect("a directory");
+    let broker = Broker::start(directory.path(), &["memory.budget.bytes=64MiB"]);
+    let mut client = broker.connect();
+    assert_eq!(client.create_topic("t", 1, &[("compression.type", "lz4"), ("max.message.bytes", "99000000")]), 0);
+    client.await_leaders("t");
+    let zeros = vec![0; 9 << 20];
+    assert_eq!(produce(&mut client, "t", batch(Codec::Zstd, &[&zeros]).to_vec()), MESSAGE_TOO_LARGE);
+}

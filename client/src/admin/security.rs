@@ -38,8 +38,8 @@ impl Admin {
 
     /// Creates `user` or changes its password, for each of `credentials`.
     ///
-    /// If this replaces only one of the user's two credentials, Millrace deletes the other, which has the old password.
-    /// Kafka and releases up to 0.1.3 keep it.
+    /// Its credential of another mechanism stays, unless both were set in one call. Millrace then deletes it, since it
+    /// has the old password.
     ///
     /// The client salts and stretches the password. The result is enough to log in, so use a connection with TLS.
     ///
@@ -54,7 +54,10 @@ impl Admin {
             return Err(ClientError::config("the password must not be empty or contain a zero byte"));
         }
         let (password, credentials) = (password.clone(), credentials.to_vec());
-        let stretch = move || credentials.iter().map(|it| Ok(Change::set(*it, &password, entropy()?))).collect();
+        let salt_len = if credentials.len() > 1 { ScramMechanism::PAIRED_SALT_LEN } else { 32 };
+        let stretch = move || {
+            credentials.iter().map(|it| Ok(Change::set(*it, &password, entropy()?[..salt_len].to_vec()))).collect()
+        };
         let changes: Result<Vec<Change>> =
             tokio::task::spawn_blocking(stretch).await.map_err(|_| ClientError::Closed)?;
         self.alter_user(user, changes?).await

@@ -37,6 +37,25 @@ pub(crate) fn may_overdraw(pool: &Pool) -> bool {
     pool.used() / 2 < pool.size()
 }
 
+/// Whether a new name is charged to its `client`, in place of the owner `named` that follows from the name.
+///
+/// Anybody can use up the room of names that belong to no user. Each client then has a small part for itself. A load
+/// forgets the clients, so that part is a single name in a full pool, and ends at a quarter above its size.
+pub(crate) fn is_charged_to_client(pools: [&Pool; 2], named: &Owner, client: &Owner) -> bool {
+    let mut short = pools.into_iter().filter(|pool| pool.account(named).room() < pool.size() / 16).peekable();
+    matches!(named, Owner::Prefix(_))
+        && short.peek().is_some()
+        && short.all(|pool| {
+            let part = if pool.used() < pool.size() { pool.size() / 64 } else { 1 };
+            pool.account(client).held() < part && pool.used().saturating_sub(pool.size()) < pool.size() / 4
+        })
+}
+
+/// The owner of a name that is `charged` to somebody. Only a user's ACL moves it.
+pub(crate) fn current_owner(named: Owner, charged: Option<&Owner>) -> Owner {
+    charged.filter(|_| matches!(named, Owner::Prefix(_))).cloned().unwrap_or(named)
+}
+
 /// Frees the node that a map keeps after its last entry is removed.
 pub(crate) fn shrink<K, V>(map: &mut BTreeMap<K, V>) {
     if map.is_empty() {
@@ -53,6 +72,8 @@ pub struct GroupPools {
     pub members: Pool,
     /// Delayed jobs.
     pub delayed: Pool,
+    /// The client that pays for the group which the current request creates.
+    pub(crate) creator: Option<Owner>,
 }
 
 impl GroupPools {
@@ -63,19 +84,31 @@ impl GroupPools {
             stored: pools.get(Kind::Groups).sized(group_bytes / 2),
             members: pools.get(Kind::GroupMembers).sized(group_bytes / 2),
             delayed: pools.get(Kind::Delayed).sized(delayed_bytes),
+            creator: None,
         }
+    }
+
+    /// Whether a request that can create a group must [name its client](crate::GroupRequest::OfClient).
+    #[must_use]
+    pub fn is_crowded(&self) -> bool {
+        [&self.stored, &self.members].into_iter().any(|pool| pool.used() > pool.size() / 2)
+    }
+
+    /// The owner of a group whose name gives the owner `named`. A new group has no `charges`.
+    pub(crate) fn owner(&self, named: Owner, charges: Option<&Charges>) -> Owner {
+        current_owner(named, charges.map(|it| it.stored.account().owner()).or(self.creator.as_ref()))
     }
 
     /// Returns a group's charges under the metadata of `version`, whose ACLs may name another `owner`.
     pub(crate) fn renew(&self, known: Option<Charges>, version: i64, owner: impl FnOnce() -> Owner) -> Charges {
         let Some(mut charges) = known else {
-            let owner = owner();
+            let owner = self.owner(owner(), None);
             let open = |pool: &Pool| pool.account(&owner).charge(0);
             let (stored, members, delayed) = (open(&self.stored), open(&self.members), open(&self.delayed));
             return Charges { version, stored, members, delayed };
         };
         if std::mem::replace(&mut charges.version, version) != version {
-            let owner = owner();
+            let owner = self.owner(owner(), Some(&charges));
             for charge in [&mut charges.stored, &mut charges.members, &mut charges.delayed] {
                 charge.move_to(&owner);
             }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use millrace_pools::Owner;
 use millrace_types::{LeaderEpoch, Marker, Offset, Principal, Producer, Timestamp, TopicPartition, VerificationToken};
 
 use crate::import::Import;
@@ -54,6 +55,15 @@ pub enum GroupRequest {
     DescribeConsumerGroups(Vec<Arc<str>>),
     /// A request about share groups.
     Share(share::ShareRequest),
+    /// A request that can create a group, with the client that pays if the group's name has no room.
+    OfClient {
+        /// The user or the address of the client.
+        client: Owner,
+        /// The group id.
+        group: Arc<str>,
+        /// The request.
+        request: Box<Self>,
+    },
     /// `ListGroups`.
     List {
         /// Lists only groups in these states, matched case-insensitively; empty lists all groups (KIP-518).

@@ -109,6 +109,8 @@ features! {
     AclGroups = 4,
     /// `topic.rules` changes while the brokers run, and restores and administrators pass limits of new topics.
     TopicRules = 4,
+    /// One record stands for many transactional ids of a series.
+    FoldedIds = 4,
 }
 
 /// The feature level of this release, which is that of the table's last row. Release 0.1.0 reports no level, which

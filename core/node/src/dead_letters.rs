@@ -13,7 +13,7 @@ use millrace_mutation::mutation;
 use millrace_protocol::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, RawRecord, RecordFields, RecordIter};
 use millrace_replica::MAX_BATCH;
 use millrace_types::acl::{CLUSTER, Operation, ResourceType};
-use millrace_types::{Offset, Principal, Timestamp, TopicPartition};
+use millrace_types::{Offset, Principal, ScramMechanism, Timestamp, TopicPartition};
 
 /// The beginning of the names of a dead letter's own headers.
 pub const HEADERS: &str = "__dlq.errors.";
@@ -43,11 +43,25 @@ pub struct Envelope {
     pub(crate) copies: bool,
 }
 
+/// Begins the signature of a user who is known to be in no group.
+pub(crate) const NO_GROUPS: &str = "Group:;";
+
+/// Whether `principal` may be a token's user whose groups were left out, as they are before feature level 4.
+pub(crate) fn may_lack_groups(image: &Image, principal: &Principal) -> bool {
+    let has_password =
+        ScramMechanism::EVERY.iter().any(|it| image.security().credential(principal.name(), *it).is_some());
+    principal.groups().next().is_none() && !principal.is_anonymous() && !has_password
+}
+
 /// A dead letter gives nobody more than the ACLs give the user who has configured it (queues Q2).
 #[mutation(WriteDeadLettersForAnybody => true)]
 fn may(image: &Image, user: &str, operation: Operation, kind: ResourceType, name: &str) -> bool {
     let (principal, host) = user.rsplit_once('@').unwrap_or((user, ""));
-    let principal = Principal::user_from_text(principal).unwrap_or_else(Principal::anonymous);
+    let mut principal = Principal::user_from_text(principal).unwrap_or_else(Principal::anonymous);
+    if may_lack_groups(image, &principal) {
+        // This gives `Principal::UNKNOWN_GROUPS`, to which the denials of all groups apply.
+        principal = principal.with_groups(&["*".to_owned()]);
+    }
     image.authorizer().allows(image.security(), &principal, host, operation, kind, name)
 }
 
@@ -86,6 +100,7 @@ impl Envelope {
         let reading = if copies { Operation::Read } else { Operation::Describe };
         for (operation, topic) in [(reading, &*source.name), (Operation::Write, name)] {
             if !may(image, user, operation, ResourceType::Topic, topic) {
+                let user = user.trim_start_matches(NO_GROUPS);
                 return refused(format!(
                     "'{user}' has configured the letters, and lacks the permission {operation:?} on topic '{topic}'. Add \
                      that ACL, or set {DEAD_LETTER_TOPIC} again as a user who has it."
@@ -193,4 +208,24 @@ struct BatchDraft {
     offsets: Vec<Offset>,
     problem: Option<Arc<str>>,
     now: Timestamp,
+}
+
+#[cfg(test)]
+mod tests {
+    use millrace_types::acl::Permission;
+
+    use super::*;
+    use crate::testing::World;
+
+    #[test]
+    fn a_signature_without_its_groups_meets_the_denials_of_all_groups() {
+        let world = World::with_config(1, &[("authorizer.class.name", "standard")]);
+        let writes =
+            |user: &str| may(&world.shared.directory.image(), user, Operation::Write, ResourceType::Topic, "t");
+        let signatures = ["User:ann@::1", "Group:;User:ann@::1", "Group:staff;User:ann@::1"];
+        world.acl(Permission::Allow, "ann", Operation::Write, ResourceType::Topic, "t");
+        assert_eq!(signatures.map(writes), [true; 3]);
+        world.acl(Permission::Deny, "Group:guests", Operation::Write, ResourceType::Topic, "t");
+        assert_eq!(signatures.map(writes), [false, true, true]);
+    }
 }

@@ -87,12 +87,14 @@ impl FrontState {
         let producer_ids = ProducerIds::new(settings.broker_id);
         pools.get(millrace_pools::Kind::Producers).sized(settings.memory(Share::Producers));
         pools.get(millrace_pools::Kind::Keys).sized(settings.memory(Share::Keys));
+        let config_bytes = directory.image().local().config.group_config_bytes();
+        let group_bytes = settings.memory(Share::Groups).saturating_sub(config_bytes);
         let (responses, warned) = (Responses::within(settings.memory(Share::ResponseCache)), AtomicI64::new(i64::MIN));
         Self {
             logs: LogPools::new(&pools, directory.image().local().config.max_replicas()),
             quotas: Quotas::new(Arc::clone(&directory), &settings),
             remote: Reader::new(pools.get(Kind::RemoteCache).sized(settings.remote_cache_bytes)),
-            group_pools: GroupPools::new(&pools, settings.memory(Share::Groups), settings.memory(Share::Delayed)),
+            group_pools: GroupPools::new(&pools, group_bytes, settings.memory(Share::Delayed)),
             transaction_pools: TransactionPools::new(&pools, settings.memory(Share::Transactions)),
             delays: Delays::default(),
             pools,

@@ -4,7 +4,7 @@
 //! producer could otherwise take the reserve of a small disk. The planner of the metadata refuses new replicas.
 //! An owner without room for small segments gets larger ones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -14,18 +14,18 @@ use bytes::Bytes;
 use millrace_cluster::Directory;
 use millrace_metadata::config::MAX_LOG_BYTES;
 use millrace_metadata::{CommandResult, Image, ItemError, Topic};
-use millrace_pools::{Charge, Kind, Owner, Pools};
+use millrace_pools::{Charge, Full, Kind, Owner, Pools};
 use millrace_protocol::RecordIter;
 use millrace_replica::PartitionView;
-use millrace_types::acl::{Operation, Permission, ResourceType};
 use millrace_types::{Instant, TopicId};
 use parking_lot::Mutex;
 
 /// The pause between measurements grows with their cost. It is longer while no limit is near and the metadata stay.
 const PAUSE_PER_REPLICA: Duration = Duration::from_micros(50);
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
-/// No owner writes so many bytes between two measurements.
-const AMPLE: u64 = 32 << 30;
+/// No owner writes so many bytes between two measurements. Each replica adds those of its pause.
+const AMPLE: usize = 2 << 30;
+const AMPLE_PER_REPLICA: usize = 256 << 10;
 /// With less free space, the replicas refuse records themselves, and then hand over their leaderships.
 const FULL: u64 = 1 << 20;
 /// The blocks of a sealed segment's index file and producer snapshot.
@@ -46,8 +46,10 @@ pub struct LogPools {
 
 #[derive(Debug, Default)]
 struct Ledger {
-    /// The time and the metadata epoch of the last measurement.
-    measured: Option<(Instant, u64)>,
+    /// The time, the metadata epoch and the free space of the last measurement.
+    measured: Option<(Instant, u64, u64)>,
+    /// The last batch that each topic without a user had no room for, until it has.
+    refused: BTreeMap<TopicId, (Owner, usize)>,
     has_small_segments: bool,
     charges: BTreeMap<(Kind, Owner), Charge>,
     /// The owners of the topics that were written since the last measurement.
@@ -75,28 +77,29 @@ impl LogPools {
     /// Measures the logs if that is due. The host calls this whenever it has read the free space.
     pub fn refresh(&self, directory: &Directory, now: Instant) {
         let image = directory.image();
-        let Some(free) = directory.space().free().filter(|_| self.is_due(directory.len(), image.epoch(), now)) else {
+        let Some(free) = directory.space().free() else { return };
+        if !self.is_due(directory.len(), image.epoch(), free, now) {
             return;
-        };
+        }
         let Measurement { amounts, bytes, small } = measure(directory, &image);
         let space = free.saturating_add(bytes);
-        let present = amounts.keys().filter(|(kind, _)| *kind == Kind::Replicas).map(|(_, owner)| owner);
-        let size = match image.local().config.get(MAX_LOG_BYTES) {
-            Some(most) => space.min(most.unsigned_abs()),
-            None if is_shared(&image, present) => space,
-            None => u64::MAX,
-        };
-        self.pools.get(Kind::Disk).sized(usize::try_from(size).unwrap_or(usize::MAX));
+        // The pool keeps a sixteenth for users. Without ACLs there are none, so this leaves a 64th of the space.
+        let space = space.saturating_add(if image.authorizer().is_enabled() { 0 } else { space / 20 });
+        let size = image.local().config.get(MAX_LOG_BYTES).map_or(space, |most| space.min(most.unsigned_abs()));
+        let disk = self.pools.get(Kind::Disk).sized(usize::try_from(size).unwrap_or(usize::MAX));
         let mut ledger = self.ledger.lock();
-        (ledger.measured, ledger.has_small_segments) = (Some((now, image.epoch())), !small.is_empty());
+        (ledger.measured, ledger.has_small_segments) = (Some((now, image.epoch(), free)), !small.is_empty());
         ledger.owners.clear();
         ledger.charges.retain(|key, _| amounts.contains_key(key));
         for (key, amount) in amounts {
             self.charge_of(&mut ledger, key).set(amount);
         }
-        let mut on_disk = ledger.charges.iter().filter(|((kind, _), _)| *kind == Kind::Disk);
-        let is_scarce = size < AMPLE || on_disk.any(|(_, charge)| AMPLE > charge.account().room() as u64);
+        let room = disk.largest().map_or_else(|| disk.size(), |account| account.room());
+        let shared = (disk.size() / 16 * 15).saturating_sub(disk.used());
+        let is_scarce = room.min(shared) < AMPLE + AMPLE_PER_REPLICA * directory.len();
         self.is_scarce.store(free >= FULL && is_scarce, Relaxed);
+        ledger.refused.retain(|_, (owner, bytes)| size == space && disk.account(owner).room() < *bytes);
+        directory.space().set_used_up(ledger.refused.keys().copied().collect());
         drop(ledger);
         for (owner, views) in small {
             let is_short = self.pools.get(Kind::Segments).account(&owner).room() == 0;
@@ -106,11 +109,11 @@ impl LogPools {
         }
     }
 
-    fn is_due(&self, replicas: usize, epoch: u64, now: Instant) -> bool {
+    fn is_due(&self, replicas: usize, epoch: u64, free: u64, now: Instant) -> bool {
         let ledger = self.ledger.lock();
-        let Some((last, known)) = ledger.measured else { return true };
+        let Some((last, known, was_free)) = ledger.measured else { return true };
         let pause = PAUSE_PER_REPLICA * u32::try_from(replicas).unwrap_or(u32::MAX);
-        let is_ample = self.pools.get(Kind::Disk).size() as u64 >= AMPLE && !self.is_scarce.load(Relaxed);
+        let is_ample = was_free >= FULL && free.abs_diff(was_free) < AMPLE as u64 / 4 && !self.is_scarce.load(Relaxed);
         let is_idle = is_ample && known == epoch && !ledger.has_small_segments;
         now >= last.after(if is_idle { pause + IDLE_PAUSE } else { pause })
     }
@@ -134,6 +137,9 @@ impl LogPools {
         let mut ledger = self.ledger.lock();
         let owner = ledger.owners.entry(topic.id).or_insert_with(|| image.topic_owner(&topic.name)).clone();
         let grown = self.charge_of(&mut ledger, (Kind::Disk, owner)).grow(bytes);
+        if let Err(Full { owner: owner @ Owner::Topic(_), .. }) = &grown {
+            ledger.refused.insert(topic.id, (owner.clone(), bytes));
+        }
         grown.map_err(|full| format!("{full}: delete records or topics, or lower their retention"))
     }
 
@@ -194,21 +200,32 @@ fn measure(directory: &Directory, image: &Image) -> Measurement {
     all
 }
 
-/// Whether two owners have logs here, or may create topics. A lone owner has nobody to leave a reserve for.
-///
-/// The topics without a user count as one here. Only a disk that is really full makes room at once and gives up its
-/// leaderships, and a cluster without teams relies on that.
-fn is_shared<'a>(image: &Image, present: impl Iterator<Item = &'a Owner>) -> bool {
-    let grants = image.security().acls().iter().filter(|acl| {
-        (acl.resource_type, acl.permission) == (ResourceType::Topic, Permission::Allow)
-            && matches!(acl.operation, Operation::All | Operation::Create)
-    });
-    let mut owners = BTreeSet::new();
-    let possible = grants.filter(|acl| acl.resource_name != "*").map(|acl| image.log_owner(&acl.resource_name));
-    present.cloned().chain(possible).any(|owner| owner != Owner::Broker && owners.insert(owner) && owners.len() > 1)
-}
-
 fn has_only_tombstones(batch: &Bytes) -> bool {
     RecordIter::with_limit(batch, MAX_UNPACKED)
         .is_ok_and(|mut records| records.all(|record| record.is_ok_and(|record| record.value.is_none())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::admin::Admin;
+
+    #[test]
+    fn without_logins_a_topic_leaves_disk_space_to_the_others() {
+        let mut admin = Admin::new(&[]);
+        admin.world.topic("a", 1, &[]);
+        admin.world.topic("b", 1, &[]);
+        let (logs, directory) = (&admin.world.shared.logs, &admin.world.shared.directory);
+        let (image, batch) = (directory.image(), Bytes::from(vec![0; 2 << 20]));
+        let admits = |name: &str| logs.admit(&image, image.topic(name).unwrap(), &batch).is_ok();
+        let measure_at = |second: u64, free: u64| {
+            directory.space().refresh(1 << 30, free);
+            logs.refresh(directory, Instant::ZERO.after(Duration::from_secs(second)));
+            directory.space().is_used_up()
+        };
+        assert!(!measure_at(0, 200 << 20));
+        assert_eq!((0..100).filter(|_| admits("a")).count(), 87);
+        assert!(admits("b"));
+        assert_eq!([measure_at(1, FULL), measure_at(2, 200 << 20)], [true, false]);
+    }
 }

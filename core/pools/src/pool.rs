@@ -32,6 +32,8 @@ struct Totals {
     used: AtomicUsize,
     /// The part of `used` by which owners exceed the most that they could have taken. It takes no room from the others.
     excess: AtomicUsize,
+    /// The part of `used`, without `excess`, that prefixes hold.
+    of_prefixes: AtomicUsize,
     refusals: AtomicU64,
     /// An entry lives as long as an [`Account`] or a [`Charge`] of its owner.
     accounts: Mutex<BTreeMap<Owner, Weak<Balance>>>,
@@ -94,6 +96,7 @@ impl Pool {
             size: size.into(),
             used: 0.into(),
             excess: 0.into(),
+            of_prefixes: 0.into(),
             refusals: 0.into(),
             accounts: Mutex::default(),
         }))
@@ -197,7 +200,9 @@ impl Account {
             _ => PARTS,
         };
         let reserve = if self.owner().is_privileged() || size < 3 { 0 } else { size.div_ceil(parts) };
-        let counted = used.saturating_sub(self.pool().0.excess.load(Relaxed));
+        // A load gives the prefixes the names that their clients had paid for. That must not use up the users' part.
+        let moved = self.pool().0.of_prefixes.load(Relaxed).saturating_sub(size - size / (PARTS / 4));
+        let counted = used.saturating_sub(self.pool().0.excess.load(Relaxed)).saturating_sub(moved);
         let free = (size - reserve).saturating_sub(counted);
         let room = free.saturating_mul(FACTOR).saturating_add(1).saturating_sub(self.held()) / (FACTOR + 1);
         // The stored data of several owners can exceed the size, and an administrator must still be able to mend that.
@@ -209,8 +214,13 @@ impl Account {
     fn add(&self, change: usize) {
         let (held, size) = (self.0.held.fetch_add(change, Relaxed).wrapping_add(change), self.pool().size());
         let excess = held.saturating_sub(size - size / (FACTOR + 1));
+        let mut more = 0;
         if excess != self.0.excess.load(Relaxed) {
-            self.pool().0.excess.fetch_add(excess.wrapping_sub(self.0.excess.swap(excess, Relaxed)), Relaxed);
+            more = excess.wrapping_sub(self.0.excess.swap(excess, Relaxed));
+            self.pool().0.excess.fetch_add(more, Relaxed);
+        }
+        if matches!(self.owner(), Owner::Prefix(_)) {
+            self.pool().0.of_prefixes.fetch_add(change.wrapping_sub(more), Relaxed);
         }
     }
 
@@ -242,6 +252,9 @@ impl Account {
 impl Drop for Balance {
     fn drop(&mut self) {
         self.pool.0.excess.fetch_sub(*self.excess.get_mut(), Relaxed);
+        if matches!(self.owner, Owner::Prefix(_)) {
+            self.pool.0.of_prefixes.fetch_add(*self.excess.get_mut(), Relaxed);
+        }
         let mut accounts = self.pool.0.accounts.lock();
         // Another thread may have opened a new account meanwhile.
         if accounts.get(&self.owner).is_some_and(|entry| entry.strong_count() == 0) {

@@ -118,8 +118,8 @@ pub use event::Event;
 pub use identity::{ReplicaInstance, ReplicaKey};
 pub use invariants::Violation;
 pub use message::{
-    Ack, BeginEpoch, Denial, EndEpoch, Envelope, Fenced, FetchBody, FetchRequest, FetchResponse, Message, Probe,
-    RepairRequest, RepairResponse, VoteRequest, VoteResponse,
+    Ack, BeginEpoch, Denial, EndEpoch, Envelope, Fenced, FetchBody, FetchRequest, FetchResponse, MemoryReport, Message,
+    Probe, RepairRequest, RepairResponse, VoteRequest, VoteResponse,
 };
 pub use position::{Acknowledged, EpochStart, Position, Span};
 pub use raft::Raft;

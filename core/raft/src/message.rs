@@ -49,6 +49,21 @@ pub enum Message {
     Repair(RepairRequest),
     /// Answers a [`RepairRequest`]. The records are sent alongside the message, if the replica has them.
     RepairResponse(RepairResponse),
+    /// A follower reports that it is short of memory, or its leader answers. The Raft state machine ignores this too.
+    Memory(MemoryReport),
+}
+
+/// A follower's shortage of memory, or the leader's answer to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryReport {
+    /// The leader's epoch.
+    pub epoch: LeaderEpoch,
+    /// Whether the follower has no room for new producers.
+    pub lacks_producers: bool,
+    /// Whether the follower has no room for new keys.
+    pub lacks_keys: bool,
+    /// In an answer: no producer still repeats a batch below this offset.
+    pub idle_below: Offset,
 }
 
 /// Requests a copy of committed records, to repair a corrupt log.

@@ -38,8 +38,8 @@ impl Raft {
                 }
             }
             Message::Probe(probe) => self.on_probe(from.key, probe, out),
-            // The hosts handle repair messages themselves.
-            Message::Repair(_) | Message::RepairResponse(_) => {}
+            // The hosts handle these messages themselves.
+            Message::Repair(_) | Message::RepairResponse(_) | Message::Memory(_) => {}
         }
     }
 
@@ -138,7 +138,7 @@ impl Message {
             Self::FetchResponse(response) => response.epoch,
             Self::Ack(ack) => ack.epoch,
             Self::Probe(probe) => probe.epoch,
-            Self::Repair(_) | Self::RepairResponse(_) => 0,
+            Self::Repair(_) | Self::RepairResponse(_) | Self::Memory(_) => 0,
         }
     }
 }

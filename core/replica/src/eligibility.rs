@@ -12,6 +12,7 @@ use millrace_types::{Instant, Now};
 
 use crate::integrity::IntegrityTasks;
 use crate::leadership::successor;
+use crate::space::DiskSpace;
 use crate::state::State;
 
 /// The pause between two attempts to hand leadership over.
@@ -31,6 +32,8 @@ pub(crate) struct Eligibility {
     leaves: bool,
     /// Whether a part of the process hangs, as the host reports.
     process_hangs: bool,
+    /// Whether the topic may have used up its part of the disk. Only then does each step look that up.
+    lacks_room: bool,
     /// Set while this replica has a corrupt log or a full disk, and no other replica leads.
     ///
     /// The `bool` is true if this replica leads, and false if nobody does. The `Instant` is when that situation began.
@@ -52,6 +55,10 @@ impl Eligibility {
     /// The host reports whether a part of the process hangs.
     pub(crate) const fn process_hangs(&mut self, hangs: bool) {
         self.process_hangs = hangs;
+    }
+
+    pub(crate) const fn disk_full(&mut self) {
+        self.lacks_room = true;
     }
 
     /// Forgets all but the host's reports, since the consensus begins anew.
@@ -89,9 +96,16 @@ impl Eligibility {
     /// - A replica whose broker is about to stop hands over, and does not lead again.
     ///
     /// The only voter of a partition leads in all these cases.
-    pub(crate) fn settle(&mut self, now: Now, state: &State, integrity: &IntegrityTasks) -> YieldActions {
+    pub(crate) fn settle(
+        &mut self,
+        now: Now,
+        state: &State,
+        integrity: &IntegrityTasks,
+        space: &DiskSpace,
+    ) -> YieldActions {
+        self.lacks_room = self.lacks_room && space.is_used_up_by(state.partition().topic);
         let is_alone = state.is_alone();
-        let is_impaired = (lacks_records(integrity) || lacks_space(state)) && !is_alone;
+        let is_impaired = (lacks_records(integrity) || lacks_space(state) || self.lacks_room) && !is_alone;
         let hangs = ((state.log.disk_hangs() && state.raft.has_fitter_majority()) || self.process_hangs) && !is_alone;
         let leads = state.is_elected();
         let is_led = !leads && state.raft.leader().is_some();

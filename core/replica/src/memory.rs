@@ -1,16 +1,15 @@
 //! Charges a replica's producers and keys to the owner of its topic (`docs/internals/produce.md`).
 //!
-//! Every replica counts, but only a leader refuses. A follower must take its leader's records.
-
-mod traces;
+//! Only a leader sees retries, and only it can refuse. So it finds the idle producers for its followers, and also
+//! refuses for them.
 
 use std::time::Duration;
 
 use millrace_pools::{Charge, Kind, Owner, Pools};
+use millrace_raft::MemoryReport;
 use millrace_storage::AppendError;
-use millrace_types::{Instant, LeaderEpoch, Now, Offset};
+use millrace_types::{BrokerId, Instant, LeaderEpoch, Offset, ProducerId};
 
-use self::traces::Traces;
 use crate::log::{Entry, LogWriter};
 
 /// The memory of a producer: its entries in two half-full maps, five batches, and a part of a snapshot in progress.
@@ -19,14 +18,8 @@ pub(crate) const PRODUCER_BYTES: usize = 512;
 /// No client with an unanswered batch is silent for so long under one leader.
 pub(crate) const IDLE_MS: u64 = 15 * 60_000;
 
-/// The time for clients to repeat their batches at a new leader. Java gives up a refused batch after twice as much.
-pub(crate) const GRACE_MS: u64 = 60_000;
-
-/// The age of a timestamp from which a producer that the replica has not watched may shrink to a trace.
-const STALE_MS: i64 = 3_600_000;
-
-/// So many latest producers of a log may await an answer, whatever their timestamps say.
-const LATEST: usize = 64;
+/// The time after which a follower repeats its report. A report holds three times as long.
+const REPEAT: Duration = Duration::from_secs(5);
 
 /// Finds the records that have been committed for [`IDLE_MS`]. It trusts neither timestamps nor the wall clock.
 #[derive(Debug)]
@@ -40,25 +33,22 @@ struct Idle {
     /// The records below this offset are old enough at `due`.
     next: Offset,
     due: Instant,
-    /// From then until the end of the first period, stale timestamps count for the records below `next`.
-    grace_end: Instant,
 }
 
 impl Idle {
-    const UNKNOWN: Self =
-        Self { epoch: None, awaited: None, below: 0, next: 0, due: Instant::NEVER, grace_end: Instant::NEVER };
+    const UNKNOWN: Self = Self { epoch: None, awaited: None, below: 0, next: 0, due: Instant::NEVER };
 
     /// Returns whether a period has ended. Clients retry after an outage of any length, so each leader begins anew.
     fn follow(&mut self, now: Instant, epoch: Option<LeaderEpoch>, committed: Offset, end: Offset) -> bool {
-        let after = |ms| now.after(Duration::from_millis(ms));
+        let due = || now.after(Duration::from_millis(IDLE_MS));
         let is_void = epoch.is_none() || epoch != self.epoch || committed < self.next;
         if let Some(awaited) = is_void.then_some(end).or(self.awaited) {
             let awaited = Some(awaited.min(end)).filter(|awaited| committed < *awaited);
-            *self = Self { epoch, awaited, below: 0, next: committed, due: after(IDLE_MS), grace_end: after(GRACE_MS) };
+            *self = Self { epoch, awaited, below: 0, next: committed, due: due() };
         }
         let has_ended = self.due <= now;
         if has_ended {
-            *self = Self { epoch, below: self.next, next: committed, due: after(IDLE_MS), ..Self::UNKNOWN };
+            *self = Self { epoch, awaited: None, below: self.next, next: committed, due: due() };
         }
         has_ended
     }
@@ -70,7 +60,14 @@ pub struct ReplicaMemory {
     producers: Charge,
     keys: Charge,
     idle: Idle,
-    traces: Traces,
+    /// On a follower: the offset below which its leader has found the producers idle.
+    told_idle_below: Offset,
+    /// On a follower that is short of room: its last report.
+    sent: Option<MemoryReport>,
+    /// From then on, a step looks at the pools even if this replica's charges are the same.
+    check_at: Instant,
+    /// On a leader: the followers that lack room, each with the end of its report.
+    full: Vec<(BrokerId, MemoryReport, Instant)>,
 }
 
 impl ReplicaMemory {
@@ -78,7 +75,8 @@ impl ReplicaMemory {
     #[must_use]
     pub fn new(pools: &Pools, owner: &Owner) -> Self {
         let [producers, keys] = [Kind::Producers, Kind::Keys].map(|kind| pools.get(kind).account(owner).charge(0));
-        Self { producers, keys, idle: Idle::UNKNOWN, traces: Traces::default() }
+        let (idle, check_at) = (Idle::UNKNOWN, Instant::ZERO);
+        Self { producers, keys, idle, told_idle_below: 0, sent: None, check_at, full: Vec::new() }
     }
 
     pub(crate) fn move_to(&mut self, owner: &Owner) {
@@ -86,39 +84,84 @@ impl ReplicaMemory {
         self.keys.move_to(owner);
     }
 
-    pub(crate) fn count_keys(&mut self, bytes: u64) {
-        self.keys.set(usize::try_from(bytes).unwrap_or(usize::MAX));
+    fn is_brokers(&self) -> bool {
+        matches!(self.producers.account().owner(), Owner::Broker)
     }
 
     /// The size to which the keys and the waiting pages of this replica may grow now.
     pub(crate) fn most_key_bytes(&self) -> u64 {
-        let account = self.keys.account();
-        if *account.owner() == Owner::Broker { u64::MAX } else { (self.keys.amount() + account.room()) as u64 }
+        if self.is_brokers() {
+            u64::MAX
+        } else if self.full.iter().any(|(_, report, _)| report.lacks_keys) {
+            0
+        } else {
+            (self.keys.amount() + self.keys.account().room()) as u64
+        }
     }
 
     pub(crate) fn count_key_refusal(&self) {
         self.keys.account().refuse();
     }
 
-    /// Follows the producers of `log` after a step. `epoch` is that of the leader, if one is known.
-    pub(crate) fn settle(&mut self, now: Now, epoch: Option<LeaderEpoch>, may_refuse: bool, log: &mut LogWriter) {
-        self.traces.follow(log);
-        let (end, has_changed) = (log.stored().log_end(), self.producers.amount() != self.producer_bytes(log));
-        let has_ended = self.idle.follow(now.instant, epoch, log.high_watermark(), end);
-        if has_ended {
-            self.traces.age(may_refuse);
+    /// Follows the producers of `log` and the bytes of the `keys` after a step. `epoch` is that of the leader, if one
+    /// is known. Returns a report for that leader, if one is due.
+    pub(crate) fn settle(
+        &mut self,
+        now: Instant,
+        epoch: Option<LeaderEpoch>,
+        leads: bool,
+        keys: u64,
+        log: &mut LogWriter,
+    ) -> Option<MemoryReport> {
+        if epoch != self.idle.epoch {
+            (self.told_idle_below, self.sent, self.check_at, self.full) = (0, None, now, Vec::new());
         }
-        if has_changed || has_ended || self.idle.grace_end <= now.instant {
-            self.count_producers(now, may_refuse, log);
+        self.full.retain(|(.., until)| now < *until);
+        let has_ended = self.idle.follow(now, epoch, log.high_watermark(), log.stored().log_end());
+        let keys = usize::try_from(keys).unwrap_or(usize::MAX);
+        let is_due = has_ended || self.check_at <= now;
+        if is_due {
+            self.check_at = now.after(REPEAT);
+        } else if self.sent.is_none() && (self.producers.amount(), self.keys.amount()) == (producer_bytes(log), keys) {
+            return None;
         }
-        // A replica that starts or catches up meets the producers of many hours at once, and cannot watch them all.
-        let pool = self.producers.account().pool();
-        if has_changed && !may_refuse && pool.used() / 2 > pool.size() && self.is_short() && may_forget(log) {
-            // An eviction passes over all producers and traces, so it must free a part of them.
-            let few = self.producers.amount() / PRODUCER_BYTES / 32;
-            self.traces.evict(now, stale_below(now, LATEST, end, log), few, log);
-            self.producers.set(self.producer_bytes(log));
+        self.keys.set(keys);
+        let idle_below = if leads { self.idle.below } else { self.told_idle_below.min(log.high_watermark()) };
+        self.count_producers(idle_below, log);
+
+        let before = self.sent.take();
+        let (epoch, has_producers) = (epoch.filter(|_| !leads)?, self.producers.amount() > 0);
+        let lacks_producers = has_producers && !self.has_room(log);
+        let lacks_keys = keys > 0 && self.keys.account().room() == 0;
+        let report = MemoryReport { epoch, lacks_producers, lacks_keys, idle_below: 0 };
+        let asks = (has_producers && self.is_crowded(log)) || (has_ended && self.is_large());
+        self.sent = (asks || lacks_keys).then_some(report);
+        (self.sent != before || (is_due && self.sent.is_some())).then_some(report)
+    }
+
+    /// The time at which a report of a lack must be repeated, or ends.
+    pub(crate) fn deadline(&self) -> Instant {
+        let repeat = if self.sent.is_some_and(is_lack) { self.check_at } else { Instant::NEVER };
+        self.full.iter().fold(repeat, |first, (.., until)| first.min(*until))
+    }
+
+    /// Takes the report of a follower, and tells it which producers it may forget.
+    pub(crate) fn answer(
+        &mut self,
+        now: Instant,
+        from: BrokerId,
+        report: MemoryReport,
+        log: &LogWriter,
+    ) -> MemoryReport {
+        self.full.retain(|(broker, ..)| *broker != from);
+        if is_lack(report) {
+            self.full.push((from, report, now.after(REPEAT * 3)));
         }
+        MemoryReport { idle_below: self.idle.below.max(log.stored().producers_idle_below()), ..report }
+    }
+
+    pub(crate) const fn take_answer(&mut self, answer: MemoryReport) {
+        self.told_idle_below = answer.idle_below;
     }
 
     /// Keeps the producer that has repeated its batch at `offset`, since it may do so again.
@@ -127,56 +170,62 @@ impl ReplicaMemory {
         self.idle.next = self.idle.next.min(offset);
     }
 
-    fn producer_bytes(&self, log: &LogWriter) -> usize {
-        log.stored().producer_count() * PRODUCER_BYTES + self.traces.bytes()
+    fn has_room(&self, log: &LogWriter) -> bool {
+        self.producers.account().room() >= PRODUCER_BYTES
+            && log.stored().producer_count() < log.stored().config().max_producers
     }
 
-    fn is_short(&self) -> bool {
+    /// Whether idle producers expire. That is well before the limits, so that a steady flow of new ones is not refused.
+    fn is_crowded(&self, log: &LogWriter) -> bool {
+        let (account, most) = (self.producers.account(), log.stored().config().max_producers);
+        account.room() < account.held() / 4 + PRODUCER_BYTES || log.stored().producer_count() >= most - most / 4
+    }
+
+    /// Whether it matters that a start would also load the producers that have expired in the usual way.
+    fn is_large(&self) -> bool {
         let account = self.producers.account();
-        account.room() < account.held() / 4 + PRODUCER_BYTES
+        account.held() > account.pool().size() / 64
     }
 
-    /// Forgets idle producers well before the limits, so that a steady flow of new ones is not refused.
-    fn count_producers(&mut self, now: Now, sees_retries: bool, log: &mut LogWriter) {
-        self.producers.set(self.producer_bytes(log));
-        let most = log.stored().config().max_producers;
-        let is_crowded = self.is_short() || log.stored().producer_count() >= most - most / 4;
-        if is_crowded && self.idle.grace_end <= now.instant && may_forget(log) {
-            self.idle.grace_end = now.instant.after(Duration::from_millis(GRACE_MS));
-            self.traces.evict(now, stale_below(now, 0, self.idle.next, log), 0, log);
-            self.producers.set(self.producer_bytes(log));
-        }
-        if self.idle.below == 0 || !may_forget(log) {
+    fn count_producers(&mut self, idle_below: Offset, log: &mut LogWriter) {
+        self.producers.set(producer_bytes(log));
+        if idle_below == 0 || !log.is_intact() || log.is_truncating() {
             return;
         }
-        if is_crowded && sees_retries {
-            log.forget_producers(self.idle.below);
-        } else if is_crowded {
-            self.traces.evict(now, self.idle.below, 0, log);
+        let is_crowded = self.is_crowded(log);
+        if is_crowded {
+            log.forget_producers(idle_below);
         }
-        // A start would also load the producers that have expired in the usual way.
-        let account = self.producers.account();
-        if is_crowded || account.held() > account.pool().size() / 64 {
-            log.note_forgotten_producers(self.idle.below);
+        if is_crowded || self.is_large() {
+            log.note_forgotten_producers(idle_below);
         }
-        self.producers.set(self.producer_bytes(log));
+        self.producers.set(producer_bytes(log));
     }
 
-    /// Checks that a leader has room for the producer of `entry`. The marker of an unknown producer ends no
-    /// transaction here, so no consumer waits while its coordinator repeats it.
-    pub(crate) fn admit(&mut self, entry: &Entry, now: Now, log: &mut LogWriter) -> Result<(), AppendError> {
-        let (producer, is_marker) = match entry {
-            Entry::Batches(batches, ..) => (batches.header().producer_id, false),
-            Entry::Marker(marker, _) => (marker.producer.id, true),
-        };
-        if producer < 0 || log.stored().knows_producer(producer) || *self.producers.account().owner() == Owner::Broker {
+    /// Checks that a leader and its followers have room for the producer of `entry`.
+    pub(crate) fn admit(&mut self, entry: &Entry, log: &mut LogWriter) -> Result<(), AppendError> {
+        match entry {
+            Entry::Batches(batches, ..) => self.admit_producer(batches.header().producer_id, false, log),
+            Entry::Marker(marker, _) => self.admit_producer(marker.producer.id, true, log),
+        }
+    }
+
+    /// The marker of an unknown producer ends no transaction here, so no consumer waits while its coordinator
+    /// repeats it.
+    pub(crate) fn admit_producer(
+        &mut self,
+        id: ProducerId,
+        is_marker: bool,
+        log: &mut LogWriter,
+    ) -> Result<(), AppendError> {
+        if id < 0 {
             return Ok(());
         }
-        if let Entry::Batches(batches, ..) = entry {
-            self.traces.follow(log);
-            self.traces.check(batches.header(), log.high_watermark())?;
+        self.producers.set(producer_bytes(log));
+        if (self.full.is_empty() && self.has_room(log)) || self.is_brokers() || log.stored().knows_producer(id) {
+            return Ok(());
         }
-        self.count_producers(now, true, log);
+        self.count_producers(self.idle.below, log);
         let (account, most) = (self.producers.account(), log.stored().config().max_producers);
         // A producer whose batch was refused must be able to abort. The excess takes no room from other owners.
         let may_exceed = is_marker && account.held() / 2 < account.pool().size();
@@ -184,6 +233,9 @@ impl ReplicaMemory {
             account.refuse().to_string()
         } else if log.stored().producer_count() >= most {
             format!("it has reached producer.ids.max.per.partition={most}")
+        } else if let Some((broker, ..)) = self.full.iter().find(|(_, report, _)| report.lacks_producers && !is_marker)
+        {
+            format!("its replica on broker {} has no room for more producers of {}", broker.0, account.owner())
         } else {
             return Ok(());
         };
@@ -191,13 +243,12 @@ impl ReplicaMemory {
     }
 }
 
-fn may_forget(log: &LogWriter) -> bool {
-    log.is_intact() && !log.is_truncating()
+fn producer_bytes(log: &LogWriter) -> usize {
+    log.stored().producer_count() * PRODUCER_BYTES
 }
 
-/// The offset, up to `most`, below which all producers are stale and none is among the `latest`.
-fn stale_below(now: Now, latest: usize, most: Offset, log: &LogWriter) -> Offset {
-    log.stored().first_active_producer(log.stored().certain(now.wall) - STALE_MS, latest, most)
+const fn is_lack(report: MemoryReport) -> bool {
+    report.lacks_producers || report.lacks_keys
 }
 
 #[cfg(test)]

@@ -291,7 +291,7 @@ impl Replica {
                 }
             }
             ReplicaEvent::ProcessHangs(hangs) => self.eligibility.process_hangs(hangs),
-            ReplicaEvent::DiskFull => {}
+            ReplicaEvent::DiskFull => self.eligibility.disk_full(),
             ReplicaEvent::Leave => self.eligibility.leave(),
             ReplicaEvent::Stop => self.stop(now, out),
         }

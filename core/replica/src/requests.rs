@@ -236,6 +236,8 @@ impl Requests {
                 return Next::Nothing;
             }
             Err(Refusal::NotEnoughReplicas) => {
+                // This may be the retry of any batch.
+                state.memory.note_retry(0);
                 refuse(out, from, ErrorCode::NotEnoughReplicas);
                 return Next::Nothing;
             }

@@ -24,7 +24,7 @@ const PROBE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_
 /// A replica's share of the [`DiskSpace`].
 #[derive(Debug)]
 pub(crate) struct Reservation {
-    space: Arc<DiskSpace>,
+    pub(crate) space: Arc<DiskSpace>,
     /// Whether `space` lists the replica as a copy.
     is_copy: bool,
     /// Whether the records of the response that is being processed need a claim.

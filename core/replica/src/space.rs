@@ -9,11 +9,11 @@
 //!
 //! A copy that does not fit claims nothing, so it does not hold up smaller ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use millrace_mutation::mutation;
-use millrace_types::TopicPartition;
+use millrace_types::{TopicId, TopicPartition};
 
 const GIB: u64 = 1 << 30;
 
@@ -43,6 +43,9 @@ struct SpaceUsage {
     waiting: BTreeMap<TopicPartition, u64>,
     /// The bytes that the emergency reserve lacks.
     emergency_missing: u64,
+    used_up: BTreeSet<TopicId>,
+    /// The number of times that a topic has entered `used_up`.
+    times_used_up: usize,
 }
 
 #[derive(Debug, Default, Clone, Copy)]
@@ -116,6 +119,29 @@ impl DiskSpace {
     #[must_use]
     pub fn emergency_missing(&self) -> u64 {
         self.lock().emergency_missing
+    }
+
+    /// Sets the topics without a user that have used up their part of the disk.
+    pub fn set_used_up(&self, topics: BTreeSet<TopicId>) {
+        let usage = &mut *self.lock();
+        usage.times_used_up += topics.difference(&usage.used_up).count();
+        usage.used_up = topics;
+    }
+
+    /// A number that rises whenever a topic uses up its part.
+    #[must_use]
+    pub fn times_used_up(&self) -> usize {
+        self.lock().times_used_up
+    }
+
+    pub(crate) fn is_used_up_by(&self, topic: TopicId) -> bool {
+        self.lock().used_up.contains(&topic)
+    }
+
+    /// Whether a topic without a user has used up its part of the disk. The broker then makes room as on a full disk.
+    #[must_use]
+    pub fn is_used_up(&self) -> bool {
+        !self.lock().used_up.is_empty()
     }
 
     /// Sets the bytes that copies leave free. `None` selects them by the size of the disk.

@@ -56,7 +56,7 @@ impl BatchLimits {
     /// Maximum bytes of a compressed batch's records after decompression.
     pub(super) fn max_decompressed(&self) -> usize {
         let limit = if self.is_conditional { KeyedBatch::MAX_DECOMPRESSED } else { RecordIter::MAX_DECOMPRESSED };
-        limit.max(self.max_message_bytes)
+        RecordIter::affordable(limit.max(self.max_message_bytes))
     }
 
     /// Checks that a timestamp is unset or within the allowed range around `now`.

@@ -70,6 +70,9 @@ named! {
 }
 
 impl ScramMechanism {
+    /// The length of the salts of two credentials that were made from one password. Replacing one of those deletes
+    /// the other. The salts of unknown users imitate the length, so it reveals no user.
+    pub const PAIRED_SALT_LEN: usize = 31;
     /// The fewest iterations of a credential, and the default.
     pub const MIN_ITERATIONS: u32 = 4_096;
     /// The most iterations of a credential.

@@ -140,7 +140,7 @@ impl Plan {
             clock_doubt: 0,
             segment_bytes,
             period_ms: (log_config.retention_ms >= 0).then_some(log_config.segment_ms.max(1)),
-            max_decompressed: RecordIter::MAX_DECOMPRESSED.max(log_config.max_message_bytes),
+            max_decompressed: RecordIter::affordable(RecordIter::MAX_DECOMPRESSED.max(log_config.max_message_bytes)),
             producer_limits: ProducerLimits::of(log_config),
             producer_expiration_ms: log_config.producer_expiration_ms,
         })

@@ -245,7 +245,7 @@ impl Log {
 
     /// Updates the state in memory for a written batch and publishes the new log end offset.
     fn publish_appended(&mut self, header: &BatchHeader, payload: &[u8], now: Now) {
-        self.active.content().write().add(header);
+        self.active.add_batch(header);
         self.published.add_size(header.size() as u64);
         self.ahead.pace.appended(header.size() as u64, now.instant);
         self.add_epoch(header.leader_epoch, header.base_offset);

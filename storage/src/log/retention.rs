@@ -62,11 +62,10 @@ impl Log {
         self.producers.last_offset(producer).is_some()
     }
 
-    /// The lowest last offset of a producer that has a timestamp from `since` on, or is one of the `latest`. It is
-    /// `most` at most. Producers with an open transaction do not count.
+    /// The offset of [`Log::note_forgotten_producers`], also from before a restart.
     #[must_use]
-    pub fn first_active_producer(&self, since: Timestamp, latest: usize, most: Offset) -> Offset {
-        self.producers.first_active(since, latest, most)
+    pub const fn producers_idle_below(&self) -> Offset {
+        self.producers.idle_below()
     }
 
     /// Forgets the producers without an open transaction whose last record is below `idle_below`.

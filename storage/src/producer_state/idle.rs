@@ -1,6 +1,6 @@
 //! The size of the producer state, and the early expiry that reduces it.
 
-use millrace_types::{Offset, Timestamp};
+use millrace_types::Offset;
 
 use super::ProducerState;
 
@@ -28,14 +28,5 @@ impl ProducerState {
         let idlest = self.by_activity.keys().next().copied().unwrap_or(Offset::MAX);
         self.idle_below = Some(most.min(idlest).min(self.forgotten_below)).filter(|to| *to > self.idle_below)?;
         Some(self.idle_below)
-    }
-
-    /// The lowest offset, up to `most`, of a producer with a timestamp from `since` on or among the `latest`.
-    pub(crate) fn first_active(&self, since: Timestamp, latest: usize, most: Offset) -> Offset {
-        let earlier = self.by_activity.len().saturating_sub(latest);
-        let first = self.by_activity.range(..most).enumerate().find(|&(rank, (_, id))| {
-            rank >= earlier || self.entries.get(id).is_some_and(|entry| entry.last_timestamp >= since)
-        });
-        first.map_or(most, |(_, (offset, _))| *offset)
     }
 }

@@ -258,15 +258,14 @@ impl OpeningLog<'_> {
         let mut last_base = base;
         let mut scan = scan(&bytes, expected, |header| {
             last_base = header.base_offset;
-            segment.content().write().add(header);
+            segment.add_batch(header);
         });
         if self.must_verify_last_batch(scan.next, following) {
             *segment.content().write() = Content::new(base, self.config.index_interval_bytes);
             let expected = ScanParameters { trusted_below: last_base, ..expected };
             // The first scan may have stopped at an unreadable page, and each read of such a page can take seconds. So
             // the second scan ends where the first one did.
-            let verified =
-                self::scan(&bytes[..scan.position], expected, |header| segment.content().write().add(header));
+            let verified = self::scan(&bytes[..scan.position], expected, |header| segment.add_batch(header));
             if verified.next < scan.next {
                 scan = verified;
             }

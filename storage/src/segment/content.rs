@@ -192,6 +192,10 @@ impl Content {
         self.index.as_ref()
     }
 
+    pub(super) const fn index_mut(&mut self) -> Option<&mut Index> {
+        self.index.as_mut()
+    }
+
     pub(crate) fn take_index(&mut self) -> Index {
         self.index.take().unwrap_or_default()
     }

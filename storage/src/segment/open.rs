@@ -1,11 +1,14 @@
 //! Limits the number of open segments: files are opened on demand, and closed when they were not used recently.
 
+mod indexes;
+
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
+use self::indexes::Indexes;
 use super::Segment;
 
 /// Maximum number of segments examined in one eviction pass.
@@ -26,6 +29,7 @@ struct Inner {
     /// The open segments, in the order in which they were opened. Eviction gives a recently used segment a second
     /// chance.
     open: Mutex<VecDeque<Weak<Segment>>>,
+    indexes: Mutex<Indexes>,
 }
 
 impl Default for OpenSegments {
@@ -39,7 +43,14 @@ impl OpenSegments {
     /// Creates a limit of `capacity` open segments, at least 1.
     #[must_use]
     pub fn new(capacity: usize) -> Self {
-        Self { inner: Arc::new(Inner { capacity: capacity.max(1), open: Mutex::default() }) }
+        Self { inner: Arc::new(Inner { capacity: capacity.max(1), open: Mutex::default(), indexes: Mutex::default() }) }
+    }
+
+    /// Limits the memory of all indexes to `bytes`.
+    #[must_use]
+    pub fn with_index_memory(self, bytes: usize) -> Self {
+        self.inner.indexes.lock().limit = Some(bytes);
+        self
     }
 
     /// Number of open segments.

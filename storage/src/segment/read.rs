@@ -46,12 +46,12 @@ impl Segment {
     /// # Errors
     /// When the file cannot be opened or mapped.
     pub(crate) fn read(self: &Arc<Self>, range: Range) -> Result<ReadResult, DiskError> {
-        let Some((start, end, mut due)) = self.window(range) else {
+        let Some(([start, reach, end], mut due)) = self.window(range) else {
             return self.warm_failed().map(|()| ReadResult::Cold);
         };
         let file = self.file()?;
         let end = within(start, end, file.len());
-        let touched = start.saturating_add(range.max_bytes as u64).min(end);
+        let touched = reach.min(end);
         let is_replay = self.may_be_cold(start) || touched - start > SHORT_READ;
         // The short end of one replay must not make all later ones verify the whole segment.
         let asks_kernel = self.is_replayed.swap(is_replay, Ordering::Relaxed) || is_replay;
@@ -122,15 +122,15 @@ impl Segment {
 
     fn try_warm(self: &Arc<Self>, range: Range) -> Result<(), DiskError> {
         self.load_index()?;
-        let Some((start, end, _)) = self.window(range) else { return Ok(()) };
+        let Some(([start, reach, end], _)) = self.window(range) else { return Ok(()) };
         let file = self.file()?;
-        let touched = start.saturating_add(range.max_bytes as u64).min(within(start, end, file.len()));
+        let touched = reach.min(within(start, end, file.len()));
         file.warm(start..touched)
     }
 
-    /// The file positions between which the batches of `range` lie, and the offset at the first of them. `None` while
-    /// the index is not in memory.
-    fn window(&self, range: Range) -> Option<(u64, u64, Offset)> {
+    /// The file positions at which a read of `range` begins, up to which it touches pages, and at which the range ends.
+    /// Also the offset at the first of them. `None` while the index is not in memory.
+    fn window(&self, range: Range) -> Option<([u64; 3], Offset)> {
         let content = self.content().read();
         let index = content.index()?;
         let floor = index.floor_offset(self.relative(range.from));
@@ -142,7 +142,8 @@ impl Segment {
                 .above_offset(self.relative(range.upto))
                 .map_or_else(|| content.used(), |entry| u64::from(entry.position))
         };
-        Some((start, end.max(start), self.base() + i64::from(floor.relative)))
+        let reach = (start + index.long_walk(floor, self.relative(range.from))).saturating_add(range.max_bytes as u64);
+        Some(([start, reach, end.max(start)], self.base() + i64::from(floor.relative)))
     }
 
     /// Finds where a read ends: returns the position in `bytes` and the offset after the last batch that `range`

@@ -80,6 +80,8 @@ impl Segment {
         if self.is_sealed() && content.summary() == summary {
             content.set_index(index);
         }
+        drop(content);
+        self.count_index();
         Ok(())
     }
 
@@ -128,6 +130,8 @@ impl Segment {
             let mut content = self.content.write();
             let is_whole = (rebuilt.next(), rebuilt.used()) == (content.next(), content.used());
             content.count_all(is_whole.then_some(rebuilt));
+            drop(content);
+            self.count_index();
         } else {
             return self.load_index();
         }
@@ -171,6 +175,7 @@ impl Segment {
     pub(crate) fn forget_idle_index(&self) {
         if self.is_sealed() && !self.touched.swap(false, Ordering::Relaxed) {
             self.content.write().drop_index();
+            self.uncount_index();
         }
     }
 }

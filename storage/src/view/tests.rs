@@ -83,6 +83,32 @@ fn a_batch_with_a_corrupt_base_offset_is_not_skipped() {
 }
 
 #[test]
+fn indexes_share_their_memory_and_give_it_back() {
+    let open_segments = crate::segment::OpenSegments::default().with_index_memory(8 << 10);
+    let config = LogConfig { index_interval_bytes: 0, open_segments, ..LogConfig::default() };
+    let batch = BatchBuilder::new(0, Codec::None).push(None, None).build().expect("builds");
+    let valid = ValidBatches::check(batch, &BatchLimits::default(), 0).expect("valid");
+    let filled = || {
+        let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(3, FaultPlan::default()));
+        let (partition, now) = (TopicPartition::new(TopicId(Uuid::from_u128(1)), 0), Now::default());
+        let opened = Log::open(&disk, Path::new("t-0"), partition, config.clone(), &RecoveryInput::default(), now);
+        let mut log = opened.expect("opens").0;
+        for _ in 0..400 {
+            log.append(valid.clone(), 1, now).expect("appends");
+        }
+        log.view()
+    };
+    let memory = |view: &super::LogView| {
+        view.published.segments.load()[0].content().read().index().map_or(0, crate::index::Index::memory)
+    };
+    let views = [filled(), filled()];
+    assert!(views.iter().map(memory).sum::<usize>() <= 8 << 10);
+    assert!((0..400).all(|from| views[1].read(from, 400, 1, true).expect("reads").first == from));
+    drop(views);
+    assert_eq!(memory(&filled()), 8 << 10);
+}
+
+#[test]
 fn reads_end_at_their_bound() {
     let log = log();
     let view = log.view();

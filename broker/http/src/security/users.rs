@@ -82,7 +82,7 @@ async fn set(caller: Caller, user: Body<NewUser>) -> Result<HttpResponse, ApiErr
             let keys = Keys::of(*mechanism, stretch(&old.salt, old.iterations).expose());
             are_equal(keys.stored_key.expose(), old.stored_key.expose())
         });
-        let new = || (random::bytes::<32>().to_vec(), ScramMechanism::MIN_ITERATIONS);
+        let new = || (random::bytes::<{ ScramMechanism::PAIRED_SALT_LEN }>().to_vec(), ScramMechanism::MIN_ITERATIONS);
         let (salt, iterations) = kept.map_or_else(new, |old| (old.salt.clone(), old.iterations));
         let salted = stretch(&salt, iterations);
         ScramCredentialUpsertion::default()

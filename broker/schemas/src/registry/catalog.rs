@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::contract;
 use super::error::{Code, RegistryError};
-use super::model::{Definition, Id, Mode, SchemaKey, Selector, VersionKey, tree_size};
+use super::model::{Definition, Id, Mode, SchemaKey, Selector, VersionKey, fnv, tree_size};
 use super::names::{GLOBAL, is_within, qualify, split};
 use super::record::{self, DeleteSubjectValue, Key, ModeValue, Record, RetiredValue, SchemaValue, StatedGuid};
 use super::request::DeletedFilter;
@@ -24,6 +24,9 @@ pub(super) const VALUES_MAX: usize = 10_000;
 
 /// The estimated bytes of a retired id.
 const RETIRED_BYTES: usize = 128;
+
+/// The words of [`Catalog::blocked`]: a million bits in 128 KiB.
+const BLOCKED_WORDS: usize = 1 << 14;
 
 /// The default of the memory for schemas.
 pub(super) const BYTES_MAX: usize = 256 << 20;
@@ -74,8 +77,9 @@ pub(super) struct Catalog {
     pub(super) modes: BTreeMap<Option<String>, Mode>,
     /// The digests of the ids whose last version was deleted permanently.
     pub(super) retired: BTreeMap<SchemaKey, u64>,
-    /// The bytes of the ids that each subject has retired, and of its entry here.
-    retired_by: BTreeMap<String, usize>,
+    retired_bytes: usize,
+    /// A bit for each retired id whose digest was dropped. Ids can share a bit, which can only refuse an import.
+    blocked: Vec<u64>,
     /// The retired ids that have no record of their own yet, because another registry deleted them or the log lost them.
     pub(super) unrecorded: BTreeSet<SchemaKey>,
     /// The bytes under which the log has each key. Compaction compares bytes, and writers differ in field order.
@@ -123,8 +127,7 @@ impl Catalog {
             }
             Key::Noop { retired: Some(id), context } => {
                 let retired = SchemaKey { id: *id, context: context.clone() };
-                let RetiredValue { digest, subject } = decode::<RetiredValue>(value)??;
-                self.retire(&retired, digest, subject);
+                self.retire(&retired, decode::<RetiredValue>(value)??.digest);
                 self.unrecorded.remove(&retired);
                 return Some(());
             }
@@ -195,33 +198,56 @@ impl Catalog {
             }
         }
         if !self.retired.contains_key(&key) {
-            self.retire(&key, stored.definition.digest(), None);
+            self.retire(&key, stored.definition.digest());
             self.unrecorded.insert(key);
         }
     }
 
-    fn retire(&mut self, key: &SchemaKey, digest: u64, subject: Option<String>) {
-        if self.retired.insert(key.clone(), digest).is_some() {
+    fn retire(&mut self, key: &SchemaKey, digest: u64) {
+        if self.retired.insert(key.clone(), digest).is_none() {
+            let size = RETIRED_BYTES + key.context.len();
+            (self.bytes, self.retired_bytes) = (self.bytes + size, self.retired_bytes + size);
+        }
+    }
+
+    /// Drops the digests of the lowest retired ids beyond `most` bytes. The highest id stays, since new ids follow it.
+    pub(super) fn trim_retired(&mut self, most: usize) {
+        if self.retired_bytes <= most {
             return;
         }
-        let mut size = RETIRED_BYTES + key.context.len();
-        if let Some(subject) = subject {
-            if !self.retired_by.contains_key(&subject) {
-                size += RETIRED_BYTES + subject.len();
+        self.blocked.resize(BLOCKED_WORDS, 0);
+        let mut dropped = Vec::new();
+        for key in self.retired.keys().take(self.retired.len() - 1).filter(|key| !self.unrecorded.contains(*key)) {
+            let (size, (word, bit)) = (RETIRED_BYTES + key.context.len(), blocked_bit(key));
+            (self.bytes, self.retired_bytes) = (self.bytes - size, self.retired_bytes - size);
+            self.blocked[word] |= bit;
+            dropped.push(key.clone());
+            if self.retired_bytes <= most {
+                break;
             }
-            *self.retired_by.entry(subject).or_default() += size;
         }
-        self.bytes += size;
+        for key in dropped {
+            self.retired.remove(&key);
+        }
+    }
+
+    /// Whether the unused id `key` is known to have named no other schema than that with `digest`.
+    pub(super) fn may_import(&self, key: &SchemaKey, digest: u64) -> bool {
+        let (word, bit) = blocked_bit(key);
+        let is_new = self.blocked.get(word).is_none_or(|bits| bits & bit == 0);
+        self.retired.get(key).map_or(is_new, |known| *known == digest)
     }
 
     /// Retires the ids of an earlier state that this one lacks: its log was replaced, or has lost records.
     pub(super) fn inherit_ids(&mut self, earlier: &Self) {
+        self.blocked.resize(self.blocked.len().max(earlier.blocked.len()), 0);
+        self.blocked.iter_mut().zip(&earlier.blocked).for_each(|(own, bits)| *own |= bits);
         for key in earlier.schemas.keys().chain(earlier.retired.keys()) {
             if self.schemas.contains_key(key) || self.retired.contains_key(key) {
                 continue;
             }
             let present = earlier.get(key).map(|stored| stored.definition.digest());
-            self.retire(key, present.or_else(|| earlier.retired.get(key).copied()).unwrap_or_default(), None);
+            self.retire(key, present.or_else(|| earlier.retired.get(key).copied()).unwrap_or_default());
             self.unrecorded.insert(key.clone());
         }
     }
@@ -238,7 +264,7 @@ impl Catalog {
             };
             Some((subject, all.iter().map(|known| key_size(known)).sum::<usize>()))
         });
-        let mut sizes: BTreeMap<&str, usize> = self.retired_by.iter().map(|(it, size)| (it.as_str(), *size)).collect();
+        let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
         texts.chain(settings).chain(keys).for_each(|(subject, size)| *sizes.entry(subject).or_default() += size);
         sizes
     }
@@ -344,6 +370,12 @@ impl Catalog {
     pub(super) fn tombstones(&self, key: &Key) -> Vec<Record> {
         self.spellings.get(key).into_iter().flatten().map(|key| Record { key: key.clone(), value: None }).collect()
     }
+}
+
+/// The word and the mask of an id in [`Catalog::blocked`]. A million consecutive ids of one context share no bit.
+fn blocked_bit(key: &SchemaKey) -> (usize, u64) {
+    let place = fnv(&key.context).wrapping_add(u64::from(key.id.unsigned_abs()));
+    (usize::try_from(place / 64 % BLOCKED_WORDS as u64).unwrap_or(0), 1 << (place % 64))
 }
 
 /// This also stands for the version or the setting, and for the copies of the subject.

@@ -98,7 +98,7 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
             .version_keys(&stored.key, DeletedFilter::With)
             .all(|(name, number)| name == subject && numbers.contains(number))
         {
-            records.push(retirement(catalog, &stored.key, stored.definition.digest(), Some(subject)));
+            records.push(retirement(catalog, &stored.key, stored.definition.digest()));
         }
     }
     for version in &numbers {
@@ -111,9 +111,8 @@ fn remove(catalog: &Catalog, subject: &str, doomed: &[(i32, Version)]) -> Vec<Re
 }
 
 /// Returns the record that keeps an id from naming another schema.
-pub(super) fn retirement(catalog: &Catalog, key: &SchemaKey, digest: u64, subject: Option<&str>) -> Record {
-    let value = RetiredValue { digest, subject: subject.map(str::to_owned) };
-    catalog.put(&Key::Noop { retired: Some(key.id), context: key.context.clone() }, &value)
+pub(super) fn retirement(catalog: &Catalog, key: &SchemaKey, digest: u64) -> Record {
+    catalog.put(&Key::Noop { retired: Some(key.id), context: key.context.clone() }, &RetiredValue { digest })
 }
 
 fn remove_settings(catalog: &Catalog, subject: &str) -> Vec<Record> {

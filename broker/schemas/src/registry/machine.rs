@@ -11,6 +11,9 @@ use super::parsed::ParserState;
 use super::record::{Position, Record};
 use super::view::View;
 
+/// The least memory for the digests of retired ids.
+const RETIRED_BYTES_MIN: usize = 4 << 10;
+
 /// Committed records, read from [`Registry::position`].
 #[derive(Debug, Clone)]
 pub struct Page {
@@ -115,6 +118,10 @@ impl Registry {
             .filter(|record| target.last_values.as_ref().is_none_or(|last| !last.replaces(record, next.offset)))
             .filter(|record| Arc::make_mut(&mut target.catalog).apply(record).is_none())
             .count();
+        // A catalog that a view still shares has not changed.
+        if let Some(catalog) = Arc::get_mut(&mut target.catalog) {
+            catalog.trim_retired((self.max_bytes / 16).max(RETIRED_BYTES_MIN));
+        }
         target.position = *next;
         if let Some(mut loaded) = self.loading.take_if(|_| next.offset >= *end) {
             Arc::make_mut(&mut loaded.catalog).inherit_ids(&self.current.catalog);

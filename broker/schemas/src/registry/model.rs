@@ -115,7 +115,7 @@ pub(super) fn tree_size(tree: &Value) -> usize {
 }
 
 /// The hash FNV-1a.
-fn fnv(text: &str) -> u64 {
+pub(super) fn fnv(text: &str) -> u64 {
     text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
 }
 

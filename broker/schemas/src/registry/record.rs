@@ -130,9 +130,6 @@ pub(super) struct DeleteSubjectValue {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct RetiredValue {
     pub(super) digest: u64,
-    /// The id's last subject, whose owner is charged for it. Releases up to 0.1.3 ignore this field.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) subject: Option<String>,
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Bytes {

@@ -164,7 +164,7 @@ fn check_import<'a>(
     let key = SchemaKey::of(subject, id);
     let is_free = match cx.catalog.get(&key) {
         Some(stored) => sought.is(stored)?,
-        None => cx.catalog.retired.get(&key).is_none_or(|digest| *digest == sought.definition.digest()),
+        None => cx.catalog.may_import(&key, sought.definition.digest()),
     };
     if !is_free {
         return Code::NotPermitted.refuse(format!("Overwrite new schema with id {id} is not permitted."));

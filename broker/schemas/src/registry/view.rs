@@ -162,7 +162,7 @@ impl View {
         let leap = Id::try_from(generations).ok()?.saturating_mul(LEAP).max(LEAP / 10);
         let id = [leap, LEAP / 10].into_iter().find_map(|leap| catalog.highest_id().checked_add(leap))?;
         Some(Plan {
-            records: vec![delete::retirement(catalog, &SchemaKey::of("", id), 0, None)],
+            records: vec![delete::retirement(catalog, &SchemaKey::of("", id), 0)],
             at: position.offset,
             answer: Value::Null,
             growth: None,
@@ -207,7 +207,7 @@ impl View {
         if !records.is_empty() {
             let keys = cx.catalog.unrecorded.iter().rev().take(RETIREMENTS_MAX);
             records.extend(
-                keys.filter_map(|key| Some(delete::retirement(cx.catalog, key, *cx.catalog.retired.get(key)?, None))),
+                keys.filter_map(|key| Some(delete::retirement(cx.catalog, key, *cx.catalog.retired.get(key)?))),
             );
         }
         Ok(Plan { records, at: self.position.offset, answer, growth })

@@ -78,6 +78,9 @@ async fn watch_disk_space(shared: Arc<ServerState>) {
 pub(super) fn read_disk_space(disk: &dyn Disk, published: &DiskSpace) {
     if let Some(reserve) = disk.reserve() {
         reserve.watch();
+        if published.is_used_up() {
+            reserve.note_full();
+        }
         published.set_emergency_missing(reserve.missing_bytes());
     }
     match disk.space() {

@@ -149,7 +149,7 @@ impl JoinedBroker {
         let identity = peers::Identity::of(&data_dir, &wal);
         let (bound, integrity) = (options.queue_capacity, Scrubber::new(node.settings.scrub_bytes_per_second));
         let storage = StorageThreads::start(options, wal).map_err(StartError::Thread)?;
-        let threads = storage.handle();
+        let open_segments = OpenSegments::default().with_index_memory(config.broker.memory(Share::Indexes));
         let shared = ServerState::new(Parts {
             clock,
             audit,
@@ -157,7 +157,7 @@ impl JoinedBroker {
             unauthenticated_clients: UnauthenticatedConnections::of(&config.broker),
             arbiters: config.arbiters,
             node: Arc::new(node),
-            storage: StorageState { threads, bound, disk, open_segments: OpenSegments::default(), integrity },
+            storage: StorageState { threads: storage.handle(), bound, disk, open_segments, integrity },
             store: remote,
             directory_id: me.directory,
             members: config.members.clone(),

@@ -122,9 +122,9 @@ impl ServerState {
                 parts.members,
                 parts.peer_tls,
                 &arbiters,
-                [Share::Streams, Share::Requests].map(|share| parts.node.settings.memory(share)),
+                [Share::Streams, Share::Calls].map(|share| parts.node.settings.memory(share)),
             ),
-            workers: WorkerState::default(),
+            workers: WorkerState::within(parts.node.settings.memory(Share::Unpacked)),
             life: LifeState::default(),
             concerns: Concerns::current(),
             pool_watch: PoolWatch::default(),
@@ -142,6 +142,7 @@ impl ServerState {
     pub fn concerns(&self) -> Vec<Concern> {
         let mut all = self.concerns.list();
         all.extend(self.read_pools().iter().filter(|pool| pool.is_alarming).map(PoolState::concern));
+        all.extend(crate::pool_watch::group_configs_concern(&self.node.directory.image()));
         all
     }
 

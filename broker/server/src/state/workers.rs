@@ -1,5 +1,7 @@
 //! The threads for work that would block an arbiter.
 
+use millrace_protocol::RecordIter;
+
 use crate::login_workers::LoginWorkers;
 use crate::workers::Workers;
 
@@ -14,4 +16,11 @@ pub struct WorkerState {
     pub(crate) handshakes: Workers,
     /// Worker threads that check passwords and tokens.
     pub logins: LoginWorkers,
+}
+
+impl WorkerState {
+    /// Each check may take a whole batch of the memory for `unpacked` ones.
+    pub(super) fn within(unpacked: usize) -> Self {
+        Self { checks: Workers::at_most(unpacked / RecordIter::max_decompressed()), ..Self::default() }
+    }
 }

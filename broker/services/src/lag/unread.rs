@@ -137,7 +137,7 @@ fn first_record(header: &BatchHeader, batch: &[u8], from: Offset) -> Option<Foun
     if is_complete && (is_stamped || from <= header.base_offset) {
         return Some(by_header);
     }
-    let Ok(plain) = header.plain_records(batch, RecordIter::MAX_DECOMPRESSED) else {
+    let Ok(plain) = header.plain_records(batch, RecordIter::max_decompressed()) else {
         return Some(Found { timestamp: Some(-1), ..by_header });
     };
     let mut rest = &*plain;

@@ -96,7 +96,7 @@ pub fn search(caller: Caller, name: String, pairs: Vec<(String, String)>) -> Rep
         let unreachable = source.begin(&mut cursor, query.cursor.is_none(), from, to).await?;
         let ranges = cursor.unread.iter().filter_map(|(partition, range)| Some((*partition, range.clone()?))).collect();
         let found = scan(&source, &ranges, goal, &mut place).await?;
-        Ok(RenderedBody::new(answer(found, cursor, &ranges, unreachable), place))
+        RenderedBody::new(answer(found, cursor, &ranges, unreachable), place)
     })
 }
 

@@ -251,7 +251,10 @@ impl Tail {
         };
         let head = if goal.as_changes { "event: change\ndata: " } else { "event: record\ndata: " };
         let epoch = self.watch.as_ref().and_then(Watch::epoch);
-        let mut found = scan(source, &new, goal, &mut place).await?;
+        let mut found = match scan(source, &new, goal, &mut place).await {
+            Err(error) if error.status() == StatusCode::TOO_MANY_REQUESTS => return Ok(Stopped::End),
+            found => found?,
+        };
         if let Some(watch) = &self.watch {
             watch.confirm(&self.cursor, epoch, &mut found).await?;
         }

@@ -113,7 +113,7 @@ pub(super) const DELAYED: Trial = Trial {
 
 #[test]
 fn names_without_a_user_leave_room_for_the_teams_and_the_administrator() {
-    let teams = Teams::start(&["transaction.state.total.bytes=128KiB"]);
+    let teams = Teams::start(&["transaction.state.total.bytes=64KiB"]);
     let mut client = connect(&teams, "admin", TRANSACTION);
     succeed(|| init(&mut client, "first").error_code);
     let names = ('g'..='z').flat_map(|one| ('g'..='p').map(move |two| format!("{one}{two}")));

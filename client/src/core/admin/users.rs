@@ -17,13 +17,13 @@ use crate::wire::text;
 /// A change of one credential of a user.
 #[derive(Clone)]
 pub(crate) enum Change {
-    Set { credential: ScramCredential, salt: [u8; 32], salted: Secret<Vec<u8>> },
+    Set { credential: ScramCredential, salt: Vec<u8>, salted: Secret<Vec<u8>> },
     Delete(ScramMechanism),
 }
 
 impl Change {
     /// Stretches `password`, which takes milliseconds. The password itself is never sent to a broker.
-    pub(crate) fn set(credential: ScramCredential, password: &Secret, salt: [u8; 32]) -> Self {
+    pub(crate) fn set(credential: ScramCredential, password: &Secret, salt: Vec<u8>) -> Self {
         let salted = salted_password(credential.mechanism, password.expose().as_bytes(), &salt, credential.iterations);
         Self::Set { credential, salt, salted }
     }

@@ -25,7 +25,8 @@ pub(super) fn is_store_full(host: &dyn Host) -> bool {
     let image = host.directory().image();
     image.tiering().is_used()
         && is_store_local(&image)
-        && !host.directory().partitions_where(|view| view.is_full()).is_empty()
+        && (host.directory().space().is_used_up()
+            || !host.directory().partitions_where(|view| view.is_full()).is_empty())
 }
 
 /// Deletes the points without a name that have deleted records, and releases their objects at once.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use millrace_pools::{Full, Pool};
+use millrace_pools::{Full, Owner, Pool};
 use millrace_types::ErrorCode;
 
 use super::GroupShard;
@@ -26,9 +26,14 @@ const SMALL_ASSIGNMENT: usize = 256;
 const SMALL_METADATA: usize = 32;
 
 impl GroupShard {
+    pub(super) fn owner(&self, id: &str) -> Owner {
+        let charges = self.groups.get(id).and_then(|group| group.charges.as_ref());
+        self.config.pools.owner(self.catalog.group_owner(id), charges)
+    }
+
     /// Checks that the owner of the group `id` has room for `bytes` more in `pool`.
     fn check_growth(&self, pool: &Pool, id: &str, bytes: usize) -> Result<(), Full> {
-        if bytes == 0 { Ok(()) } else { check_room(&pool.account(&self.catalog.group_owner(id)), bytes) }
+        if bytes == 0 { Ok(()) } else { check_room(&pool.account(&self.owner(id)), bytes) }
     }
 
     /// Checks that the members or the staged offsets of the group `id` may grow by `bytes`.
@@ -159,6 +164,7 @@ pub(super) fn fits_records(request: &GroupRequest) -> bool {
         GroupRequest::Commit(commit) | GroupRequest::CommitInTransaction(CommitInTransaction { commit, .. }) => {
             fits(&commit.group) && commit.topics.iter().all(|topic| fits(&topic.name))
         }
+        GroupRequest::OfClient { request, .. } => fits_records(request),
         GroupRequest::Import(group, _) => fits(group),
         GroupRequest::WriteMarker(..) | GroupRequest::ListImports(_) | GroupRequest::Fence { .. } => true,
         GroupRequest::Fetch(request) => fits(&request.group),

@@ -8,6 +8,7 @@ use millrace_types::{ErrorCode, Now};
 use super::GroupShard;
 use super::limits::fits_records;
 use crate::group::{Group, refuse_join, refuse_sync};
+use crate::memory::is_charged_to_client;
 use crate::outcome::Outcome;
 use crate::request::{
     CommitOffsets, CommitTopic, DeleteOffsets, FetchOffsets, GroupRequest, Heartbeat, JoinGroup, LeaveGroup,
@@ -29,6 +30,14 @@ impl GroupShard {
         self.follow_topic_ids(now, &request, out);
         self.fence_sender(now, &request, out);
         let response = match request {
+            GroupRequest::OfClient { client, group, request } => {
+                let (named, pools) = (self.catalog.group_owner(&group), &mut self.config.pools);
+                pools.creator =
+                    is_charged_to_client([&pools.stored, &pools.members], &named, &client).then_some(client);
+                self.handle(now, token, *request, out);
+                self.config.pools.creator = None;
+                return;
+            }
             GroupRequest::Join(request) => return self.join(now, token, &request, out),
             GroupRequest::Sync(request) => return self.sync(now, token, request, out),
             GroupRequest::Heartbeat(request) => GroupResponse::Heartbeat(self.heartbeat(now, &request, out)),
@@ -92,7 +101,7 @@ impl GroupShard {
     /// Otherwise clients that request ids and never join could use up the owner's room. A live client whose id is
     /// revoked requests another id.
     fn revoke_pending_ids(&mut self, now: Now, request: &JoinGroup, out: &mut Outcome) -> bool {
-        let account = self.config.pools.members.account(&self.catalog.group_owner(&request.group));
+        let account = self.config.pools.members.account(&self.owner(&request.group));
         let needed = self.join_growth(request);
         if needed <= account.room() {
             return false;

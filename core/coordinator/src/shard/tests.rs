@@ -326,6 +326,34 @@ fn abandoned_groups_leave_room_for_other_owners_also_after_a_restart() {
 }
 
 #[test]
+fn random_names_of_one_client_leave_room_for_those_of_another() {
+    let mut stage = Stage::new();
+    stage.config.pools.stored.sized(200_000);
+    let creates = |stage: &mut Stage, address: &str, number: u32| {
+        let group: Arc<str> = format!("{number:08x}-1b").into();
+        let offset =
+            CommitOffset { partition: 0, offset: 0, leader_epoch: 1, metadata: "".into(), commit_timestamp: None };
+        let request = Box::new(GroupRequest::Commit(CommitOffsets {
+            group: group.clone(),
+            member_id: "".into(),
+            instance_id: None,
+            generation: -1,
+            retention: None,
+            knows_missing_group: false,
+            topics: vec![CommitTopic { name: topic(0), partitions: vec![offset] }],
+        }));
+        let client = millrace_pools::Owner::Address(address.into());
+        stage.request(GroupRequest::OfClient { client, group: group.clone(), request });
+        stage.shard.groups.contains_key(&group)
+    };
+    for round in 0..10 {
+        assert!((0..200).any(|number| !creates(&mut stage, "red", number)));
+        assert!(stage.config.pools.is_crowded() && creates(&mut stage, "blue", 1_000 + round));
+        stage.restart();
+    }
+}
+
+#[test]
 fn a_group_with_offsets_takes_members_in_an_overfull_pool() {
     let mut stage = Stage::new();
     stage.commit("old".into(), "".into(), -1, 0, 1);

@@ -70,7 +70,8 @@ impl ShareGroups {
             return Ok(());
         }
         if !env.is_import {
-            check_room(&env.config.pools.stored.account(&env.catalog.group_owner(id)), GROUP_BYTES + id.len())?;
+            let owner = env.config.pools.owner(env.catalog.group_owner(id), None);
+            check_room(&env.config.pools.stored.account(&owner), GROUP_BYTES + id.len())?;
         }
         self.entry(id);
         self.with_group(id, env, ShareGroup::begin_epoch);

@@ -21,6 +21,10 @@ pub struct TransactionConfig {
     pub pools: TransactionPools,
     /// The source of owners. Without one, they follow from the names alone.
     pub owners: Option<Arc<dyn Owners>>,
+    /// The number of partitions of `__transaction_state`.
+    pub shards: i32,
+    /// Returns the partition of an id among so many.
+    pub shard_of: fn(&str, i32) -> Option<i32>,
 }
 
 impl TransactionConfig {
@@ -38,6 +42,8 @@ impl Default for TransactionConfig {
             max_record_bytes: 1_000_000,
             pools: TransactionPools::new(&Pools::default(), usize::MAX),
             owners: None,
+            shards: 1,
+            shard_of: |_, _| Some(0),
         }
     }
 }
@@ -45,12 +51,12 @@ impl Default for TransactionConfig {
 /// The pools that all transaction coordinators of a broker share.
 #[derive(Debug, Clone)]
 pub struct TransactionPools {
-    /// Transactional ids.
+    /// Transactional ids, and the histories of their markers.
     pub ids: Pool,
     /// The partitions of open transactions. With a pool of their own, idle ids stop no running producer.
     pub open: Pool,
-    /// The histories of markers. This pool refuses nothing and is normally full, so health does not report it.
-    pub histories: Pool,
+    /// Known ids may overdraw `ids` until so many bytes are in use, so that new ids are refused first.
+    pub(super) ceiling: usize,
 }
 
 impl TransactionPools {
@@ -58,9 +64,9 @@ impl TransactionPools {
     #[must_use]
     pub fn new(pools: &Pools, bytes: usize) -> Self {
         Self {
-            ids: pools.get(Kind::Transactions).sized(bytes / 2),
-            open: pools.get(Kind::OpenTransactions).sized(bytes / 4),
-            histories: Pool::new(Kind::Transactions, bytes / 4),
+            ids: pools.get(Kind::Transactions).sized(bytes / 4 * 3),
+            open: pools.get(Kind::OpenTransactions).sized(bytes / 16 * 3),
+            ceiling: bytes / 16 * 13,
         }
     }
 }

@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! key    version: int16 = 1000, producerId: int64, topic: string, partition: int32
-//! value  version: int16 = 0, updated: int64, topicId: uuid, start: place, [last marker: place, isCommit: int8]
+//! value  version: int16 = 0, updated: int64, topicId: uuid, start: place, [last marker: place, isCommit: int8],
+//!        job: string
 //! place  epoch: int32, nonce: int32, offset: int64
 //! ```
 //!
@@ -21,8 +22,11 @@ const KEY_VERSION: i16 = 1_000;
 /// The most runs of one history.
 pub(super) const MAX_RUNS: usize = 16;
 
-/// An upper bound on the size of a record, key and value together.
+/// An upper bound on the size of a record, key and value together, without the name of its job.
 pub(super) const MAX_RECORD_BYTES: usize = 320 + 17 * MAX_RUNS;
+
+/// The memory of a history with all indexes, but without its runs and the topic's name.
+pub(super) const BASE_MEMORY: usize = 416;
 
 /// A producer, and a partition that has had one of its markers.
 pub(super) type HistoryKey = (ProducerId, NamedPartition);
@@ -67,7 +71,7 @@ impl History {
 
     /// The approximate memory with all indexes, but without the topic's name.
     pub(super) const fn memory(&self) -> usize {
-        480 + self.runs.len() * size_of::<Run>()
+        BASE_MEMORY + self.runs.len() * size_of::<Run>()
     }
 
     pub(super) fn last_marker(&self) -> Option<LogPlace> {
@@ -85,7 +89,7 @@ impl History {
         (!open.first.is_before(&self.start)).then_some(run.outcome)
     }
 
-    pub(super) fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self, job: &str) -> Bytes {
         encode(|writer| {
             writer.int64(self.updated);
             writer.uuid(self.start.topic.0);
@@ -95,10 +99,11 @@ impl History {
                 write_place(writer, run.last_marker);
                 writer.int8((run.outcome == TransactionOutcome::Commit).into());
             }
+            writer.string(job);
         })
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<(Self, String), FormatError> {
         decode(bytes, "MarkerHistoryValue", |reader| {
             let (updated, topic) = (reader.int64("updated")?, TopicId(reader.uuid("topicId")?));
             let start = read_place(reader, topic)?;
@@ -107,7 +112,7 @@ impl History {
                 let outcome = if is_commit { TransactionOutcome::Commit } else { TransactionOutcome::Abort };
                 Ok(Run { last_marker, outcome })
             })?;
-            Ok(Self { updated, start, runs })
+            Ok((Self { updated, start, runs }, reader.string("job")?.to_owned()))
         })
     }
 }

@@ -9,11 +9,11 @@
 
 mod config;
 mod history;
-mod ledger;
 mod markers;
 mod record;
 mod request;
 mod response;
+mod series;
 mod shard;
 mod state;
 mod stored;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use millrace_types::{Producer, TransactionFlow};
 
+use super::series::Fold;
 use super::state::TransactionState;
 use super::stored::{TransactionMetadata, by_topic};
 use crate::record::{FormatError, Reader, Writer};
@@ -29,6 +30,9 @@ const NEXT_EPOCH: u32 = 3;
 /// Millrace's own tag, which Kafka's tools skip: the epoch before the current one. With it, a new coordinator still
 /// recognizes a repeated request.
 const PREVIOUS_EPOCH: u32 = 10_000;
+/// From feature level 4 on: an empty tag, and `first: int64, hasEmpty: int8, count: int8, (low, high: int64)...`.
+const UNPROVEN: u32 = 10_001;
+const FOLD: u32 = 10_002;
 
 /// The value of `transaction.version` that stands for the new flow.
 const NEW_FLOW: i16 = 2;
@@ -52,7 +56,8 @@ pub(super) fn decode_key(bytes: &[u8]) -> Result<Arc<str>, FormatError> {
 /// Returns an upper bound for the size of the record, key and value together, in every later state of its transaction.
 pub(super) fn max_size(id: &str, stored: &TransactionMetadata) -> usize {
     let topics = by_topic(&stored.partitions);
-    96 + id.len() + topics.iter().map(|(name, numbers)| 9 + name.len() + 4 * numbers.len()).sum::<usize>()
+    let fold = stored.fold.as_ref().map_or(0, |fold| 16 + 16 * fold.producers.len());
+    96 + fold + id.len() + topics.iter().map(|(name, numbers)| 9 + name.len() + 4 * numbers.len()).sum::<usize>()
 }
 
 pub(super) fn encode_value(stored: &TransactionMetadata) -> Bytes {
@@ -76,8 +81,10 @@ pub(super) fn encode_value(stored: &TransactionMetadata) -> Bytes {
         previous_id.map(|id| (PREVIOUS_ID, id.to_be_bytes().to_vec())),
         stored.next_id.map(|id| (NEXT_ID, id.to_be_bytes().to_vec())),
         (stored.flow == TransactionFlow::V2).then(|| (FLOW, NEW_FLOW.to_be_bytes().to_vec())),
-        stored.next_id.map(|_| (NEXT_EPOCH, 0_i16.to_be_bytes().to_vec())),
+        stored.next_id.map(|_| (NEXT_EPOCH, stored.client().epoch.to_be_bytes().to_vec())),
         stored.previous.map(|previous| (PREVIOUS_EPOCH, previous.epoch.to_be_bytes().to_vec())),
+        stored.is_unproven.then(|| (UNPROVEN, Vec::new())),
+        stored.fold.as_deref().map(|fold| (FOLD, encode_fold(fold))),
     ];
     writer.tagged(&tags.iter().flatten().map(|(tag, bytes)| (*tag, &bytes[..])).collect::<Vec<_>>());
     writer.finish()
@@ -105,17 +112,47 @@ pub(super) fn decode_value(bytes: &[u8]) -> Result<TransactionMetadata, FormatEr
     }
     let (updated, started) = (reader.int64("lastUpdateTimestamp")?, reader.int64("startTimestamp")?);
     let (mut previous_id, mut previous_epoch, mut next_id, mut flow) = (producer.id, None, None, TransactionFlow::V1);
+    let (mut fold, mut is_unproven) = (None, false);
     reader.tagged("tagged fields", |tag, mut field| {
         match tag {
             PREVIOUS_ID => previous_id = field.int64("previousProducerId")?,
             NEXT_ID => next_id = Some(field.int64("nextProducerId")?).filter(|id| *id >= 0),
             FLOW if field.int16("clientTransactionVersion")? >= NEW_FLOW => flow = TransactionFlow::V2,
             PREVIOUS_EPOCH => previous_epoch = Some(field.int16("previousProducerEpoch")?),
+            UNPROVEN => is_unproven = true,
+            FOLD => fold = Some(Box::new(decode_fold(&mut field)?)),
             _ => {}
         }
         Ok(())
     })?;
     reader.finish(VALUE)?;
     let previous = previous_epoch.map(|epoch| Producer { id: previous_id, epoch });
-    Ok(TransactionMetadata { producer, previous, next_id, timeout_ms, state, flow, partitions, updated, started })
+    Ok(TransactionMetadata {
+        producer,
+        previous,
+        next_id,
+        timeout_ms,
+        state,
+        flow,
+        partitions,
+        updated,
+        started,
+        fold,
+        is_unproven,
+    })
+}
+
+fn encode_fold(fold: &Fold) -> Vec<u8> {
+    let mut bytes = fold.first.to_be_bytes().to_vec();
+    bytes.extend([u8::from(fold.has_empty), fold.producers.len() as u8]);
+    bytes.extend(fold.producers.iter().flat_map(|(low, high)| [*low, *high]).flat_map(i64::to_be_bytes));
+    bytes
+}
+
+fn decode_fold(field: &mut Reader<'_>) -> Result<Fold, FormatError> {
+    let (first, has_empty, mut producers) = (field.int64("first")?, field.int8("hasEmpty")? != 0, Vec::new());
+    for _ in 0..field.int8("count")? {
+        producers.push((field.int64("low")?, field.int64("high")?));
+    }
+    Ok(Fold { first, has_empty, producers })
 }

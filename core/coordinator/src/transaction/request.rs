@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use millrace_pools::Owner;
 use millrace_types::{InheritedTransaction, Producer, ProducerId, TransactionFlow, TransactionOutcome};
 
 /// The name of a topic and the number of one of its partitions. Kafka's records of transactions have no topic ids.
@@ -53,6 +54,8 @@ pub struct InitProducer {
     pub timeout_ms: i32,
     /// The producer id and epoch that the client has used until now (KIP-360); `None` for a new client.
     pub current: Option<Producer>,
+    /// The user or the address of the client.
+    pub client: Owner,
 }
 
 /// The partitions that a producer is about to write to.

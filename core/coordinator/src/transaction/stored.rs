@@ -9,6 +9,7 @@ use millrace_types::{ErrorCode, Producer, ProducerId, Timestamp, TransactionFlow
 
 use super::config::ProducerIdSource;
 use super::request::NamedPartition;
+use super::series::Fold;
 use super::state::TransactionState;
 
 /// The whole state of one transactional id. Each record of `__transaction_state` holds one such value.
@@ -29,6 +30,10 @@ pub(super) struct TransactionMetadata {
     pub(super) updated: Timestamp,
     /// When the latest transaction began; `-1` if there was none.
     pub(super) started: Timestamp,
+    /// The earlier ids for which this state stands too.
+    pub(super) fold: Option<Box<Fold>>,
+    /// Whether the producer id was checked only against the ranges of a fold. It may be that of another id.
+    pub(super) is_unproven: bool,
 }
 
 /// Whether a client that has this epoch must get a new producer id instead of the next epoch.
@@ -40,16 +45,17 @@ fn is_exhausted(epoch: i16) -> bool {
 }
 
 impl TransactionMetadata {
-    /// Returns the state after `InitProducerId`. `last` is the id's producer until now, if the id exists.
+    /// Returns the state after `InitProducerId`. `last` is the id's state until now, if the id exists.
     pub(super) fn initialized(
-        last: Option<Producer>,
+        last: Option<&Self>,
         previous: Option<Producer>,
         timeout_ms: i32,
         ids: &dyn ProducerIdSource,
     ) -> Result<Self, ErrorCode> {
-        let producer = match last {
-            Some(last) if !is_exhausted(last.epoch) => Producer { epoch: last.epoch + 1, ..last },
-            _ => Producer { id: ids.next_id()?, epoch: 0 },
+        let producer = match last.filter(|last| !is_exhausted(last.producer.epoch)) {
+            Some(last) if last.is_unproven => Producer { id: ids.next_id()?, epoch: last.producer.epoch + 1 },
+            Some(last) => Producer { epoch: last.producer.epoch + 1, ..last.producer },
+            None => Producer { id: ids.next_id()?, epoch: 0 },
         };
         Ok(Self {
             producer,
@@ -61,12 +67,16 @@ impl TransactionMetadata {
             partitions: BTreeSet::new(),
             updated: -1,
             started: -1,
+            fold: None,
+            is_unproven: false,
         })
     }
 
     /// Returns the producer id and epoch of the client's next request.
     pub(super) fn client(&self) -> Producer {
-        self.next_id.map_or(self.producer, |id| Producer { id, epoch: 0 })
+        // A fold knows a zombie by its lower epoch, so the epoch outlasts an unproven producer id.
+        let epoch = if self.is_unproven && self.producer.epoch < i16::MAX { self.producer.epoch } else { 0 };
+        self.next_id.map_or(self.producer, |id| Producer { id, epoch })
     }
 
     /// Checks that a request comes from the current producer.
@@ -99,7 +109,8 @@ impl TransactionMetadata {
 
     /// Raises the epoch, and lets the current client learn the new one.
     pub(super) fn with_next_epoch(self, ids: &dyn ProducerIdSource) -> Result<Self, ErrorCode> {
-        let next_id = is_exhausted(self.producer.epoch).then(|| ids.next_id()).transpose()?;
+        let is_replaced = self.is_unproven && self.state == TransactionState::Prepare(TransactionOutcome::Abort);
+        let next_id = (is_replaced || is_exhausted(self.producer.epoch)).then(|| ids.next_id()).transpose()?;
         let producer = Producer { epoch: self.producer.epoch.saturating_add(1), ..self.producer };
         Ok(Self { producer, previous: Some(self.producer), next_id, ..self })
     }
@@ -114,7 +125,8 @@ impl TransactionMetadata {
     /// Returns the state after every partition has committed its marker.
     pub(super) fn completed(&self, outcome: TransactionOutcome) -> Self {
         let state = TransactionState::Complete(outcome);
-        Self { producer: self.client(), next_id: None, state, partitions: BTreeSet::new(), ..*self }
+        let (producer, is_unproven) = (self.client(), self.is_unproven && self.next_id.is_none());
+        Self { producer, next_id: None, state, partitions: BTreeSet::new(), fold: None, is_unproven, ..*self }
     }
 
     /// Returns how long the open transaction may stay open.

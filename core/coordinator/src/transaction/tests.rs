@@ -1,5 +1,6 @@
 //! Tests of the transaction coordinator, on a log in memory.
 
+mod folding;
 mod format;
 mod lost_markers;
 mod memory;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use millrace_pools::Owner;
 use millrace_types::TransactionFlow::{self, V1, V2};
 use millrace_types::TransactionOutcome::{self, Abort, Commit};
 use millrace_types::{ErrorCode, LeaderEpoch, Now, Offset, Producer, ProducerId};
@@ -55,7 +57,7 @@ impl Host {
         Self::with_config(TransactionConfig::default())
     }
 
-    /// Half of `bytes` are for the ids.
+    /// Three quarters of `bytes` are for the ids.
     fn with_memory(bytes: usize) -> Self {
         let pools = TransactionPools::new(&millrace_pools::Pools::default(), bytes);
         Self::with_config(TransactionConfig { pools, ..Default::default() })
@@ -193,7 +195,16 @@ impl Host {
 }
 
 fn init(current: Option<Producer>) -> TransactionRequest {
-    TransactionRequest::Init(InitProducer { id: ID.into(), timeout_ms: TIMEOUT_MS.cast_signed(), current })
+    TransactionRequest::Init(InitProducer { current, ..init_of("red", ID) })
+}
+
+fn init_of(user: &str, id: &str) -> InitProducer {
+    InitProducer {
+        id: id.into(),
+        timeout_ms: TIMEOUT_MS.cast_signed(),
+        current: None,
+        client: Owner::User(user.into()),
+    }
 }
 
 fn partitions(producer: Producer, numbers: &[i32], flow: TransactionFlow, connection: u64) -> AddPartitions {

@@ -161,8 +161,8 @@ keys! {
     GROUP_SHARE_SESSION_TIMEOUT_MS: i64 = key("group.share.session.timeout.ms", int(1, 45_000),
         "The time without a heartbeat after which a member of a share group is removed.").unit(Unit::Millis);
     GROUP_STATE_TOTAL_BYTES: Option<i64> = key("group.state.total.bytes", Kind::Long(optional(1 << 16, i64::MAX)),
-        "Memory for the groups that the broker coordinates: half for groups and offsets, and half for members. By \
-         default a share of memory.budget.bytes.").unit(Unit::Bytes);
+        "Memory for the groups that the broker coordinates: up to an eighth for configurations, and the rest in halves \
+         for offsets and for members. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
     INITIAL_TOPICS: Option<String> = key("initial.topics", Kind::Text(None, Valid::Any),
         "Topics that each start creates if they are missing, before the broker is ready: NAME:PARTITIONS:REPLICAS:CLEANUP_POLICY between commas, as in orders:4,prices:2:1:compact. Only the name is required. An existing topic is never changed.");
     LEADER_IMBALANCE_CHECK_INTERVAL_SECONDS: i64 = key("leader.imbalance.check.interval.seconds",
@@ -259,7 +259,7 @@ keys! {
          requests wait, and clients that send too slowly are disconnected. A small memory.budget.bytes lowers the default.")
         .unit(Unit::Bytes);
     SOCKET_REQUEST_MAX_BYTES: i64 = key("socket.request.max.bytes", int(1, 104_857_600),
-        "The largest request. A connection with a larger one is closed. The default is at most an eighth of \
+        "The largest request. A connection with a larger one is closed. The default is at most three quarters of \
          memory.budget.bytes, or twice message.max.bytes if that is more.").unit(Unit::Bytes);
     STORAGE_FLUSH_THREADS: i64 = key("storage.flush.threads", int(1, 16), "Threads that flush logs to the disk.");
     STORAGE_JOURNAL_MAX_BYTES: i64 = key("storage.journal.max.bytes", long(0, 256 << 20),
@@ -280,8 +280,8 @@ keys! {
          may be larger than a segment.").unit(Unit::Bytes);
     TRANSACTION_STATE_TOTAL_BYTES: Option<i64> = key("transaction.state.total.bytes",
         Kind::Long(optional(1 << 16, i64::MAX)),
-        "Memory for the transactions that the broker coordinates. Half is for transactional ids, and idle ones expire \
-         early if their owner lacks room. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
+        "Memory for the transactions that the broker coordinates. Three quarters are for transactional ids and the \
+         histories of their markers. By default a share of memory.budget.bytes.").unit(Unit::Bytes);
     TRANSACTIONAL_ID_EXPIRATION_MS: i64 = key("transactional.id.expiration.ms", int(1, 604_800_000),
         "How long a transactional id is kept after its last transaction.").unit(Unit::Millis);
     WITNESS_PLACEMENT: String = dynamic("witness.placement",

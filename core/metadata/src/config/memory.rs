@@ -12,6 +12,9 @@ pub(super) const MIN_BUDGET: i64 = 64 << 20;
 /// The default of `conditional.append.max.bytes`.
 pub const DEFAULT_KEY_BYTES: u64 = 256 << 20;
 
+/// Any broker can decompress a batch to so many bytes. Conditional appends and queues count on that.
+const MIN_UNPACKED: usize = 8 << 20;
+
 /// A part of the budget. No part borrows from another one, so none can starve another one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Share {
@@ -51,6 +54,12 @@ pub enum Share {
     Transactions,
     /// The state of replicas, without their producers and keys.
     Replicas,
+    /// The indexes of segments. This share and the next two come on top of the budget, and add less than a fifth.
+    Indexes,
+    /// The calls between brokers, in both directions.
+    Calls,
+    /// The batches that threads have decompressed for a moment.
+    Unpacked,
 }
 
 /// The shares that have a key of their own.
@@ -67,10 +76,15 @@ impl Share {
         match self {
             Self::Connections => 12,
             Self::Requests | Self::Keys => 8,
-            Self::Replicas => 6,
-            Self::Searches | Self::RemoteCache | Self::Schemas => 4,
+            Self::Replicas | Self::Unpacked => 6,
+            Self::Searches | Self::RemoteCache | Self::Schemas | Self::Calls => 4,
             Self::Groups => 3,
-            Self::Responses | Self::Producers | Self::Transactions | Self::Compaction | Self::Delayed => 2,
+            Self::Responses
+            | Self::Producers
+            | Self::Transactions
+            | Self::Compaction
+            | Self::Delayed
+            | Self::Indexes => 2,
             Self::FetchSessions | Self::ShareSessions | Self::Streams | Self::ResponseCache | Self::WriteBuffers => 1,
         }
     }
@@ -82,6 +96,10 @@ impl BrokerConfig {
     pub fn memory(&self, share: Share) -> usize {
         let budget = self.get(MEMORY_BUDGET_BYTES).unwrap_or(i64::MAX);
         let own = match share {
+            // With a quarter, one owner gets as many connections as releases up to 0.1.3 allowed.
+            Share::Connections => self
+                .configured(super::MAX_CONNECTIONS)
+                .map(|_| (self.get(super::MAX_CONNECTIONS) << 14).min(budget / 4).max(budget / 64 * share.parts())),
             Share::Keys => self.get(super::CONDITIONAL_APPEND_TOTAL_BYTES),
             Share::Groups => self.get(super::GROUP_STATE_TOTAL_BYTES),
             Share::Transactions => self.get(super::TRANSACTION_STATE_TOTAL_BYTES),
@@ -89,6 +107,13 @@ impl BrokerConfig {
             _ => None,
         };
         usize::try_from(own.unwrap_or_else(|| budget / 64 * share.parts())).unwrap_or(usize::MAX)
+    }
+
+    /// The most bytes of a batch after decompression.
+    #[must_use]
+    pub fn max_unpacked(&self) -> usize {
+        let message = usize::try_from(self.get(super::MESSAGE_MAX_BYTES)).unwrap_or(0);
+        self.memory(Share::Unpacked).max(MIN_UNPACKED).max(message)
     }
 
     /// Decides the budget of a process that may use `available` bytes, and lowers the default of each key to its share.
@@ -103,7 +128,7 @@ impl BrokerConfig {
         }
         // A request may exceed its pool, so its size needs a bound within the budget.
         let (largest, message) = (super::SOCKET_REQUEST_MAX_BYTES, self.get(super::MESSAGE_MAX_BYTES));
-        let bytes = i64::try_from(self.memory(Share::Requests)).unwrap_or(i64::MAX).max(2 * message);
+        let bytes = (self.get(MEMORY_BUDGET_BYTES).unwrap_or(i64::MAX) / 4 * 3).max(2 * message);
         if bytes < self.get(largest) {
             self.values.entry(largest.name.to_owned()).or_insert_with(|| bytes.to_string());
         }
@@ -136,8 +161,24 @@ mod tests {
     #[test]
     fn the_largest_request_fits_the_budget_and_the_largest_message() {
         let key = crate::config::SOCKET_REQUEST_MAX_BYTES;
-        for (pair, mib) in [(("node.id", "1"), 8), (("message.max.bytes", "10MiB"), 20), ((key.name, "50MiB"), 50)] {
+        for (pair, mib) in [(("node.id", "1"), 48), (("message.max.bytes", "30MiB"), 60), ((key.name, "50MiB"), 50)] {
             assert_eq!(BrokerConfig::new([pair]).unwrap().with_memory(Some(1)).get(key) >> 20, mib);
+        }
+    }
+
+    #[test]
+    fn the_budget_limits_an_unpacked_batch() {
+        for (budget, message, mib) in [("64MiB", "1MiB", 8), ("64MiB", "20MiB", 20), ("2GiB", "1MiB", 192)] {
+            let config = BrokerConfig::new([(MEMORY_BUDGET_BYTES.name, budget), ("message.max.bytes", message)]);
+            assert_eq!(config.unwrap().max_unpacked() >> 20, mib);
+        }
+    }
+
+    #[test]
+    fn a_set_number_of_connections_raises_their_share() {
+        for (count, mib) in [("896", 14), ("100000", 16)] {
+            let config = BrokerConfig::new([("max.connections", count)]).unwrap().with_memory(Some(1));
+            assert_eq!(config.memory(Share::Connections) >> 20, mib);
         }
     }
 

@@ -1,20 +1,39 @@
 //! Plans changes to group configuration (KIP-848).
 
-use millrace_pools::{Charge, Full, Kind, Pool};
+use millrace_pools::{Charge, Full, Kind, Owner, Pool};
 use millrace_types::ErrorCode;
 use millrace_types::acl::ResourceType;
 
 use super::edit::{Configs, changed};
 use crate::command::ConfigOperation;
-use crate::config::{check_group_limits, group_key};
+use crate::config::{BrokerConfig, Share, check_group_limits, group_key};
 use crate::entry::Change;
 use crate::image::Image;
 use crate::outcome::ItemError;
 
-/// The places for the configurations of groups. Kafka has no limit, but every broker holds them in memory.
+/// The most places for the configurations of groups. Kafka has no limit, but every broker holds them in memory.
 const MAX_PLACES: usize = 10_000;
+/// The memory of a place, with the tables around it.
+const PLACE_BYTES: usize = 1_024;
 /// The longest name of a group in bytes.
 const MAX_NAME_LEN: usize = 1_024;
+
+impl BrokerConfig {
+    /// The part of [`Share::Groups`] that is for the configurations of groups.
+    #[must_use]
+    pub fn group_config_bytes(&self) -> usize {
+        (self.memory(Share::Groups) / 8).min(MAX_PLACES * PLACE_BYTES)
+    }
+}
+
+impl Image {
+    /// The owner with the most configurations of groups, if it has hardly any room for more.
+    #[must_use]
+    pub fn owner_without_room_for_group_configs(&self) -> Option<Owner> {
+        let usage = Some(Places::of(self).pool.usage()).filter(|usage| usage.is_full)?;
+        usage.largest.map(|(owner, _)| owner)
+    }
+}
 
 /// The places of the groups that have a configuration, including those that the current command adds.
 pub(super) struct Places {
@@ -22,7 +41,7 @@ pub(super) struct Places {
     taken: Vec<Charge>,
 }
 
-/// The places of one configuration. With the tables around it, a place is about 1 KiB of memory.
+/// The places of one configuration.
 fn places_of(name: &str, configs: &Configs) -> usize {
     let bytes: usize = configs.iter().map(|(key, value)| 32 + key.len() + value.len()).sum();
     if bytes == 0 { 0 } else { (name.len() + bytes).div_ceil(512) }
@@ -30,7 +49,7 @@ fn places_of(name: &str, configs: &Configs) -> usize {
 
 impl Places {
     fn of(image: &Image) -> Self {
-        let pool = Pool::new(Kind::Groups, MAX_PLACES);
+        let pool = Pool::new(Kind::Groups, image.layers().fixed.group_config_bytes() / PLACE_BYTES);
         let account = |name: &str| pool.account(&image.name_owner(ResourceType::Group, name));
         let taken = image.group_configs().iter().map(|(name, it)| account(name).charge(places_of(name, it))).collect();
         Self { pool, taken }
@@ -76,9 +95,10 @@ pub(super) fn plan(
         .map_err(|error| ItemError::new(ErrorCode::InvalidConfig, error.to_string()))?;
     let more = places_of(name, &overrides).saturating_sub(places_of(name, current));
     if more > 0
-        && let Err(Full { owner, held, .. }) = places.get_or_insert_with(|| Places::of(image)).take(image, name, more)
+        && let Err(Full { owner, held, size, .. }) =
+            places.get_or_insert_with(|| Places::of(image)).take(image, name, more)
     {
-        let text = format!("No room for group configurations of {owner}, which has {held} of {MAX_PLACES} places");
+        let text = format!("No room for group configurations of {owner}, which has {held} of {size} places");
         return refused(ErrorCode::PolicyViolation, &text);
     }
     Ok(Some(Change::SetGroupConfig { group: name.to_owned(), overrides }))

@@ -43,14 +43,15 @@ pub struct UserChange {
 }
 
 impl UserChange {
-    /// If this replaces one of a user's two credentials, returns the mechanism of the other. That one is deleted,
-    /// since it would keep the old password valid.
+    /// If this replaces one of two credentials with [one password](ScramMechanism::PAIRED_SALT_LEN), returns the
+    /// mechanism of the other. That one is deleted, since it would keep the old password valid.
     #[must_use]
     pub fn outdates(&self, security: &super::Security) -> Option<ScramMechanism> {
         let [(mechanism, Some(new))] = &self.credentials[..] else { return None };
-        let is_replaced = security.credential(&self.name, *mechanism)? != new;
         let other = *ScramMechanism::EVERY.iter().find(|other| *other != mechanism)?;
-        (is_replaced && security.credential(&self.name, other).is_some()).then_some(other)
+        let paired =
+            |one| security.credential(&self.name, one).filter(|it| it.salt.len() == ScramMechanism::PAIRED_SALT_LEN);
+        (paired(*mechanism)? != new && paired(other).is_some()).then_some(other)
     }
 }
 

@@ -114,7 +114,9 @@ impl Context<'_> {
     pub(super) fn stored_principal(&self) -> Option<String> {
         let (image, principal) = (self.deciding_image(), &self.connection.principal);
         if image.membership().supports(Feature::AclGroups) {
-            return Some(principal.to_text());
+            let is_ambiguous = self.viewer().is_some() && crate::dead_letters::may_lack_groups(image, principal);
+            let mark = if is_ambiguous { crate::dead_letters::NO_GROUPS } else { "" };
+            return Some(format!("{mark}{}", principal.to_text()));
         }
         let needs_groups =
             principal.groups().next().is_some() && image.security().acls().has_groups() && self.viewer().is_some();

@@ -83,7 +83,7 @@ fn described(
     numbers: Option<&BTreeSet<i32>>,
     with_reports: bool,
 ) -> Option<DescribeLogDirsTopic> {
-    let full_pool = cx.shared.logs.refusing(&cx.directory.image(), topic);
+    let full_pool = if with_reports { cx.shared.logs.refusing(&cx.directory.image(), topic) } else { None };
     let partition = |at: TopicPartition| {
         if numbers.is_some_and(|numbers| !numbers.contains(&at.partition)) {
             return None;

@@ -44,9 +44,11 @@ pub(super) fn ask<F>(
 where
     F: FnOnce(i16, Answered) -> Result<Frame, WireError> + Send + 'static,
 {
+    let waits = matches!(request, GroupRequest::Join(_) | GroupRequest::Sync(_));
+    let request = with_client(cx, group, request);
     match partition_for(cx, operation, group) {
         // These wait for the other members, and then reveal subscriptions and assignments.
-        Ok(partition) if matches!(request, GroupRequest::Join(_) | GroupRequest::Sync(_)) => {
+        Ok(partition) if waits => {
             let group = group.to_owned();
             gather::until(cx, std::iter::once(Call::Group(partition, request)), Instant::NEVER, move |cx, answers| {
                 let answer = answers.into_iter().next().map_or(Err(ErrorCode::UnknownServerError), read);
@@ -58,6 +60,17 @@ where
         }),
         Err(error) => Ok(Step::Reply(finish(cx.version, Err(error))?)),
     }
+}
+
+/// Adds the client to a request that can create `group`, while the room for groups may be short.
+pub(super) fn with_client(cx: &Context<'_>, group: &str, request: GroupRequest) -> GroupRequest {
+    use GroupRequest::{Commit, CommitInTransaction, ConsumerHeartbeat, Join, OfClient, Share};
+    let can_create = matches!(request, Join(_) | Commit(_) | CommitInTransaction(_) | ConsumerHeartbeat(_) | Share(_));
+    if !can_create || !cx.shared.group_pools.is_crowded() {
+        return request;
+    }
+    let client = cx.connection.owner(&cx.shared.directory.image());
+    OfClient { client, group: group.into(), request: Box::new(request) }
 }
 
 /// Checks that the client may be a member of `group`, and may describe all `topics` to which it subscribes.

@@ -60,7 +60,8 @@ fn init(cx: &mut Context<'_>, request: &InitProducerIdRequest) -> Result<Step, W
         Some(id) if id.is_empty() => Err(ErrorCode::InvalidRequest),
         Some(id) => {
             let (timeout_ms, current) = (request.transaction_timeout_ms, has_id.then_some(current));
-            let init = TransactionRequest::Init(InitProducer { id: text(id), timeout_ms, current });
+            let client = cx.connection.owner(&cx.image());
+            let init = TransactionRequest::Init(InitProducer { id: text(id), timeout_ms, current, client });
             return transaction_call::ask(cx, transaction_call::address(&cx.image(), id, init), respond);
         }
         // A producer without transactions always gets a fresh producer id, even if it sends its previous one. The broker

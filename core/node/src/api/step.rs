@@ -119,6 +119,11 @@ pub trait Waiting: Send {
         Ok(Resume::Wait)
     }
 
+    /// If the request has yet to make a change that must end with its login, returns the calls to cancel then.
+    fn revocable_calls(&self) -> Option<Vec<(u64, TopicPartition)>> {
+        None
+    }
+
     /// Cancels the request's registrations with other cores when the connection closes before the request is done.
     fn abandon(&mut self, cx: &mut Context<'_>) {
         let _ = cx;

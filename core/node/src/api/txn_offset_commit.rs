@@ -206,7 +206,9 @@ impl Waiting for PendingCommit {
                         verified,
                         connection,
                     };
-                    let token = cx.call(Call::Group(partition, GroupRequest::CommitInTransaction(request)));
+                    let request =
+                        groups::with_client(cx, &self.commit.group, GroupRequest::CommitInTransaction(request));
+                    let token = cx.call(Call::Group(partition, request));
                     self.stage = Stage::Writing { token };
                     Ok(Resume::Wait)
                 }

@@ -266,7 +266,9 @@ impl Connection {
         let Some(at) = number.checked_sub(self.front).and_then(|at| usize::try_from(at).ok()) else { return Ok(()) };
         let Some(request) = self.requests.get_mut(at) else { return Ok(()) };
         let State::Waiting(waiting) = &mut request.state else { return Ok(()) };
-        self.gate.confirm(request.api.key, GateContext { now, state: &mut self.state, out })?;
+        let (calls, turn) = (waiting.revocable_calls(), GateContext { now, state: &mut self.state, out });
+        let confirmed = self.gate.confirm(request.api.key, calls.is_some(), turn);
+        confirmed.inspect_err(|_| self.outbox.cancelled.extend(calls.unwrap_or_default()))?;
         let mut cx = context(&self.shared, &mut self.state, &mut self.outbox, &request.header, now);
         match go_on(waiting.as_mut(), &mut cx).map_err(|error| refused(&request.header, &error))? {
             Resume::Wait => {}

@@ -68,6 +68,7 @@ pub struct Supervisor {
     stage: Stage,
     process_hangs: bool,
     is_disk_full: bool,
+    times_used_up: usize,
     running: BTreeSet<TopicPartition>,
     /// Running partitions whose data is removed when they have stopped.
     deleted: BTreeSet<TopicPartition>,
@@ -152,9 +153,11 @@ impl Supervisor {
         }
     }
 
-    /// Wakes the replicas when the disk becomes full. One that starts later finds that out by itself.
+    /// Wakes the replicas when the disk becomes full, for all topics or for one.
     pub fn set_disk_full(&mut self, is_full: bool, host: &mut impl Host) {
-        if !std::mem::replace(&mut self.is_disk_full, is_full) && is_full {
+        let times = host.context().front.directory.space().times_used_up();
+        let is_used_up = std::mem::replace(&mut self.times_used_up, times) != times;
+        if (!std::mem::replace(&mut self.is_disk_full, is_full) && is_full) || is_used_up {
             self.send_to_all(|| ReplicaEvent::DiskFull, host);
         }
     }

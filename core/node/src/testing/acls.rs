@@ -20,7 +20,7 @@ impl World {
             resource_type,
             resource_name: name.to_owned(),
             pattern_type: PatternType::Literal,
-            principal: format!("User:{user}"),
+            principal: if user.starts_with("Group:") { user.to_owned() } else { format!("User:{user}") },
             host: WILDCARD.to_owned(),
             operation,
             permission,

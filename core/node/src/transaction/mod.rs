@@ -44,6 +44,7 @@ impl TransactionCoordinator {
     pub(crate) fn set_image(&mut self, image: &Image) {
         if let (_, Some(shard)) = self.config_and_shard() {
             shard.set_keeps_histories(image.membership().supports(Feature::MarkerHistory));
+            shard.set_folds_ids(image.membership().supports(Feature::FoldedIds));
         }
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use millrace_cluster::calls::{RoutedAnswer, RoutedCall};
+use millrace_cluster::calls::{RoutedAnswer, RoutedCall, coordinator_partition};
 use millrace_coordinator::Outcome;
 use millrace_coordinator::transaction::{
     MarkerToSend, Owners, ProducerIdSource, TransactionConfig, TransactionRequest, TransactionResponse,
@@ -52,6 +52,8 @@ impl Shard for TransactionShard {
             ),
             pools: front.transaction_pools.clone(),
             owners: Some(Arc::clone(front) as _),
+            shards: front.directory.image().topic(TRANSACTION_STATE).map_or(1, |topic| topic.partition_count()),
+            shard_of: coordinator_partition,
             ..TransactionConfig::default()
         };
         Self::new(config, epoch, Arc::clone(front) as _)

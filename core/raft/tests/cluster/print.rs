@@ -80,6 +80,7 @@ pub(crate) fn message(envelope: &Envelope) -> String {
         Message::Fenced(fenced) => format!("fenced, epoch {}", fenced.epoch),
         Message::Fetch(request) => fetch(request),
         Message::FetchResponse(response) => answer(response),
+        Message::Memory(report) => format!("{report:?}"),
         Message::Probe(probe) => format!("{probe:?}"),
         Message::Ack(ack) => {
             format!("ack {}{}", ack.acknowledged, if ack.recovering { ", recovering" } else { "" })

@@ -169,6 +169,10 @@ impl Replica {
             return;
         }
         let is_lost = match &mut envelope.message {
+            Message::Memory(report) => {
+                let report = *report;
+                return self.receive_memory_report(now, envelope.from.key, report, out);
+            }
             Message::Repair(request) => {
                 let request = *request;
                 return self.integrity.read_for_repair(&envelope, request, &self.state, out);

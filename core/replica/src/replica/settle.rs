@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use millrace_raft::{Event, Refusal};
+use bytes::Bytes;
+use millrace_raft::{Event, MemoryReport, Message, Refusal, ReplicaKey};
 use millrace_types::{ErrorCode, Instant, Now};
 
 use super::Replica;
@@ -86,17 +87,36 @@ impl Replica {
         }
         self.state.log.watch_disk(now);
         self.serving.windows.follow(&self.state.raft);
-        self.count_memory(now);
+        self.count_memory(now, out);
         self.schedule(now, out);
     }
 
     /// The check of retention wakes an idle replica often enough for the early expiry of its producers.
-    fn count_memory(&mut self, now: Now) {
-        let may_refuse = self.state.leads() && self.state.takes_writes();
+    fn count_memory(&mut self, now: Now, out: &mut Vec<ReplicaEffect>) {
+        let leads = self.state.leads();
         let State { memory, log, view, lifecycle, .. } = &mut self.state;
-        let leader = view.leader().filter(|_| lifecycle.phase() == Phase::Running);
-        memory.settle(now, leader.map(|(_, epoch)| epoch), may_refuse, log);
-        memory.count_keys(self.requests.key_memory());
+        let epoch = view.leader().filter(|_| lifecycle.phase() == Phase::Running).map(|(_, epoch)| epoch);
+        if let Some(report) = memory.settle(now.instant, epoch, leads, self.requests.key_memory(), log)
+            && let Some(leader) = self.state.raft.leader().filter(|_| !self.state.is_elected())
+        {
+            send_memory_report(leader, report, out);
+        }
+    }
+
+    /// Takes a follower's report and answers it, or takes the leader's answer.
+    pub(super) fn receive_memory_report(
+        &mut self,
+        now: Now,
+        from: ReplicaKey,
+        report: MemoryReport,
+        out: &mut Vec<ReplicaEffect>,
+    ) {
+        let State { memory, log, view, raft, .. } = &mut self.state;
+        if view.leader_epoch() == Some(report.epoch) && raft.configuration().is_member(from) {
+            send_memory_report(from, memory.answer(now.instant, from.broker, report, log), out);
+        } else if view.leader() == Some((from.broker, report.epoch)) {
+            memory.take_answer(report);
+        }
     }
 
     /// Handles the deadlines that have passed.
@@ -164,7 +184,7 @@ impl Replica {
         if self.state.lifecycle.phase() != Phase::Running || !is_open {
             return;
         }
-        let yielding = self.eligibility.settle(now, &self.state, &self.integrity);
+        let yielding = self.eligibility.settle(now, &self.state, &self.integrity, &self.reservation.space);
         if let Some(is_ineligible) = yielding.ineligible {
             self.deliver(now, Event::Ineligible(is_ineligible), out);
         }
@@ -213,7 +233,7 @@ impl Replica {
         if self.state.lifecycle.is_running() {
             let consensus = self.state.raft.deadline().min(self.members.deadline());
             next = next.min(consensus).min(self.fetching.deadline()).min(self.serving.deadline());
-            next = next.min(self.reservation.deadline());
+            next = next.min(self.reservation.deadline()).min(self.state.memory.deadline());
         }
         if self.state.lifecycle.phase() == Phase::Running && !self.state.log.is_truncating() {
             next = next.min(self.state.log.deadline()).min(self.integrity.deadline()).min(self.eligibility.deadline());
@@ -222,6 +242,10 @@ impl Replica {
         }
         self.wake_at(timer_for(next, now.instant), out);
     }
+}
+
+fn send_memory_report(to: ReplicaKey, report: MemoryReport, out: &mut Vec<ReplicaEffect>) {
+    out.push(ReplicaEffect::Send { to, message: Message::Memory(report), records: Bytes::new(), catch_up: false });
 }
 
 /// Returns the time of the timer for a deadline.

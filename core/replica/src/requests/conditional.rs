@@ -207,7 +207,7 @@ impl Requests {
         now: Now,
         state: &mut State,
     ) -> Result<Appended, AppendError> {
-        state.memory.admit(&entry, now, &mut state.log)?;
+        state.memory.admit(&entry, &mut state.log)?;
         let keyed = self.conditional.as_mut().zip(entry.keyed().cloned());
         let appended = state.log.append(entry, epoch, now)?;
         if appended.duplicate {

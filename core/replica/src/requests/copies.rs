@@ -60,6 +60,10 @@ impl Requests {
             state.adoption.note_start(copy.at);
             return Err(ErrorCode::OffsetNotAvailable);
         }
+        for one in Walk::new(&copy.batches) {
+            let admitted = state.memory.admit_producer(one.header.producer_id, false, &mut state.log);
+            admitted.map_err(|error| error.error_code())?;
+        }
         Ok(epoch)
     }
 }

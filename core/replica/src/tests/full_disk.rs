@@ -131,3 +131,15 @@ fn a_broken_rule_of_making_room_is_noticed() {
         ],
     );
 }
+
+#[test]
+fn a_topic_that_has_used_up_its_part_of_one_disk_gets_another_leader() {
+    let mut cluster = Cluster::led(1, 3, config(-1), 2);
+    let first = cluster.leader().unwrap();
+    cluster.step(first, ReplicaEvent::DiskFull);
+    cluster.run(5_000);
+    assert_eq!(cluster.leader(), Some(first), "the topic has room");
+    cluster.nodes[first].storage.space.set_used_up([cluster.view(first).partition.topic].into());
+    cluster.step(first, ReplicaEvent::DiskFull);
+    cluster.run_until("another leader", |cluster| cluster.leader().is_some_and(|leader| leader != first));
+}

@@ -1,5 +1,7 @@
 //! The pool of producers: refusals, early expiry, followers and restarts.
 
+use std::collections::BTreeSet;
+
 use millrace_pools::{Kind, Owner, Pool};
 use millrace_protocol::{BatchBuilder, Codec};
 use millrace_storage::{CrashKind, LogConfig};
@@ -7,11 +9,10 @@ use millrace_types::{ErrorCode, Instant, Marker, Offset, Producer, TransactionFl
 
 use super::Fixture;
 use crate::call::{Acks, PartitionAnswer, PartitionOp};
-use crate::memory::{GRACE_MS, IDLE_MS, PRODUCER_BYTES};
-use crate::testing::{Cluster, START_WALL, sequenced};
+use crate::memory::{IDLE_MS, PRODUCER_BYTES};
+use crate::testing::{Cluster, START_WALL, records, sequenced};
 
 const REFUSED: Result<Offset, ErrorCode> = Err(ErrorCode::NotEnoughReplicas);
-const REPEATED: Result<Offset, ErrorCode> = Err(ErrorCode::DuplicateSequenceNumber);
 
 fn send(fixture: &mut Fixture, producer: i64, sequence: i32) -> Result<Offset, ErrorCode> {
     let token = fixture.produce_with(sequenced(producer, 0, sequence, &["x"]), Acks::All, Instant::NEVER);
@@ -26,13 +27,18 @@ fn outcome(answer: Option<PartitionAnswer>) -> Result<Offset, ErrorCode> {
     }
 }
 
-/// Stops the leader, and repeats the first batch of producer 0 at the next one.
-fn retry_after_failover(cluster: &mut Cluster) -> Result<Offset, ErrorCode> {
-    cluster.crash(cluster.leader().unwrap(), CrashKind::Process);
-    cluster.run_until("another broker leads", |cluster| cluster.leader().is_some());
-    cluster.run(2_000);
-    let token = cluster.produce(cluster.leader().unwrap(), sequenced(0, 0, 0, &["x"]), Acks::All, Instant::NEVER);
-    cluster.run(1_000);
+/// Sends a batch with an old timestamp, whose value names it.
+fn backfill(cluster: &mut Cluster, at: usize, producer: i64, sequence: i32) -> u64 {
+    let value = format!("{producer}/{sequence}");
+    let batch = BatchBuilder::new(START_WALL - 7_200_000, Codec::None).producer(producer, 0, sequence);
+    cluster.produce(at, batch.push(None, Some(value.as_bytes())).build().unwrap(), Acks::All, Instant::NEVER)
+}
+
+/// Sends the first batch of `producer` to the leader.
+fn first_batch(cluster: &mut Cluster, producer: i64) -> Result<Offset, ErrorCode> {
+    let leader = cluster.leader().unwrap();
+    let token = backfill(cluster, leader, producer, 0);
+    cluster.run(100);
     outcome(cluster.answers.remove(&token))
 }
 
@@ -94,42 +100,98 @@ fn a_producer_that_repeats_its_batch_stays() {
 }
 
 #[test]
-fn stale_producers_make_room_soon_after_a_start() {
+fn old_timestamps_make_no_producer_idle() {
     let (mut fixture, end) = filled();
     fixture.world.now.wall += 7_200_000;
-    fixture.world = fixture.world.crash(CrashKind::Process);
-    limit(&fixture, 50);
-    assert_eq!([end, end - 1].map(|producer| send(&mut fixture, producer, 0)), [REFUSED, Ok(end - 1)]);
-    fixture.world.advance(GRACE_MS + 1_000);
-    assert_eq!([end, end - 1].map(|producer| send(&mut fixture, producer, 0)), [Ok(end), Ok(end - 1)]);
-    assert_eq!([0, 1].map(|sequence| send(&mut fixture, 1, sequence)), [REPEATED, Ok(end + 1)]);
-    for _ in 0..8 {
-        assert_eq!(send(&mut fixture, 0, 0), REPEATED, "each retry keeps the trace");
+    for _ in 0..2 {
+        fixture.world = fixture.world.crash(CrashKind::Process);
+        limit(&fixture, 10);
         fixture.world.advance(IDLE_MS / 2);
+        assert_eq!([end, 0].map(|producer| send(&mut fixture, producer, 0)), [REFUSED, Ok(0)]);
     }
-    assert_eq!(limit(&fixture, 50).used() % PRODUCER_BYTES, 16, "the other traces are gone");
 }
 
 #[test]
-fn a_follower_far_above_its_limit_keeps_traces_of_a_backfill() {
-    let (mut cluster, leader, pool) = with_full_followers();
-    for producer in 0..100 {
-        let batch = BatchBuilder::new(START_WALL - 7_200_000, Codec::None).producer(producer, 0, 0);
-        cluster.produce(leader, batch.push(None, None).build().unwrap(), Acks::All, Instant::NEVER);
+fn a_leader_refuses_for_its_followers_until_they_may_forget() {
+    let (mut cluster, _, pool) = with_full_followers();
+    assert_eq!([0, 1].map(|producer| first_batch(&mut cluster, producer)), [Ok(0), REFUSED]);
+    cluster.run(IDLE_MS / 2);
+    assert_eq!((pool.used(), first_batch(&mut cluster, 1)), (PRODUCER_BYTES, REFUSED));
+    cluster.run(IDLE_MS * 2);
+    assert_eq!((pool.used(), first_batch(&mut cluster, 1)), (0, Ok(1)));
+}
+
+#[test]
+fn a_follower_keeps_a_producer_that_only_seems_idle() {
+    let (mut cluster, leader, _) = with_full_followers();
+    for _ in 0..12 {
+        assert_eq!(first_batch(&mut cluster, 0), Ok(0));
+        cluster.run(IDLE_MS * 4 / 5);
     }
+    cluster.crash(leader, CrashKind::Process);
+    cluster.run(5_000);
+    assert_eq!(first_batch(&mut cluster, 0), Ok(0));
+}
+
+#[test]
+fn a_follower_that_catches_up_keeps_no_idle_producers() {
+    let mut cluster = Cluster::led(1, 3, LogConfig::default(), 2);
+    let follower = (cluster.leader().unwrap() + 1) % 3;
+    cluster.crash(follower, CrashKind::Process);
+    cluster.run(60_000);
+    assert!((0..20).all(|producer| first_batch(&mut cluster, producer).is_ok()));
+    cluster.run(IDLE_MS * 3);
+    assert_eq!(first_batch(&mut cluster, 20), Ok(20));
+    let pool = cluster.nodes[follower].storage.pools.get(Kind::Producers).sized(1);
+    cluster.start(follower);
     cluster.run(2_000);
-    assert!((64..=66).any(|whole| pool.used() == whole * PRODUCER_BYTES + (100 - whole) * 16), "{}", pool.used());
-    assert_eq!(retry_after_failover(&mut cluster), REPEATED);
+    assert_eq!(pool.used(), PRODUCER_BYTES);
 }
 
+/// Three producers send every five minutes and lose half of their answers, among a flood of short-lived ones.
 #[test]
-fn a_follower_keeps_the_trace_of_a_producer_that_only_seems_idle() {
-    let (mut cluster, leader, pool) = with_full_followers();
-    for _ in 0..5 {
-        cluster.produce(leader, sequenced(0, 0, 0, &["x"]), Acks::All, Instant::NEVER);
-        cluster.run(IDLE_MS * 3 / 5);
+fn no_batch_of_a_live_producer_is_appended_twice() {
+    for seed in 0..4 {
+        let mut cluster = Cluster::led(seed, 3, LogConfig { segment_bytes: 2_048, ..LogConfig::default() }, 2);
+        let mut live = [(0, 0), (1, 0), (2, 0)];
+        for round in 0..48 {
+            for (node, producers) in cluster.nodes.iter().zip([20, 30, 40]) {
+                node.storage.pools.get(Kind::Producers).sized(producers * PRODUCER_BYTES);
+            }
+            // Producers expire only between the faults, under one leader.
+            let (leader, fault) = (cluster.leader().unwrap(), (round % 12 >= 10).then(|| cluster.rng.below(4)));
+            // A leader that is cut off has to truncate this round's batches.
+            cluster.isolate(leader, fault != Some(0));
+            let tokens = live.map(|(producer, sequence)| backfill(&mut cluster, leader, producer, sequence));
+            for nth in 0..6 {
+                backfill(&mut cluster, leader, 100 + round * 6 + nth, 0);
+            }
+            let pause = cluster.rng.below(8);
+            cluster.run(pause);
+            match fault {
+                Some(1) => cluster.crash(leader, CrashKind::Process),
+                Some(2) => cluster.crash((leader + 1) % 3, CrashKind::Process),
+                Some(3) => (0..3).for_each(|at| cluster.crash(at, CrashKind::Process)),
+                _ => {}
+            }
+            cluster.run(5_000);
+            cluster.heal();
+            cluster.run(IDLE_MS / 3);
+            for ((_, sequence), token) in live.iter_mut().zip(tokens) {
+                let is_taken = matches!(cluster.answers.remove(&token), Some(PartitionAnswer::Produced { .. }));
+                *sequence += i32::from(is_taken && cluster.rng.below(2) == 0);
+            }
+        }
+        let view = cluster.view(cluster.leader().unwrap());
+        let mut seen = BTreeSet::new();
+        for value in records(&view, view.log.high_watermark()).into_values() {
+            assert!(seen.insert(value.clone()), "seed {seed}: {value} is there twice");
+        }
+        for (producer, next) in live {
+            assert!(next > 5 && (0..next).all(|at| seen.contains(&format!("{producer}/{at}"))), "seed {seed}");
+        }
+        assert!(seen.iter().filter(|value| value.ends_with("/0")).count() > 40, "seed {seed}: no producer expired");
     }
-    assert_eq!((pool.used(), retry_after_failover(&mut cluster)), (16, REPEATED));
 }
 
 #[test]

@@ -103,7 +103,7 @@ fn aborted(export: &Export, offsets: Range<Offset>) -> Result<Vec<AbortedTransac
 /// The greatest timestamp of a batch. Some producers leave it out of the header.
 fn newest(header: &BatchHeader, batch: &[u8]) -> Timestamp {
     let of_records = || {
-        let plain = header.plain_records(batch, RecordIter::MAX_DECOMPRESSED).ok()?;
+        let plain = header.plain_records(batch, RecordIter::max_decompressed()).ok()?;
         let mut rest = &*plain;
         (0..header.records).map_while(|_| Some(header.timestamp_of(&RawRecord::take(&mut rest).ok()?))).max()
     };

@@ -52,7 +52,8 @@ impl Reserve {
         }
     }
 
-    pub(super) fn note_full(&self) {
+    /// Lets the disk count as full for a moment.
+    pub fn note_full(&self) {
         self.full_for.store(LINGER, SeqCst);
     }
 

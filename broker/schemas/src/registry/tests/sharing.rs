@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::format::Schema;
-use crate::registry::{ResponseOptions, TextFormat};
+use crate::registry::{Mode, ResponseOptions, TextFormat};
 
 fn protobuf(text: &str) -> Draft {
     Draft {
@@ -118,17 +118,21 @@ fn a_lookup_finds_the_forms_that_java_sends() {
 }
 
 #[test]
-fn a_removed_id_counts_for_its_subject_also_after_compaction() {
+fn removed_ids_free_their_room_and_never_name_another_schema() {
     let mut fixture = Fixture::default();
-    for _ in 0..3 {
+    for _ in 0..40 {
         fixture.register("s", record("a")).unwrap();
         fixture.change(&delete("s", None, false)).unwrap();
         fixture.change(&delete("s", None, true)).unwrap();
     }
-    for _ in 0..2 {
-        fixture.log.follow(&mut fixture.registry);
-        assert_eq!((fixture.registry.view().sizes()["s"], fixture.registry.bytes()), (513, 513));
-        fixture.restart();
+    fixture.restart();
+    fixture.log.follow(fixture.registry.within(64 << 10));
+    assert_eq!((fixture.registry.view().sizes().len(), fixture.registry.bytes()), (0, 4 << 10));
+    assert_eq!(fixture.register("t", record("t")), placed(41, 1));
+    fixture.change(&Change::Mode(None, Some(Mode::Import), true)).unwrap();
+    for (id, fields, is_taken) in [(1, "b", false), (40, "b", false), (40, "a", true), (99, "c", true)] {
+        let draft = Draft { id: Some(id), ..record(fields) };
+        assert_eq!(fixture.register(&format!("i{id}"), draft).is_ok(), is_taken, "{id} {fields}");
     }
 }
 

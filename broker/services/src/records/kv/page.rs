@@ -44,7 +44,7 @@ pub fn page(kv_store: KvPartition, query: Query, limit: usize, only_locks: bool)
             let cursor = next.map(|key| BASE64_URL_SAFE_NO_PAD.encode(key));
             serde_json::to_string(&KeyPage { entries: shown, cursor, next_revision: end, keys, bytes, max_bytes })
         });
-        Ok(RenderedBody::new(answer.await?.unwrap_or_default(), place))
+        RenderedBody::new(answer.await?.unwrap_or_default(), place)
     })
 }
 

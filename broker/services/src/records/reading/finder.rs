@@ -340,7 +340,7 @@ impl Finder {
 
     fn unpack<'a>(&mut self, header: &BatchHeader, batch: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
         let codec = header.codec().filter(|_| header.is_checksum_valid(batch)).ok_or("the batch is corrupt")?;
-        let limit = if codec == Codec::None { usize::MAX } else { RecordIter::MAX_DECOMPRESSED };
+        let limit = if codec == Codec::None { usize::MAX } else { RecordIter::max_decompressed() };
         let unpacked = codec.decompress(batch.get(HEADER_LEN..).unwrap_or_default(), limit);
         let bytes = (HEADER_LEN + unpacked.as_ref().map_or(0, |records| records.len())) as u64;
         self.bytes += bytes;

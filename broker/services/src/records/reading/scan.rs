@@ -41,13 +41,16 @@ pub(crate) struct ScanResult {
     pub(crate) unreachable: Reasons,
 }
 
-/// The memory of `place` decides the size of the steps. Afterwards, `place` covers only the hits.
+/// The memory of `place` decides the size of the steps. Afterwards, `place` covers only the hits. Fails with 429
+/// if a large one does not fit.
 pub(crate) async fn scan(
     source: &Source,
     ranges: &BTreeMap<i32, Range<Offset>>,
-    goal: SearchGoal,
+    mut goal: SearchGoal,
     place: &mut Place,
 ) -> Result<ScanResult, ServiceError> {
+    // The largest record that stays whole follows from this.
+    goal.answer_bytes = goal.answer_bytes.min(place.pool_bytes() / 2);
     let (topic, deadline) = (&source.topic, goal.deadline);
     let preferred = likely(goal.filter.key.as_deref(), topic.partitions()?);
     let mut fetcher = Fetcher::new(source, ranges, goal.order, preferred, place.bytes());
@@ -79,7 +82,7 @@ pub(crate) async fn scan(
     }
     let (decoder, _) = lookup.find(finder.schema_ids()).await;
     let (hits, mut finder) = topic.work(move || (finder.answer(&decoder), finder)).await?;
-    place.set(hits.iter().map(|hit| hit.2.capacity()).sum());
+    place.fit(hits.iter().map(|hit| hit.2.len()).sum())?;
     let (unread, mut unreachable) = (finder.unread(), fetcher.unreachable);
     unreachable.append(&mut finder.unreachable);
     let is_end = unread.iter().all(|(partition, range)| range.is_empty() || unreachable.contains_key(partition));

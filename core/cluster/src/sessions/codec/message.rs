@@ -4,7 +4,7 @@ mod fetch;
 mod vote;
 
 use bytes::{Bytes, BytesMut};
-use millrace_raft::{Compacted, FetchBody, Message, RepairRequest, RepairResponse};
+use millrace_raft::{Compacted, FetchBody, MemoryReport, Message, RepairRequest, RepairResponse};
 use millrace_types::field::{FieldError, Reader, Writer};
 use millrace_types::{DirectoryId, TopicPartition, fields};
 
@@ -82,6 +82,7 @@ pub(crate) fn encode_message(scratch: &mut BytesMut, mut message: PeerMessage) -
         Message::Fetch(body) => out.put(&Kind::FETCH).put(body),
         Message::FetchResponse(body) => out.put(&Kind::FETCH_RESPONSE).put(body),
         Message::Ack(body) => out.put(&Kind::ACK).put(body),
+        Message::Memory(body) => out.put(&Kind::MEMORY).put(body),
         Message::Repair(body) => out.put(&Kind::REPAIR).put(body),
         Message::RepairResponse(body) => {
             let is_compacted = body.compacted != Compacted::default();
@@ -122,6 +123,7 @@ fn read_message(from: &mut Reader<'_, PeerFormat>) -> Result<PeerMessage, FieldE
         Kind::FETCH => Message::Fetch(from.get("fetch")?),
         Kind::FETCH_RESPONSE => Message::FetchResponse(from.get("fetch response")?),
         Kind::ACK => Message::Ack(from.get("ack")?),
+        Kind::MEMORY => Message::Memory(from.get("memory")?),
         Kind::REPAIR => Message::Repair(from.get("repair")?),
         kind @ (Kind::REPAIR_RESPONSE | Kind::COMPACTED_REPAIR_RESPONSE) => Message::RepairResponse(RepairResponse {
             token: from.get("token")?,
@@ -153,6 +155,7 @@ const fn ends_with_records(message: &Message) -> bool {
 }
 
 fields!(PeerFormat, RepairRequest { token, from, upto });
+fields!(PeerFormat, MemoryReport { lacks_producers, lacks_keys, epoch, idle_below });
 
 /// The wire codes of the message kinds.
 struct Kind;
@@ -172,4 +175,5 @@ impl Kind {
     const PROBE: u8 = 12;
     /// Precedes a fetch or its response, whose flags are all taken.
     const STREAM: u8 = 13;
+    const MEMORY: u8 = 14;
 }

@@ -351,3 +351,10 @@ fn the_format_is_that_of_earlier_releases() {
     };
     assert_eq!(millrace_types::field::fingerprint(samples, recode), 0x87b3_3dd5_bdc9_4676);
 }
+
+#[test]
+fn a_report_of_memory_is_read_as_it_was_written() {
+    let report = millrace_raft::MemoryReport { epoch: 5, lacks_producers: true, lacks_keys: false, idle_below: 9 };
+    let other = generate::message(&mut SeededRng::congruential(1), 0);
+    round_trip(&[PeerMessage { message: Message::Memory(report), ..other }]);
+}

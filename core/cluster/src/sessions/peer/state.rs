@@ -238,6 +238,9 @@ impl Peer {
             self.counters.dropped += 1;
             return;
         }
+        if self.protocol < 6 && matches!(message.message, Message::Memory(_)) {
+            return;
+        }
         // Repair responses use the rate-limited catch-up connection, because they are not urgent and may be large.
         let catch_up = catch_up || matches!(message.message, Message::RepairResponse(_));
         let channel = if uses_control(&message.message) {

@@ -91,7 +91,7 @@ impl TransactionShard {
         let Some(delivery) = self.markers.answered(token) else { return };
         if let Ok(span) = result {
             let key = (delivery.marker.producer.id, delivery.partition.clone());
-            self.note_marker(now, key, span, delivery.marker.outcome, out);
+            self.note_marker(now, &delivery.id, key, span, delivery.marker.outcome, out);
         }
         if let Err(error) = result {
             let (id, (topic, partition)) = (&*delivery.id, (&*delivery.partition.0, delivery.partition.1));

@@ -30,7 +30,7 @@ pub(super) enum Timer {
     Parked(Arc<str>),
     /// Some deadlines were set by a doubted clock, and may be too late.
     Doubt,
-    /// An owner may have run short of room in another shard.
+    /// The series shrink if their owners are short of room.
     Sweep,
 }
 
@@ -52,8 +52,8 @@ impl TransactionShard {
     /// transaction again, because the log does not show which of them were written.
     pub fn loaded(&mut self, now: Now, out: &mut Out) {
         self.stamp.0 = now.instant.as_micros();
-        self.delete_skipped(out);
-        self.schedule_sweep(now);
+        self.load_histories();
+        self.plan_sweep(now, Duration::from_millis(1));
         self.connections.retain(|id, _| self.entries.contains_key(id));
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
             self.schedule(now, &id);
@@ -98,7 +98,6 @@ impl TransactionShard {
 
     /// Sets the deadline that follows from the state of `id`.
     pub(super) fn schedule(&mut self, now: Now, id: &Arc<str>) {
-        self.schedule_sweep(now);
         let Some(stored) = self.entries.get(id) else { return };
         if self.clock_doubt > 0 {
             self.timers.set(Timer::Doubt, now.instant.after(DOUBT_CHECK));
@@ -118,7 +117,7 @@ impl TransactionShard {
     fn time_out(&mut self, now: Now, id: &Arc<str>, out: &mut Out) {
         let Some(stored) = self.entries.get(id) else { return };
         if stored.state != TransactionState::Ongoing {
-            self.expire(id, out);
+            self.replace(now, id, None, out);
             return self.expire_histories(now, out);
         }
         tracing::info!(id = &**id, timeout_ms = stored.timeout_ms, "aborting a transaction that has timed out");

@@ -2,6 +2,7 @@
 
 mod completion;
 mod due;
+mod folding;
 mod histories;
 mod memory;
 mod requests;
@@ -36,7 +37,6 @@ pub struct TransactionShard {
     entries: BTreeMap<Arc<str>, TransactionMetadata>,
     counts: TransactionCounts,
     charges: memory::Charges,
-    skipped: memory::Skipped,
     /// The decided transactions whose markers are being written, each with the partitions that still lack theirs.
     completing: BTreeMap<Arc<str>, BTreeSet<NamedPartition>>,
     /// The requests that wait for the markers of their id's previous transaction, in the order of their arrival.
@@ -46,6 +46,7 @@ pub struct TransactionShard {
     timers: Timers<Timer>,
     markers: Markers,
     histories: histories::Histories,
+    series: folding::Series,
     /// The `Prepare` records that are not committed yet, each with its serial number.
     undecided: VecDeque<(u64, Arc<str>)>,
     /// The offsets of the `Prepare` records that the replay has found. Empty once the shard is loaded.
@@ -73,13 +74,13 @@ impl TransactionShard {
             entries: BTreeMap::new(),
             counts: TransactionCounts::default(),
             charges: memory::Charges::default(),
-            skipped: memory::Skipped::default(),
             completing: BTreeMap::new(),
             parked: BTreeMap::new(),
             connections: BTreeMap::new(),
             timers: Timers::new(),
             markers: Markers::default(),
             histories: histories::Histories::default(),
+            series: folding::Series::default(),
             undecided: VecDeque::new(),
             replayed_decisions: BTreeMap::new(),
             written: 0,
@@ -105,9 +106,8 @@ impl TransactionShard {
     /// # Errors
     /// When the record is not in Kafka's format. The shard does not change then.
     pub fn replay(&mut self, offset: Offset, key: &[u8], value: Option<&[u8]>) -> Result<(), FormatError> {
-        self.skipped.remove(key);
         if let Some(key) = history::decode_key(key)? {
-            return self.histories.replay(&key, value, &self.config, &mut self.skipped);
+            return self.histories.replay(key, value);
         }
         let id = record::decode_key(key)?;
         let stored = value.map(record::decode_value).transpose()?;
@@ -117,12 +117,12 @@ impl TransactionShard {
             self.replayed_decisions.remove(&id);
         }
         self.apply(&id, stored);
-        self.drop_overflow(&id);
         Ok(())
     }
 
     /// Changes the state of `id`, and returns its record in `out`.
     fn write(&mut self, now: Now, id: &Arc<str>, mut stored: TransactionMetadata, out: &mut Out) {
+        self.unfold(now, id, out);
         // A transaction without partitions needs no markers, so its decision also completes it.
         if let TransactionState::Prepare(outcome) = stored.state {
             if stored.partitions.is_empty() {
@@ -133,6 +133,7 @@ impl TransactionShard {
         }
         stored.updated = now.wall;
         self.push_record(id, Some(&stored), out);
+        self.follow_producer(id, stored.producer.id, out);
         // The wall clock may have jumped since an open transaction began, so its monotonic deadline stays.
         let states = (self.entries.get(id).map(|before| before.state), stored.state);
         self.apply(id, Some(stored));

@@ -1,5 +1,6 @@
 //! Serves the requests that change a transactional id.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +18,12 @@ use crate::transaction::{Out, record};
 /// How long a request waits for the markers of the previous transaction before it gets `CONCURRENT_TRANSACTIONS`.
 /// Markers usually take a few milliseconds, which is less than a client would pause before its retry.
 const MAX_WAIT: Duration = Duration::from_secs(1);
+
+/// Room comes back when transactions end and ids expire, so the error is one that clients retry.
+const NO_ROOM: ErrorCode = ErrorCode::CoordinatorNotAvailable;
+
+/// All owners write to this topic. A marker with an unproven producer id could decide the offsets of another one.
+const SHARED_TOPIC: &str = "__consumer_offsets";
 
 /// The response to a request, or `None` if the request has to wait for the markers of a previous transaction.
 type Served = Result<Option<TransactionResponse>, ErrorCode>;
@@ -43,6 +50,10 @@ impl TransactionShard {
             TransactionRequest::Describe(id) => return out.reply(token, self.describe(id)),
             TransactionRequest::List(filter) => return out.reply(token, self.list(now, filter)),
         };
+        // A folded id has no memory of its own.
+        if !self.entries.contains_key(id) {
+            self.connections.remove(id);
+        }
         match served {
             Ok(Some(response)) => out.reply(token, response),
             Ok(None) => self.park(Arc::clone(id), waiting, out),
@@ -57,8 +68,9 @@ impl TransactionShard {
         if !u128::try_from(init.timeout_ms).is_ok_and(|ms| (1..=self.config.max_timeout.as_millis()).contains(&ms)) {
             return Err(ErrorCode::InvalidTransactionTimeout);
         }
-        let entry = self.entries.get(&init.id);
-        if let Some(stored) = entry {
+        self.shrink_series(now, &init.id, out);
+        let entry = self.state_of(&init.id, init.current, false).map(Cow::into_owned);
+        if let Some(stored) = &entry {
             let is_repeated = init.current.is_some() && init.current == stored.previous;
             if !is_repeated && init.current.is_some_and(|current| stored.check(current).is_err()) {
                 return Err(ErrorCode::ProducerFenced);
@@ -76,39 +88,37 @@ impl TransactionShard {
                     return Ok(None);
                 }
             }
-        } else if init.current.is_some() && self.may_have_expired_early(&init.id) {
-            // This producer may have a successor, whose place it would take.
-            return Err(ErrorCode::ProducerFenced);
         }
-        let next = TransactionMetadata::initialized(
-            entry.map(|stored| stored.producer),
-            init.current,
-            init.timeout_ms,
-            &*self.ids,
-        )?;
-        self.check_capacity(now, &init.id, &next, out)?;
+        let next = TransactionMetadata::initialized(entry.as_ref(), init.current, init.timeout_ms, &*self.ids)?;
+        self.check_record_size(&init.id, &next)?;
+        self.admit(&init.id, &next, &init.client).map_err(|_| NO_ROOM)?;
         let producer = next.producer;
         self.write(now, &init.id, next, out);
         Ok(Some(TransactionResponse::Producer(producer)))
     }
 
     /// Returns the state of `id`, if `producer` is its current producer.
-    fn current(&self, id: &str, producer: Producer) -> Result<&TransactionMetadata, ErrorCode> {
+    fn current(
+        &self,
+        id: &str,
+        producer: Producer,
+        is_commit: bool,
+    ) -> Result<Cow<'_, TransactionMetadata>, ErrorCode> {
         if id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let stored = self.entries.get(id).ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        let stored = self.state_of(id, Some(producer), is_commit).ok_or(ErrorCode::InvalidProducerIdMapping)?;
         stored.check(producer).map(|()| stored)
     }
 
     fn add(&mut self, now: Now, add: &AddPartitions, out: &mut Out) -> Served {
-        self.current(&add.id, add.producer)?;
+        self.current(&add.id, add.producer, false)?;
         if let Some(connection) = add.connection
             && is_superseded(&mut self.connections, Arc::clone(&add.id), add.producer, connection)
         {
             return Ok(Some(TransactionResponse::Superseded));
         }
-        let stored = self.current(&add.id, add.producer)?;
+        let stored = self.current(&add.id, add.producer, false)?;
         if matches!(stored.state, Prepare(_)) {
             return Ok(None);
         }
@@ -116,15 +126,21 @@ impl TransactionShard {
             if add.partitions.iter().any(|(topic, _)| topic.len() > MAX_STRING_BYTES) {
                 return Err(ErrorCode::InvalidRequest);
             }
+            if stored.is_unproven && add.partitions.iter().any(|(topic, _)| &**topic == SHARED_TOPIC) {
+                // The client aborts, and so gets a new producer id.
+                let is_new = add.flow == TransactionFlow::V2;
+                return Err(if is_new { ErrorCode::TransactionAbortable } else { ErrorCode::UnknownProducerId });
+            }
             let next = stored.with_partitions(&add.partitions, add.flow, now.wall);
-            self.check_capacity(now, &add.id, &next, out)?;
+            self.check_record_size(&add.id, &next)?;
+            self.check_growth(&add.id, &stored, &next).map_err(|_| NO_ROOM)?;
             self.write(now, &add.id, next, out);
         }
         Ok(Some(TransactionResponse::Done))
     }
 
     fn verify(&self, add: &AddPartitions) -> Result<TransactionResponse, ErrorCode> {
-        let stored = self.current(&add.id, add.producer)?;
+        let stored = self.current(&add.id, add.producer, false)?;
         let is_open = stored.state == Ongoing && add.partitions.iter().all(|one| stored.partitions.contains(one));
         if is_open { Ok(TransactionResponse::Done) } else { Err(ErrorCode::TransactionAbortable) }
     }
@@ -138,7 +154,7 @@ impl TransactionShard {
         open: &InheritedTransaction,
         out: &mut Out,
     ) -> Served {
-        self.current(&add.id, add.producer)?;
+        self.current(&add.id, add.producer, false)?;
         if add.partitions.iter().any(|one| self.histories.of_lost(&(add.producer.id, one.clone()), open).is_some()) {
             return Err(ErrorCode::ConcurrentTransactions);
         }
@@ -151,13 +167,14 @@ impl TransactionShard {
     /// Ends a transaction by the flow of the request. The client resets its sequence numbers exactly if it uses the new
     /// flow, so the epoch must rise in just that case.
     fn end(&mut self, now: Now, end: &EndTransaction, out: &mut Out) -> Served {
+        let is_commit = end.outcome == TransactionOutcome::Commit;
         let next = match end.flow {
             TransactionFlow::V1 => {
-                self.current(&end.id, end.producer)?;
+                self.current(&end.id, end.producer, is_commit)?;
                 if is_superseded(&mut self.connections, Arc::clone(&end.id), end.producer, end.connection) {
                     return Ok(Some(TransactionResponse::Superseded));
                 }
-                let stored = self.current(&end.id, end.producer)?;
+                let stored = self.current(&end.id, end.producer, is_commit)?;
                 match stored.state {
                     Ongoing => stored.prepared(end.outcome, end.flow),
                     Prepare(outcome) | Complete(outcome) if outcome == end.outcome => {
@@ -167,10 +184,11 @@ impl TransactionShard {
                 }
             }
             TransactionFlow::V2 => {
-                if let Some(producer) = self.entries.get(&end.id).and_then(|stored| repeated_end(stored, end)) {
+                let known = self.state_of(&end.id, Some(end.producer), is_commit);
+                if let Some(producer) = known.and_then(|stored| repeated_end(&stored, end)) {
                     return Ok(Some(TransactionResponse::Producer(producer)));
                 }
-                let stored = self.current(&end.id, end.producer)?;
+                let stored = self.current(&end.id, end.producer, is_commit)?;
                 match (stored.state, end.outcome) {
                     (Prepare(_), _) => return Ok(None),
                     (Empty | Complete(_), TransactionOutcome::Commit) => return Err(ErrorCode::InvalidTxnState),
@@ -182,25 +200,19 @@ impl TransactionShard {
                 }
             }
         };
+        self.check_known(&end.id, 0).map_err(|_| NO_ROOM)?;
         let producer = next.client();
         self.write(now, &end.id, next, out);
         Ok(Some(TransactionResponse::Producer(producer)))
     }
 
-    /// Checks that the state `next` of `id` fits into a record and into its owner's memory.
-    fn check_capacity(
-        &mut self,
-        now: Now,
-        id: &str,
-        next: &TransactionMetadata,
-        out: &mut Out,
-    ) -> Result<(), ErrorCode> {
+    /// Checks that the state `next` of `id` fits into a record.
+    fn check_record_size(&self, id: &str, next: &TransactionMetadata) -> Result<(), ErrorCode> {
         if record::max_size(id, next) > self.config.max_record_bytes {
             tracing::warn!(id, "a transaction has too many partitions for max.message.bytes of __transaction_state");
             return Err(ErrorCode::UnknownServerError);
         }
-        // Room comes back when transactions end and ids grow old, so the error is one that clients retry.
-        self.make_room(now, id, next, out).map_err(|_| ErrorCode::CoordinatorNotAvailable)
+        Ok(())
     }
 }
 

@@ -42,7 +42,7 @@ impl TransactionCounts {
 
 /// Estimates the memory of one id in bytes.
 fn memory_of(id: &str, stored: &TransactionMetadata) -> usize {
-    id_memory(id) + open_memory(stored)
+    id_memory(id, stored) + open_memory(stored)
 }
 
 impl TransactionShard {
@@ -72,7 +72,7 @@ impl TransactionShard {
     }
 
     pub(super) fn describe(&self, id: &str) -> TransactionResponse {
-        let Some(stored) = self.entries.get(id) else {
+        let Some(stored) = self.entries.get(id).filter(|stored| stored.fold.is_none()) else {
             let error = if id.is_empty() { ErrorCode::InvalidRequest } else { ErrorCode::TransactionalIdNotFound };
             return TransactionResponse::Failed(error);
         };
@@ -90,6 +90,7 @@ impl TransactionShard {
         let passes = |stored: &TransactionMetadata| {
             let age = u128::try_from(now.wall.saturating_sub(stored.started)).unwrap_or(0);
             has_state(stored.state)
+                && stored.fold.is_none()
                 && (filter.producers.is_empty() || filter.producers.contains(&stored.producer.id))
                 && filter.older_than.is_none_or(|limit| age > limit.as_millis())
         };

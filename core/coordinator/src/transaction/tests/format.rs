@@ -10,6 +10,8 @@ const TIMES: &[u8] = &[0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 8];
 
 fn commit_in_progress() -> TransactionMetadata {
     TransactionMetadata {
+        fold: None,
+        is_unproven: false,
         producer: Producer { id: 7, epoch: 3 },
         previous: None,
         next_id: None,

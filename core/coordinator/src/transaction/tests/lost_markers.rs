@@ -39,6 +39,60 @@ fn find(host: &mut Host, producer: Producer, open: InheritedTransaction) -> Tran
     host.ask(Find { producer: producer.id, partition: ("t".into(), 0), inherited: Some(open) })
 }
 
+/// Commits a transaction in `count` partitions, unless `id` is refused.
+fn commits(host: &mut Host, id: &str, count: i32) -> bool {
+    let TransactionResponse::Producer(producer) = host.ask(TransactionRequest::Init(init_of("red", id))) else {
+        return false;
+    };
+    let numbers: Vec<i32> = (0..count).collect();
+    assert_eq!(host.ask(Add(AddPartitions { id: id.into(), ..partitions(producer, &numbers, V1, 1) })), Done);
+    let commit = EndTransaction { id: id.into(), producer, outcome: Commit, flow: V1, connection: 1 };
+    host.ask(TransactionRequest::End(commit));
+    while let Some(send) = host.shard.next_marker() {
+        let span = MarkerSpan { first: place(0), marker: place(1) };
+        host.act(|shard, now, out| shard.on_marker(now, send.token, Ok(Some(span)), out));
+    }
+    true
+}
+
+#[test]
+fn a_flood_of_the_same_owner_in_the_same_topic_takes_no_history() {
+    for (name, is_refused) in [("tx-flood", true), ("tx-flood-0", false)] {
+        let mut host = Host::with_memory(1 << 20);
+        host.shard.set_folds_ids(true);
+        let producer = run(&mut host, V1, &[Commit]);
+        host.advance(3_600_000);
+        assert_eq!((0..90).any(|number| !commits(&mut host, &format!("{name}-{number}"), 100)), is_refused);
+        assert_eq!(host.config.pools.ids.usage().is_full, is_refused);
+        assert_eq!(host.ask(Add(partitions(producer, &[1], V1, 1))), Done);
+        let used = host.config.pools.ids.used();
+        host.fail_over();
+        assert!(host.config.pools.ids.used().abs_diff(used) < 1_000);
+        assert_eq!(find(&mut host, producer, open(0)), Ended(Commit));
+    }
+}
+
+#[test]
+fn the_histories_of_known_ids_stay_within_the_share() {
+    let mut host = Host::with_memory(100_000);
+    let producer = run(&mut host, V1, &[Commit]);
+    assert!((0..200).any(|number| !commits(&mut host, &format!("tx-{number}"), 1)));
+    let mut add = |count: i32| host.ask(Add(partitions(producer, &(0..count).collect::<Vec<_>>(), V1, 1)));
+    assert_eq!((add(55), add(20)), (Failed(ErrorCode::CoordinatorNotAvailable), Done));
+}
+
+#[test]
+fn an_id_keeps_the_histories_of_its_last_two_producer_ids() {
+    let mut host = Host::at_epoch(i16::MAX - 2);
+    let producer = run(&mut host, V1, &[Commit]);
+    for (epochs, expected) in [(1, Ended(Commit)), (i16::MAX, NOT_FOUND)] {
+        for _ in 0..epochs {
+            host.producer(init(None));
+        }
+        assert_eq!(find(&mut host, producer, open(0)), expected);
+    }
+}
+
 #[test]
 fn the_next_coordinator_knows_the_outcome_of_each_lost_marker() {
     let outcomes = [Commit, Abort, Abort, Commit, Commit, Abort];
@@ -80,19 +134,15 @@ fn a_transaction_from_before_the_history_gets_no_outcome() {
 }
 
 #[test]
-fn a_history_ends_at_a_gap_at_the_limit_and_with_its_id() {
+fn a_history_ends_at_a_gap_and_with_its_id() {
     let gap: fn(&mut Host, Producer) = |host, producer| {
         host.ask(Add(partitions(producer, &[0], V1, 1)));
         host.ask(end(producer, Abort, V1, 1));
         host.write_markers();
     };
     let expiry: fn(&mut Host, Producer) = |host, _| host.advance(7 * 24 * 3_600_000);
-    let limit: fn(&mut Host, Producer) = |host, _| {
-        host.config.pools.histories.sized(0);
-        host.advance(60_000);
-    };
-    for then in [gap, expiry, limit] {
-        let mut host = Host::with_memory(1 << 20);
+    for then in [gap, expiry] {
+        let mut host = Host::new();
         let producer = run(&mut host, V1, &[Commit]);
         then(&mut host, producer);
         host.commit(usize::MAX);

@@ -280,7 +280,7 @@ fn limits_are_enforced_and_a_full_shard_serves_its_ids() {
         ("x".to_owned(), 900_000, ErrorCode::CoordinatorNotAvailable),
     ] {
         assert_eq!(
-            host.ask(TransactionRequest::Init(InitProducer { id: id.into(), timeout_ms, current: None })),
+            host.ask(TransactionRequest::Init(InitProducer { timeout_ms, ..init_of("red", &id) })),
             Failed(error)
         );
     }

@@ -305,3 +305,13 @@ fn conditional_appends_need_a_finalized_upgrade_and_an_ordinary_topic() {
     let (_, message) = step(&mut cluster, on_topic(CONSUMER_OFFSETS), &keys).unwrap_err();
     assert!(message.ends_with("must keep conditional.append.enable=false."), "{message}");
 }
+
+#[test]
+fn the_budget_limits_the_configurations_of_groups() {
+    let mut cluster = Cluster::new(1, &[("group.state.total.bytes", "1MiB")]);
+    let keys = [("consumer.session.timeout.ms", Set, Some("50000"))];
+    let mut fits = |name: String| step(&mut cluster, ConfigResource::Group(name), &keys).is_ok();
+    assert_eq!((0..200).find(|number| !fits(format!("red-{number}"))), Some(106));
+    assert!(fits("blue".to_owned()));
+    assert_eq!(cluster.image.owner_without_room_for_group_configs().unwrap().to_string(), "Prefix:red*");
+}

@@ -172,7 +172,10 @@ impl PendingProduce {
                 batches.set_pipelined(append.is_pipelined);
                 let may_wait = batches.keyed().is_some_and(|batch| !batch.wait().is_zero());
                 // The HTTP interface checks the waits of its own clients.
-                if (may_wait || append.awaits_election) && !cx.connection.origin.is_local && cx.viewer().is_some() {
+                if (may_wait || append.awaits_election)
+                    && !cx.connection.origin.is_local
+                    && (cx.viewer().is_some() || !cx.connection.principal.is_anonymous())
+                {
                     self.recheck = cx.now.instant.after(RECHECK);
                 }
                 let op = PartitionOp::Produce { batches, token, at, acks, deadline };
@@ -367,6 +370,12 @@ impl Waiting for PendingProduce {
     fn abandon(&mut self, cx: &mut Context<'_>) {
         let waiting = self.slots.iter().filter(|slot| slot.may_wait);
         cx.out.cancelled.extend(waiting.map(|slot| (slot.token, slot.append.partition)));
+    }
+
+    fn revocable_calls(&self) -> Option<Vec<(u64, TopicPartition)>> {
+        let held = self.slots.iter().filter(|slot| slot.may_wait || slot.append.awaits_election);
+        (self.recheck != Instant::NEVER || self.holds_records())
+            .then(|| held.map(|slot| (slot.token, slot.append.partition)).collect())
     }
 
     fn holds_records(&self) -> bool {

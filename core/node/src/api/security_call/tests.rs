@@ -292,12 +292,15 @@ fn a_change_is_audited_if_its_client_leaves_before_the_answer() {
 }
 
 #[test]
-fn a_new_password_for_one_mechanism_ends_the_old_one_of_the_other() {
+fn a_new_credential_ends_the_other_only_if_both_had_one_password() {
     let mut admin = finalized(&[]);
+    let salt = vec![1_u8; millrace_types::ScramMechanism::PAIRED_SALT_LEN];
+    let pair = [1, 2].map(|mechanism| upsertion("a", mechanism, 4_096).with_salt(salt.clone().into()));
+    assert_eq!(alter_users(&mut admin, &[], pair.to_vec()), ["a 0"]);
     for (mechanism, iterations, left) in [
         (1, 4_096, "a 0 [(1, 4096)]"),
         (2, 4_096, "a 0 [(1, 4096), (2, 4096)]"),
-        (1, 5_000, "a 0 [(1, 5000)]"),
+        (1, 5_000, "a 0 [(1, 5000), (2, 4096)]"),
         (2, 5_000, "a 0 [(1, 5000), (2, 5000)]"),
     ] {
         assert_eq!(alter_users(&mut admin, &[], vec![upsertion("a", mechanism, iterations)]), ["a 0"]);

@@ -131,7 +131,7 @@ impl Offers {
         if wanted.peek().is_none() || !(plan.needs_keys || now.is_some()) {
             return;
         }
-        let Ok(plain) = header.plain_records(batch, RecordIter::MAX_DECOMPRESSED) else {
+        let Ok(plain) = header.plain_records(batch, RecordIter::max_decompressed()) else {
             // The batch is malformed or huge. Its jobs must still be delivered, or they could never be given up.
             let due = now.map_or(0, |_| header.latest_timestamp());
             self.decompressed += MAX_DECOMPRESSED;

@@ -162,3 +162,14 @@ fn a_client_that_loses_its_permission_gets_no_lock() {
     write(&mut world, root, 9, &put("store", "k"));
     assert_eq!(write(&mut world, root, 9, &put("store", "k=next")).base_offset, 2);
 }
+
+#[test]
+fn a_super_user_whose_certificate_expires_gets_no_lock() {
+    let (mut world, root) = fixture();
+    let expiring = world.connect_as(Principal::user("root").certified_until(Some(world.now.wall + 50)));
+    world.send(expiring, 9, 1, &put("store", "k=me expected.key.offset=-1 wait.ms=400"));
+    world.advance(100);
+    assert!(world.closed(expiring).is_some());
+    write(&mut world, root, 9, &put("store", "k"));
+    assert_eq!(write(&mut world, root, 9, &put("store", "k=next")).base_offset, 2);
+}

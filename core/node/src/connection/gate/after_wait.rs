@@ -16,16 +16,19 @@ impl GateContext<'_> {
 impl Gate {
     /// Fails with the reason to close the connection if a waiting request of the API `key` must reveal nothing more.
     ///
-    /// A change is still answered, since it has been made, and may be that of the client's own password.
+    /// A change that is not revocable is still answered. It has been made, and may be that of the client's password.
     pub(in crate::connection) fn confirm(
         &mut self,
         key: ApiKey,
+        is_revocable: bool,
         mut turn: GateContext<'_>,
     ) -> Result<(), &'static str> {
-        if !matches!(
-            key,
-            ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ListOffsets
-        ) {
+        if !is_revocable
+            && !matches!(
+                key,
+                ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::ListOffsets
+            )
+        {
             return Ok(());
         }
         if turn.has_expired_certificate() {

@@ -94,3 +94,13 @@ fn a_copy_goes_on_after_the_disk_was_full() {
     disk.set_capacity(None);
     assert_eq!((copy(&mut cluster, &placed[1..]), offsets(&cluster, 0)), (Ok(2), vec![0, 1, 2]));
 }
+
+#[test]
+fn a_copy_waits_for_room_for_its_new_producers() {
+    let mut cluster = mirror(1);
+    cluster.nodes[0].storage.pools.get(millrace_pools::Kind::Producers).sized(1_000);
+    let [first, second] = [0, 1].map(|at| [(at, sequenced(at, 0, 0, &["a"]))]);
+    assert_eq!((copy(&mut cluster, &first), copy(&mut cluster, &second)), (Ok(0), Err(ErrorCode::NotEnoughReplicas)));
+    cluster.run(3 * crate::memory::IDLE_MS);
+    assert_eq!(copy(&mut cluster, &second), Ok(1));
+}

@@ -182,3 +182,17 @@ fn the_index_follows_the_settings() {
     store.configure(config(98));
     assert_eq!(store.list(), "a=4@3");
 }
+
+#[test]
+fn a_leader_refuses_new_keys_while_a_follower_reports_a_full_pool() {
+    let mut store = KvStore::new(3);
+    let follower = (store.at + 1) % 3;
+    store.cluster.nodes[follower].storage.pools.get(millrace_pools::Kind::Keys).sized(1);
+    store.write("a=1", "at 0");
+    store.cluster.run(60_000);
+    store.write("b=1", "NoMemory");
+    store.write("a=2", "at 1");
+    store.cluster.crash(follower, CrashKind::Process);
+    store.cluster.run(60_000);
+    store.write("b=1", "at 2");
+}
