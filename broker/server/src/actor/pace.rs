@@ -22,6 +22,12 @@ const MIN_SLICE: Duration = Duration::from_micros(50);
 /// The longest slice, and the time of other turns between two slices from which the arbiter counts as crowded.
 const MAX_SLICE: Duration = Duration::from_millis(10);
 
+/// A thread that keeps an offered processor for so long does bulk work too.
+const LONG_ABSENCE: Duration = Duration::from_millis(1);
+
+/// Offers pause for eight times as long as such threads have run, less this allowance.
+const ABSENCE_ALLOWANCE: Duration = Duration::from_millis(30);
+
 /// Wakes an actor for its turn in a slice.
 type Wake = Box<dyn FnOnce()>;
 
@@ -41,6 +47,8 @@ pub(super) struct Pace {
     slice_end: Cell<Instant>,
     turn_end: Cell<Instant>,
     write_end: Cell<Instant>,
+    /// The time at which the long absences are made up for.
+    repaid_at: Cell<Instant>,
     /// A minute of the clock, and the longest turns of the minute before it and of that one.
     longest: Cell<(u64, [Duration; 2])>,
 }
@@ -57,6 +65,7 @@ impl Pace {
             slice_end: Cell::default(),
             turn_end: Cell::default(),
             write_end: Cell::default(),
+            repaid_at: Cell::default(),
             longest: Cell::default(),
         })
     }
@@ -130,6 +139,17 @@ impl Pace {
         true
     }
 
+    /// Lets the threads run that wait for this processor. Bulk work never sleeps, so the kernel would keep a flush
+    /// thread or another arbiter waiting for milliseconds. `offer` returns the time at which this thread runs again.
+    fn offer_processor(&self, now: Instant, offer: impl FnOnce() -> Instant) {
+        if self.repaid_at.get() < now.after(ABSENCE_ALLOWANCE) {
+            let absence = offer().since(now);
+            if absence >= LONG_ABSENCE {
+                self.repaid_at.update(|at| at.max(now).after(8 * absence.min(ABSENCE_ALLOWANCE * 4)));
+            }
+        }
+    }
+
     /// Begins slices until no actor waits.
     async fn run(self: Rc<Self>) {
         loop {
@@ -137,6 +157,12 @@ impl Pace {
             // waits for the actors that those tasks wake in turn, and for wake-ups from other threads.
             yield_now().await;
             yield_now().await;
+            if self.spent.get() < LONG_ABSENCE && !self.waiting.borrow().is_empty() {
+                self.offer_processor(self.clock.instant(), || {
+                    std::thread::yield_now();
+                    self.clock.instant()
+                });
+            }
             // The slice grows with the other work, so bulk work keeps a third of a saturated arbiter.
             let slice = (self.spent.take() / 2).clamp(MIN_SLICE, MAX_SLICE);
             self.slice_end.set(self.clock.instant().after(slice));
@@ -237,6 +263,22 @@ mod tests {
             assert!(pace.is_crowded());
         });
         assert_eq!(order, "g");
+    }
+
+    #[test]
+    fn brief_threads_always_get_the_processor_and_busy_ones_an_eighth_of_it() {
+        let offers_in_a_second = |absence: Duration| {
+            let (pace, mut now, mut offers) = (Pace::new(Clock::start()), Instant::ZERO, 0);
+            while now.as_micros() < 1_000_000 {
+                pace.offer_processor(now, || {
+                    (now, offers) = (now.after(absence), offers + 1);
+                    now
+                });
+                now = now.after(MIN_SLICE);
+            }
+            offers
+        };
+        assert_eq!([MIN_SLICE, 5 * LONG_ABSENCE].map(offers_in_a_second), [10_000, 26]);
     }
 
     #[test]
